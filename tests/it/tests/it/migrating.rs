@@ -190,3 +190,22 @@ fn while_a_node_is_down_the_first_such_fsm_is_created_as_before_with_a_warning()
     assert!(created.contains("start or remove n3"), "{created}");
     assert_eq!(cluster.coracle_ok(&["query", "kv", "get", "a"]).trim(), "1");
 }
+
+#[test]
+fn a_new_fsm_that_has_served_stays_when_its_restore_fails() {
+    let (_old, file, _) = backup();
+    // Beside a node that is down, the first such fsm cannot be made to wait.
+    let mut cluster = Cluster::start(3);
+    cluster.kill(3);
+    cluster.wait_for_leader();
+
+    // `counter` cannot read the state of `kv`.
+    let counter = plugin("counter");
+    let counter = counter.to_str().unwrap();
+    let output = cluster.coracle(&["fsm", "create", "new", counter, "--from-snapshot", &file]);
+
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(9), "{told}");
+    assert!(told.contains("the fsm new stays"), "{told}");
+    cluster.run(cluster.client().get_fsm("new")).unwrap();
+}

@@ -216,8 +216,11 @@ impl Create {
         {
             let is_new = target != Target::Existing && error.outcome() == Outcome::NotApplied;
             let failure = Failure::from(error);
-            if is_new && !failure.is_outage() {
-                awaiting::remove_if_unused(client, &self.name, target == Target::Awaiting).await?;
+            if is_new
+                && !failure.is_outage()
+                && !awaiting::remove_if_awaiting(client, &self.name).await?
+            {
+                return Err(staying(failure, &self.name));
             }
             return Err(failure);
         }
@@ -238,6 +241,13 @@ async fn known_plugin(client: &Client, digest: DigestHex) -> Result<DigestHex, F
     Err(Failure::new(Exit::NotFound, text))
 }
 
+fn staying(failure: Failure, name: &str) -> Failure {
+    failure.then(&format!(
+        "the fsm {name} stays, since it may have a state by now: see `coracle fsm show {name}`, and `coracle fsm remove \
+         {name}` if nobody has used it"
+    ))
+}
+
 /// Removes a new fsm whose restore has failed, if nothing is lost by that. Returns what the user is told.
 async fn clean_up(
     client: &Client,
@@ -250,11 +260,9 @@ async fn clean_up(
     }
     let failure = Failure::from(error);
     if target != Target::Existing {
-        return match awaiting::remove_if_unused(client, name, target == Target::Awaiting).await {
+        return match awaiting::remove_if_awaiting(client, name).await {
             Ok(true) => failure.of_removed(name),
-            Ok(false) | Err(_) => failure.then(&format!(
-                "the fsm {name} stays, since it may have a state by now: see `coracle fsm show {name}`"
-            )),
+            Ok(false) | Err(_) => staying(failure, name),
         };
     }
     // An outage says nothing about the fsm, so it is no reason to offer to replace its state.

@@ -36,33 +36,14 @@ pub(crate) async fn create(
     }
 }
 
-/// Removes an fsm whose restore has failed, lest clients take it for the one that they had. Returns false, and leaves it, if
-/// another restore or a client may have given it a state. `was_awaiting`: it was created to wait for its restore.
-pub(crate) async fn remove_if_unused(
-    client: &Client,
-    name: &str,
-    was_awaiting: bool,
-) -> Result<bool, ClientError> {
-    let is_unused = is_awaiting(&client.exact().get_fsm(name).await?)
-        || !was_awaiting && is_never_restored(client, name).await;
-    if is_unused {
+/// Removes an fsm whose restore has failed, if it still waits for one. Returns false, and leaves it, if it serves: a removal
+/// has no condition, so a command could be acknowledged between any look at its log and its end.
+pub(crate) async fn remove_if_awaiting(client: &Client, name: &str) -> Result<bool, ClientError> {
+    let awaits = is_awaiting(&client.exact().get_fsm(name).await?);
+    if awaits {
         client.remove_fsm(name).await?;
     }
-    Ok(is_unused)
-}
-
-/// Whether an fsm that serves certainly has nothing but its first state, after one restore that has failed.
-async fn is_never_restored(client: &Client, fsm: &str) -> bool {
-    let Ok(Some(log)) = unused_log(client, fsm).await else {
-        return false;
-    };
-    let listed = client.snapshots(fsm).await;
-    listed.is_ok_and(|it| !may_be_restored(&log, it.snapshots.len()))
-}
-
-/// A log does not say what has come of a restore. But one that succeeds leaves a snapshot, and a second one is somebody else's.
-fn may_be_restored(log: &[Body], snapshots: usize) -> bool {
-    snapshots > 0 || log.iter().filter(|it| is_restore(it)).count() > 1
+    Ok(awaits)
 }
 
 pub(super) fn is_restore(body: &Body) -> bool {
@@ -80,23 +61,4 @@ pub(super) async fn unused_log(client: &Client, fsm: &str) -> Result<Option<Vec<
             None | Some(Body::Create(_) | Body::CreateFrom { .. })
         );
     Ok((is_whole && !log.iter().any(|it| matches!(it, Body::Commands(_)))).then_some(log))
-}
-
-#[cfg(test)]
-mod tests {
-    use coracle_contract::Digest;
-
-    use super::*;
-
-    #[test]
-    fn a_snapshot_or_a_second_restore_shows_that_another_run_may_have_restored_an_fsm() {
-        let restore = || Body::Restore {
-            image: Digest([0; 32]),
-            fresh: true,
-        };
-        assert!(!may_be_restored(&[], 0));
-        assert!(!may_be_restored(&[restore()], 0));
-        assert!(may_be_restored(&[restore()], 1));
-        assert!(may_be_restored(&[restore(), restore()], 0));
-    }
 }

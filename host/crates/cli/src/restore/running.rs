@@ -70,6 +70,10 @@ impl Options {
         let (mut jobs, mut failed) = self.plan(global, &client, saved).await?;
         let is_done = jobs.iter().all(|it| it.result == Step::Kept)
             && self.waiting_links(&client, saved, &jobs).await?.is_empty();
+        let mut cuts = Cuts::new(saved.open_links().filter_map(LinkRecord::ends));
+        for job in jobs.iter().filter(|it| it.result == Step::Failed) {
+            cuts.note_failed(job.fsm);
+        }
         let mut wanted = Vec::from_iter(jobs.iter_mut());
         wanted.retain(|it| !matches!(it.result, Step::Kept | Step::Failed));
         if is_done && !saved.fsms.is_empty() {
@@ -101,7 +105,6 @@ impl Options {
                 ));
             }
         }
-        let mut cuts = Cuts::new(saved.open_links().filter_map(LinkRecord::ends));
         for (job, upload) in wanted.iter_mut().zip(uploads) {
             let needs_state = job.result != Step::Placed;
             job.stopped_by = cuts.failed_beside(job.fsm).filter(|_| needs_state);
@@ -184,7 +187,7 @@ impl Options {
         linked
     }
 
-    /// Answers the jobs, and the last failure to tell what an fsm needs. That keeps no other from being restored.
+    /// Answers the jobs, and the last failure to tell what an fsm needs. That stops only the rest of its cut.
     async fn plan<'a>(
         &'a self,
         global: &Global,
@@ -321,8 +324,8 @@ impl Job<'_> {
         }
     }
 
-    /// Answers whether the fsm waits for its restore. If not, it serves meanwhile.
-    async fn create(&self, client: &Client, saved: &Saved) -> Result<bool, Failure> {
+    /// Creates the fsm so that it waits for its restore. Where the cluster cannot do that, it serves meanwhile.
+    async fn create(&self, client: &Client, saved: &Saved) -> Result<(), Failure> {
         let (name, fsm) = (self.fsm, self.saved.1);
         let (spec, index) = (creation(fsm), saved.index_above(fsm.header.last.index)?);
         let replicas = saved.replicas(self.saved.0);
@@ -331,7 +334,7 @@ impl Job<'_> {
                 .await?
                 .is_ok()
         {
-            return Ok(true);
+            return Ok(());
         }
         // Its state matters more than its number, which the cluster may be unable to take.
         let waiting = awaiting::create(client, name, &spec, index, None).await?;
@@ -346,25 +349,20 @@ impl Job<'_> {
                 "warning: {name} does not get its number of replicas, {count}: {error}; see `coracle fsm place`"
             ));
         }
-        Ok(waiting.is_ok())
+        Ok(())
     }
 
     /// What a restore that has failed for good leaves to do. An fsm that it has created goes again, if nothing is lost by that.
-    async fn give_up(
-        &self,
-        client: &Client,
-        waits: bool,
-        error: ClientError,
-    ) -> Result<Failure, Failure> {
+    async fn give_up(&self, client: &Client, error: ClientError) -> Result<Failure, Failure> {
         let (name, failure) = (self.fsm, Failure::from(error));
-        if self.result == Step::Created && awaiting::remove_if_unused(client, name, waits).await? {
+        if self.result == Step::Created && awaiting::remove_if_awaiting(client, name).await? {
             return Ok(failure);
         }
         let awaits = is_awaiting(&client.exact().get_fsm(name).await?);
         Ok(failure.hint(&match awaits {
             true => format!("it still has no state; `coracle fsm remove {name}` frees its name"),
             false => format!(
-                "if a client has come between, `{} --replace` gives its commands up",
+                "it stays and serves, since a client may have come between: `{} --replace` gives its commands up",
                 self.choice()
             ),
         }))
@@ -387,7 +385,9 @@ impl Job<'_> {
         around.plugin_of(name, fsm.plugin()).await?;
         // First, so that the fsm waits for as short a time as may be.
         upload::bring(client, saved, self.saved, image).await?;
-        let waits = self.result == Step::Created && self.create(client, saved).await?;
+        if self.result == Step::Created {
+            self.create(client, saved).await?;
+        }
         let fresh = self.result != Step::Replaced;
         let restored = client.restore_sized(name, Restore { image, fresh }, fsm.chunks.bytes);
         let index = match progress::during(&format!("restoring {name}"), restored).await {
@@ -396,7 +396,7 @@ impl Job<'_> {
                 if fresh
                     && matches!(error.code(), Some(Code::RestoreFailed | Code::InitFailed)) =>
             {
-                return Err(self.give_up(client, waits, error).await?);
+                return Err(self.give_up(client, error).await?);
             }
             Err(error) if self.has_other_plugin => {
                 return Err(of_other_plugin(error, name, DigestHex(fsm.plugin().0)));

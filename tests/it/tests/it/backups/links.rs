@@ -241,6 +241,37 @@ fn without_a_cut_the_backup_fails_and_still_has_the_fsm_that_runs() {
 }
 
 #[test]
+fn an_fsm_that_does_not_answer_the_plan_stops_the_rest_of_its_cut() {
+    let old = banks(1, "teller");
+    old.create_fsm("alone", "kv", &[]);
+    ok(&old, "backup saved");
+    let mut new = Cluster::start(3);
+    let restore = format!("restore {}", old.folder().join("saved").display());
+    ok(&new, &format!("{restore} --fsm savings"));
+    ok(&new, "fsm place savings --node n3");
+    eventually("savings to have left", || {
+        let states = [1, 2].map(|it| {
+            new.run(new.client_of(&[it]).get_fsm("savings"))
+                .unwrap()
+                .state
+        });
+        (states == [coracle_client::FsmState::Elsewhere; 2])
+            .then_some(())
+            .ok_or_else(|| format!("{states:?}"))
+    });
+    new.stop(3);
+    new.wait_for_leader();
+
+    let told = refused(&new, &format!("--timeout 8s {restore}"));
+
+    has(&told, "left alone, since it is linked with savings");
+    let listed = new.run(new.client().list_fsms()).unwrap().fsms;
+    let mut names = Vec::from_iter(listed.iter().map(|it| it.name.as_str()));
+    names.sort_unstable();
+    assert_eq!(names, ["alone", "savings"], "{told}");
+}
+
+#[test]
 fn a_token_for_one_fsm_gets_no_other_in_a_cut() {
     let cluster = banks(1, "teller");
     let token = ok(
