@@ -407,6 +407,23 @@ fn many_tenants_have_an_fsm_each() {
 }
 
 #[test]
+fn the_plugin_of_a_forced_upgrade_that_has_failed_makes_room_for_another() {
+    let cluster = Cluster::start(1);
+    let shop = Tenant::create(&cluster, "shop", &[]);
+    cluster.coracle_ok(&["tenant", "quota", "shop", "plugins=2"]);
+    let orders = shop.fsm("orders");
+    shop.ok(&["apply", &orders, "put", "a", "1"]);
+    // `counter` cannot read the state of `kv`.
+    let (unfit, fit) = (plugin("counter"), plugin("kv-v2"));
+    let output = shop.run(&["upgrade", &orders, unfit.to_str().unwrap(), "--force"]);
+    assert_eq!(output.status.code(), Some(9), "{}", said(&output));
+
+    shop.ok(&["upgrade", &orders, fit.to_str().unwrap()]);
+
+    assert_eq!(shop.ok(&["query", &orders, "get", "a"]), "1");
+}
+
+#[test]
 fn a_tenant_reads_only_the_plugins_that_it_has_uploaded() {
     let cluster = Cluster::start(1);
     let shop = Tenant::create(&cluster, "shop", &[]);

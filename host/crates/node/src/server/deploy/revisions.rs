@@ -22,7 +22,7 @@ use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
-use crate::server::replicas::Replicas;
+use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
 use crate::server::rpc::{Failure, Why};
@@ -120,6 +120,49 @@ impl Revisions {
         }
     }
 
+    /// Passes the result of a change of plugin on. If it was refused, its plan is taken back, or the plugin would count as
+    /// used until the next upgrade, also in its tenant's quota.
+    pub(super) async fn end_plan(
+        &self,
+        (group, plugin): (GroupId, Digest),
+        changed: Result<Entered, Failure>,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let is_refused = matches!(&changed, Err(it) if it.outcome() == Outcome::NotApplied);
+        // The refusal is still to reach its client in time.
+        let until = halfway(deadline).min(Instant::now() + NOTE_TIMEOUT);
+        if is_refused && let Err(failure) = self.withdraw_plan(group, plugin, until).await {
+            warn!(%group, %plugin, %failure, "a plugin counts as used until the next upgrade of its fsm");
+        }
+        changed
+    }
+
+    /// No command of the directory ends a plan, but one for the plugin that runs comes to the same.
+    async fn withdraw_plan(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let _turn = self.turns.turn(group, deadline).await?;
+        self.replicas.confirm_lead(group, deadline).await?;
+        let runs = self.spec_of(group).ok_or(Why::NotHosted)?.plugin;
+        if runs == plugin || !self.is_planned(group, plugin) {
+            return Ok(());
+        }
+        let plan = DirectoryCommand::PlanUpgrade {
+            group,
+            plugin: runs,
+        };
+        self.router.prepare(plan, deadline).await
+    }
+
+    fn is_planned(&self, group: GroupId, plugin: Digest) -> bool {
+        let directory = self.known.directory();
+        let planned = directory.fsm_of(group).and_then(|it| it.1.planned);
+        planned == Some(plugin)
+    }
+
     /// What a group runs here, or is to run if it waits for its restore.
     pub(super) fn spec_of(&self, group: GroupId) -> Option<MachineSpec> {
         let status = self.known.worker(group)?;
@@ -175,6 +218,12 @@ impl Revisions {
         entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
+        // Its plan was made before its turn, so another change may have taken that back.
+        let plugin = revision.to;
+        if revision.from != plugin && !self.is_planned(group, plugin) {
+            let plan = DirectoryCommand::PlanUpgrade { group, plugin };
+            self.router.prepare(plan, deadline).await?;
+        }
         // Only a node that has seen the feature in use names an author.
         if revision.by == Author::Unknown && !self.known.directory().uses(Feature::History) {
             return self.replicas.host_entry(group, entry, deadline).await;

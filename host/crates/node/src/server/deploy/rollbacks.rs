@@ -320,11 +320,23 @@ impl Rollbacks {
         asked: request::RollBack,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        let (group, plugin, name) = (asked.group, asked.entry.plugin, asked.name.clone());
+        let (group, plugin) = (asked.group, asked.entry.plugin);
         self.replicas.check_leads(group)?;
         self.router
             .prepare(DirectoryCommand::PlanUpgrade { group, plugin }, deadline)
             .await?;
+        let changed = self.stage_and_enter(asked, deadline).await;
+        self.revisions
+            .end_plan((group, plugin), changed, deadline)
+            .await
+    }
+
+    async fn stage_and_enter(
+        self: &Arc<Self>,
+        asked: request::RollBack,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let (group, plugin, name) = (asked.group, asked.entry.plugin, asked.name.clone());
         self.library.stage_everywhere(plugin, deadline).await?;
         if let StateAfter::Replayed { image, after } = asked.entry.state {
             // Before a large file travels in vain.

@@ -207,7 +207,6 @@ impl Upgrades {
         // From now on it stays on every node that has it.
         let plan = DirectoryCommand::PlanUpgrade { group, plugin };
         self.router.prepare(plan, deadline).await?;
-        self.library.stage_everywhere(plugin, deadline).await?;
         let revisions = Arc::clone(&self.revisions);
         let upgrade = move |current: MachineSpec, seen, deadline| async move {
             let _held = held;
@@ -218,7 +217,14 @@ impl Upgrades {
             let entry = Body::Activate(MachineSpec { plugin, ..current });
             revisions.enter(group, revision, entry, deadline).await
         };
-        self.revisions.change(group, &name, deadline, upgrade).await
+        let staged = self.library.stage_everywhere(plugin, deadline).await;
+        let changed = match staged.map(drop) {
+            Ok(()) => self.revisions.change(group, &name, deadline, upgrade).await,
+            Err(failure) => Err(failure),
+        };
+        self.revisions
+            .end_plan((group, plugin), changed, deadline)
+            .await
     }
 
     /// Has an fsm go on under other limits from its next entry on; if it cannot, it keeps those it has.
