@@ -46,9 +46,11 @@ pub(super) struct Rollback {
 
 impl Rollback {
     pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
-        if !self.code {
-            warn_if_kept_elsewhere(client, &self.name).await;
-        }
+        let following = match !self.code && is_kept_elsewhere(client, &self.name).await {
+            true => Some(global.following_client().await?),
+            false => None,
+        };
+        let client = following.as_ref().unwrap_or(client);
         let way = match (self.code, self.replay) {
             (true, _) => Way::Code,
             (_, true) => Way::Replay,
@@ -114,22 +116,27 @@ impl Rollback {
     }
 }
 
-/// Says at once why a replay is going to wait. It is tried all the same, since the endpoint may be a load balancer.
-async fn warn_if_kept_elsewhere(client: &Client, fsm: &str) {
-    if client.endpoints().len() == 1
-        && let Ok(Ok(history)) = timeout(LOOK_TIMEOUT, client.stale_history(fsm)).await
+/// Whether the node that answers lacks the state for a replay, so that the other members must stand in.
+///
+/// It warns, since they may be out of reach. That is no reason to give up: the endpoint may be a load balancer.
+async fn is_kept_elsewhere(client: &Client, fsm: &str) -> bool {
+    if let Ok(Ok(history)) = timeout(LOOK_TIMEOUT, client.stale_history(fsm)).await
         && let Some(kept) = history.kept.filter(|it| !it.nodes.is_empty())
         && let Ok(Ok(status)) = timeout(LOOK_TIMEOUT, client.status()).await
         && !kept.nodes.contains(&status.node)
     {
-        let nodes = Vec::from_iter(kept.nodes.iter().map(|node| format!("n{node}")));
-        console::say(&format!(
-            "warning: n{} lacks the state from before the upgrade, so a replay there waits until its timeout: give \
-             --endpoint for {}, or use --code",
-            status.node,
-            nodes.join(" or ")
-        ));
+        if client.endpoints().len() == 1 {
+            let nodes = Vec::from_iter(kept.nodes.iter().map(|node| format!("n{node}")));
+            console::say(&format!(
+                "warning: n{} lacks the state from before the upgrade, so a replay looks for {}; if it only waits, give \
+                 that node's --endpoint, or use --code",
+                status.node,
+                nodes.join(" or ")
+            ));
+        }
+        return true;
     }
+    false
 }
 
 /// Shows a plan, and asks about its losses.

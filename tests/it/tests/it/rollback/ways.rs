@@ -83,6 +83,38 @@ fn a_kept_state_that_is_damaged_closes_the_replay_only_when_no_node_has_it_whole
 }
 
 #[test]
+fn a_replay_through_a_node_that_lacks_the_state_goes_on_to_one_that_has_it() {
+    let cluster = Cluster::start(2);
+    spoil(&cluster, "s");
+    history_when(&cluster, "s", |it| {
+        it.kept.as_ref().is_some_and(|kept| kept.nodes == [1, 2])
+    });
+    let kept = std::fs::read_dir(cluster.data(1).join("rollback")).unwrap();
+    for file in kept.map(|it| it.unwrap().path()).filter(|it| it.is_file()) {
+        let mut bytes = std::fs::read(&file).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        std::fs::write(file, bytes).unwrap();
+    }
+    eventually("n1 to give its file up", || {
+        let client = cluster.client_of(&[1, 2]);
+        let planned = cluster.run(client.plan_rollback("s", Way::Replay));
+        match cluster.run(client.stale_history("s")).unwrap().kept {
+            Some(kept) if kept.nodes == [2] => Ok(()),
+            other => Err(format!("{other:?} after {planned:?}")),
+        }
+    });
+
+    let line = format!(
+        "fsm rollback s --replay --yes --endpoint {}",
+        cluster.http(1)
+    );
+    expect(&cluster, &line, 0, &["n1 lacks the state"]);
+
+    assert_eq!(total(&cluster, "s"), 16);
+}
+
+#[test]
 fn no_refused_request_closes_a_way_through_any_node() {
     let cluster = Cluster::start(3);
     cluster.create_fsm("kv", "kv", &[]);
