@@ -24,7 +24,7 @@ type route struct{ sender, link, receiver string }
 
 const maxDeliveries = 10_000
 
-// NewNetwork makes one without links.
+// NewNetwork makes a network without links.
 func NewNetwork(t *testing.T, machines map[string]*Harness) *Network {
 	return &Network{Limit: maxDeliveries, t: t, machines: maps.Clone(machines)}
 }

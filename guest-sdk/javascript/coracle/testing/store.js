@@ -24,7 +24,7 @@ function below(rows, key) {
 }
 
 export class MemoryStore {
-  /** @type {Map<string, Row[]>} In the order of their keys. */
+  /** @type {Map<string, Row[]>} The rows of each table, in the order of their keys. */
   #tables = new Map();
   /** @type {(() => void)[]} */
   #undos = [];

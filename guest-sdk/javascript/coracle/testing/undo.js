@@ -57,8 +57,9 @@ function noted(object, reach) {
   };
 }
 
-/** @type {(object: object, reach: (value: unknown) => void) => (() => void) | undefined} No method of a subclass runs. */
+/** @type {(object: object, reach: (value: unknown) => void) => (() => void) | undefined} Notes what a built-in object holds. */
 function notedContents(object, reach) {
+  // The methods are taken from the prototypes, so that none of a subclass runs.
   if (object instanceof Map) {
     const entries = [...Map.prototype.entries.call(object)];
     for (const entry of entries) entry.forEach(reach);

@@ -34,9 +34,9 @@ class Part(NamedTuple):
     """Something that an object holds. One object may have several: a subclass of `dict` with attributes has two."""
 
     read: Callable[[Any], list[Any]]
-    # None if it cannot change.
+    # An immutable part has no `write`.
     write: Callable[[Any, list[Any]], None] | None = None
-    # Hashes may depend on attributes, so those come back first.
+    # Dicts and sets are restored last, because the hashes of their keys may depend on attributes.
     is_hashed: bool = False
 
 
@@ -65,7 +65,7 @@ def checkpoint(state: object) -> Callable[[], None]:
 
 
 def mapping(base: Any) -> Part:
-    """The methods are those of the base, since a subclass keeps the rest in its attributes."""
+    """The entries of a mapping. It uses the methods of the base, since a subclass keeps the rest in its attributes."""
 
     def write(value: Any, items: list[Any]) -> None:
         base.clear(value)
@@ -120,7 +120,7 @@ def write_attributes(value: Any, items: list[Any]) -> None:
 
 
 ATTRIBUTES = Part(lambda value: [*chain.from_iterable(vars(value).items())], write_attributes)
-# The first that fits counts.
+# A class gets the part of the first type here that it derives from.
 CONTENTS: dict[type, Part] = {
     OrderedDict: mapping(OrderedDict),
     dict: mapping(dict),
