@@ -369,10 +369,17 @@ impl Instance {
         self.store.set_fuel(fuel).map_err(host)
     }
 
-    /// The call that has just begun may change rows, and hand over the largest one whatever its replies may have.
+    /// The call that has just begun may change rows.
     fn allow_writes(&mut self) {
         if let Some(tables) = &mut self.store.data_mut().tables {
             tables.is_writable = true;
+        }
+        self.make_room_for_rows();
+    }
+
+    /// The call that has just begun may hand over the largest keys and rows, whatever its replies may have.
+    fn make_room_for_rows(&mut self) {
+        if self.store.data().tables.is_some() {
             let copied = self.store.hostcall_fuel().max(2 * MAX_VALUE_BYTES);
             self.store.set_hostcall_fuel(copied);
         }
@@ -462,6 +469,7 @@ impl Machine for Instance {
             ("query_fuel", query_fuel),
             self.limits().reply_bytes,
         )?;
+        self.make_room_for_rows();
         if self.guest.schema.is_some() {
             let data = self.store.data_mut();
             data.origin = Origin::of_clients(0, [data.caller.as_deref()]);
@@ -473,6 +481,14 @@ impl Machine for Instance {
                 .insert(self.functions.query.typed(&self.store).map_err(host)?),
         };
         let (answer,) = self.finish(|store| query.call(store, (request.to_vec(),)))?;
+        // The engine has held the answer to the limit only if there are no tables.
+        let (Ok(reply) | Err(reply)) = &answer;
+        let (bytes, limit) = (reply.len() as u64, self.limits().reply_bytes);
+        if bytes > limit {
+            self.poisoned = true;
+            let error = FrameError::TooLarge { bytes, limit };
+            return Err(bad_outcomes(&error, self.limits()));
+        }
         let left = self.store.get_fuel().map_err(host)?;
         self.fuel_used += query_fuel.saturating_sub(left);
         Ok(match answer {

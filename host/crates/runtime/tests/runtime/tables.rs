@@ -242,6 +242,31 @@ fn the_largest_row_fits_however_small_replies_must_be() {
 }
 
 #[test]
+fn reply_bytes_limits_the_answer_of_a_query_and_not_the_keys_that_it_reads() {
+    on_guest_stack(|| {
+        let spec = limited(|it| it.reply_bytes = 100);
+        let (name, key) = ("n".repeat(MAX_NAME_BYTES), "k".repeat(MAX_KEY_BYTES));
+        let mut live = begin(&spec);
+        done(&mut live, &put(&name, &key));
+        let get = format!(r#"get {{"table":"{name}","key":"{key}"}}"#);
+        let found = live.query(&ENVIRONMENT, get.as_bytes()).unwrap();
+        assert!(matches!(found, Reply::Ok(bytes) if bytes[..] == br#""v""#[..]));
+
+        let keys = format!(
+            r#"keys {{"table":"{name}","start":"{key}","end":"{key}z","reverse":false,"most":1}}"#
+        );
+        let Err(Fault::Failed { class, detail }) = live.query(&ENVIRONMENT, keys.as_bytes()) else {
+            panic!("the long answer has not failed");
+        };
+        let limit = HitLimit::new(&spec.limits, "reply_bytes", Some(MAX_KEY_BYTES as u64 + 4));
+        assert_eq!(
+            (class, detail.limit),
+            (FailureClass::BadResult, Some(limit))
+        );
+    });
+}
+
+#[test]
 fn clearing_the_last_table_gives_its_memory_back() {
     on_guest_stack(|| {
         // No other test uses this engine's memory, and without a store all rows stay in it.
