@@ -145,6 +145,19 @@ class Careless:
         MISTAKES[mistake][0]()
 
 
+@machine
+class Alarm:
+    rings: int = 0
+
+    @command
+    def wind(self) -> None:
+        after(60, self.ring, 2)
+
+    @timer
+    def ring(self, times: int) -> None:
+        self.rings += times
+
+
 class Harnesses(unittest.TestCase):
     def test_what_fails_in_a_plugin_is_a_trap_and_works_in_the_test_itself(self):
         careless = Harness(Careless)
@@ -233,6 +246,27 @@ class Harnesses(unittest.TestCase):
         for each in both:
             each.advance(0)
         self.assertEqual([each.state.ticks for each in both], [0, 1])
+
+    def test_a_timer_whose_method_is_gone_or_changed_is_dormant_until_it_fits_again(self) -> None:
+        @machine
+        class Gone(Alarm):
+            @query
+            def ring(self) -> None: ...
+
+        @machine
+        class Changed(Alarm):
+            @timer
+            def ring(self, tune: str) -> None: ...
+
+        alarm = Harness(Alarm)
+        alarm.wind()
+        for cls in Gone, Changed:
+            later = upgraded(alarm, cls)
+            self.assertRaisesRegex(Trap, "timer ring does not fit", later.advance, 60)
+            self.assertEqual([each.dormant for each in later.timers], [True])
+            mended = upgraded(later, Alarm)
+            mended.advance(0)
+            self.assertEqual((mended.state.rings, mended.timers), (2, []))
 
     def test_with_one_apply_a_bug_is_undone_and_a_refusal_is_not(self):
         total = Harness(Sum)

@@ -165,8 +165,12 @@ class Harness(Generic[M]):
     def _ring(self, timer: Pending) -> None:
         name, _, arguments = timer.command.partition(b" ")
         try:
-            self._run(self._methods[name.decode()], arguments, timer)
-        except (Refused, Wait, BadCall, Trap) as error:
+            self._run(self._find(name.decode(), "method for timers", COMMAND, TIMER), arguments, timer)
+        except BadCall as wrong:
+            # An upgrade has dropped the method, or changed its parameters.
+            self._timers.keep_dormant(timer)
+            raise Trap(f"the timer {name.decode()} does not fit the machine: {wrong}") from wrong
+        except (Refused, Wait, Trap) as error:
             if isinstance(error, Trap) or is_answer(timer.command):
                 self._timers.keep_dormant(timer)
             raise
@@ -283,9 +287,6 @@ def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
         if name not in new._methods or new._methods[name].kind != TIMER:
             raise Refused(f"an answer is due to {name}: keep that `@timer` in {machine.__name__}")
     new._timers.revive()
-    for timer in new.timers:
-        if timer.method not in new._methods or new._methods[timer.method].kind == QUERY:
-            raise Refused(f"a timer is set for {timer.method}: keep that method in {machine.__name__}")
     try:
         with harness._hosted(None):
             harness.state.snapshot(file)
