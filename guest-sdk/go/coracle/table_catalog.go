@@ -16,6 +16,8 @@ import (
 const (
 	catalogTable = ".catalog"
 	sdkName      = "go"
+	// sdkWithInstants marks an index that spells its times in their order, so that any other SDK fills it anew.
+	sdkWithInstants = "go-2"
 	// Each end of a table is tried up to the row that reaches either of these.
 	sampledRows, sampledBytes = 100, 64 << 10
 )
@@ -73,7 +75,7 @@ func (t *table) stateOf(x *tableIndex) string {
 }
 
 func (t *table) setState(x *tableIndex, now indexRecord) {
-	now.Unique, now.Version, now.SDK, now.Defaults = x.unique, t.version, sdkName, t.catalog.Indexes[x.name].Defaults
+	now.Unique, now.Version, now.SDK, now.Defaults = x.unique, t.version, x.sdk, t.catalog.Indexes[x.name].Defaults
 	t.catalog.Indexes[x.name] = now
 	t.writeCatalog()
 }
@@ -153,6 +155,10 @@ func (t *table) takeOver(old catalogEntry, used []uint32) {
 // takeOverIndex clears an index unless this build would make the same entries.
 func (t *table) takeOverIndex(x *tableIndex, old catalogEntry, used []uint32) indexRecord {
 	former, defaults := old.Indexes[x.name], map[string]string{}
+	if x.sdk = sdkName; slices.ContainsFunc(x.fields, holdsTime) {
+		x.sdk = sdkWithInstants
+	}
+	isOwn := former.SDK == sdkName || former.SDK == x.sdk
 	isKept := former.State != indexFailed && former.Unique == x.unique && former.Version == t.version
 	for _, number := range slices.Sorted(maps.Keys(t.catalog.Layouts)) {
 		shape, isCurrent := t.catalog.Layouts[number].shape(), t.versions[number] == t.version
@@ -161,15 +167,19 @@ func (t *table) takeOverIndex(x *tableIndex, old catalogEntry, used []uint32) in
 				defaults[f.name] = string(appendValue(nil, f.plan, f.plan.fresh()))
 				isKept = isKept && defaults[f.name] == cmp.Or(former.Defaults[f.name], "null")
 			}
-			isKept = isKept && (former.SDK == sdkName || !slices.Contains(used, number) || isCurrent && hasPlainField(shape, f.name))
+			isKept = isKept && (isOwn || !slices.Contains(used, number) || isCurrent && hasPlainField(shape, f.name))
 		}
 	}
 	if isKept {
-		former.SDK = sdkName
+		if isOwn {
+			// Filling an index of an earlier SDK anew would keep its readers out, so it keeps its spelling of times.
+			x.sdk = former.SDK
+		}
+		former.SDK = x.sdk
 		return former
 	}
 	t.db.clear(x.table)
-	made := indexRecord{Unique: x.unique, Version: t.version, SDK: sdkName, Defaults: defaults, State: indexFilling}
+	made := indexRecord{Unique: x.unique, Version: t.version, SDK: x.sdk, Defaults: defaults, State: indexFilling}
 	if len(used) == 0 {
 		made.State = indexReady
 	}

@@ -30,6 +30,26 @@ type tableIndex struct {
 	fields   []*field
 	// kinds has "" for a field whose type does not tell.
 	kinds []string
+	// sdk is that of its record in the catalog, and tells how it spells times.
+	sdk string
+}
+
+func holdsTime(f *field) bool {
+	p := f.plan
+	for p.kind == kindPointer {
+		p = p.elem
+	}
+	return p.kind == kindTime
+}
+
+// appendPart adds the part for a value of one of its fields, or returns nil if that makes none.
+func (x *tableIndex) appendPart(list []byte, f *field, p *plan, at unsafe.Pointer) []byte {
+	if x.sdk == sdkWithInstants && holdsTime(f) {
+		if instant, isTime := instantAt(p, at); isTime {
+			return appendTextPart(list, stringPart, spellInstant(instant))
+		}
+	}
+	return appendFieldPart(list, p, at)
 }
 
 func (t *table) indexNamed(name string) *tableIndex {
@@ -50,7 +70,7 @@ func (x *tableIndex) entry(key string, row unsafe.Pointer) (string, *fault) {
 	}
 	var list []byte
 	for _, f := range x.fields {
-		if list = appendFieldPart(list, f.plan, unsafe.Add(row, f.offset)); list == nil {
+		if list = x.appendPart(list, f, f.plan, unsafe.Add(row, f.offset)); list == nil {
 			return "", faultf("the index `%s` cannot have `%s` of the row %s; want a string, an integer of 64 bits, a bool or null",
 				x.table, f.name, showKey(key))
 		}

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+	"time"
 	"unsafe"
 )
 
@@ -119,6 +120,34 @@ func appendFieldPart(list []byte, p *plan, at unsafe.Pointer) []byte {
 		return appendPart(list, reflect.ValueOf(number))
 	}
 	return nil
+}
+
+// instantAt reads a time, or the text of one.
+func instantAt(p *plan, at unsafe.Pointer) (instant time.Time, isTime bool) {
+	switch {
+	case p.kind == kindPointer && target(at) != nil:
+		return instantAt(p.elem, target(at))
+	case p.kind == kindTime:
+		return *(*time.Time)(at), true
+	case p.kind == kindString:
+		instant, err := time.Parse(time.RFC3339, *(*string)(at))
+		return instant, err == nil
+	}
+	return time.Time{}, false
+}
+
+// spellInstant gives a text that is the same in all zones, and sorts as its time does.
+func spellInstant(instant time.Time) string {
+	// A year has at most 12 digits. A minus sorts before all digits, and a colon behind them.
+	const yearsBack, rest = 1_000_000_000_000, "-01-02T15:04:05.000000000Z"
+	instant = instant.UTC()
+	switch year := int64(instant.Year()); {
+	case year < 0:
+		return fmt.Sprintf("-%012d%s", yearsBack+year, instant.Format(rest))
+	case year > 9999:
+		return fmt.Sprintf(":%012d%s", year, instant.Format(rest))
+	}
+	return instant.Format("2006" + rest)
 }
 
 // cutPart reads the first part of a key. Null, and what is no part, give nil.

@@ -50,7 +50,7 @@ func (x *tableIndex) partFor(at int, value any) []byte {
 	}
 	given := newVariable(reflect.TypeOf(value))
 	given.value.Set(reflect.ValueOf(value))
-	part := appendFieldPart(nil, given.plan, given.at)
+	part := x.appendPart(nil, x.fields[at], given.plan, given.at)
 	if read, _ := cutPart(view(part)); part == nil || read != nil && x.kinds[at] != "" && x.kinds[at] != partKind(reflect.TypeOf(read)) {
 		panic(fmt.Sprintf("the index `%s` has no %T for `%s`; give a %s", x.table, value, x.fields[at].name, x.fields[at].plan.name))
 	}

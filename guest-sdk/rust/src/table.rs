@@ -3,6 +3,7 @@
 pub(crate) mod catalog; // what is stored about a table
 pub(crate) mod fields; // the tables of a machine
 mod index; // entries of indexes, and their filling
+mod instant; // times as ordered texts
 mod key; // keys as ordered bytes
 mod open; // a table without its types
 mod restore; // takes over the rows of the plugin before

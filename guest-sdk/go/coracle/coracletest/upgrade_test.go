@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 )
 
 type plain[K, V any] struct{ Rows coracle.Table[K, V] }
@@ -144,6 +145,57 @@ func TestAnIndexFillsWhileCommandsWrite(t *testing.T) {
 	same(t, []int{int(h.world.Store.Count("Rows.N")), len(h.Timers())}, []int{499, 0})
 	h.must(h.Upgrade(serving[plain[int, dollars]]()))
 	same(t, int(h.world.Store.Count("Rows.N")), 0)
+}
+
+type timed struct{ N *time.Time }
+
+func (*timed) Migrate(*coracle.Old) error { return nil }
+
+var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
+
+func TestAnIndexOrdersTimesAsInstants(t *testing.T) {
+	east := time.FixedZone("", 5*3600)
+	times := []time.Time{
+		noon.AddDate(-2040, 0, 0), noon.AddDate(-2030, 0, 0), noon.Add(-time.Hour).In(east), noon,
+		noon.Add(time.Second / 2), noon.Add(time.Second/2 + 1), noon.AddDate(8000, 0, 0),
+	}
+	type once struct {
+		Rows coracle.Table[int, timed] `unique:"N"`
+	}
+	h := withRows(t, len(times), func(n int) timed { return timed{&times[n]} })
+	h.must(h.Upgrade(serving[once]()))
+	h.Advance(0)
+	h.Restore()
+	same(t, h.world.Store.Writes, 0)
+	elsewhere := noon.In(east)
+	change(h, func(s *once) {
+		s.Rows.Put(7, timed{})
+		same(t, keysOf(s.Rows.By("N")), []int{7, 0, 1, 2, 3, 4, 5, 6})
+		same(t, keysOf(s.Rows.By("N").From(elsewhere).Below("2027")), []int{3, 4, 5})
+		same(t, keysOf(s.Rows.By("N", "2026-01-01T13:00:00+01:00")), []int{3})
+	})
+	failsWith(t, try(h, "do", func(s *once) { s.Rows.Put(8, timed{&elsewhere}) }), "is unique")
+}
+
+func TestAnIndexOfTimesAsTextsStaysUntilItIsFilledAnew(t *testing.T) {
+	h, later := New(t, serving[indexed[timed]]()), noon.Add(time.Second/2)
+	change(h, func(s *indexed[timed]) { s.Rows.Put(1, timed{&noon}) })
+	// This is what an earlier SDK has left.
+	store := h.world.Store
+	store.Begin(true)
+	store.Put(".catalog", "Rows", 0, bytes.Replace(store.Get(".catalog", "Rows")[4:], []byte(`"go-2"`), []byte(`"go"`), 1))
+	store.Clear("Rows.N")
+	store.Put("Rows.N", "\x072026-01-01T12:00:00Z\x00\x01\x05\x00\x00\x00\x00\x00\x00\x00\x01", 0, nil)
+	h.Restore()
+	same(t, h.world.Store.Writes, 0)
+	change(h, func(s *indexed[timed]) {
+		s.Rows.Put(2, timed{&later})
+		same(t, keysOf(s.Rows.By("N", noon)), []int{1})
+		same(t, keysOf(s.Rows.By("N")), []int{2, 1})
+	})
+	h.must(h.Upgrade(serving[second[timed]]()))
+	h.Advance(0)
+	change(h, func(s *second[timed]) { same(t, keysOf(s.Rows.By("N")), []int{1, 2}) })
 }
 
 func TestLargeRowsComeInSmallSlices(t *testing.T) {

@@ -10,6 +10,8 @@ use crate::store;
 
 pub(crate) const CATALOG: &str = ".catalog";
 pub(super) const SDK: &str = "rust";
+/// Marks an index that spells its times in their order, so that any other SDK fills it anew.
+pub(super) const SDK_WITH_INSTANTS: &str = "rust-2";
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

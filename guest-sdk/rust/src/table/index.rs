@@ -2,10 +2,10 @@
 
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 
-use super::catalog::{Progress, State};
+use super::catalog::{Progress, SDK_WITH_INSTANTS, State};
 use super::fields::Typed;
-use super::key;
 use super::open::Open;
+use super::{instant, key};
 use crate::store::Row;
 use crate::{Environment, Level, Value, state, store};
 
@@ -34,6 +34,11 @@ pub(super) fn parsed(json: &[u8]) -> Result<Value, String> {
     state::read_row(json).map_err(|it| it.to_string())
 }
 
+pub(super) fn holds_time(open: &Open, field: &str) -> bool {
+    let shape = &open.declared.row["properties"][field];
+    shape["format"] == "date-time" || shape["anyOf"][0]["format"] == "date-time"
+}
+
 impl Index {
     pub(super) fn new(fields: &[&'static str], is_unique: bool) -> Self {
         let fields = Vec::from_iter(fields.iter().map(|it| it.trim_start_matches("r#")));
@@ -58,7 +63,7 @@ impl Index {
     pub(super) fn misses(&self, open: &Open, key: &[u8], json: &[u8]) -> bool {
         self.is_filled_to(open, key)
             && !parsed(json)
-                .and_then(|row| self.entry(key, &row))
+                .and_then(|row| self.entry(open, key, &row))
                 .is_ok_and(|it| store::get(&self.table(open.name), &it.key).is_some())
     }
 
@@ -72,11 +77,38 @@ impl Index {
     }
 
     /// The entry that a stored row has for this plugin.
-    pub(super) fn stored_entry(&self, table: &dyn Typed, row: &Row) -> Result<IndexEntry, String> {
-        self.entry(&row.key, &parsed(&table.renewed(row)?)?)
+    pub(super) fn stored_entry(
+        &self,
+        table: &dyn Typed,
+        open: &Open,
+        row: &Row,
+    ) -> Result<IndexEntry, String> {
+        self.entry(open, &row.key, &parsed(&table.renewed(row)?)?)
     }
 
-    pub(super) fn entry(&self, key: &[u8], row: &Value) -> Result<IndexEntry, String> {
+    /// Encodes the parts of an entry or a bound, of which the first is for the field number `from`.
+    pub(super) fn encode(
+        &self,
+        open: &Open,
+        parts: &[Value],
+        from: usize,
+    ) -> Result<Vec<u8>, String> {
+        if open.entry.borrow().indexes[&self.name].sdk != SDK_WITH_INSTANTS {
+            return key::encode(parts);
+        }
+        let mut parts = parts.to_vec();
+        for (part, field) in parts.iter_mut().zip(self.fields.iter().skip(from)) {
+            if let Value::Text(text) = part
+                && holds_time(open, field)
+                && let Some(spelled) = instant::spelled(text)
+            {
+                *text = spelled;
+            }
+        }
+        key::encode(&parts)
+    }
+
+    pub(super) fn entry(&self, open: &Open, key: &[u8], row: &Value) -> Result<IndexEntry, String> {
         let named = |why| {
             format!(
                 "the row {} does not fit the index `{}`: {why}",
@@ -89,7 +121,7 @@ impl Index {
             part => Ok(part.cloned().unwrap_or_default()),
         };
         let parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
-        let values = key::encode(&parts).map_err(named)?;
+        let values = self.encode(open, &parts, 0).map_err(named)?;
         Ok(IndexEntry {
             key: key::limited([&values, key].concat()).map_err(named)?,
             claim: (self.is_unique && !parts.contains(&Value::Null)).then_some(values),
@@ -145,9 +177,9 @@ fn add_entries(table: &dyn Typed, open: &Open, index: &Index) -> Result<Option<V
         .zip(1..)
     {
         let json = table.renewed(&row)?;
-        let entry = index.entry(&row.key, &parsed(&json)?)?;
+        let entry = index.entry(open, &row.key, &parsed(&json)?)?;
         if done <= REREAD_ROWS && row.version != open.layout {
-            if index.stored_entry(table, &row)? != entry {
+            if index.stored_entry(table, open, &row)? != entry {
                 let key = key::shown(&row.key);
                 return Err(format!(
                     "the row {key} gives another value each time it is read, by a fault of a default or the migration"

@@ -140,8 +140,13 @@ impl Open {
         let after = after.map(parsed).transpose()?;
         for (number, index) in self.maintained() {
             // An old row that does not fit the index has no entry in it.
-            let old = before.as_ref().and_then(|it| index.entry(key, it).ok());
-            let new = after.as_ref().map(|it| index.entry(key, it)).transpose()?;
+            let old = before
+                .as_ref()
+                .and_then(|it| index.entry(self, key, it).ok());
+            let new = after
+                .as_ref()
+                .map(|it| index.entry(self, key, it))
+                .transpose()?;
             if old == new {
                 continue;
             }

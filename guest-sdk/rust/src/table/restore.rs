@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::catalog::{CATALOG, Entry, Layout, Progress, SDK, State};
+use super::catalog::{CATALOG, Entry, Layout, Progress, SDK, SDK_WITH_INSTANTS, State};
 use super::fields::{Declared, Typed};
-use super::index::{Index, parsed};
+use super::index::{Index, holds_time, parsed};
 use super::key::{self, Keys};
 use super::open::Open;
 use super::scan::Pages;
@@ -231,14 +231,18 @@ fn take_over_index(
             }
         }
     }
+    let has_times = index.fields.iter().any(|it| holds_time(open, it));
+    let sdk = if has_times { SDK_WITH_INSTANTS } else { SDK };
     let kept = old.indexes.get(&index.name).filter(|it| {
         let before = |field| it.defaults.get(field).map_or("null", String::as_str);
         (it.unique, it.version) == (index.is_unique, version)
             && it.state != State::Failed
-            && (it.sdk == SDK || is_plain)
+            && (it.sdk == SDK || it.sdk == sdk || is_plain)
             && defaults.iter().all(|(field, now)| before(field) == now)
     });
-    let sdk = SDK.to_owned();
+    // Filling an index of an earlier SDK anew would keep its readers out, so it keeps its spelling of times.
+    let is_earlier = kept.is_some_and(|it| it.sdk == SDK);
+    let sdk = if is_earlier { SDK } else { sdk }.to_owned();
     if let Some(kept) = kept.cloned() {
         return Progress { sdk, ..kept };
     }

@@ -198,7 +198,7 @@ impl Cursor {
                 if row.version != open.layout {
                     if self.converted.is_multiple_of(CHECK_INTERVAL_ROWS)
                         && index
-                            .stored_entry(table, &row)
+                            .stored_entry(table, open, &row)
                             .is_ok_and(|it| it.key != found.key)
                     {
                         open.or_refuse::<()>(Err(index.wrong_entry(open, key)));
@@ -245,10 +245,15 @@ impl Range {
             sure(key::parts(bound, &kinds[from..]).map_err(|it| open.named(it)))
         };
         let values = self.values.as_ref().map_or(&[][..], |it| parts(it, 0));
-        let base = key::encode(values)?;
+        let encode = |parts: &[Value], from: usize| match index {
+            Some(index) => index.encode(open, parts, from),
+            None => key::encode(parts),
+        };
+        let base = encode(values, 0)?;
         let (mut start, mut end) = (base.clone(), key::above(&base));
         for (bound, value) in &self.bounds {
-            let at = [base.clone(), key::encode(parts(value, values.len()))?].concat();
+            let rest = encode(parts(value, values.len()), values.len())?;
+            let at = [base.clone(), rest].concat();
             match bound {
                 Bound::Start => start = start.max(at),
                 Bound::After if !self.is_reversed => start = start.max(key::above(&at)),

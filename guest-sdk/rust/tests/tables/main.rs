@@ -3,6 +3,7 @@
 mod calls; // limits, refusals and misuse
 mod keys; // the bytes that all SDKs share
 mod model; // random commands beside a plain map
+mod times; // their order in an index
 mod upgrades; // restore, migration and new indexes
 
 #[path = "../../templates/shop.rs"]

@@ -59,7 +59,8 @@ pub(crate) const RUST: Language = Language {
         "guest/methods.rs" "json/arguments.rs" "methods.rs" "methods/call.rs" "methods/context.rs" "methods/dispatch.rs"
         "methods/macros.rs" "methods/refusal.rs" "methods/schema.rs" "methods/shape.rs" "methods/test_host.rs"
         "methods/known.rs" "store.rs" "store/imported.rs" "store/memory.rs" "table.rs" "table/catalog.rs"
-        "table/fields.rs" "table/index.rs" "table/key.rs" "table/open.rs" "table/restore.rs" "table/scan.rs" "table/types.rs"
+        "table/fields.rs" "table/index.rs" "table/instant.rs" "table/key.rs" "table/open.rs" "table/restore.rs"
+        "table/scan.rs" "table/types.rs"
         "methods/timer.rs" "methods/trace.rs" "methods/native.rs" "testing.rs" "testing/exports.rs" "testing/timers.rs"
         "messages.rs" "testing/network.rs" "testing/queues.rs"
     ),

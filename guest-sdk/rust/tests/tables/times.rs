@@ -1,0 +1,123 @@
+//! Times in an index.
+
+use coracle_guest::table::OldRow;
+use coracle_guest::testing::Harness;
+use coracle_guest::{Error, Table, methods, store};
+use serde::{Deserialize, Serialize};
+
+use crate::refused;
+
+/// The SDK knows that crate's type by its name.
+mod chrono {
+    use serde::de::{Deserialize, Deserializer, Error, Visitor};
+
+    #[derive(serde::Serialize)]
+    pub(super) struct DateTime(String);
+
+    impl Visitor<'_> for DateTime {
+        type Value = Self;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("a time")
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
+            Ok(Self(text.to_owned()))
+        }
+    }
+
+    impl<'de> Deserialize<'de> for DateTime {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            from.deserialize_str(Self(String::new()))
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Visit {
+    at: Option<chrono::DateTime>,
+}
+
+methods! {
+    struct Diary {
+        #[unique(at)]
+        visits: Table<u32, Visit>,
+    }
+
+    impl Diary {
+        #[command]
+        fn add(&mut self, id: u32, at: Option<chrono::DateTime>) {
+            self.visits.insert(id, Visit { at });
+        }
+
+        /// Makes the catalog say what an earlier SDK would.
+        #[command]
+        fn age(&mut self) {
+            let entry = store::get(".catalog", b"visits").expect("the table has an entry");
+            let json = String::from_utf8_lossy(&entry.value).replace("rust-2", "rust");
+            store::put(".catalog", b"visits", 0, json.as_bytes());
+        }
+    }
+}
+
+fn unchanged(_: u32, row: OldRow<'_>) -> Result<Visit, Error> {
+    row.read()
+}
+
+methods! {
+    struct NextDiary {
+        #[unique(at)]
+        #[version(2, unchanged)]
+        visits: Table<u32, Visit>,
+    }
+
+    impl NextDiary {}
+}
+
+fn in_order(visits: &Table<u32, Visit>) -> Vec<u32> {
+    visits.iter().index("at").map(|it| it.0).collect()
+}
+
+#[test]
+fn an_index_orders_times_as_instants() {
+    let mut diary = Harness::<Diary>::new();
+    let times = [
+        None,
+        Some("-0014-01-01T00:00:00Z"),
+        Some("-0004-01-01T00:00:00Z"),
+        Some("2024-01-01T01:00:00+05:00"),
+        Some("2023-12-31T21:00:00Z"),
+        Some("2024-02-28T23:00:00-01:00"),
+        Some("2024-02-29T00:00:00.500Z"),
+        Some("+10026-01-01T00:00:00Z"),
+    ];
+    for visit in times.into_iter().enumerate() {
+        diary.call("add", visit).unwrap();
+    }
+    refused(diary.call("add", (8, "2024-02-29T00:00:00Z")), "is unique");
+    let diary = diary.upgrade::<Diary>().unwrap();
+    let visits = &diary.state().visits;
+    assert_eq!(in_order(visits), [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert!(
+        visits
+            .by("at", "2023-12-31T20:00:00Z")
+            .map(|it| it.0)
+            .eq([3])
+    );
+    let range = visits.iter().index("at").start("2024-02-29T03:00:00+03:00");
+    assert!(range.end("2025").map(|it| it.0).eq([5, 6]));
+}
+
+#[test]
+fn an_index_of_times_as_texts_stays_until_it_is_filled_anew() {
+    let mut diary = Harness::<Diary>::new();
+    diary.call("age", ()).unwrap();
+    let mut diary = diary.upgrade::<Diary>().unwrap();
+    diary.call("add", (1, "2026-01-01T12:00:00Z")).unwrap();
+    diary.call("add", (2, "2026-01-01T12:00:00.500Z")).unwrap();
+    let diary = diary.upgrade::<Diary>().unwrap();
+    assert_eq!(in_order(&diary.state().visits), [2, 1]);
+    let mut diary = diary.upgrade::<NextDiary>().unwrap();
+    diary.advance(0).unwrap();
+    assert_eq!(in_order(&diary.state().visits), [1, 2]);
+}
