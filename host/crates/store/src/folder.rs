@@ -179,18 +179,23 @@ impl Folder {
         live: Arc<Live>,
     ) -> Result<Arc<Version>, StoreError> {
         let version = Arc::new(Version::of(&self.lsm, live).map_err(failed)?);
-        self.read_back(version.tables())?;
-        let present: BTreeSet<_> = version.tables().map(Table::id).collect();
-        locked(&self.trusted).retain(|id| present.contains(id));
         versions.retain(|it| it.strong_count() > 0);
         versions.push(Arc::downgrade(&version));
+        let used = Vec::from_iter(versions.iter().filter_map(Weak::upgrade));
+        let tables = used.iter().flat_map(|it| it.tables());
+        let ids: BTreeSet<_> = tables.map(Table::id).collect();
+        locked(&self.trusted).retain(|id| ids.contains(id));
         Ok(version)
     }
 
     /// Compares each new file with its checksum, before a snapshot can link it and the log is shortened.
     ///
     /// After a short write, as on a nearly full disk, the library counts the rest of the bytes twice in the checksum.
-    fn read_back<'a>(&self, tables: impl Iterator<Item = &'a Table>) -> Result<(), StoreError> {
+    /// A flush leaves this to the next merge or snapshot, since its version may have all that a merge has just written.
+    pub(crate) fn read_back<'a>(
+        &self,
+        tables: impl Iterator<Item = &'a Table>,
+    ) -> Result<(), StoreError> {
         for table in tables {
             if locked(&self.trusted).contains(&table.id()) {
                 continue;
@@ -251,7 +256,7 @@ impl Folder {
         };
         let before = self.lsm.current_version().id();
         let merged = self.compact(&live);
-        // Here, so that flushes do not wait for it.
+        // Before `writing` is taken, so that flushes do not wait for it.
         let read_back = self.read_back(self.lsm.current_version().iter_tables());
         let mut versions = locked(&self.writing);
         let Some(slot) = newest() else {

@@ -58,6 +58,7 @@ impl Tree for DiskTree {
     fn files(&self) -> Result<TreeFiles, StoreError> {
         self.check()?;
         let version = self.version();
+        self.folder.read_back(version.tables())?;
         Ok(TreeFiles {
             manifest: version.manifest(),
             files: version.files()?,

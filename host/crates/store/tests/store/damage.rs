@@ -115,9 +115,9 @@ fn a_merge_makes_no_sound_file_of_damaged_rows() {
 }
 
 /// The library miscounts a checksum after a short write. Here the bytes change instead, while the file is being written.
-#[test]
-fn a_new_file_that_differs_from_its_checksum_is_given_to_no_snapshot() {
+fn before_a_spoiled_flush(merges_in_background: bool) -> (Fixture, Rows) {
     let fixture = Fixture::with(8 << 20, |options| {
+        options.merges_in_background = merges_in_background;
         let root = options.folder.clone();
         options.room = Arc::new(move |_| {
             for folder in fs::read_dir(&root)? {
@@ -135,6 +135,21 @@ fn a_new_file_that_differs_from_its_checksum_is_given_to_no_snapshot() {
     put(&mut rows, "t", [0], b"small");
     rows.flush().unwrap();
     put(&mut rows, "t", 1..5, &vec![1; 600_000]);
+    (fixture, rows)
+}
+
+#[test]
+fn a_flush_does_not_wait_for_a_file_to_be_read_back_but_a_snapshot_does() {
+    let (_fixture, mut rows) = before_a_spoiled_flush(true);
+    rows.flush().unwrap();
+    let error = rows.linked().err();
+    assert!(matches!(error, Some(StoreError::Damaged(_))), "{error:?}");
+    rows.check().unwrap_err();
+}
+
+#[test]
+fn a_new_file_that_differs_from_its_checksum_is_given_to_no_snapshot() {
+    let (_fixture, mut rows) = before_a_spoiled_flush(false);
     let error = rows.flush().unwrap_err();
     assert!(
         matches!(&error, StoreError::Damaged(it) if it.contains("checksum")),
