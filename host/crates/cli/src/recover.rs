@@ -258,9 +258,14 @@ fn closing(report: &Report) -> String {
     if !report.written {
         return "nothing was written; add --yes to do it".to_owned();
     }
+    // Last, and also beside JSON: no alert fires for a schedule that has ended.
+    let backups = match report.backups {
+        Some(_) => "\nwarning: no backups are taken until you run `coracle backup schedule` again",
+        None => "",
+    };
     format!(
         "recovered: start {} with `coracle start`; other nodes join with a new ticket \
-         (`coracle ticket create`)",
+         (`coracle ticket create`){backups}",
         names(&report.survivors)
     )
 }
