@@ -171,8 +171,9 @@ func (t *table) takeOverIndex(x *tableIndex, old catalogEntry, used []uint32) in
 		}
 	}
 	if isKept {
-		if isOwn {
-			// Filling an index of an earlier SDK anew would keep its readers out, so it keeps its spelling of times.
+		// Filling an index of an earlier SDK anew would keep its readers out, so it keeps its spelling of times. An empty one
+		// changes that with the type of the rows, and no sooner, for a restore by the same build must change nothing.
+		if _, isSameType := old.Layouts[t.layout]; isOwn && (len(used) > 0 || isSameType) {
 			x.sdk = former.SDK
 		}
 		former.SDK = x.sdk

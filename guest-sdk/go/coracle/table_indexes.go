@@ -39,7 +39,7 @@ func holdsTime(f *field) bool {
 	for p.kind == kindPointer {
 		p = p.elem
 	}
-	return p.kind == kindTime
+	return p.isPlainTime()
 }
 
 // appendPart adds the part for a value of one of its fields, or returns nil if that makes none.

@@ -122,18 +122,24 @@ func appendFieldPart(list []byte, p *plan, at unsafe.Pointer) []byte {
 	return nil
 }
 
-// instantAt reads a time, or the text of one.
+// isPlainTime is false for a time with methods of its own, which may save less than its instant.
+func (p *plan) isPlainTime() bool { return p.kind == kindTime && p.methods == (methods{}) }
+
+// instantAt reads a time, or whatever is written as one.
 func instantAt(p *plan, at unsafe.Pointer) (instant time.Time, isTime bool) {
 	switch {
 	case p.kind == kindPointer && target(at) != nil:
 		return instantAt(p.elem, target(at))
-	case p.kind == kindTime:
+	case p.isPlainTime():
 		return *(*time.Time)(at), true
-	case p.kind == kindString:
-		instant, err := time.Parse(time.RFC3339, *(*string)(at))
-		return instant, err == nil
 	}
-	return time.Time{}, false
+	part, _ := cutPart(view(appendFieldPart(nil, p, at)))
+	text, isText := part.(string)
+	if !isText {
+		return time.Time{}, false
+	}
+	instant, wrong := new(reader).parseTime(text)
+	return instant, wrong == nil
 }
 
 // spellInstant gives a text that is the same in all zones, and sorts as its time does.

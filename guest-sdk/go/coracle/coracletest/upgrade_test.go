@@ -198,6 +198,46 @@ func TestAnIndexOfTimesAsTextsStaysUntilItIsFilledAnew(t *testing.T) {
 	change(h, func(s *second[timed]) { same(t, keysOf(s.Rows.By("N")), []int{1, 2}) })
 }
 
+// day is saved without its hours.
+type day time.Time
+
+func (d day) MarshalText() ([]byte, error) { return time.Time(d).AppendFormat(nil, time.DateOnly), nil }
+
+func (d *day) UnmarshalText(text []byte) error {
+	read, err := time.Parse(time.DateOnly, string(text))
+	*d = day(read)
+	return err
+}
+
+func TestAnIndexHasWhatATimeWithItsOwnMethodsWrites(t *testing.T) {
+	type dated struct{ N day }
+	h := New(t, serving[indexed[dated]]())
+	change(h, func(s *indexed[dated]) { s.Rows.Put(1, dated{day(noon)}) })
+	change(h, func(s *indexed[dated]) { same(t, keysOf(s.Rows.By("N", "2026-01-01")), []int{1}) })
+	change(h, func(s *indexed[dated]) { s.Rows.Delete(1) })
+}
+
+func TestABoundMayBeWhateverIsWrittenAsATime(t *testing.T) {
+	far := noon.AddDate(8000, 0, 0)
+	h := New(t, serving[indexed[timed]]())
+	change(h, func(s *indexed[timed]) {
+		s.Rows.Put(1, timed{&noon})
+		s.Rows.Put(2, timed{&far})
+		same(t, keysOf(s.Rows.By("N", json.RawMessage(`"2026-01-01T12:00:00Z"`))), []int{1})
+		same(t, keysOf(s.Rows.By("N", "10026-01-01T12:00:00Z")), []int{2})
+	})
+}
+
+func TestAnIndexOfAnEmptyTableFollowsAFieldThatBecomesATime(t *testing.T) {
+	h, later := New(t, serving[indexed[struct{ N string }]]()), noon.Add(time.Second/2)
+	h.must(h.Upgrade(serving[indexed[timed]]()))
+	change(h, func(s *indexed[timed]) {
+		s.Rows.Put(1, timed{&noon})
+		s.Rows.Put(2, timed{&later})
+		same(t, keysOf(s.Rows.By("N")), []int{1, 2})
+	})
+}
+
 func TestLargeRowsComeInSmallSlices(t *testing.T) {
 	type large struct {
 		N    int

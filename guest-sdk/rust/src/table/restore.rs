@@ -240,8 +240,10 @@ fn take_over_index(
             && (it.sdk == SDK || it.sdk == sdk || is_plain)
             && defaults.iter().all(|(field, now)| before(field) == now)
     });
-    // Filling an index of an earlier SDK anew would keep its readers out, so it keeps its spelling of times.
-    let is_earlier = kept.is_some_and(|it| it.sdk == SDK);
+    // Filling an index of an earlier SDK anew would keep its readers out, so it keeps its spelling of times. An
+    // empty one changes that with the type of the rows, and no sooner, for the same plugin's `restore` must change nothing.
+    let is_free = counts.is_empty() && !old.layouts.contains_key(&open.layout);
+    let is_earlier = !is_free && kept.is_some_and(|it| it.sdk == SDK);
     let sdk = if is_earlier { SDK } else { sdk }.to_owned();
     if let Some(kept) = kept.cloned() {
         return Progress { sdk, ..kept };

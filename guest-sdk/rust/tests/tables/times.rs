@@ -74,6 +74,20 @@ methods! {
     impl NextDiary {}
 }
 
+#[derive(Serialize, Deserialize)]
+struct Note {
+    at: String,
+}
+
+methods! {
+    struct Draft {
+        #[unique(at)]
+        visits: Table<u32, Note>,
+    }
+
+    impl Draft {}
+}
+
 fn in_order(visits: &Table<u32, Visit>) -> Vec<u32> {
     visits.iter().index("at").map(|it| it.0).collect()
 }
@@ -119,5 +133,13 @@ fn an_index_of_times_as_texts_stays_until_it_is_filled_anew() {
     assert_eq!(in_order(&diary.state().visits), [2, 1]);
     let mut diary = diary.upgrade::<NextDiary>().unwrap();
     diary.advance(0).unwrap();
+    assert_eq!(in_order(&diary.state().visits), [1, 2]);
+}
+
+#[test]
+fn an_index_of_an_empty_table_follows_a_field_that_becomes_a_time() {
+    let mut diary = Harness::<Draft>::new().upgrade::<Diary>().unwrap();
+    diary.call("add", (1, "2026-01-01T12:00:00Z")).unwrap();
+    diary.call("add", (2, "2026-01-01T12:00:00.500Z")).unwrap();
     assert_eq!(in_order(&diary.state().visits), [1, 2]);
 }
