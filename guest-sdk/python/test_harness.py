@@ -18,6 +18,7 @@ from unittest.mock import patch
 from uuid import UUID
 
 from coracle import (
+    Answer,
     Refused,
     after,
     caller,
@@ -27,9 +28,10 @@ from coracle import (
     index,
     machine,
     query,
+    send,
     timer,
 )
-from coracle.testing import BadCall, Harness, Timer, Trap, upgraded
+from coracle.testing import BadCall, Harness, Timer, Trap, answer, upgraded
 from coracle.testing.undo import checkpoint
 
 
@@ -267,6 +269,27 @@ class Harnesses(unittest.TestCase):
             mended = upgraded(later, Alarm)
             mended.advance(0)
             self.assertEqual((mended.state.rings, mended.timers), (2, []))
+
+    def test_an_answer_that_no_longer_fits_its_callback_is_a_bad_call(self) -> None:
+        @machine
+        class Asking(Alarm):
+            @command
+            def ask(self) -> None:
+                send("bell", "wind", {}, then=(self.heard, 2))
+
+            @timer
+            def heard(self, times: int, answer: Answer) -> None: ...
+
+        @machine
+        class Changed(Alarm):
+            @timer
+            def heard(self, tune: str, answer: Answer) -> None: ...
+
+        asking = Harness(Asking)
+        asking.ask()
+        later = upgraded(asking, Changed)
+        self.assertRaises(BadCall, answer, later, "bell")
+        self.assertEqual([each.dormant for each in later.timers], [True])
 
     def test_with_one_apply_a_bug_is_undone_and_a_refusal_is_not(self):
         total = Harness(Sum)

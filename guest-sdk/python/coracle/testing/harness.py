@@ -137,6 +137,11 @@ class Harness(Generic[M]):
                     self._ring(timer)
             except Trap as trap:
                 traps.append(trap)
+            except BadCall as wrong:
+                # An upgrade has dropped the method, or changed its parameters.
+                name = timer.command.decode().partition(" ")[0]
+                traps.append(Trap(f"the timer {name} does not fit the machine: {wrong}"))
+                traps[-1].__cause__ = wrong
         self._time = end
         if traps:
             raise traps[0]
@@ -166,12 +171,8 @@ class Harness(Generic[M]):
         name, _, arguments = timer.command.partition(b" ")
         try:
             self._run(self._find(name.decode(), "method for timers", COMMAND, TIMER), arguments, timer)
-        except BadCall as wrong:
-            # An upgrade has dropped the method, or changed its parameters.
-            self._timers.keep_dormant(timer)
-            raise Trap(f"the timer {name.decode()} does not fit the machine: {wrong}") from wrong
-        except (Refused, Wait, Trap) as error:
-            if isinstance(error, Trap) or is_answer(timer.command):
+        except (Refused, Wait, BadCall, Trap) as error:
+            if isinstance(error, (BadCall, Trap)) or is_answer(timer.command):
                 self._timers.keep_dormant(timer)
             raise
 
