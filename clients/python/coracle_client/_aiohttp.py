@@ -5,6 +5,7 @@ import socket
 import ssl
 import time
 from collections.abc import AsyncGenerator
+from types import SimpleNamespace
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
@@ -23,6 +24,8 @@ from ._errors import CLOSED, Problem
 _BROKEN = (aiohttp.ClientError, OSError)
 # Seconds by which connecting ends before the request does, so that its failure tells that nothing was sent.
 CONNECT_MARGIN = 0.05
+# aiohttp sends these again by itself if their connection breaks, and tells only of the second attempt.
+RESENT_CHANGES = ("PUT", "DELETE")
 
 
 class Stream:
@@ -101,6 +104,13 @@ async def _closing(sessions: dict[bool, aiohttp.ClientSession]) -> AsyncGenerato
             await sessions.popitem()[1].close()
 
 
+async def _connect_once(_session: object, request: SimpleNamespace, _details: object) -> None:
+    """Keeps aiohttp from repeating a request, in a session where each attempt needs a new connection."""
+    if getattr(request, "has_connected", False):
+        raise aiohttp.ServerDisconnectedError
+    request.has_connected = True
+
+
 class Connections:
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
@@ -132,7 +142,7 @@ class Connections:
         if self._closed:
             return CLOSED
         now = time.monotonic()
-        keeps, left = now >= self._suspect_until, request.deadline - now
+        keeps, left = now >= self._suspect_until and request.method not in RESENT_CHANGES, request.deadline - now
         session = self._sessions.get(keeps) or await self._new_session(keeps)
         url = URL(request.endpoint + request.path, encoded=True)
         to_connect = max(left - CONNECT_MARGIN, CONNECT_MARGIN)
@@ -168,5 +178,9 @@ class Connections:
             force_close=not keeps,
             keepalive_timeout=IDLE_TIMEOUT if keeps else None,
         )
-        self._sessions[keeps] = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar())
+        once = aiohttp.TraceConfig()
+        once.on_connection_create_start.append(_connect_once)
+        self._sessions[keeps] = aiohttp.ClientSession(
+            connector=connector, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=None if keeps else [once]
+        )
         return self._sessions[keeps]

@@ -18,7 +18,7 @@ from enum import Enum
 from urllib.request import ProxyHandler, Request, build_opener
 from uuid import UUID
 
-from coracle_client import AsyncClient, BadCall, Client, NotApplied, _calls
+from coracle_client import AsyncClient, BadCall, Client, NotApplied, Unknown, _calls
 
 TOKEN, NODE = sys.argv[1:3]
 PATIENCE = 60
@@ -203,6 +203,31 @@ class Habits(unittest.TestCase):
                 self.assertEqual((await anext(watch)).data, 7)
 
         asyncio.run(asyncio.wait_for(read(), PATIENCE))
+
+    def test_a_change_whose_node_dies_before_it_answers_is_unknown(self) -> None:
+        async def change(method: bytes) -> None:
+            async def node(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+                if (await reader.readuntil(b"\r\n\r\n")).startswith(method):
+                    server.close()
+                else:
+                    writer.write(b"HTTP/1.1 200 x\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
+                writer.close()
+
+            server = await asyncio.start_server(node, "127.0.0.1", 0)
+            address = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            async with AsyncClient(address, token=TOKEN, timeout=3) as client:
+                # On a busy machine the time may be up before the request has left.
+                while server.is_serving():
+                    with self.assertRaises((NotApplied, Unknown)) as raised:
+                        if method == b"PUT":
+                            await client.create_fsm("room", "0" * 64, timeout=3)
+                        else:
+                            await client.remove_fsm("room")
+            self.assertIsInstance(raised.exception, Unknown)
+
+        for method in b"PUT", b"DELETE":
+            with self.subTest(method):
+                asyncio.run(asyncio.wait_for(change(method), PATIENCE))
 
     def test_a_report_of_an_error_with_its_variables_has_no_token(self):
         with Client(token=TOKEN, timeout=PATIENCE) as client:
