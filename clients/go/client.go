@@ -13,6 +13,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -220,9 +221,10 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 		for name, value := range a.headers {
 			request.Header.Set(name, value)
 		}
-		if a.headers[keyHeader] != "" {
-			// Otherwise the transport sends it again by itself, and does not say that an answer was lost.
-			request.GetBody = nil
+		if key := a.headers[keyHeader]; key != "" {
+			// With the usual spelling the transport sends it again by itself, and does not say that an answer was lost.
+			request.Header.Del(keyHeader)
+			request.Header[strings.ToLower(keyHeader)] = []string{key}
 		}
 		response, err = transport.RoundTrip(request)
 	}

@@ -231,6 +231,29 @@ func abandoned() {
 	}
 }
 
+// unanswered commands with a key stay in doubt. Go's transport would send an empty one again, and hide the first attempt.
+func unanswered() {
+	var isLost atomic.Bool
+	node := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, request *http.Request) {
+		if request.Header.Get("Idempotency-Key") != "k" {
+			return
+		}
+		if !isLost.Swap(true) {
+			panic(http.ErrAbortHandler)
+		}
+		answer.WriteHeader(http.StatusForbidden)
+		io.WriteString(answer, `{"type":"forbidden","outcome":"not_applied"}`)
+	}))
+	defer node.Close()
+	client, err := coracle.Connect(coracle.Options{Endpoints: []string{node.URL}, Timeout: patience})
+	check(err)
+	defer client.Close()
+	// It takes the connection on which the client has asked for the members.
+	if _, _, err := client.Fsm("probe").ApplyWithKey(context.Background(), nil, "k"); !errors.Is(err, coracle.ErrUnknown) {
+		log.Fatalf("a command whose answer was lost has got %v", err)
+	}
+}
+
 // settle waits until only so many goroutines are left.
 func settle(count int, what string) {
 	for deadline := time.Now().Add(patience); runtime.NumGoroutine() > count; time.Sleep(50 * time.Millisecond) {
@@ -273,4 +296,5 @@ func main() {
 	gathered(os.Args[2], false)
 	forwarded()
 	abandoned()
+	unanswered()
 }
