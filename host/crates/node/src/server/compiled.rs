@@ -1,7 +1,7 @@
 //! Where compiled plugins are kept, and the secret that proves who has compiled them.
 
 use std::fs;
-use std::io::{ErrorKind, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -96,34 +96,41 @@ fn node_cache(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
 /// that may know the secret: this one, or one that shares the folder.
 fn compiler_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     let path = folder.with_added_extension("key");
-    let known = || own_secret(&path);
-    if let Some(secret) = known() {
+    if let Some(secret) = own_secret(&path) {
         return Ok(secret);
     }
     // Losing it costs nothing but compiling again, so it need not be durable.
     let mut secret = [0; 32];
     fill_random(&mut secret)?;
     let draft = path.with_extension(format!("key-{}", std::process::id()));
-    let written = fs::OpenOptions::new()
+    let secret = fs::OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
         .open(&draft)
         .and_then(|mut file| file.write_all(&secret))
-        // Nodes that start at once agree on the first one's.
-        .and_then(|()| fs::hard_link(&draft, &path));
-    let secret = match written {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => match known() {
-            Some(secret) => Ok(secret),
-            // It was cut, or others may know it.
-            None => fs::rename(&draft, &path).map(|()| secret),
-        },
-        written => written.map(|()| secret),
-    };
+        .and_then(|()| publish(secret, &draft, &path, |from, to| fs::hard_link(from, to)));
     // It has its own name by now, or is of no use.
     let _ = fs::remove_file(&draft);
     secret.with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Gives the draft of a secret its name, and returns the secret that counts. Nodes that start at once agree on the first one's.
+fn publish(
+    secret: [u8; 32],
+    draft: &Path,
+    path: &Path,
+    link: fn(&Path, &Path) -> io::Result<()>,
+) -> io::Result<[u8; 32]> {
+    if link(draft, path).is_ok() {
+        return Ok(secret);
+    }
+    match own_secret(path) {
+        Some(first) => Ok(first),
+        // It was cut, others may know it, or the file system has no links.
+        None => fs::rename(draft, path).map(|()| secret),
+    }
 }
 
 /// The secret in a file that only this user can have read or written. Whoever else knew it could have the node run any code.
@@ -155,6 +162,21 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+
+    #[test]
+    fn a_secret_is_kept_on_a_file_system_without_links() {
+        let home = tempfile::tempdir().unwrap();
+        let (draft, key) = (home.path().join("draft"), home.path().join("compiled.key"));
+        for secret in [[1; 32], [2; 32]] {
+            fs::write(&draft, secret).unwrap();
+            fs::set_permissions(&draft, fs::Permissions::from_mode(0o600)).unwrap();
+            let kept = publish(secret, &draft, &key, |_, _| {
+                Err(io::ErrorKind::PermissionDenied.into())
+            });
+            assert_eq!(kept.unwrap(), [1; 32]);
+            assert_eq!(own_secret(&key), Some([1; 32]));
+        }
+    }
 
     #[test]
     fn a_secret_that_others_may_know_is_not_used() {
