@@ -142,22 +142,22 @@ impl Configurator {
 
     /// Changes settings of this node. Values are JSON.
     pub(crate) async fn configure_here(
-        &self,
+        self: &Arc<Self>,
         set: &BTreeMap<String, String>,
     ) -> Result<(), Failure> {
         let wanted = wanted(set)?;
-        let (settings, changes) = (Arc::clone(&self.settings), wanted.clone());
+        let this = Arc::clone(self);
         let turn = Arc::clone(&self.writing).lock_owned().await;
+        // Both steps are on the thread, which goes on when the request is dropped.
         let changed = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            settings.change(&changes)
+            let config = this.settings.change(&wanted);
+            config.map(|it| this.put_in_force(&it, wanted.into_keys()))
         });
-        let config = changed
+        changed
             .await
             .map_err(|error| Failure::unknown(error.to_string()))?
-            .map_err(refused)?;
-        self.put_in_force(&config, wanted.into_keys());
-        Ok(())
+            .map_err(refused)
     }
 
     /// Reads the configuration file again, and says in the log what came of it. Blocks.
