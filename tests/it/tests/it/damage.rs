@@ -149,6 +149,45 @@ fn a_replica_whose_snapshot_is_damaged_or_gone_gets_another_nodes_and_goes_on() 
 }
 
 #[test]
+fn an_unread_damaged_snapshot_is_replaced_before_the_other_replica_goes() {
+    let mut cluster = Cluster::start_with(2, "\n[snapshot]\nretained_entries = 0\n");
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
+    cluster.coracle_ok(&["snapshot", "kv"]);
+    let group = coracle_it::eventually("the node to have a snapshot", || {
+        let status = cluster.fsm_status(1, "kv")?;
+        let has_one = status.snapshot_index > 0;
+        has_one.then_some(status.group).ok_or(format!("{status:?}"))
+    });
+    let own = format!("/g{group}-");
+    let snapshots = |cluster: &Cluster, node: u64| {
+        let mut all = files(&cluster.data(node), "snapshot");
+        all.retain(|it| it.to_string_lossy().contains(&own));
+        all
+    };
+    damage(&snapshots(&cluster, 1).pop().unwrap(), 64);
+
+    cluster.coracle_ok(&["fsm", "place", "kv", "--node", "n1", "--timeout", "60s"]);
+
+    coracle_it::eventually("the other copy to go", || {
+        let left = snapshots(&cluster, 2);
+        left.is_empty().then_some(()).ok_or(format!("{left:?}"))
+    });
+    cluster.kill(1);
+    cluster.start_node(1);
+    coracle_it::eventually("the fsm to run again", || {
+        match cluster.fsm_status(1, "kv")?.state {
+            FsmState::Running => Ok(()),
+            state => Err(state.to_string()),
+        }
+    });
+    assert_eq!(
+        cluster.coracle_ok(&["query", "kv", "get", "a"]).trim_end(),
+        "1"
+    );
+}
+
+#[test]
 fn a_damaged_plugin_is_named_and_fetched_again() {
     let mut cluster = Cluster::start(3);
     cluster.create_fsm("kv", "kv", &[]);

@@ -1,6 +1,6 @@
 //! The members of the groups that this node leads, and what their leaders tell the directory.
 
-use coracle_proto::{Change, ConfigurationChange, GroupId, NodeId, Role};
+use coracle_proto::{Change, Configuration, ConfigurationChange, GroupId, NodeId, Role};
 
 use crate::GroupStatus;
 use crate::directory::{DirectoryCommand, Fsm, GroupMembers, Wanted};
@@ -8,6 +8,9 @@ use crate::fsm::WorkerState;
 
 use super::plan::{Step, next_step};
 use super::{Errand, Peer, View, Wish, command, moves};
+
+/// So many voters with the state can repair each other, so none is verified before another goes.
+const AMPLE_COPIES: usize = 3;
 
 /// What the leaders of the groups of fsms want. Only one wish about each group is carried out at a
 /// time, the first.
@@ -116,6 +119,29 @@ fn deletes(view: &View, status: &GroupStatus, wish: &Wish) -> bool {
     };
     let mut changes = change.changes.iter();
     changes.any(|change| matches!(change, Change::Remove(node) if has_state(*node)))
+}
+
+/// Whether changes delete a copy of the state and leave so few that the leader has to verify its own first.
+///
+/// A node that `is_given_up` is removed while it is down. It could repair nothing, so nothing is gained by keeping it.
+pub fn leaves_few_copies(
+    configuration: &Configuration,
+    changes: &[Change],
+    is_given_up: impl Fn(NodeId) -> bool,
+) -> bool {
+    let mut members = GroupMembers::of(configuration).nodes();
+    let mut deletes_copy = false;
+    for change in changes {
+        match *change {
+            Change::Voter(node) => members.voters.insert(node),
+            Change::Learner(node) | Change::Witness(node) => members.voters.remove(&node),
+            Change::Remove(node) => {
+                deletes_copy |= !members.witnesses.contains(&node) && !is_given_up(node);
+                members.voters.remove(&node)
+            }
+        };
+    }
+    deletes_copy && members.voters.len() < AMPLE_COPIES
 }
 
 fn has_applied_configuration(status: &GroupStatus) -> bool {

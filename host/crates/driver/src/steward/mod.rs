@@ -56,6 +56,7 @@ use focus::Focus;
 use healing::Healing;
 use nodes::Nodes;
 
+pub use members::leaves_few_copies;
 pub use nodes::has_left;
 pub use plan::is_active;
 pub use spread::{Led, Move, spread};

@@ -1,6 +1,7 @@
 //! The task that polls this node's steward.
 
 pub(super) mod address_book;
+mod own_copy;
 pub(super) mod wishes;
 
 use std::collections::{HashMap, VecDeque};

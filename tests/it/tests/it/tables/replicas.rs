@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
 use coracle_client::{Consistency, FsmState, MemberRole};
 use coracle_it::{Cluster, eventually};
@@ -203,6 +203,43 @@ fn fewer_replicas_do_not_cost_the_only_sound_one() {
         });
         eventually("the rows to be read", || {
             read_on(&cluster, kept, Consistency::Linearizable, &(0..1000))
+        });
+    }
+}
+
+/// Overwrites a few bytes in each large file of a node that runs, which only a read of them shows.
+fn spoil_files(cluster: &Cluster, node: u64) {
+    let mut spoiled = 0;
+    for file in row_files(cluster, node) {
+        // A merge may have removed it.
+        if let Ok(file) = fs::File::options().write(true).open(file)
+            && let middle @ 8192.. = file.metadata().unwrap().len() / 2
+        {
+            file.write_all_at(b"spoiled!", middle).unwrap();
+            spoiled += 1;
+        }
+    }
+    assert!(spoiled > 0);
+}
+
+#[test]
+fn unread_damage_in_tables_is_repaired_before_the_other_replica_goes() {
+    for has_snapshot in [true, false] {
+        let mut cluster = filled(2, "");
+        cluster.converged_chain(FSM);
+        if has_snapshot {
+            checkpoint(&cluster);
+        }
+        spoil_files(&cluster, 1);
+
+        cluster.coracle_ok(&["fsm", "place", FSM, "--node", "n1", "--timeout", "60s"]);
+
+        until_no_row_files(&cluster, 2);
+        cluster.coracle_ok(&["snapshot", FSM]);
+        cluster.kill(1);
+        cluster.start_node(1);
+        eventually("the rows to be read", || {
+            read_on(&cluster, 1, Consistency::Linearizable, &(0..1000))
         });
     }
 }

@@ -9,7 +9,7 @@ use crate::directory::{
     PlacementStep,
 };
 use crate::fsm::WorkerState;
-use crate::steward::{Errand, Peer, Wish};
+use crate::steward::{Errand, Peer, Wish, leaves_few_copies};
 
 const GROUP: u64 = 9;
 
@@ -158,6 +158,28 @@ fn a_leader_removes_no_replica_until_its_own_runs() {
             assert_eq!(changes(&mut rig), [Remove(NodeId(3))], "{state:?}");
         }
     }
+}
+
+/// Whether the leader has to verify its copy before the steward's next change.
+fn verifies(mut rig: Rig, is_given_up: bool) -> bool {
+    let wanted = changes(&mut rig);
+    assert_ne!(wanted, []);
+    leaves_few_copies(&rig.raft(GROUP).configuration, &wanted, |_| is_given_up)
+}
+
+#[test]
+fn a_leader_verifies_its_copy_only_before_a_deletion_that_leaves_fewer_than_three() {
+    assert!(verifies(moving(&[1, 2, 3], &[], &[1, 2]), false));
+    assert!(verifies(moving(&[1, 2], &[4], &[1, 4]), false));
+    assert!(verifies(named(&[1]), false));
+
+    assert!(!verifies(named(&[1]), true));
+    assert!(!verifies(moving(&[1], &[], &[4]), false));
+    assert!(!verifies(moving(&[1, 2, 3], &[4], &[1, 2, 4]), false));
+    assert!(!verifies(moving(&[1, 2, 3], &[4], &[1, 2, 3]), false));
+    let mut rig = moving(&[1, 2, 3], &[], &[1, 2, 3]);
+    rig.raft(GROUP).configuration.witnesses = [replica(3, 0)].into();
+    assert!(!verifies(rig, false));
 }
 
 #[test]

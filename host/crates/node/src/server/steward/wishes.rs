@@ -14,6 +14,7 @@ use coracle_proto::{ConfigurationChange, GroupId, Index, NodeId, ReadMode};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
+use super::own_copy::OwnCopies;
 use crate::server::consensus::Inbox;
 use crate::server::features::Features;
 use crate::server::fsms::Fsms;
@@ -51,6 +52,7 @@ pub(crate) struct Executor {
     transfers: Arc<Transfers>,
     features: Arc<Features>,
     certificates: Arc<Certificates>,
+    own_copies: OwnCopies,
 }
 
 impl Executor {
@@ -70,6 +72,7 @@ impl Executor {
             transfers: Arc::clone(&parts.transfers),
             features: Arc::clone(features),
             certificates: Arc::clone(certificates),
+            own_copies: OwnCopies::new(parts),
         })
     }
 
@@ -79,6 +82,11 @@ impl Executor {
         let deadline = Instant::now() + STEP_TIMEOUT;
         match errand {
             Errand::ChangeMembers { group, change } => {
+                let copies = &self.own_copies;
+                if copies.verify_before(group, &change.changes).await? {
+                    // That may have taken long, so the steward decides again whether the change is still right.
+                    return Ok(());
+                }
                 info!(%group, %change, "changing the members");
                 self.change_members(group, change, deadline).await
             }

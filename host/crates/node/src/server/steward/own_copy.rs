@@ -1,0 +1,148 @@
+//! Reads a leader's stored state against its checksums, before it deletes one of the last other copies.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coracle_client::Code;
+use coracle_driver::fsm::{Mode, WorkerState};
+use coracle_driver::payload::Body;
+use coracle_driver::steward::leaves_few_copies;
+use coracle_driver::{Event, GroupStatus};
+use coracle_proto::{Change, GroupId, Index, NodeId};
+use tokio::time::{Instant, sleep};
+
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::library::transfers::on_disk;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::{Replicas, stands_still};
+use crate::server::rpc::Failure;
+
+/// How long a sound copy is not read again. A change that is refused is tried several times a second.
+const TRUST_PERIOD: Duration = Duration::from_secs(600);
+
+/// Time for the checkpoint that links the present files of the tables.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Between two looks whether consensus has heard of that checkpoint.
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Time for the repair of a damaged copy, before it is read again.
+const REPAIR_PAUSE: Duration = Duration::from_secs(1);
+
+/// This node's copies of the groups that it leads.
+#[derive(Debug)]
+pub(super) struct OwnCopies {
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    library: Arc<Library>,
+    /// Under which configuration, and when, each was found sound within the last [`TRUST_PERIOD`].
+    sound: Mutex<BTreeMap<GroupId, (Index, Instant)>>,
+}
+
+impl OwnCopies {
+    pub(super) fn new(parts: &Parts) -> Self {
+        Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            library: Arc::clone(&parts.library),
+            sound: Mutex::default(),
+        }
+    }
+
+    /// Verifies the copy here if these changes need that, and returns true if it has. Damage fails, and begins its repair.
+    pub(super) async fn verify_before(
+        &self,
+        group: GroupId,
+        changes: &[Change],
+    ) -> Result<bool, Failure> {
+        let configuration = self.status(group).await?.raft.configuration;
+        let is_given_up = |node: NodeId| {
+            let state = self.peers.transport.peer_state(node);
+            !state.is_some_and(|it| it.connected) && !self.known.directory().members.runs_fsms(node)
+        };
+        if !leaves_few_copies(&configuration, changes, is_given_up) {
+            return Ok(false);
+        }
+        let verified = self.sound().get(&group).map(|it| it.0);
+        if verified == Some(configuration.index) {
+            return Ok(false);
+        }
+        self.link_tables(group).await?;
+        self.verify_snapshot(group).await?;
+        let found = (configuration.index, Instant::now());
+        self.sound().insert(group, found);
+        Ok(true)
+    }
+
+    /// Takes a checkpoint of an fsm whose tables are open. They may have files that only the next snapshot would link.
+    async fn link_tables(&self, group: GroupId) -> Result<(), Failure> {
+        let has_open_tables = self.known.worker(group).is_some_and(|it| {
+            it.rows.is_some() && it.state == WorkerState::Running && it.mode != Mode::Asleep
+        });
+        let Some(mut worker) = self.known.watch_worker(group).filter(|_| has_open_tables) else {
+            return Ok(());
+        };
+        let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
+        let stops = async { worker.wait_for(|it| stands_still(it)).await.is_ok() };
+        let taken = tokio::select! {
+            taken = self.replicas.host_entry(group, Body::Checkpoint, deadline) => taken,
+            _ = stops => Err(unverified("it stands still")),
+        };
+        let index = match taken {
+            Ok(entered) => entered.index,
+            // The guest cannot be saved, so a restart goes on from the snapshot that there is.
+            Err(failure) if failure.index.is_some() => return Ok(()),
+            Err(failure) => return Err(failure),
+        };
+        while Instant::now() < deadline {
+            let newest = self.status(group).await?.snapshot;
+            if newest.is_some_and(|it| it.last.index >= index) {
+                return Ok(());
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+        Err(unverified("its snapshot is not written yet"))
+    }
+
+    /// Reads the newest snapshot with its layers and tables. Later ones add only files that are newly written.
+    async fn verify_snapshot(&self, group: GroupId) -> Result<(), Failure> {
+        let Some(snapshot) = self.status(group).await?.snapshot else {
+            return Ok(());
+        };
+        let files = self.library.files.clone();
+        let verified = on_disk(move || files.verify(group, snapshot.last, &snapshot.digest));
+        let Err(error) = verified.await else {
+            return Ok(());
+        };
+        // A busy fsm has built a newer one on the same files by now, and only a report of the newest begins a repair.
+        if let Some(last) = self.status(group).await?.snapshot.map(|it| it.last) {
+            self.inbox.push(Event::SnapshotDamaged { group, last });
+        }
+        sleep(REPAIR_PAUSE).await;
+        Err(unverified(&error.to_string()))
+    }
+
+    async fn status(&self, group: GroupId) -> Result<GroupStatus, Failure> {
+        let status = self.inbox.status(group).await;
+        status.ok_or_else(|| unverified("it is gone, or the node is busy"))
+    }
+
+    fn sound(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Index, Instant)>> {
+        let mut sound = self.sound.lock().unwrap_or_else(PoisonError::into_inner);
+        sound.retain(|_, (_, at)| at.elapsed() < TRUST_PERIOD);
+        sound
+    }
+}
+
+fn unverified(reason: &str) -> Failure {
+    let words = format!("the other replicas stay until the one here is found sound: {reason}");
+    Failure::not_applied(Code::Unavailable, words)
+}
