@@ -1,5 +1,6 @@
 //! `coracle backup prune`.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use clap::{ArgGroup, Args};
@@ -126,7 +127,9 @@ impl Prune {
             return Err(absent(format!("backup {id}")));
         }
         let Some(cluster) = &self.cluster else {
-            return Ok(self.id.clone());
+            let mut seen = BTreeSet::new();
+            let distinct = self.id.iter().filter(|it| seen.insert(*it));
+            return Ok(distinct.cloned().collect());
         };
         let all = contents.catalog.backups().iter();
         let its = Vec::from_iter(all.filter(|it| Contents::is_named(&it.owner, Some(cluster))));

@@ -78,7 +78,8 @@ fn copied_stray_and_cut_manifests_neither_become_the_newest_nor_stop_pruning() {
         &format!("--id {second}"),
     );
     assert_eq!(ok(&cluster, "backup prune saved --keep 1"), first);
-    ok(&cluster, &format!("backup prune saved --id {third}"));
+    let twice = format!("backup prune saved --id {third} --id {third}");
+    assert_eq!(ok(&cluster, &twice), third);
     for (name, choice, value) in [
         ("newest", String::new(), "punt"),
         ("copy", format!(" --id {future}"), "ark"),
