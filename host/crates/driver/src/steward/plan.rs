@@ -21,10 +21,10 @@ pub fn is_active(status: &Status, node: NodeId) -> bool {
 
 /// Whether a learner of the leader with this status may be given a vote.
 pub(super) fn has_caught_up(status: &Status, node: NodeId) -> bool {
+    // One below the floor still waits for a snapshot, however short the log is.
+    let least = (status.last.index.saturating_sub(MAX_LAG)).max(status.floor.index);
     let mut peers = status.peers.iter();
-    peers.any(|peer| {
-        peer.id.node == node && peer.active && peer.matched + MAX_LAG >= status.last.index
-    })
+    peers.any(|peer| peer.id.node == node && peer.active && peer.matched >= least)
 }
 
 /// What the leader of a group does next.
@@ -333,6 +333,17 @@ mod tests {
         set(&mut status, 2, LAST - MAX_LAG - 1, true);
         assert_eq!(next_step(&status, &wanted(&[1, 2])), Step::Wait);
         set(&mut status, 2, LAST - MAX_LAG, true);
+        let step = next_step(&status, &wanted(&[1, 2]));
+        assert_eq!(changes(step), [Change::Voter(NodeId(2))]);
+    }
+
+    #[test]
+    fn a_learner_that_waits_for_a_snapshot_gets_no_vote_however_short_the_log_is() {
+        let mut status = group(&[1], &[2]);
+        (status.floor.index, status.last.index) = (20, 22);
+        set(&mut status, 2, 0, true);
+        assert_eq!(next_step(&status, &wanted(&[1, 2])), Step::Wait);
+        set(&mut status, 2, 20, true);
         let step = next_step(&status, &wanted(&[1, 2]));
         assert_eq!(changes(step), [Change::Voter(NodeId(2))]);
     }
