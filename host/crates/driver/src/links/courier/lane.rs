@@ -96,6 +96,9 @@ impl Lane {
         }
         if let Some(step) = step {
             self.proposer.propose_step(round, link, step);
+        } else if self.answers.is_empty() {
+            // Nothing is left to propose, so no later success would clear it.
+            self.proposer.slot.error = None;
         }
     }
 

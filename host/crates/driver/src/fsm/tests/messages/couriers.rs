@@ -55,6 +55,21 @@ fn a_link_that_hangs_holds_up_no_other() {
 }
 
 #[test]
+fn the_error_of_a_step_ends_once_the_step_is_not_needed() {
+    let mut pair = Pair::new();
+    pair.reroute(Resumption::Exact);
+    let Some(Action::Propose { ticket, entry }) = pair.poll().pop() else {
+        panic!("no step is proposed");
+    };
+    pair.courier.proposed(pair.now, &ticket, Err("lost".into()));
+    pair.poll();
+    assert_eq!(pair.courier.last_error(LINK), Some("lost"));
+    pair.from.change(entry);
+    pair.carry();
+    assert_eq!(pair.courier.last_error(LINK), None);
+}
+
+#[test]
 fn too_many_answers_stop_a_link_which_says_so_until_it_has_more_room() {
     let mut pair = Pair::of(Receiver::Fsm(GROUP), MIN_QUEUE_BYTES);
     pair.pay(&["ask out (pad 1000)(send out (note);send out (note);send out (note))"; 3]);
