@@ -248,7 +248,9 @@ fn about_backups(backups: &ScheduleReport) -> String {
     let (every, keep) = (schedule.every_seconds, schedule.keep);
     format!(
         "BACKUPS: the schedule ends, so that it prunes no backup that has more than these logs. Once the nodes \
-         run, restore each fsm that is lost or older than its backup, and only then schedule again:\n  \
+         run, restore each fsm that is lost or older than its backup, and only then schedule again. Fsms that are \
+         newer than these logs are not named above, so compare the backups with `coracle fsm list`:\n  \
+         coracle backup list {to}{key}\n  \
          coracle restore {to}{key} --fsm NAME --replace\n  \
          coracle backup schedule {to}{key} --every {every}s --keep {keep}{verify}"
     )
@@ -265,7 +267,8 @@ fn closing(report: &Report) -> String {
     };
     format!(
         "recovered: start {} with `coracle start`; other nodes join with a new ticket \
-         (`coracle ticket create`){backups}",
+         (`coracle ticket create`)\nnote: a token that was revoked after the survivors stopped is \
+         valid again; check `coracle token list`{backups}",
         names(&report.survivors)
     )
 }

@@ -358,6 +358,7 @@ fn a_backup_that_is_newer_than_the_recovered_log_stays() {
     let done = report(&output);
     let told = String::from_utf8_lossy(&output.stderr);
     assert!(told.contains("warning: no backups are taken"), "{told}");
+    assert!(told.contains("check `coracle token list`"), "{told}");
     assert_eq!(done["lost"], serde_json::json!([]), "{done}");
     assert_eq!(done["backups"]["ends"], true, "{done}");
     cluster.start_node(3);
