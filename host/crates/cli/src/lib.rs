@@ -61,6 +61,7 @@ mod time;
 mod times;
 mod token;
 mod ui;
+mod upload;
 mod verification;
 mod watch;
 mod words;

@@ -10,6 +10,7 @@ mod s3;
 mod schedule;
 mod states;
 mod store;
+mod uploads;
 
 use std::fmt::Write as _;
 use std::fs;

@@ -7,10 +7,8 @@ use futures_util::TryStreamExt as _;
 
 use crate::Failure;
 use crate::progress::{Progress, Unit};
+use crate::upload::to_one_node;
 use coracle_node::backup::saved::{Saved, SavedFsm};
-
-/// Times that an upload begins, because another node answers than before.
-const MAX_BEGINNINGS: u32 = 4;
 
 /// Reads and checks all of a state. Answers the name of its upload.
 pub(super) async fn digest(
@@ -28,7 +26,7 @@ pub(super) async fn bring(
     (name, fsm): (&str, &SavedFsm),
     upload: DigestHex,
 ) -> Result<(), Failure> {
-    for _ in 0..MAX_BEGINNINGS {
+    let send_all = async || {
         let progress = Progress::new(
             format!("uploading {name}"),
             Unit::Bytes,
@@ -45,13 +43,9 @@ pub(super) async fn bring(
         };
         parts(saved, fsm, &progress, send).await?;
         progress.finish();
-        if received >= offset {
-            return Ok(client.finish_upload_sized(upload, offset).await.map(drop)?);
-        }
-    }
-    Err(Failure::other(
-        "no node takes the whole state; name one with --endpoint",
-    ))
+        Ok((received >= offset).then_some(offset))
+    };
+    to_one_node(client, upload, send_all).await
 }
 
 async fn parts(

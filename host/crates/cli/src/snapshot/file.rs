@@ -6,7 +6,7 @@ use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use coracle_client::{Client, ClientError, Code, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
+use coracle_client::{Client, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Limits, is_first_epoch, printable};
 use coracle_driver::fsm::SnapshotHeader;
@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::super::progress::{self, Progress, Unit};
 use super::super::times::moment;
-use super::super::{Failure, console, words};
+use super::super::{Failure, console, upload, words};
 use coracle_node::config::within_ceilings;
 use coracle_node::files::{make_private, private_file};
 use coracle_node::migration::saved;
@@ -275,37 +275,25 @@ pub(in super::super) async fn bring(
 ) -> Result<(), Failure> {
     let failed = |e| Failure::other(format!("cannot read {}: {e}", path.display()));
     let mut file = File::open(path).map_err(failed)?;
-    let label = format!("uploading {}", path.display());
-    let progress = Progress::new(label, Unit::Bytes, Some(image.bytes));
-    let mut done = 0;
-    let mut restarts = 0;
-    while done < image.bytes {
-        let count = (image.bytes - done).min(PROXY_BODY_BYTES as u64);
-        let mut part = vec![0; count as usize];
-        file.seek(SeekFrom::Start(done)).map_err(failed)?;
-        file.read_exact(&mut part).map_err(failed)?;
-        let put = client.put_upload_part(image.digest, done, Bytes::from(part));
-        let received = put.await?.received;
-        // Another node answers than before: it has less, or nothing.
-        if received < done + count {
-            restarts += 1;
-            if restarts > MAX_RESTARTS {
-                let text = "no node takes the whole file; name one with --endpoint";
-                return Err(Failure::other(text));
+    let send = async || {
+        let label = format!("uploading {}", path.display());
+        let progress = Progress::new(label, Unit::Bytes, Some(image.bytes));
+        let mut done = 0;
+        while done < image.bytes {
+            let count = (image.bytes - done).min(PROXY_BODY_BYTES as u64);
+            let mut part = vec![0; count as usize];
+            file.seek(SeekFrom::Start(done)).map_err(failed)?;
+            file.read_exact(&mut part).map_err(failed)?;
+            let put = client.put_upload_part(image.digest, done, Bytes::from(part));
+            let received = put.await?.received;
+            if received < done + count {
+                return Ok(None);
             }
+            done = received.min(image.bytes);
+            progress.set(done);
         }
-        done = received.min(image.bytes);
-        progress.set(done);
-    }
-    progress.finish();
-    match client.finish_upload_sized(image.digest, image.bytes).await {
-        Err(ClientError::Problem(problem)) if problem.code == Code::DigestMismatch => {
-            let text = "what arrived is not the file that was sent; try again";
-            Err(Failure::other(text).at(&problem.detail))
-        }
-        finished => Ok(finished.map(drop)?),
-    }
+        progress.finish();
+        Ok(Some(done))
+    };
+    upload::to_one_node(client, image.digest, send).await
 }
-
-/// Number of times that an upload may begin again at another node.
-const MAX_RESTARTS: u32 = 3;
