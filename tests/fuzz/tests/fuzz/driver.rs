@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits, MachineSpec, Reply, read_outcomes};
 use coracle_driver::directory::{
-    AccessToken, DirectoryCommand, DirectoryState, Founder, GroupMembers, JoinToken, MoveReason,
-    NewFsm, NewNode, NodeRole, Placement, PlacementStep, Plugin, Refusal, ReplicaRule, Role, Scope,
+    AccessToken, DirectoryCommand, DirectoryState, Founder, GroupMembers, JoinToken, Link,
+    MoveReason, NewFsm, NewNode, NodeRole, Placement, PlacementStep, Plugin, Refusal, ReplicaRule,
+    Role, Scope,
 };
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
 use coracle_driver::payload::{self, Body};
@@ -499,6 +500,12 @@ fn routes() {
     });
 }
 
+/// What the list of links may get before its items have come. It can announce one for each byte, and serde gives it at
+/// most 1 MiB.
+fn room_for_links(bytes: usize) -> usize {
+    (bytes * size_of::<(GroupId, String, Link)>()).min(1 << 20)
+}
+
 #[test]
 fn directory_state() {
     let mut state = DirectoryState::default();
@@ -516,7 +523,8 @@ fn directory_state() {
     ];
     fuzz!(15_000, 200, |tape: &[u8]| {
         let bytes = input(&mut Tape::new(tape), &seeds);
-        let read = within(SLACK + 64 * bytes.len(), || DirectoryState::decode(&bytes));
+        let allowed = SLACK + 64 * bytes.len() + room_for_links(bytes.len());
+        let read = within(allowed, || DirectoryState::decode(&bytes));
         if let Ok(state) = read {
             assert_eq!(DirectoryState::decode(&state.encode()), Ok(state));
         }
