@@ -106,6 +106,7 @@ macro_rules! rules {
     };
 }
 
+// A new rule goes last, because programs can cast a rule to its number.
 rules! {
     Answer "answer"
         "An answer is not what the script or the schema says."
@@ -155,18 +156,6 @@ rules! {
     Events "events"
         "The events of a step are not what the script or the schema says."
         "Change the plugin, or the script. If a step has `~` lines, they are all of its events, in their order.",
-    Sends "sends"
-        "The messages of a step are not what the script says."
-        "Change the plugin, or the script. If a step has `>` lines, they are all of its messages, in their order.",
-    Callback "callback"
-        "The method that takes the answer to a message did not succeed."
-        "A node keeps such an answer, and it takes room in the link's queue. Take every outcome, in every state. If a refusal is meant, expect it with `!` below an `answer`.",
-    CallbackGone "callback-gone"
-        "The answer to a message goes to a timer method that is not there, or with arguments that do not fit."
-        "Messages outlast upgrades. Keep that method and its parameters until all of them are answered.",
-    EndlessMessages "endless-messages"
-        "Too many messages are delivered in one step."
-        "Deliver more often, or end the loop in which each message sends another.",
     Timer "timer"
         "A timer ended in a trap."
         "A node undoes it, and does not fire it again before an upgrade. Mend its method.",
@@ -194,6 +183,18 @@ rules! {
     Upgrade "upgrade"
         "After an upgrade the plugin does not go on where the older one stopped."
         "`restore` must read the snapshots of earlier versions, with everything in them, and with the meaning that it had.",
+    Sends "sends"
+        "The messages of a step are not what the script says."
+        "Change the plugin, or the script. If a step has `>` lines, they are all of its messages, in their order.",
+    Callback "callback"
+        "The method that takes the answer to a message did not succeed."
+        "A node keeps such an answer, and it takes room in the link's queue. Take every outcome, in every state. If a refusal is meant, expect it with `!` below an `answer`.",
+    CallbackGone "callback-gone"
+        "The answer to a message goes to a timer method that is not there, or with arguments that do not fit."
+        "Messages outlast upgrades. Keep that method and its parameters until all of them are answered.",
+    EndlessMessages "endless-messages"
+        "Too many messages are delivered in one step."
+        "Deliver more often, or end the loop in which each message sends another.",
 }
 
 impl fmt::Display for Flaw {
