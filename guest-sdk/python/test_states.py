@@ -174,8 +174,8 @@ class Saving(unittest.TestCase):
         for kind, text, reason in [
             (datetime, MARK + '{"~#time":"2026-01-02T00:00:00.000000001Z"}', "finer"),
             (Any, MARK + '{"~#novel":1}', "~#novel"),
-            (Any, MARK + '{"~#class":["Gone",{}]}', "no class Gone"),
-            (Job, MARK + '{"~#class":["Gone",{}]}', "saved as a Gone"),
+            (Any, MARK + '{"~#class":["NeverDefined",{}]}', "no class NeverDefined"),
+            (Job, MARK + '{"~#class":["NeverDefined",{}]}', "saved as a NeverDefined"),
             (Any, MARK + '{"~#ref":0}', "no shared object 0"),
             (Any, '{"~#state":1,"shared":[{"~#ref":0}]}\n{"~#ref":0}', "holds itself"),
             (Any, '{"~#state":2}\n1', "version 2"),
