@@ -65,7 +65,7 @@ struct Stored {
 impl LinkTable {
     /// Whether an older format would lose anything.
     pub(super) fn is_used(&self) -> bool {
-        self.generation > 0 || self.hosts.len() + self.ends.len() > 0
+        self.generation > 0 || self.hosts.len() + self.ends.len() + self.joined.len() > 0
     }
 
     /// The links of an fsm, if it has any.
