@@ -509,9 +509,14 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn remove_fsm(&self, name: &str) -> Result<Removed, ClientError> {
+        self.remove_at(name, "").await
+    }
+
+    /// Removes an fsm by a route below its own.
+    async fn remove_at(&self, name: &str, route: &str) -> Result<Removed, ClientError> {
         let mut call = Call::new(
             Method::DELETE,
-            fsm_path(name, "")?,
+            fsm_path(name, route)?,
             self.inner.admin_timeout,
         );
         (call.repeatable, call.long) = (true, true);

@@ -69,6 +69,8 @@ features! {
     Store = "store",
     /// The directory, logs and snapshots may have [links](crate::links); the quota `message_bytes`.
     Messages = "messages",
+    /// A node that names it retires an fsm that waits for its restore, if another asks. That writes nothing new.
+    CancelRestore = "cancel-restore",
 }
 
 impl Feature {

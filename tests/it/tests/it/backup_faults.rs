@@ -5,6 +5,7 @@ mod folders;
 mod kills;
 mod outages;
 mod relay;
+mod rivals;
 mod rules;
 mod s3;
 mod schedule;

@@ -332,7 +332,7 @@ mod tests {
             .lock()
             .unwrap()
             .iter()
-            .any(|it| it.starts_with("DELETE "));
+            .any(|it| it.starts_with("DELETE /v1/fsms/kv/restore "));
         (failure, is_removed)
     }
 

@@ -1,7 +1,7 @@
 //! An fsm between its creation and the restore that gives it its state.
 
 use coracle_client::{
-    AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo,
+    AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo, FsmState,
 };
 use coracle_driver::payload::Body;
 
@@ -36,14 +36,22 @@ pub(crate) async fn create(
     }
 }
 
-/// Removes an fsm whose restore has failed, if it still waits for one. Returns false, and leaves it, if it serves: a removal
-/// has no condition, so a command could be acknowledged between any look at its log and its end.
+/// Removes an fsm whose restore has failed, if it still waits for one. Returns whether it is gone.
 pub(crate) async fn remove_if_awaiting(client: &Client, name: &str) -> Result<bool, ClientError> {
-    let awaits = is_awaiting(&client.exact().get_fsm(name).await?);
-    if awaits {
-        client.remove_fsm(name).await?;
+    // Without a leader, the cancellation would only wait for its whole timeout. A retired fsm may be of one that was cut off.
+    let fsm = client.exact().get_fsm(name).await?;
+    if !is_awaiting(&fsm) && fsm.state != FsmState::Retired {
+        return Ok(false);
     }
-    Ok(awaits)
+    let Err(error) = client.cancel_restore(name).await else {
+        return Ok(true);
+    };
+    match error.code() {
+        Some(Code::NotFound) => Ok(true),
+        // The second is from a node without that route. A plain removal could meet what another restore has just filled.
+        Some(Code::Conflict | Code::MethodNotAllowed) => Ok(false),
+        _ => Err(error),
+    }
 }
 
 pub(super) fn is_restore(body: &Body) -> bool {

@@ -10,7 +10,7 @@ use super::{Client, ClientError, fsm_path};
 use crate::snapshots::{
     Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList, UploadReceived,
 };
-use crate::{CreateFsm, DigestHex, FsmInfo, time_for_bytes};
+use crate::{CreateFsm, DigestHex, FsmInfo, Removed, time_for_bytes};
 
 impl Client {
     /// Lists the snapshots of an fsm that the first node that answers has.
@@ -225,6 +225,15 @@ impl Client {
         let mut call = self.sized(Method::POST, fsm_path(fsm, "/restore")?, bytes);
         call.set_json(&restore)?;
         self.send(&call).await?.json()
+    }
+
+    /// Removes an fsm that was [created for a restore](Self::create_fsm_for_restore), unless one has given it a state.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]. `Conflict` if it has a state or links, or a node runs an earlier release.
+    pub async fn cancel_restore(&self, fsm: &str) -> Result<Removed, ClientError> {
+        self.remove_at(fsm, "/restore").await
     }
 
     fn sized(&self, method: Method, path: String, bytes: u64) -> Call {

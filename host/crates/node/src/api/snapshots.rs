@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_client::{
-    DigestHex, Restore, Restored, SnapshotInfo, SnapshotList, UploadReceived, Verification,
+    DigestHex, Removed, Restore, Restored, SnapshotInfo, SnapshotList, UploadReceived, Verification,
 };
 use tokio::time::Instant;
 
@@ -93,5 +93,10 @@ pub trait SnapshotService: Send + Sync {
         deadline: Instant,
     ) -> Future<Restored> {
         self.restore(fsm, restore, deadline)
+    }
+
+    /// Removes an fsm, unless it has a state.
+    fn cancel_restore(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Removed> {
+        not_served()
     }
 }

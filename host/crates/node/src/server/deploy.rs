@@ -1,5 +1,6 @@
 //! What fsms run, and their states as files: plugins, creation, upgrades, snapshots and restores.
 
+pub(super) mod cancellation;
 pub(super) mod catalog;
 pub(super) mod checkpoints;
 pub(super) mod creation;

@@ -166,7 +166,8 @@ impl Features {
         let _stays = self.disk.remove(Path::new(NEW_CLUSTER));
     }
 
-    fn is_known_to_lack(&self, feature: Feature) -> bool {
+    /// Whether a node that is connected runs a release without this feature.
+    pub(crate) fn is_known_to_lack(&self, feature: Feature) -> bool {
         let nodes = self.known.all_nodes().into_iter();
         let mut said = nodes.filter_map(|node| self.peers.introduction(node));
         said.any(|it| !it.features.contains(feature.name()))

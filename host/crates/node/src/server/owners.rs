@@ -16,6 +16,7 @@ use crate::server::data::methods::Methods;
 use crate::server::data::queries::Queries;
 use crate::server::data::throttle::Throttle;
 use crate::server::data::waits::Waits;
+use crate::server::deploy::cancellation::Cancellations;
 use crate::server::deploy::catalog::Catalog;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::deploy::creation::Creator;
@@ -97,6 +98,7 @@ pub(crate) struct Owners {
     pub(crate) starts: Arc<Starts>,
     pub(crate) creator: Arc<Creator>,
     pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) cancellations: Arc<Cancellations>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) checkpoints: Arc<Checkpoints>,
@@ -148,6 +150,7 @@ impl Owners {
         let mover = Mover::new(&parts, &load);
         let starts = Starts::new(&parts);
         let creator = Creator::new(&parts, &mover, &starts);
+        let lifecycle = Lifecycle::new(&parts, &features, &placements, &creator, &link_reader);
         Arc::new(Self {
             rewinds: Rewinds::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle, &meter),
@@ -168,7 +171,8 @@ impl Owners {
             tickets: Tickets::new(&parts, &certificates),
             joins: Joins::new(&parts, &features, &certificates),
             catalog: Catalog::new(&parts, &features, &tokenless),
-            lifecycle: Lifecycle::new(&parts, &features, &placements, &creator, &link_reader),
+            cancellations: Cancellations::new(&parts, &features, &turns, &lifecycle),
+            lifecycle,
             placements,
             load,
             mover,

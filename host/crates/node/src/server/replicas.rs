@@ -98,7 +98,7 @@ impl Replicas {
 
     /// The replicas of a retired fsm go at any moment. A further entry might never be applied, and its client would be
     /// left in doubt.
-    fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
+    pub(crate) fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
         let status = self.known.worker(group);
         if status.is_some_and(|it| it.state == WorkerState::Retired) {
             let cause = RETIRED.into();

@@ -323,6 +323,7 @@ impl SnapshotService for Owners {
         fn finish_image(image: DigestHex) -> UploadReceived = restores.finish_upload(image);
         fn restore_by(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
             = restores.restore_by(caller.author(), fsm, restore, deadline);
+        fn cancel_restore(fsm: String, deadline: Instant) -> Removed = cancellations.cancel(fsm, deadline);
         fn snapshots(fsm: String, deadline: Instant) -> SnapshotList
             = snapshots.list(fsm, deadline);
         fn open_snapshot(

@@ -31,6 +31,7 @@ pub(super) const ROWS: &[Row] = &[
     row(ROLLBACK, "replay", fsms::ROLLBACK_REPLAY, ItsState, roll_back),
     row("POST /v1/fsms/{fsm}/rollback/plan", "replay", fsms::ROLLBACK_PLAN, ItsState, plan_rollback),
     row("POST /v1/fsms/{fsm}/restore", "the first state", fsms::RESTORE, TheCluster, restore),
+    row("DELETE /v1/fsms/{fsm}/restore", "an fsm with a state", fsms::RESTORE, TheCluster, cancel_restore),
     row("POST /v1/fsms/{fsm}/skip", "an entry that was applied", fsms::REPAIRS, TheCluster, skip),
     row("POST /v1/fsms/{fsm}/trust", "the leader's state", fsms::REPAIRS, ItsState, trust),
     row(LEADERSHIP, "transfer", fsms::TRANSFER, TheCluster, transfer),
@@ -82,6 +83,12 @@ fn roll_back(trial: &Trial<'_>) -> Vec<Answer> {
 fn restore(trial: &Trial<'_>) -> Vec<Answer> {
     let body = json!({"upload": trial.stage.saved[fsms::RESTORE].digest});
     change(trial, &body, "restore", ("bank", false))
+}
+
+fn cancel_restore(trial: &Trial<'_>) -> Vec<Answer> {
+    let answer = trial.send(&trial.request()).refused_with("conflict");
+    let is_removed = |leader: &Leader| leader.show(fsms::RESTORE).is_none();
+    answer.makes_true(is_removed).never().into()
 }
 
 fn plan_upgrade(trial: &Trial<'_>) -> Vec<Answer> {

@@ -12,8 +12,8 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Code, DigestHex, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotList, UploadReceived,
-    Verification,
+    Code, DigestHex, Removed, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotList, UploadReceived,
+    Verification, header,
 };
 use coracle_contract::Digest;
 use futures_util::stream;
@@ -21,7 +21,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::conditional::{self, Selected};
-use super::operation::{DEPLOY, Operation, READ, UPLOAD, get, post, put};
+use super::operation::{DEPLOY, Operation, READ, UPLOAD, delete, get, post, put};
 use super::request::bad_request;
 use super::{Api, request};
 use crate::api::admission::Slot;
@@ -80,6 +80,15 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .takes::<RestoreBody>()
         .answers::<Restored>(),
+        delete(
+            DEPLOY,
+            "/v1/fsms/{fsm}/restore",
+            cancel_restore,
+            "cancelRestore",
+            "Removes an fsm only if it still waits for its restore.",
+        )
+        .headers(&[header::TIMEOUT])
+        .answers::<Removed>(),
         post(
             UPLOAD,
             "/v1/uploads/{digest}",
@@ -341,6 +350,17 @@ async fn restore(
         .service()
         .restore_by(caller, name, restore, time.deadline());
     time.act(restored).await.map(Json)
+}
+
+async fn cancel_restore(
+    State(api): State<Api>,
+    name: Given<String>,
+    headers: HeaderMap,
+) -> Result<Json<Removed>, ApiError> {
+    let name = request::fsm_name(name)?;
+    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let removed = api.service().cancel_restore(name, time.deadline());
+    time.act(removed).await.map(Json)
 }
 
 fn digest(text: &str) -> Result<DigestHex, ApiError> {

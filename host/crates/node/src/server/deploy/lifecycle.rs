@@ -293,19 +293,18 @@ impl Lifecycle {
         let here = |it| self.remove_here(it, deadline);
         let done = self.router.change(remove, deadline, here).await;
         let done = done.map_err(|it| after_closing(it.into(), &name, closed))?;
+        done.then(|()| self.wait_gone(group, deadline)).await?;
+        Ok(Removed { name })
+    }
+
+    /// Waits until the name of a group is free, and its replica here has ended.
+    pub(super) async fn wait_gone(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         let is_gone = || {
             let listed = self.known.directory().fsm_of(group).is_some();
             (!listed && self.known.worker(group).is_none()).then_some(())
         };
-        let gone = async {
-            Ok(self
-                .known
-                .until(deadline, is_gone)
-                .await
-                .ok_or(Why::Unfinished)?)
-        };
-        done.then(|()| gone).await?;
-        Ok(Removed { name })
+        let gone = self.known.until(deadline, is_gone).await;
+        Ok(gone.ok_or(Why::Unfinished)?)
     }
 
     /// Has the directory retire an fsm; the stewards do the rest. This node must lead group 0.

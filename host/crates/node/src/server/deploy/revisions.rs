@@ -104,6 +104,7 @@ impl Revisions {
         F: Future<Output = Result<Entered, Failure>> + Send + 'static,
     {
         let seen = self.replicas.confirm_lead(group, deadline).await?;
+        self.replicas.check_not_retired(group)?;
         let current = self.spec_of(group);
         let current = current.ok_or_else(|| Why::Starting { fsm: name.into() })?;
         self.settle(group, deadline).await?;

@@ -126,6 +126,8 @@ calls! {
     ProposeLink -> Entered,
     LinkEnds -> reply::Observed,
     PauseCourier -> (),
+    CancelRestore -> (),
+    RemoveRetired -> (),
 }
 
 /// Apply a command at the leader of the group.
@@ -571,6 +573,18 @@ pub(crate) struct PauseCourier {
     pub(crate) for_ms: u32,
 }
 
+/// End a group if it waits for its restore: at its leader. Only to one that names the feature `cancel-restore`, like the next.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CancelRestore {
+    pub(crate) group: GroupId,
+}
+
+/// Like `RemoveFsm`, but by group, so that a late request meets no other fsm of that name: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RemoveRetired {
+    pub(crate) group: GroupId,
+}
+
 impl Call {
     /// Whether the call changes nothing that lasts.
     pub(crate) fn is_read(&self) -> bool {
@@ -615,6 +629,7 @@ impl Call {
             | Self::ProposeLink(ProposeLink { group, .. })
             | Self::LinkEnds(LinkEnds { group, .. })
             | Self::PauseCourier(PauseCourier { group, .. })
+            | Self::CancelRestore(CancelRestore { group })
             | Self::Export(Export { group })
             | Self::Checkpoint(Checkpoint { group }) => Some(*group),
             Self::Directory(_)
@@ -622,6 +637,7 @@ impl Call {
             | Self::CreateFsmAbove(_)
             | Self::CreateFsmForRestore(_)
             | Self::RemoveFsm(_)
+            | Self::RemoveRetired(_)
             | Self::Member(_)
             | Self::Join(_)
             | Self::AuthorityKey(_)
@@ -702,6 +718,8 @@ impl Call {
             | Self::Deliver(_)
             | Self::LinkEnds(_)
             | Self::PauseCourier(_)
+            | Self::CancelRestore(_)
+            | Self::RemoveRetired(_)
             | Self::Named(_)
             | Self::Moved(_)
             // Those that are sent on their own: registering, reporting, dropping.

@@ -155,7 +155,7 @@ fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
         may_be_done
             && match it.deed.operation.as_str() {
                 "removeTenant" => spells(named, tenant),
-                "removeFsm" => it.deed.place == *scope,
+                "removeFsm" | "cancelRestore" => it.deed.place == *scope,
                 _ => false,
             }
     };

@@ -286,6 +286,8 @@ fn calls() -> Vec<Call> {
             id: 7,
             for_ms: 300,
         }),
+        C::CancelRestore(request::CancelRestore { group }),
+        C::RemoveRetired(request::RemoveRetired { group }),
     ]
 }
 
@@ -599,7 +601,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "../../golden/calls.v9.hex",
+        "../../golden/calls.v10.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -621,6 +623,7 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("calls.v8.hex").starts_with(&kept("calls.v7.hex")));
     assert!(kept("replies.v4.hex").starts_with(&kept("replies.v3.hex")));
     assert!(kept("calls.v9.hex").starts_with(&kept("calls.v8.hex")));
+    assert!(kept("calls.v10.hex").starts_with(&kept("calls.v9.hex")));
     assert!(kept("replies.v5.hex").starts_with(&kept("replies.v4.hex")));
     let reasons = kept("failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("failure-reasons.v1.hex")));

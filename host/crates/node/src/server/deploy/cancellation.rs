@@ -1,0 +1,171 @@
+//! Removes an fsm only if it still waits for its restore.
+//!
+//! The directory does not know whether an fsm has a state. So the fsm's leader first retires it in its own log, in turn with
+//! the restores. After that entry none can succeed, and the name can go as in any removal.
+
+use std::sync::Arc;
+
+use coracle_client::{Code, Removed};
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::WorkerState;
+use coracle_driver::payload::Body;
+use coracle_proto::GroupId;
+use tokio::time::{Duration, Instant, sleep, timeout_at};
+
+use crate::api::ApiError;
+use crate::server::deploy::lifecycle::Lifecycle;
+use crate::server::deploy::turns::Turns;
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Done, Failure, Why, request};
+
+/// How long a cancellation that has begun goes on, whatever its client does.
+const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(600);
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+const HAS_STATE: &str = "it waits for no restore";
+
+/// Cancels the restores for which new fsms wait.
+#[derive(Debug)]
+pub(crate) struct Cancellations {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    features: Arc<Features>,
+    turns: Arc<Turns>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl Cancellations {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        turns: &Arc<Turns>,
+        lifecycle: &Arc<Lifecycle>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            features: Arc::clone(features),
+            turns: Arc::clone(turns),
+            lifecycle: Arc::clone(lifecycle),
+        })
+    }
+
+    pub(crate) async fn cancel(
+        self: &Arc<Self>,
+        fsm: String,
+        deadline: Instant,
+    ) -> Result<Removed, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let group = self.router.group_of(&fsm, deadline).await?;
+        self.check_may_go(group)?;
+        let here = |it| self.cancel_here(it, deadline);
+        let request = request::CancelRestore { group };
+        let cancelled = async {
+            let done = self.router.change(request, deadline, here).await?;
+            done.then(|()| self.lifecycle.wait_gone(group, deadline))
+                .await
+        };
+        // If another request has removed the group meanwhile, no leader will answer.
+        tokio::select! {
+            Ok(()) = self.lifecycle.wait_gone(group, deadline) => {}
+            cancelled = cancelled => cancelled.map_err(|it| it.of(&fsm, &self.known.hints))?,
+        }
+        Ok(Removed { name: fsm })
+    }
+
+    /// Refuses what needs no word of the fsm's leader.
+    fn check_may_go(&self, group: GroupId) -> Result<(), Failure> {
+        let directory = self.known.directory();
+        if !directory.is_for_restore(group) {
+            return Err(refusal(HAS_STATE));
+        }
+        if directory.links_to(group).count() + directory.links_of(group).count() > 0 {
+            return Err(refusal("it has links"));
+        }
+        if self.features.is_known_to_lack(Feature::CancelRestore) {
+            return Err(refusal("a node runs an earlier release"));
+        }
+        Ok(())
+    }
+
+    /// Ends a group that has no state; this node must lead it.
+    pub(crate) async fn cancel_here(
+        self: &Arc<Self>,
+        request::CancelRestore { group }: request::CancelRestore,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let turn = self.turns.turn(group, deadline).await?;
+        let term = self.known.term(group);
+        self.replicas.confirm_lead(group, deadline).await?;
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let is_retired = status.state == WorkerState::Retired;
+        if !is_retired && !self.known.awaits_restore(&status) {
+            return Err(refusal(HAS_STATE));
+        }
+        // The turn holds off no restore of a leader in between.
+        if self.known.term(group) != term {
+            return Err(Why::NotLeader.into());
+        }
+        // It goes on when its client has given up, or a retired fsm would keep the name.
+        let this = Arc::clone(self);
+        let task = tokio::spawn(async move {
+            let (_turn, deadline) = (turn, Instant::now() + CANCELLATION_TIMEOUT);
+            if !is_retired {
+                this.replicas
+                    .host_entry(group, Body::Retire, deadline)
+                    .await?;
+            }
+            this.remove(group, deadline)
+                .await
+                .map_err(Failure::in_doubt)
+        });
+        match timeout_at(deadline, task).await {
+            Ok(Ok(cancelled)) => cancelled,
+            _ => Err(Failure::unknown(
+                "the cancellation is still under way".to_owned(),
+            )),
+        }
+    }
+
+    /// Asks until the deadline, where the router alone would give up on a directory without a leader.
+    async fn remove(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
+        loop {
+            let here = |it| self.remove_here(it, deadline);
+            let request = request::RemoveRetired { group };
+            match self.router.change(request, deadline, here).await {
+                Err(_) if Instant::now() + RETRY_PAUSE < deadline => sleep(RETRY_PAUSE).await,
+                removed => return removed.map(Done::reply),
+            }
+        }
+    }
+
+    /// Has the directory retire the fsm of a group; this node must lead group 0.
+    pub(crate) async fn remove_here(
+        &self,
+        request::RemoveRetired { group }: request::RemoveRetired,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.replicas
+            .confirm_lead(GroupId::SYSTEM, deadline)
+            .await?;
+        let directory = self.known.directory();
+        // The entry goes by name. That of an fsm which is retiring may be another's by the time it is applied.
+        let Some((name, _)) = directory.fsm_of(group).filter(|it| !it.1.retiring) else {
+            return Ok(());
+        };
+        let remove = request::RemoveFsm { name: name.into() };
+        self.lifecycle.remove_here(remove, deadline).await
+    }
+}
+
+fn refusal(reason: &str) -> Failure {
+    let words = format!("the fsm stays, since {reason}: see `coracle fsm remove`");
+    Failure::not_applied(Code::Conflict, words)
+}

@@ -1,0 +1,154 @@
+//! Two restores to one name at once, of which one fails and clears up.
+
+use std::sync::mpsc::channel;
+use std::sync::{Barrier, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use coracle_client::{Code, CreateFsm, FsmState};
+use coracle_it::{Cluster, TOKEN, eventually};
+
+use super::relay::Relay;
+use super::{add_notebooks, check_note};
+use crate::backups::{by, has, json, ok};
+use crate::probe::{Answer, http, send};
+
+/// How long a restore may take to fail.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Three nodes with the notebooks, and the state of one in `file`.
+fn with_a_file() -> Cluster {
+    let cluster = Cluster::start(3);
+    add_notebooks(&cluster);
+    ok(&cluster, "snapshot save diary file");
+    cluster
+}
+
+fn create_waiting(cluster: &Cluster, name: &str) {
+    let client = cluster.client();
+    let spec = CreateFsm {
+        plugin: cluster.run(client.get_fsm("diary")).unwrap().plugin,
+        config: Default::default(),
+        limits: Default::default(),
+    };
+    let created = client.create_fsm_for_restore(name, &spec, 100);
+    cluster.run(created).unwrap();
+}
+
+#[test]
+fn a_failed_restore_leaves_the_fsm_that_another_has_filled_before_it_clears_up() {
+    let cluster = with_a_file();
+    let relay = Relay::to(cluster.http(1));
+    let ((arrive, arrived), (go_on, may_go_on)) = (channel(), channel::<()>());
+    let may_go_on = Mutex::new(may_go_on);
+    relay.rule(move |step| {
+        if step.starts_with("before DELETE ") {
+            arrive.send(()).unwrap();
+            let _ended = may_go_on.lock().unwrap().recv();
+        }
+        true
+    });
+    // A rule forbids its number of replicas, which shows only once the fsm waits.
+    ok(&cluster, "placement set --max 3");
+    let line = format!(
+        "fsm create copy --from-snapshot file --replicas 5 --endpoint {}",
+        relay.url()
+    );
+
+    let said = thread::scope(|scope| {
+        let failing = scope.spawn(|| by(&cluster, TOKEN, &line, 1));
+        let go_on = go_on;
+        arrived.recv_timeout(FAILURE_TIMEOUT).unwrap();
+        ok(&cluster, "snapshot restore copy file");
+        drop(go_on);
+        failing.join().unwrap()
+    });
+
+    check_note(&cluster, "copy", "dinghy");
+    has(&said, "the fsm copy stays");
+}
+
+#[test]
+fn of_a_restore_and_its_cancellation_exactly_one_succeeds() {
+    let cluster = with_a_file();
+    // That leaves the upload in the cluster.
+    ok(&cluster, "snapshot restore diary file");
+    let saved = json(&cluster, "snapshot inspect file");
+    let restore = coracle_client::Restore {
+        image: serde_json::from_value(saved["digest"].clone()).unwrap(),
+        fresh: true,
+    };
+    for round in 0..12 {
+        let name = format!("copy-{round}");
+        create_waiting(&cluster, &name);
+        let (both, node) = (Barrier::new(2), round % 3 + 1);
+        let (restored, cancelled) = thread::scope(|scope| {
+            let restored = scope.spawn(|| {
+                both.wait();
+                cluster.run(cluster.client().restore(&name, restore))
+            });
+            let client = cluster.client_of(&[node]);
+            both.wait();
+            // A restore has more to do before its turn. Each round gives it a longer start.
+            for _ in 0..round * round {
+                cluster.run(client.get_fsm("diary")).unwrap();
+            }
+            let cancelled = cluster.run(client.cancel_restore(&name));
+            (restored.join().unwrap(), cancelled)
+        });
+
+        let shown = cluster.run(cluster.client().get_fsm(&name));
+        match (restored, cancelled) {
+            (Ok(_), Err(refused)) => {
+                assert_eq!(refused.code(), Some(Code::Conflict));
+                check_note(&cluster, &name, "dinghy");
+            }
+            (Err(_), Ok(_)) => assert_eq!(shown.unwrap_err().code(), Some(Code::NotFound)),
+            both => panic!("{name}: {both:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_cancellation_through_any_node_frees_the_name_of_an_fsm_that_waits_and_of_no_other() {
+    let cluster = with_a_file();
+    for node in 1..=3 {
+        let client = cluster.client_of(&[node]);
+        create_waiting(&cluster, "copy");
+        cluster.run(client.cancel_restore("copy")).unwrap();
+        let refusal = |fsm| cluster.run(client.cancel_restore(fsm)).unwrap_err().code();
+        assert_eq!(refusal("copy"), Some(Code::NotFound));
+        assert_eq!(refusal("diary"), Some(Code::Conflict));
+    }
+    check_note(&cluster, "diary", "dinghy");
+}
+
+#[test]
+fn a_cancellation_that_its_client_gives_up_leaves_no_retired_fsm_behind() {
+    let cluster = with_a_file();
+    // From too short for its first step to long enough for all.
+    for ms in [2, 5, 10, 20, 40, 80] {
+        let name = format!("copy-{ms}");
+        create_waiting(&cluster, &name);
+        let head = format!("DELETE /v1/fsms/{name}/restore\r\ncoracle-timeout: {ms}ms");
+        let _any_answer = http(&cluster, 1, &head, "");
+    }
+    eventually("no fsm to be retired", || {
+        let fsms = cluster.run(cluster.client().list_fsms()).unwrap().fsms;
+        let retired = fsms.into_iter().find(|it| it.state == FsmState::Retired);
+        retired.map_or(Ok(()), |it| Err(it.name))
+    });
+}
+
+#[test]
+fn of_several_cancellations_at_once_none_reports_an_outage_or_a_doubt() {
+    let cluster = with_a_file();
+    for _ in 0..4 {
+        create_waiting(&cluster, "copy");
+        let sent = [1, 2, 3].map(|node| send(&cluster, node, "DELETE /v1/fsms/copy/restore", ""));
+        for answer in sent.map(Answer::read) {
+            let came_too_late = answer.status == 404 && answer.body["outcome"] == "not_applied";
+            assert!(answer.status == 200 || came_too_late, "{answer:?}");
+        }
+    }
+}
