@@ -221,7 +221,12 @@ impl Process {
 
     /// Whether it is a node of the cluster that runs, or will run again.
     pub(crate) fn lives_on(&self) -> bool {
-        self.joined && !self.lost && !self.removed
+        self.joined && !self.is_gone()
+    }
+
+    /// Whether it will never run again.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.lost || self.removed
     }
 
     /// Changes whether it stands still at some commands.

@@ -101,7 +101,8 @@ impl World {
         self.wanted_groups().any(|group| {
             let configuration = self.invariants.configuration(group);
             let voters = configuration.voters.iter();
-            let gone = |node| self.processes.get(node).is_none_or(|it| !it.lives_on());
+            // A voter that has not heard yet that it has joined goes on asking, and then starts.
+            let gone = |node| self.processes.get(node).is_none_or(Process::is_gone);
             let lost = voters.filter(|replica| gone(&replica.node)).count();
             2 * lost >= configuration.voters.len()
         })
