@@ -56,11 +56,13 @@ impl World {
                 let wanted =
                     status.group == GroupId::SYSTEM || directory.fsm_of(status.group).is_some();
                 // Whoever was added by an entry that another leader has overwritten hears of it with the
-                // next change of members. Until then it has nothing and is asked nothing.
-                let is_shell = status.raft.configuration.voters.is_empty()
-                    && (status.raft.id.born > committed.index
-                        || status.raft.last.index == 0 && status.raft.hard_state.term == 0);
-                !wanted || !members.contains(&status.raft.id) && !is_shell
+                // next change of members. Until then it is no member even by its own log, and is asked nothing.
+                let (id, own) = (status.raft.id, &status.raft.configuration);
+                let was_overwritten = id.born > committed.index && !own.members().contains(&id);
+                let is_shell = own.voters.is_empty()
+                    && status.raft.last.index == 0
+                    && status.raft.hard_state.term == 0;
+                !wanted || !members.contains(&id) && !was_overwritten && !is_shell
             });
             stray.map(|status| format!("{node} still has {}", status.group))
         })
