@@ -31,6 +31,8 @@ const RESERVATION_TIME: Duration = Duration::from_secs(10);
 #[serde(default)]
 pub struct NodeReport {
     pub zone: Option<String>,
+    /// Where it leads, commits wait for so many zones. Earlier releases leave this out.
+    pub commit_zones: usize,
     /// An operator has drained it.
     pub is_drained: bool,
     /// The node stops, or lacks what a further replica needs.

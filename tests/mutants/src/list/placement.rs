@@ -36,8 +36,8 @@ macro_rules! mutants_with_placement {
                 "self.redirect(*group);" => ""
         ZoneStaysLost "zone-stays-lost"
             "A move keeps a goal within one zone after another zone has come back."
-            "host/crates/driver/src/placement/round.rs":
-                "self.sites.crowd(to, &rest) == 0" => "false"
+            "host/crates/driver/src/placement/sites.rs":
+                "self.crowd(node, others) == 0" => "false"
         LateMoveCounts "late-move-counts"
             "A move that was decided on older nodes undoes those since."
             "host/crates/driver/src/directory/replicas.rs":

@@ -171,6 +171,7 @@ impl World {
         });
         Some(NodeReport {
             zone: zone_of(node).filter(|_| placing.zones).map(str::to_owned),
+            commit_zones: if self.awaits_zones() { 2 } else { 0 },
             is_drained: self.is_drained(node),
             is_unfit: running.low,
             sizes: large.map(|it| (*it, it.0 % 4 * LOAD_BYTES)).collect(),

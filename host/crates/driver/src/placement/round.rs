@@ -109,7 +109,8 @@ impl<'a> Round<'a> {
             .find(|it| self.sites.get(**it).fails_newcomers);
         let failed = failed.map(|node| (*node, MoveReason::Down));
         let Some((node, reason)) = self.first_to_go(&set.nodes).or(failed) else {
-            if let Some(step) = coming.iter().find_map(|it| self.better_zone(set, *it)) {
+            let better = coming.iter().find_map(|it| self.better_zone(set, *it));
+            if let Some(step) = better.or_else(|| self.regain_zone(group)) {
                 self.begin(group, step);
             }
             return;
@@ -182,9 +183,48 @@ impl<'a> Round<'a> {
         let to = self
             .target(&set.nodes, &rest)
             .filter(|_| self.sites.all_have_zones())?;
-        let is_better = self.sites.crowd(to, &rest) == 0 && self.sites.crowd(from, &rest) > 0;
+        let is_better = self.sites.adds_zone(to, &rest) && !self.sites.adds_zone(from, &rest);
         is_better.then_some(Move {
             from: Some(from),
+            to: Some(to),
+            reason: set.reason,
+        })
+    }
+
+    /// Adds a zone to a goal that has fewer than commits wait for, because the fsm's leader would refuse it for ever.
+    fn regain_zone(&self, group: GroupId) -> Option<Move> {
+        let (fsm, set) = self.fsm(group);
+        let (nodes, count) = (&set.nodes, usize::from(set.count));
+        let needed = self.observations.commit_zones();
+        if !(2..=count).contains(&needed) || self.sites.zones(nodes) >= needed {
+            return None;
+        }
+        let voters = fsm.present().voters;
+        let adds_zone = |it: &NodeId| !nodes.contains(it) && self.sites.adds_zone(*it, nodes);
+        let can_stay = |it: &NodeId| self.are_up(&[*it]) && self.first_to_go(&[*it]).is_none();
+        let is_sound =
+            |it: &NodeId| self.sites.get(*it).accepts && !self.observations.is_stuck(group, *it);
+        // A voter that was to go takes no transfer. One that stands still may yet store the log, so it is the last resort.
+        let mut kept = voters.iter().copied().filter(adds_zone).filter(can_stay);
+        let to = match kept.clone().find(is_sound) {
+            Some(to) => to,
+            None if self.has_majority(&fsm.voters())
+                && self.sites.accepting().any(|it| adds_zone(&it)) =>
+            {
+                self.target(nodes, nodes)?
+            }
+            None => kept.next()?,
+        };
+        let from = nodes.iter().copied().max_by_key(|it| {
+            (
+                !self.sites.adds_zone(*it, nodes),
+                !voters.contains(it),
+                !self.sites.get(*it).is_up,
+                self.observations.is_stuck(group, *it),
+            )
+        });
+        Some(Move {
+            from: from.filter(|_| nodes.len() >= count),
             to: Some(to),
             reason: set.reason,
         })

@@ -1,6 +1,6 @@
 //! The nodes as places for replicas: how each stands, and which is best.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coracle_proto::{GroupId, Instant, NodeId};
@@ -31,6 +31,8 @@ pub(super) struct Observations {
 struct Observed {
     /// The last zone that the node has named.
     zone: Option<String>,
+    /// The last setting `raft.commit_zones` that it has named.
+    commit_zones: usize,
     is_drained: bool,
     down_since: Option<Instant>,
     /// Since when it has been down, drained or unfit.
@@ -82,6 +84,7 @@ impl Observations {
             seen.is_drained = report.is_some_and(|it| it.is_drained);
             if let Some(report) = report {
                 seen.zone.clone_from(&report.zone);
+                seen.commit_zones = report.commit_zones;
                 let waited = now.since(seen.unusable_since.unwrap_or(now));
                 let waits = report.is_unfit && !report.stuck.is_empty();
                 seen.shortages
@@ -91,6 +94,12 @@ impl Observations {
                 seen.shortages = Shortages::default();
             }
         }
+    }
+
+    /// The most zones that any node, as a leader, would wait for.
+    pub(super) fn commit_zones(&self) -> usize {
+        let all = self.nodes.values().map(|it| it.commit_zones);
+        all.max().unwrap_or(0)
     }
 
     /// Whether a node has lately had no room for its replicas, time after time.
@@ -217,6 +226,16 @@ impl Sites {
         let zone = &self.get(node).zone;
         let shares = |it: &&NodeId| **it != node && self.get(**it).zone == *zone;
         others.iter().filter(shares).count() + usize::from(zone.is_none())
+    }
+
+    /// Whether a node has a zone, and none of `others` shares it.
+    pub(super) fn adds_zone(&self, node: NodeId, others: &[NodeId]) -> bool {
+        self.crowd(node, others) == 0
+    }
+
+    /// In how many zones these nodes are.
+    pub(super) fn zones(&self, nodes: &[NodeId]) -> usize {
+        BTreeSet::from_iter(nodes.iter().filter_map(|it| self.get(*it).zone.as_ref())).len()
     }
 
     /// The next node for a new fsm that has these so far.

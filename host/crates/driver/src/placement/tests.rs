@@ -413,6 +413,76 @@ fn a_lower_number_ends_the_addition_of_a_replica_unless_that_brings_a_zone() {
     }
 }
 
+/// An fsm on the nodes 1 to 3, in a cluster whose commits wait for so many zones.
+fn across_zones(zones: &str, commit_zones: usize) -> (Rig, GroupId) {
+    let mut rig = Rig::new(zones, 3);
+    rig.report(2).commit_zones = commit_zones;
+    let group = rig.create(1, 3)[0];
+    (rig, group)
+}
+
+#[test]
+fn a_lower_number_that_has_cost_a_needed_zone_keeps_the_replica_there_once_it_is_back() {
+    for (commit_zones, nodes) in [(0, [2, 3]), (2, [1, 2])] {
+        let (mut rig, group) = across_zones("abb", commit_zones);
+        rig.stop(1);
+        rig.set_count(group, 2, false).unwrap();
+        assert_eq!(rig.turn(), [(group, MoveReason::Count)]);
+        assert_eq!(rig.nodes(group), [2, 3]);
+        assert_eq!(rig.turn(), []);
+        rig.start([1]);
+        rig.turn();
+        assert_eq!(rig.nodes(group), nodes);
+        assert_eq!(rig.turn(), []);
+    }
+}
+
+#[test]
+fn a_needed_zone_gets_a_new_replica_rather_than_keep_one_that_stands_still() {
+    for (up, goals) in [(vec![1], [[1, 2], [1, 2]]), (vec![1, 4], [[2, 4], [2, 3]])] {
+        let (mut rig, first) = across_zones("abba", 2);
+        let groups = [first, rig.create(1, 3)[0]];
+        rig.stop(1);
+        for group in groups {
+            rig.set_count(group, 2, false).unwrap();
+            rig.turn();
+        }
+        rig.start(up);
+        rig.report(1).stuck.extend(groups);
+        rig.report(1).is_unfit = true;
+        rig.turn();
+        // The second waits while the new node is busy with the first.
+        let nodes = groups.map(|it| rig.nodes(it));
+        assert_eq!(nodes, goals);
+    }
+}
+
+#[test]
+fn a_removal_that_would_cost_a_needed_zone_goes_on_with_a_node_that_comes_later() {
+    let (mut rig, group) = across_zones("bbaa", 2);
+    rig.remove(3);
+    rig.set_count(group, 2, false).unwrap();
+    rig.turn();
+    assert_eq!(rig.nodes(group), [1, 2]);
+    assert_eq!(rig.turn(), []);
+    rig.start([4]);
+    assert_eq!(rig.turn(), [(group, MoveReason::Count)]);
+    assert_eq!(rig.nodes(group), [1, 4]);
+}
+
+#[test]
+fn a_replacement_that_has_cost_a_needed_zone_is_given_up_also_beside_a_node_without_a_zone() {
+    let (mut rig, group) = across_zones("abb-", 2);
+    rig.start([4]);
+    rig.set_rule(ReplicaRule::default(), Some(0)).unwrap();
+    rig.stop(1);
+    assert_eq!(rig.turn(), [(group, MoveReason::Down)]);
+    assert_eq!(rig.nodes(group), [2, 3, 4]);
+    rig.start([1]);
+    assert_eq!(rig.turn(), [(group, MoveReason::Down)]);
+    assert_eq!(rig.nodes(group), [1, 2, 3]);
+}
+
 #[test]
 fn a_tenant_stays_within_its_bounds_and_leaves_named_nodes_alone() {
     let mut rig = Rig::new("---", 3);

@@ -12,6 +12,7 @@ use crate::server::consensus::fitness::Fitness;
 use crate::server::known::Known;
 use crate::server::known::workers::Subscriber;
 use crate::server::parts::Parts;
+use crate::server::settings::Settings;
 
 /// So many bytes of rows are as much load as one of memory, because a node has more disk.
 const ROW_BYTES_PER_MEMORY: u64 = 8;
@@ -20,7 +21,7 @@ const ROW_BYTES_PER_MEMORY: u64 = 8;
 pub(crate) struct LoadReporter {
     known: Arc<Known>,
     fitness: Arc<Fitness>,
-    zone: Option<String>,
+    settings: Arc<Settings>,
     /// By an operator. A node that stops drains too, and keeps its replicas.
     is_drained: AtomicBool,
     /// The sizes of the replicas that count for more than one, in bytes of memory.
@@ -32,7 +33,7 @@ impl LoadReporter {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             fitness: Arc::clone(&parts.fitness),
-            zone: parts.settings.file.zone.clone(),
+            settings: Arc::clone(&parts.settings),
             is_drained: AtomicBool::new(false),
             sizes: Mutex::default(),
         })
@@ -48,7 +49,8 @@ impl LoadReporter {
             .iter()
             .any(|it| matches!(it.state, WorkerState::WaitingForRoom { .. }));
         NodeReport {
-            zone: self.zone.clone(),
+            zone: self.settings.file.zone.clone(),
+            commit_zones: self.settings.get().raft.commit_zones as usize,
             is_drained: self.is_drained.load(Ordering::Relaxed),
             is_unfit: lacks_room || self.fitness.is_unwilling() || !self.known.is_in_touch(),
             sizes: self
