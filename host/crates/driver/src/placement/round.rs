@@ -196,7 +196,9 @@ impl<'a> Round<'a> {
         let (fsm, set) = self.fsm(group);
         let (nodes, count) = (&set.nodes, usize::from(set.count));
         let needed = self.observations.commit_zones();
-        if !(2..=count).contains(&needed) || self.sites.zones(nodes) >= needed {
+        // A new placer does not know the zone of a node that is down.
+        let lacks_zone = self.are_up(nodes) && self.sites.zones(nodes) < needed;
+        if !lacks_zone || !(2..=count).contains(&needed) {
             return None;
         }
         let voters = fsm.present().voters;
@@ -219,7 +221,6 @@ impl<'a> Round<'a> {
             (
                 !self.sites.adds_zone(*it, nodes),
                 !voters.contains(it),
-                !self.sites.get(*it).is_up,
                 self.observations.is_stuck(group, *it),
             )
         });

@@ -458,6 +458,18 @@ fn a_needed_zone_gets_a_new_replica_rather_than_keep_one_that_stands_still() {
 }
 
 #[test]
+fn a_new_placer_leaves_a_goal_alone_whose_zone_it_cannot_know() {
+    let (mut rig, group) = across_zones("abba", 2);
+    rig.set_count(group, 2, false).unwrap();
+    rig.turn();
+    assert_eq!(rig.nodes(group), [1, 2]);
+    rig.placer = Placer::default();
+    rig.start([4]);
+    rig.stop(1);
+    assert_eq!(rig.turn(), []);
+}
+
+#[test]
 fn a_removal_that_would_cost_a_needed_zone_goes_on_with_a_node_that_comes_later() {
     let (mut rig, group) = across_zones("bbaa", 2);
     rig.remove(3);
