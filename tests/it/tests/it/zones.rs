@@ -78,3 +78,20 @@ fn the_last_voter_of_the_second_zone_is_not_taken_away() {
     cluster.coracle_ok(&["fsm", "place", "kv", "--node", "n1,n3"]);
     cluster.coracle_ok(&["apply", "kv", "put a 2"]);
 }
+
+#[test]
+fn a_lower_number_keeps_the_replica_of_the_second_zone_although_its_node_is_drained() {
+    let cluster = two_zones();
+    status_says(&cluster, "all voters keep this rule");
+    cluster.coracle_ok(&["node", "drain", "--endpoint", cluster.http(3)]);
+    cluster.coracle_ok(&["fsm", "place", "kv", "--replicas", "2"]);
+    let client = cluster.client();
+    let nodes = eventually("kv to settle on two nodes", || {
+        match cluster.run(client.replicas("kv")) {
+            Ok(it) if it.nodes.len() == 2 && it.moving.is_none() => Ok(it.nodes),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    assert!(nodes.contains(&3), "{nodes:?}");
+    cluster.coracle_ok(&["apply", "kv", "put a 2"]);
+}
