@@ -25,6 +25,8 @@ pub(super) struct Operator {
     pub(super) routes: Vec<[Routes; FSMS]>,
     /// The links whose receiver may have forgotten them, so that `Resend` may rightly double a message.
     unlinked: BTreeSet<usize>,
+    /// The links that have had a `Resend`, which stays in force until the receiver has answered it.
+    resent: BTreeSet<usize>,
     /// The fsms whose gate was ever closed. Only they get a `Retry`, which could hide a wake-up that is lost.
     gated: BTreeSet<usize>,
 }
@@ -39,6 +41,7 @@ impl Operator {
             directory: DirectoryState::default(),
             routes: vec![Default::default()],
             unlinked: BTreeSet::new(),
+            resent: BTreeSet::new(),
             gated: BTreeSet::new(),
         };
         it.directory
@@ -97,8 +100,19 @@ impl World {
 
     pub(super) fn link(&mut self, link: usize, mut resumption: Resumption) {
         let Link { from, name, to } = LINKS[link];
-        if resumption == Resumption::Resend && self.operator.unlinked.contains(&link) {
+        let state = self.fsms[from]
+            .view()
+            .links
+            .outgoing(name)
+            .map(|it| it.state);
+        let is_resending = self.operator.resent.contains(&link)
+            && state == Some(LinkState::Opening { is_forced: true });
+        let resends = resumption == Resumption::Resend || is_resending;
+        if resends && self.operator.unlinked.contains(&link) {
             resumption = Resumption::GiveUp;
+        }
+        if resumption == Resumption::Resend {
+            self.operator.resent.insert(link);
         }
         if resumption == Resumption::GiveUp || (resumption == Resumption::Resend && to.is_some()) {
             self.bank.forced.insert(link);
