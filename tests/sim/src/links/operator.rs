@@ -25,7 +25,7 @@ pub(super) struct Operator {
     pub(super) routes: Vec<[Routes; FSMS]>,
     /// The links whose receiver may have forgotten them, so that `Resend` may rightly double a message.
     unlinked: BTreeSet<usize>,
-    /// The links that have had a `Resend`, which stays in force until the receiver has answered it.
+    /// The links between fsms that have had a `Resend`, which stays in force until the receiver has answered it.
     resent: BTreeSet<usize>,
     /// The fsms whose gate was ever closed. Only they get a `Retry`, which could hide a wake-up that is lost.
     gated: BTreeSet<usize>,
@@ -100,18 +100,10 @@ impl World {
 
     pub(super) fn link(&mut self, link: usize, mut resumption: Resumption) {
         let Link { from, name, to } = LINKS[link];
-        let state = self.fsms[from]
-            .view()
-            .links
-            .outgoing(name)
-            .map(|it| it.state);
-        let is_resending = self.operator.resent.contains(&link)
-            && state == Some(LinkState::Opening { is_forced: true });
-        let resends = resumption == Resumption::Resend || is_resending;
-        if resends && self.operator.unlinked.contains(&link) {
+        if resumption == Resumption::Resend && self.operator.unlinked.contains(&link) {
             resumption = Resumption::GiveUp;
         }
-        if resumption == Resumption::Resend {
+        if resumption == Resumption::Resend && to.is_some() {
             self.operator.resent.insert(link);
         }
         if resumption == Resumption::GiveUp || (resumption == Resumption::Resend && to.is_some()) {
@@ -141,6 +133,11 @@ impl World {
     }
 
     pub(super) fn unlink(&mut self, link: usize) -> Check {
+        // The receiver would forget what it has, and a `Resend` that is still under way would rightly double it.
+        if self.operator.resent.contains(&link) && !self.is_open(LINKS[link]) {
+            return Ok(());
+        }
+        self.operator.resent.remove(&link);
         self.operator.unlinked.insert(link);
         self.bank.forced.insert(link);
         self.saved = Default::default();
