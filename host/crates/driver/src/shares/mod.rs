@@ -275,6 +275,8 @@ impl Shares {
     /// A tenant is removed, and the next one of its name begins with nothing.
     pub fn forget_tenant(&mut self, tenant: &str) {
         self.accounts.remove(tenant);
+        // A replica of its last fsm may still be at work here.
+        self.owners.retain(|_, owner| **owner != *tenant);
     }
 
     /// What the tenants have used, in the order of their names.

@@ -100,6 +100,15 @@ fn nobody_is_rid_of_what_he_owes_by_removing_his_fsms() {
 }
 
 #[test]
+fn nobody_pays_for_what_an_fsm_of_a_removed_tenant_still_does() {
+    let (mut shares, group) = (Shares::default(), GroupId(7));
+    shares.owners.insert(group, "shop".into());
+    shares.forget_tenant("shop");
+    shares.charge(START, &DirectoryState::default(), group, (1, 1000));
+    assert_eq!(shares.totals().count(), 0);
+}
+
+#[test]
 fn what_was_let_in_counts_before_it_is_done_and_only_once() {
     let quotas = quotas(Quota::CommandsPerSecond, 100);
     let mut account = Account::default();

@@ -109,9 +109,7 @@ impl Poller {
             if is_in_use && !std::mem::replace(&mut orders_timers, true) {
                 self.inbox.push(Event::OrderTimers);
             }
-            self.known
-                .usage
-                .forget_removed(&view.directory.1, &directory);
+            self.known.usage.forget_removed();
             view.only = steward.focus(clock.now(), directory, changed, &view.ended);
             if self.look(&mut view).await {
                 let members = steward.trusts(&view).then_some(&view.directory.1.members);

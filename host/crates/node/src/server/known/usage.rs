@@ -1,18 +1,19 @@
 //! What tenants use of this node. The driver's `Shares` decides what follows from it.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use coracle_driver::directory::{DirectoryHandle, DirectoryState};
 use coracle_driver::shares::{Shares, Throttled};
 use coracle_proto::{GroupId, Instant};
 
+use super::removals::has_removed_tenant;
 use crate::server::clock::Clock;
 
 #[derive(Debug)]
 pub(crate) struct Usage {
     clock: Clock,
     directory: DirectoryHandle,
-    shares: Mutex<Shares>,
+    accounts: Mutex<Accounts>,
 }
 
 impl Usage {
@@ -20,18 +21,19 @@ impl Usage {
         Self {
             clock: Clock::start(),
             directory,
-            shares: Mutex::default(),
+            accounts: Mutex::default(),
         }
     }
 
-    /// Polls the shares. The clock is read under their lock, so that they see its readings in their order.
+    /// Polls the shares. Clock and directory are read under their lock, so that they see the readings in their order.
     pub(crate) fn with<T>(
         &self,
         poll: impl FnOnce(&mut Shares, Instant, &DirectoryState) -> T,
     ) -> T {
-        let directory = self.directory.state();
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
-        poll(&mut shares, self.clock.now(), &directory)
+        let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        accounts.follow(self.directory.state());
+        let Accounts { shares, directory } = &mut *accounts;
+        poll(shares, self.clock.now(), directory)
     }
 
     /// The fsm of a group has done so many commands or queries, with so much fuel.
@@ -39,19 +41,107 @@ impl Usage {
         self.with(|shares, now, directory| shares.charge(now, directory, group, used));
     }
 
-    /// Forgets what the tenants have used that were removed between these two states.
-    pub(crate) fn forget_removed(&self, before: &DirectoryState, now: &DirectoryState) {
-        for tenant in before
-            .tenants
-            .keys()
-            .filter(|it| !now.tenants.contains_key(*it))
-        {
-            self.with(|shares, _, _| shares.forget_tenant(tenant));
-        }
+    /// Forgets what removed tenants have used, also if nobody polls.
+    pub(crate) fn forget_removed(&self) {
+        self.with(|_, _, _| ());
     }
 
     /// Refuses a tenant that has used its quota up.
     pub(crate) fn check(&self, tenant: &str) -> Result<(), Throttled> {
         self.with(|shares, now, directory| shares.check(now, directory, tenant))
+    }
+}
+
+/// The shares, and the directory whose tenants they are about.
+#[derive(Debug, Default)]
+struct Accounts {
+    shares: Shares,
+    directory: Arc<DirectoryState>,
+}
+
+impl Accounts {
+    /// Goes on to a later directory, without the tenants that were removed since.
+    fn follow(&mut self, directory: Arc<DirectoryState>) {
+        if Arc::ptr_eq(&self.directory, &directory) {
+            return;
+        }
+        // A name may be taken again between two looks. Then only the audit trail tells of the removal.
+        let deeds = directory.trail.deeds.iter();
+        let news = Vec::from_iter(deeds.filter(|it| it.number > self.directory.trail.last));
+        for tenant in self.directory.tenants.keys() {
+            if !directory.tenants.contains_key(tenant)
+                || news.iter().any(|it| has_removed_tenant(&it.deed, tenant))
+            {
+                self.shares.forget_tenant(tenant);
+            }
+        }
+        self.directory = directory;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_driver::directory::{Deed, DirectoryCommand as C, Quota, Quotas, Scope};
+
+    use super::*;
+
+    fn create() -> C {
+        C::SetTenant {
+            name: "shop".into(),
+            quotas: Quotas::from([(Quota::CommandsPerSecond, 0)]),
+        }
+    }
+
+    fn remove() -> C {
+        let name = "shop".into();
+        C::RemoveTenant { name }
+    }
+
+    fn begin_removal(tenant: &str) -> C {
+        let deed = Deed {
+            token: 7,
+            principal: "admin".into(),
+            from: "127.0.0.1:1".into(),
+            operation: "removeTenant".into(),
+            place: Scope::Cluster,
+            target: format!("/v1/tenants/{tenant}"),
+            outcome: None,
+        };
+        C::BeginDeed { id: 1, deed }
+    }
+
+    fn end_removal(outcome: &str) -> C {
+        let outcome = outcome.into();
+        C::EndDeed { id: 1, outcome }
+    }
+
+    /// How many refusals `shop` has at the end. It gets one after each group of commands, between which the node looks.
+    fn refusals(looks: Vec<Vec<C>>) -> u64 {
+        let (mut accounts, mut directory) = (Accounts::default(), DirectoryState::default());
+        for commands in std::iter::once(vec![create()]).chain(looks) {
+            for command in commands {
+                directory.apply(1, 0, command).expect("is applied");
+            }
+            accounts.follow(Arc::new(directory.clone()));
+            let checked = accounts.shares.check(Instant(0), &directory, "shop");
+            assert_eq!(checked.is_err(), directory.tenants.contains_key("shop"));
+        }
+        accounts.shares.totals().map(|it| it.1.throttled).sum()
+    }
+
+    #[test]
+    fn a_new_tenant_begins_with_nothing_also_if_the_node_never_saw_the_name_free() {
+        assert_eq!(refusals(vec![vec![remove()], vec![create()]]), 1);
+        let unseen = vec![begin_removal("shop"), remove(), end_removal(""), create()];
+        assert_eq!(refusals(vec![unseen.clone()]), 1);
+        assert_eq!(refusals(vec![unseen, vec![]]), 2, "it is forgotten once");
+    }
+
+    #[test]
+    fn a_removal_that_fails_or_is_of_another_tenant_changes_nothing() {
+        let failed = vec![vec![begin_removal("shop")], vec![end_removal("conflict")]];
+        assert_eq!(refusals(failed), 3);
+        let other = vec![vec![begin_removal("bank"), end_removal("")]];
+        assert_eq!(refusals(other), 2);
     }
 }

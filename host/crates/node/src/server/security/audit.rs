@@ -19,6 +19,7 @@ use tracing::warn;
 use crate::api::record::Record;
 use crate::api::{ApiError, Caller};
 use crate::server::known::Known;
+use crate::server::known::removals::is_removal_of_tenant;
 use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::security::tenants::is_known;
@@ -151,12 +152,10 @@ fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
             .outcome
             .as_deref()
             .is_none_or(|it| MAY_BE_DONE.contains(&it));
-        let named = it.deed.target.rsplit('/').next().unwrap_or_default();
         may_be_done
             && match it.deed.operation.as_str() {
-                "removeTenant" => spells(named, tenant),
                 "removeFsm" | "cancelRestore" => it.deed.place == *scope,
-                _ => false,
+                _ => is_removal_of_tenant(&it.deed, tenant),
             }
     };
     // A removal that the trail has forgotten is older than all deeds of the cluster that it has.
@@ -164,19 +163,6 @@ fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
     let oldest = deeds.iter().position(|it| it.deed.place == Scope::Cluster);
     let removal = deeds.iter().rposition(removes).map(|at| at + 1);
     removal.max(oldest.filter(|_| may_lack_one)).unwrap_or(0)
-}
-
-/// Whether a part of a path is this name, with or without escapes.
-fn spells(part: &str, name: &str) -> bool {
-    let rest = name.bytes().try_fold(part, |rest, byte| {
-        rest.strip_prefix(char::from(byte)).or_else(|| {
-            let (escape, rest) = rest.split_at_checked(3)?;
-            escape
-                .eq_ignore_ascii_case(&format!("%{byte:02x}"))
-                .then_some(rest)
-        })
-    });
-    rest == Some("")
 }
 
 /// What was written down after this number, each with the tenant that it belongs to, if there is such a one.
