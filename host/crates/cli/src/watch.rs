@@ -1,12 +1,19 @@
 //! `coracle watch`: the events of an fsm, as they happen.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::io::{self, Write as _};
+use std::time::Duration;
 
 use clap::Args;
-use coracle_client::{FsmEvent, WatchFrom};
+use coracle_client::{FsmEvent, WatchFrom, parse_duration};
 use coracle_contract::printable;
 use serde_json::value::RawValue;
+use tracing::field::Field;
+use tracing::instrument::WithSubscriber as _;
+use tracing::{Dispatch, Event, Subscriber};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use super::{Failure, Global, console, exact};
 
@@ -14,8 +21,8 @@ use super::{Failure, Global, console, exact};
 #[command(after_help = "\
 Prints a line for each event: its log index, its topic and its data. With -o json each line also has the
 cursor, for --after. It goes on at another node if one fails, without a gap or a repeat. Where that
-cannot be, it ends with `reset` or `compacted`. It also ends if no node serves it for a minute. For
-what happens to nodes, see `coracle events`.
+cannot be, it ends with `reset` or `compacted`. While no node answers, the command keeps trying and
+prints a warning to stderr. For what happens to nodes, see `coracle events`.
 
 Examples:
   coracle watch jobs
@@ -36,6 +43,22 @@ pub(super) struct Watch {
     /// End after so many events
     #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
+    /// Fail if no node serves the watch for this long [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    patience: Option<Duration>,
+}
+
+/// Prints the client library's log messages in the same form as the command line's own warnings.
+struct PrintWarnings;
+
+impl<S: Subscriber> Layer<S> for PrintWarnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            if field.name() == "message" {
+                console::say(&format!("warning: {value:?}"));
+            }
+        });
+    }
 }
 
 impl Watch {
@@ -48,9 +71,14 @@ impl Watch {
         let fsm = global.following_client().await?.fsm(&self.fsm);
         let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
         let mut watch = fsm.watch(&topics, from).await?;
+        if let Some(patience) = self.patience {
+            watch.set_patience(patience);
+        }
+        let subscriber = tracing_subscriber::registry().with(PrintWarnings);
+        let warnings = Dispatch::new(subscriber.with(LevelFilter::WARN));
         console::say(&format!("watching {}", self.fsm));
         for _ in 0..self.count.unwrap_or(u64::MAX) {
-            let event = watch.next().await?;
+            let event = watch.next().with_subscriber(warnings.clone()).await?;
             let line = if global.json() {
                 document(&event)?
             } else {

@@ -20,8 +20,11 @@ use crate::{AttemptError, ClientError, Endpoint, FsmEvent, Problem, header};
 /// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How long a watch goes on while no node serves it, unless it is told otherwise.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an outage lasts before the first warning. An ordinary failover is shorter, and logs nothing.
+const FIRST_WARNING: Duration = Duration::from_secs(5);
+
+/// The time between two warnings about the same outage.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An event may be as large as a reply, and larger in base64.
 const MAX_LINE_BYTES: usize = 32 << 20;
@@ -52,12 +55,20 @@ pub struct Watch {
     /// A task, so that it gets on although the waits for an event are cancelled. It ends with the watch.
     opening: JoinSet<Result<EventStream, ClientError>>,
     patience: Duration,
-    failing_since: Option<Instant>,
+    outage: Option<Outage>,
     _followed: Arc<()>,
     stream: Option<EventStream>,
     /// Whether this stream has said where it is.
     has_heard: bool,
     frame: Frame,
+}
+
+/// A period in which no node serves a watch.
+#[derive(Debug)]
+struct Outage {
+    began: Instant,
+    /// The length of the outage at which the next warning is due.
+    warn_after: Duration,
 }
 
 /// What has come of one server-sent event.
@@ -81,8 +92,8 @@ impl Fsm {
             at: 0,
             pause: Duration::ZERO,
             opening: JoinSet::new(),
-            patience: OUTAGE_TIMEOUT,
-            failing_since: None,
+            patience: Duration::MAX,
+            outage: None,
             _followed: Arc::clone(&self.client.inner.followed),
             stream: None,
             has_heard: false,
@@ -110,11 +121,13 @@ impl Fsm {
 }
 
 impl Watch {
-    /// The next event. It loses nothing if it is cancelled.
+    /// Waits for the next event. Cancelling the call loses no event.
+    ///
+    /// While no node answers, the watch keeps trying and logs a warning through `tracing`.
     ///
     /// # Errors
     /// [`RESET`](crate::exact_code::RESET) or [`COMPACTED`](crate::exact_code::COMPACTED): query again, and watch from
-    /// the index of that. What the last node has said, if none has served it for its [patience](Self::set_patience):
+    /// the index of that. The last node's error, if an outage exceeds a limit from [`Self::set_patience`]:
     /// another call goes on where it was. Otherwise the fsm is gone, the token is no longer good, or an event cannot be read.
     pub async fn next(&mut self) -> Result<FsmEvent, ClientError> {
         loop {
@@ -122,22 +135,12 @@ impl Watch {
                 Ok(Some(event)) => return Ok(event),
                 Err(error) if !self.moves_on(&error) => return Err(error),
                 Ok(None) => {}
-                Err(error) => {
-                    if self
-                        .failing_since
-                        .get_or_insert_with(Instant::now)
-                        .elapsed()
-                        >= self.patience
-                    {
-                        self.failing_since = None;
-                        return Err(error);
-                    }
-                }
+                Err(error) => self.record_failure(error)?,
             }
         }
     }
 
-    /// Sets how long [`next`](Self::next) goes on while no node serves the watch. Default a minute.
+    /// Limits how long [`next`](Self::next) waits while no node serves the watch. By default there is no limit.
     pub fn set_patience(&mut self, patience: Duration) {
         self.patience = patience;
     }
@@ -145,6 +148,28 @@ impl Watch {
     /// Where another watch would go on.
     pub fn position(&self) -> &WatchFrom {
         &self.from
+    }
+
+    /// Returns the error if the outage has exceeded the limit, and otherwise logs a warning when one is due.
+    fn record_failure(&mut self, error: ClientError) -> Result<(), ClientError> {
+        let outage = self.outage.get_or_insert_with(|| Outage {
+            began: Instant::now(),
+            warn_after: FIRST_WARNING,
+        });
+        let elapsed = outage.began.elapsed();
+        if elapsed >= self.patience {
+            self.outage = None;
+            return Err(error);
+        }
+        if elapsed >= outage.warn_after {
+            outage.warn_after = elapsed + WARNING_INTERVAL;
+            tracing::warn!(
+                "no node has served the watch of {} for {} s, still trying: {error}",
+                self.fsm.name,
+                elapsed.as_secs()
+            );
+        }
+        Ok(())
     }
 
     /// Ends the stream, and turns to another node unless that would say the same.
@@ -205,7 +230,7 @@ impl Watch {
             self.from = WatchFrom::Cursor(id);
             // Every stream has a first frame, also one that always breaks off behind it.
             if std::mem::replace(&mut self.has_heard, true) {
-                (self.pause, self.failing_since) = (Duration::ZERO, None);
+                (self.pause, self.outage) = (Duration::ZERO, None);
             }
         }
         Ok(event)
