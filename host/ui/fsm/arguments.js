@@ -48,7 +48,7 @@ function single({ name, type: declared = {}, optional }, depth) {
   const type = plain(nullable ? others[0] : declared);
   const required = !optional && !nullable;
   if (type.properties && !type.additionalProperties && required && depth < MAX_DEPTH) {
-    // Nodes sort the properties by name, but `required` is in the author's order.
+    // Older SDKs sort the properties by name, but `required` is in the author's order.
     /** @param {string} key */
     const rank = (key) => (type.required?.includes(key) ? type.required.indexOf(key) : Number.MAX_SAFE_INTEGER);
     const members = Object.entries(type.properties).sort(([a], [b]) => rank(a) - rank(b));

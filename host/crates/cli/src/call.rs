@@ -95,7 +95,8 @@ impl Call {
 
 /// The methods of an fsm.
 pub(super) async fn schema(fsm: &Fsm) -> Result<Schema, Failure> {
-    let schema = Schema::decode(fsm.schema().await?.to_string().as_bytes());
+    let json: Box<RawValue> = fsm.schema_as().await?;
+    let schema = Schema::decode(json.get().as_bytes());
     schema.map_err(|error| Failure::other(format!("the schema cannot be read: {error}")))
 }
 

@@ -1,5 +1,6 @@
 //! The schema of a machine with methods: what can be called, with which arguments, and what it gives (docs/contract.md).
 
+mod field_order;
 mod outline;
 mod types;
 

@@ -147,6 +147,14 @@ impl Fsm {
     /// # Errors
     /// [`exact_code::NO_METHODS`] if it has none.
     pub async fn schema(&self) -> Result<Value, ClientError> {
+        self.schema_as().await
+    }
+
+    /// Reads the [schema](Self::schema) as the given type. Unlike a `Value`, that type can keep the order of fields.
+    ///
+    /// # Errors
+    /// [`exact_code::NO_METHODS`] if the fsm has no methods.
+    pub async fn schema_as<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         self.client.get(fsm_path(&self.name, "/schema")?).await
     }
 

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Number, Value};
 
+use super::field_order::{self, Position};
 use crate::printable;
 
 /// Characters of a wrong value that an error repeats.
@@ -54,7 +55,7 @@ pub struct Type {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prefix_items: Vec<Self>,
     /// The fields of a record.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", with = "field_order")]
     pub properties: BTreeMap<String, Self>,
     /// Those of them that must be there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -65,6 +66,9 @@ pub struct Type {
     /// What the keys of a map stand for. They are not checked.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "note")]
     pub property_names: Option<Box<Self>>,
+    /// Set if this is the type of a record's field.
+    #[serde(skip)]
+    pub(super) position: Position,
 }
 
 /// Reads a member that earlier releases pass over, so a plugin that has it in another form must still load.
