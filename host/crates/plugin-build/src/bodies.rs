@@ -13,7 +13,6 @@ use wasmparser::{
 /// The indexes of what has a name in a module.
 #[derive(Default)]
 pub(crate) struct Indexes<'a> {
-    pub(crate) imported_functions: BTreeMap<&'a str, u32>,
     pub(crate) imported_globals: BTreeMap<&'a str, u32>,
     pub(crate) exported_functions: BTreeMap<&'a str, u32>,
     /// The functions as a stack shows them.
@@ -32,15 +31,14 @@ impl<'a> Indexes<'a> {
                 Payload::ImportSection(imports) => {
                     for import in imports.into_imports() {
                         let import = import?;
-                        let (names, count) = match import.ty {
-                            TypeRef::Func(_) => {
-                                (&mut found.imported_functions, &mut found.first_body)
+                        match import.ty {
+                            TypeRef::Func(_) => found.first_body += 1,
+                            TypeRef::Global(_) => {
+                                found.imported_globals.entry(import.name).or_insert(globals);
+                                globals += 1;
                             }
-                            TypeRef::Global(_) => (&mut found.imported_globals, &mut globals),
-                            _ => continue,
-                        };
-                        names.entry(import.name).or_insert(*count);
-                        *count += 1;
+                            _ => {}
+                        }
                     }
                 }
                 Payload::GlobalSection(own) => found.next_global = Some(globals + own.count()),
@@ -71,7 +69,8 @@ impl<'a> Indexes<'a> {
     }
 }
 
-/// Instructions around a function's own. They leave the operands as they find them, or replace the result.
+/// Instructions around a function's own. `after` finds the operands that `before` has pushed and then the function's
+/// result, and must leave only a result.
 #[derive(Default)]
 pub(crate) struct Around {
     pub(crate) before: Vec<u8>,
@@ -150,11 +149,23 @@ fn within(body: &FunctionBody<'_>, around: &Around) -> wasmparser::Result<Vec<u8
         true => BlockType::Result(ValType::I32),
         false => BlockType::Empty,
     });
+    // Each `return` becomes a branch out of that block, where the operands that `before` has pushed are accessible.
+    let mut depth = 0_u32;
     while !operators.eof() {
-        if let (Operator::Return, at) = operators.read_with_offset()? {
-            bytes.extend(&own[copied..at - start]);
-            bytes.extend(&around.after);
-            copied = at - start;
+        let (operator, at) = operators.read_with_offset()?;
+        match operator {
+            Operator::Block { .. }
+            | Operator::Loop { .. }
+            | Operator::If { .. }
+            | Operator::Try { .. }
+            | Operator::TryTable { .. } => depth += 1,
+            Operator::End | Operator::Delegate { .. } => depth = depth.saturating_sub(1),
+            Operator::Return => {
+                bytes.extend(&own[copied..at - start]);
+                InstructionSink::new(&mut bytes).br(depth);
+                copied = operators.original_position() - start;
+            }
+            _ => {}
         }
     }
     bytes.extend(&own[copied..]);

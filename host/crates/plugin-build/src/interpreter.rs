@@ -8,7 +8,7 @@ use crate::bodies::{Around, Indexes, code, surrounded};
 use crate::module::with_modules;
 
 /// The releases whose Python takes all memory from dlmalloc, and so counts none itself.
-const KNOWN: [&str; 2] = ["0.25.0", "0.25.1"];
+pub(crate) const KNOWN: [&str; 2] = ["0.25.0", "0.25.1"];
 
 /// What each level of freeing takes of the stack in linear memory. Python frees by a recursion, and puts the rest off when
 /// the MiB of that stack is nearly used. But its functions for that use none, and the host's stack ends after 700 levels.

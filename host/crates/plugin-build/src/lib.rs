@@ -3,6 +3,7 @@
 //! The SDKs in `guest-sdk/` and the contract are part of this crate, so nothing of ours has to be downloaded.
 
 mod bodies;
+mod byte_lists;
 mod clients;
 mod component;
 mod error;
@@ -12,7 +13,6 @@ mod languages;
 mod module;
 mod project;
 mod quickjs;
-mod replies;
 mod tool;
 mod unit_tests;
 

@@ -8,7 +8,7 @@ use crate::component::{contract, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
 use crate::tool::{Tool, release};
-use crate::{BuildError, Language, interpreter, replies};
+use crate::{BuildError, Language, byte_lists, interpreter};
 
 static COMPONENTIZE: Tool = Tool {
     name: "componentize-py",
@@ -128,7 +128,7 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     // If nobody listens, the outcome is still that of the build.
     let _ = std::io::stderr().write_all(told.as_bytes());
     match ran.status.success() {
-        true => replies::freed(finished(&output)?, &version)
+        true => byte_lists::freed(finished(&output)?, &version)
             .and_then(|component| interpreter::mended(component, &version))
             .map_err(|error| BuildError::Component(error.to_string())),
         false => Err(failed()),

@@ -1,0 +1,98 @@
+//! Patches a memory leak in the bindings of `componentize-py`.
+//!
+//! The bindings copy every `bytes` object that Python passes to the host, as an argument or as a result, and never free
+//! the copy. Without the patch, every row, key, log line, snapshot and reply stays in the guest's memory.
+
+use std::collections::BTreeMap;
+
+use wasm_encoder::MemArg;
+
+use crate::bodies::{Around, Indexes, code, surrounded};
+use crate::interpreter::KNOWN;
+use crate::module::with_modules;
+
+/// `(call, type, address_out) -> length` makes the copy. For other lists than `bytes`, the address is null.
+const COPY: &str = "wit_dylib_pop_list";
+
+/// `(call, address, size, alignment, is_deferred)` frees memory, and accepts a null address. Deferred memory is freed
+/// when the host function has returned, or when the host has read the result of the export.
+const FREE: &str = "wit_dylib_dealloc_bytes";
+
+/// Patches the component if `version`, the output of `componentize-py --version`, names a known release.
+/// All known releases have the leak. In a release without the leak, the patch would free each copy twice.
+pub(crate) fn freed(component: Vec<u8>, version: &str) -> wasmparser::Result<Vec<u8>> {
+    match version.split(' ').any(|word| KNOWN.contains(&word)) {
+        true => with_modules(&component, patch_module),
+        false => Ok(component),
+    }
+}
+
+fn patch_module(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
+    let indexes = Indexes::of(module)?;
+    let exports = &indexes.exported_functions;
+    let (Some(&copy), Some(&free)) = (exports.get(COPY), exports.get(FREE)) else {
+        return Ok(module.to_vec());
+    };
+    let functions = BTreeMap::from([(copy, deferred_free(free))]);
+    surrounded(module, &indexes, &functions, false)
+}
+
+/// The instructions that make [`COPY`] pass its copy to [`FREE`].
+fn deferred_free(free: u32) -> Around {
+    // The parameter `type` is no longer needed at the end, so its local takes the length.
+    let (call, length, address_out) = (0, 1, 2);
+    let (alignment, is_deferred) = (1, 1);
+    let word = MemArg {
+        offset: 0,
+        align: 2,
+        memory_index: 0,
+    };
+    Around {
+        // The function overwrites its parameters, so they are saved on the operand stack.
+        before: code(|sink| {
+            sink.local_get(call).local_get(address_out);
+        }),
+        after: code(|sink| {
+            sink.local_set(length).i32_load(word).local_get(length);
+            sink.i32_const(alignment).i32_const(is_deferred).call(free);
+            sink.local_get(length);
+        }),
+        has_result: true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEAKING: &str = "local.get 1 if loop i32.const 7 return end end i32.const 8 return";
+
+    fn component(copy: &str) -> Vec<u8> {
+        let text = format!(
+            r#"(component
+              (core module (import "env" "{COPY}" (func)) (func (export "other")))
+              (core module
+                (import "env" "first" (func))
+                (import "env" "memory" (memory 1))
+                (func (export "{FREE}") (param i32 i32 i32 i32 i32))
+                (func (export "{COPY}") (param i32 i32 i32) (result i32) (local i64) {copy})))"#
+        );
+        wat::parse_str(text).unwrap()
+    }
+
+    #[test]
+    fn every_return_frees_the_copy() {
+        let expected = "local.get 0 local.get 2
+            block (result i32) local.get 1 if loop i32.const 7 br 2 end end i32.const 8 br 0 end
+            local.set 1 i32.load local.get 1 i32.const 1 i32.const 1 call 1 local.get 1";
+        let patched = freed(component(LEAKING), "componentize-py 0.25.1").unwrap();
+        assert_eq!(patched, component(expected));
+        wasmparser::validate(&patched).unwrap();
+    }
+
+    #[test]
+    fn an_unknown_release_is_not_patched() {
+        let built = freed(component(LEAKING), "componentize-py 0.25.10").unwrap();
+        assert_eq!(built, component(LEAKING));
+    }
+}
