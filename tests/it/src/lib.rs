@@ -7,6 +7,7 @@ mod hung_disk;
 mod joining;
 mod load;
 mod ports;
+pub mod release;
 mod skip;
 mod wait;
 

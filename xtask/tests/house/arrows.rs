@@ -123,6 +123,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-client",
             "coracle-guest",
             "coracle-it",
+            "coracle-languages",
             "release-461fb13",
             "release-944e5cb",
         ],
