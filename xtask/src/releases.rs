@@ -7,8 +7,11 @@ use crate::{
     workspace::{cargo, git, target_folder},
 };
 
-/// The commit of the last release, 0.2.0.
-pub(crate) const LAST: &str = "bb35cae";
+/// The commit of the last release, 0.3.0.
+pub(crate) const LAST: &str = "642a4fd";
+
+/// The commit of release 0.2.0.
+pub(crate) const V0_2_0: &str = "bb35cae";
 
 /// The oldest release whose nodes run beside those of this one.
 pub(crate) const OLDEST_PEER: &str = "944e5cb";

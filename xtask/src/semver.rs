@@ -1,4 +1,4 @@
-//! The promise for Rust items, against the last release. The work is done in `tests/releases/rust_items.py`.
+//! The promise for Rust items, against a release. The work is done in `tests/releases/rust_items.py`.
 
 use std::path::{Path, PathBuf};
 
@@ -13,15 +13,13 @@ const TOOL: &str = "cargo-semver-checks";
 /// The tool's version, which has to know the format in which the pinned toolchain's rustdoc writes JSON.
 const VERSION: &str = "0.51.0";
 
-pub(crate) fn test() -> Result<(), Failure> {
+pub(crate) fn test(release: &str) -> Result<(), Failure> {
     let work = target_folder()?.join("semver");
     let mut check = command("python3", "-B tests/releases/rust_items.py");
-    check
-        .arg(tool(&work)?)
-        .arg(releases::sources(releases::LAST)?);
+    check.arg(tool(&work)?).arg(releases::sources(release)?);
     check.arg(work).env("CARGO", cargo_program());
     step(
-        "comparing the public items with the last release",
+        &format!("comparing the public items with release {release}"),
         &mut check,
     )
 }

@@ -26,9 +26,11 @@ pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
     ("mixed", "dist-build/cargo/aarch64-unknown-linux-gnu", 14),
     ("mutants", "mutants", 1),
     ("packages", "dist-build/cargo/release", 14),
-    ("rolling", "releases/bb35cae/coracle", 6),
+    ("rolling", "releases/642a4fd/coracle", 7),
+    ("rolling-bb35cae", "releases/bb35cae/coracle", 6),
     ("rolling-944e5cb", "releases/944e5cb/coracle", 6),
-    ("semver", "releases/bb35cae/rustdoc.json", 15),
+    ("semver", "releases/642a4fd/rustdoc.json", 15),
+    ("semver-bb35cae", "releases/bb35cae/rustdoc.json", 15),
 ];
 
 pub(crate) const SLICES: &[Tier] = &[
@@ -276,11 +278,25 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "rolling",
-        about: "a rolling upgrade from 0.2.0, which is built from git",
+        about: "a rolling upgrade from 0.3.0, which is built from git",
         minutes: 2,
         programs: RELEASES,
         rules: &[("tests/releases", "rolling::")],
         run: |suite, tests| roll(suite, tests, releases::LAST),
+    },
+    Tier {
+        name: "rolling-bb35cae",
+        about: "a rolling upgrade from 0.2.0, and the features that it lacks",
+        minutes: 2,
+        programs: RELEASES,
+        rules: &[
+            ("tests/releases", "rolling::messages::"),
+            ("tests/releases", "rolling::tables::"),
+        ],
+        run: |suite, tests| {
+            let shared = suite.named(&["rolling::any_release::", "rolling::methods::"])?;
+            roll(suite, &[tests, &shared].concat(), releases::V0_2_0)
+        },
     },
     Tier {
         name: "rolling-944e5cb",
@@ -295,19 +311,73 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "sdks",
-        about: "the plugins that 0.2.0 has built with each SDK, and their exports",
-        minutes: 1,
+        about: "the plugins and exports of each SDK of 0.2.0 and 0.3.0, and upgrades to today's SDKs",
+        minutes: 6,
         programs: RELEASES,
-        rules: &[("tests/releases", "sdks::")],
+        rules: &[
+            ("tests/releases", "sdks::"),
+            ("tests/releases", "sdks_642a4fd::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "old-templates",
+        about: "the released templates in Rust, Go, C, C++ and Zig, with today's SDKs",
+        minutes: 15,
+        programs: RELEASES,
+        rules: &[("tests/releases", "templates::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "old-templates-js",
+        about: "the released templates in JavaScript and TypeScript, with today's SDK",
+        minutes: 12,
+        programs: RELEASES,
+        rules: &[
+            ("tests/releases", "templates::javascript::"),
+            ("tests/releases", "templates::typescript::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "old-templates-python",
+        about: "the released templates in Python, with today's SDK",
+        minutes: 15,
+        programs: RELEASES,
+        rules: &[("tests/releases", "templates::python::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "old-programs",
+        about: "client programs of 0.2.0 and 0.3.0, with today's libraries",
+        minutes: 12,
+        programs: &[Node, Tests("--test libraries")],
+        rules: &[("tests/clients", "released::programs::")],
+        run: |suite, tests| clients::build().and_then(|_| suite.run(tests, &[])),
+    },
+    Tier {
+        name: "old-libraries",
+        about: "the client libraries of 0.2.0 and 0.3.0, against today's nodes",
+        minutes: 12,
+        programs: &[Node, Tests("--test libraries")],
+        rules: &[("tests/clients", "released::libraries::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
         name: "semver",
+        about: "no public Rust item of 0.3.0 is removed or changes its signature",
+        minutes: 2,
+        programs: &[],
+        rules: &[],
+        run: |_, _| semver::test(releases::LAST),
+    },
+    Tier {
+        name: "semver-bb35cae",
         about: "no public Rust item of 0.2.0 is removed or changes its signature",
         minutes: 2,
         programs: &[],
         rules: &[],
-        run: |_, _| semver::test(),
+        run: |_, _| semver::test(releases::V0_2_0),
     },
     Tier {
         name: "packages",
