@@ -37,11 +37,16 @@ impl Language {
 
     /// Starts `runner`, `worker`, `habits`, `manual` or `programs`.
     pub(crate) fn program(self, name: &str) -> Command {
-        let file = self.folder().join(name);
+        self.program_in(self.folder(), name)
+    }
+
+    /// Starts a program in a folder that [`Self::install_in`] has prepared.
+    pub(crate) fn program_in(self, folder: &Path, name: &str) -> Command {
+        let file = folder.join(name);
         let (interpreter, ending) = match self {
-            Self::Python => (self.folder().join("venv/bin/python"), "py"),
+            Self::Python => (folder.join("venv/bin/python"), "py"),
             Self::TypeScript => ("node".into(), "js"),
-            Self::Go => return Command::new(self.folder().join("bin").join(name)),
+            Self::Go => return Command::new(folder.join("bin").join(name)),
         };
         let mut command = Command::new(interpreter);
         command.arg(file.with_extension(ending));
@@ -56,10 +61,25 @@ impl Language {
         }
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
         succeed(Command::new("cp").arg("-R").arg(sources).arg(&folder));
+        self.install_in(&folder, &self.package(), &["fastapi", "gevent"]);
+        folder
+    }
+
+    /// Returns the file of today's package.
+    pub(crate) fn package(self) -> PathBuf {
+        package(match self {
+            Self::Python => ".whl",
+            Self::TypeScript => ".tgz",
+            Self::Go => ".tar.gz",
+        })
+    }
+
+    /// Installs a package in a folder of programs, and builds them. Python also gets the packages `from_pypi`.
+    pub(crate) fn install_in(self, folder: &Path, package: &Path, from_pypi: &[&str]) {
         let at = |line: &str| {
             let (program, arguments) = line.split_once(' ').expect("arguments");
             let mut command = Command::new(program);
-            command.current_dir(&folder).args(arguments.split(' '));
+            command.current_dir(folder).args(arguments.split(' '));
             // Go gets nothing from elsewhere, and needs no C compiler.
             command.envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
             command
@@ -67,22 +87,22 @@ impl Language {
         match self {
             Self::Python => {
                 succeed(&mut at("python3 -m venv --without-pip venv"));
-                let wheel = format!("{}[asyncio]", package(".whl").display());
-                succeed(at("python3 -m pip --python venv install fastapi gevent").arg(wheel));
+                let wheel = format!("{}[asyncio]", package.display());
+                let mut pip = at("python3 -m pip --python venv install");
+                succeed(pip.args(from_pypi).arg(wheel));
             }
             Self::TypeScript => {
                 let install = "npm install --include=dev --prefer-offline --no-audit";
-                succeed(at(install).arg(package(".tgz")));
+                succeed(at(install).arg(package));
                 succeed(&mut at("node node_modules/typescript/bin/tsc"));
             }
             Self::Go => {
-                succeed(at("tar -xf").arg(package(".tar.gz")));
+                succeed(at("tar -xf").arg(package));
                 let replace = "go mod edit -replace coracle.dev/client=./coracle-client-go";
                 succeed(&mut at(replace));
                 succeed(&mut at("go build -buildvcs=false -o bin/ ./..."));
             }
         }
-        folder
     }
 }
 

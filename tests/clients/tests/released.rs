@@ -1,14 +1,21 @@
-//! Programs that were written against the libraries and generated clients of 0.2.0 run with today's libraries.
+//! The client programs of 0.2.0 and 0.3.0 run against today's nodes: with today's libraries in `programs`, and with the
+//! libraries of their own release in `libraries`.
+//!
+//! A release has two programs in each language. Its [runner](crate::runner) comes from git with the cases of that time.
+//! The program in `tests/releases` uses a client that the release has generated, which Rust does not have.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use coracle_it::Cluster;
+use coracle_it::release::{V0_2_0, export};
 
 use crate::installed::{Language, succeed};
 use crate::nodes::in_context;
+use crate::suite::passes_cases;
 
-const EXPECTED: &str = "\
+const QUEUE_OUTPUT: &str = "\
 1 1
 a
 not-yet ready
@@ -18,43 +25,179 @@ ready a
 b 1
 ";
 
-fn kept(name: &str) -> PathBuf {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    tests.join("releases/bb35cae").join(name)
+const DEPOT_OUTPUT: &str = "\
+402 402
+1 401
+town-1 401
+no parcel
+top
+";
+
+#[derive(Debug, Clone, Copy)]
+enum Library {
+    Current,
+    Released,
 }
 
-/// Runs a line in a copy of the kept programs, inside the folder in which the library is installed.
-fn prints(language: Language, line: &str) {
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn shell(folder: &Path, script: &str) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).current_dir(folder);
+    shell
+}
+
+/// Returns a new folder with the release's `tests/clients`.
+fn released_tests(release: &str, name: &str) -> PathBuf {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    if folder.exists() {
+        fs::remove_dir_all(&folder).expect("the folder of an earlier run is removed");
+    }
+    export(release, "tests/clients", &folder);
+    folder
+}
+
+/// Packs the release's library below `work`, and returns the path from which it is installed.
+fn released_package(language: Language, release: &str, work: &Path) -> PathBuf {
+    let folder = work.join("libraries");
+    export(release, "clients", &folder);
+    let script = match language {
+        // pip builds the wheel itself.
+        Language::Python => return folder.join("python"),
+        Language::TypeScript => {
+            "cd typescript
+            npm install --include=dev --prefer-offline --no-audit
+            npm pack
+            mv *.tgz ../package.tgz"
+        }
+        Language::Go => "mv go coracle-client-go; tar -czf package.tgz coracle-client-go",
+    };
+    succeed(&mut shell(&folder, script));
+    folder.join("package.tgz")
+}
+
+/// Runs the program in `tests/releases`, below the folder in which a library is installed.
+fn generated_client_runs(language: Language, release: &str, installed: &Path) {
+    let (fsm, plugin, expected) = match release {
+        V0_2_0 => ("jobs", "plugins/queue.wasm", QUEUE_OUTPUT),
+        _ => ("depot", "plugins/depot-3.wasm", DEPOT_OUTPUT),
+    };
+    let script = match language {
+        Language::Python => "../venv/bin/python main.py",
+        Language::TypeScript => {
+            r#"sed 's/"files": .*/"files": ["main.ts"]/' ../tsconfig.json >tsconfig.json
+            node ../node_modules/typescript/bin/tsc
+            node main.js"#
+        }
+        Language::Go => {
+            "go mod edit -replace coracle.dev/client=../coracle-client-go
+            GOPROXY=off CGO_ENABLED=0 go run -buildvcs=false ."
+        }
+    };
+    let kept = repository().join("tests/releases").join(release);
+    let cluster = Cluster::start(1);
+    cluster.coracle_ok(&["fsm", "create", fsm, &kept.join(plugin).to_string_lossy()]);
+    let programs = kept.join(format!("programs/{language:?}").to_lowercase());
+    let folder = installed.join("released");
+    succeed(Command::new("cp").arg("-R").arg(programs).arg(&folder));
+    let output = succeed(in_context(&cluster, &mut shell(&folder, script)));
+    assert_eq!(output, expected);
+}
+
+fn passes_in(language: Language, release: &str, library: Library) {
     if !language.is_here() {
         return;
     }
-    let cluster = Cluster::start(1);
-    let queue = kept("plugins/queue.wasm").display().to_string();
-    cluster.coracle_ok(&["fsm", "create", "jobs", &queue]);
-    let programs = kept(&format!("programs/{language:?}").to_lowercase());
-    let folder = language.folder().join("released");
-    succeed(Command::new("cp").arg("-R").arg(programs).arg(&folder));
-    let mut shell = Command::new("sh");
-    shell.args(["-ec", line]).current_dir(folder);
-    assert_eq!(succeed(in_context(&cluster, &mut shell)), EXPECTED);
+    let name = format!("{language:?}-{release}-{library:?}").to_lowercase();
+    let work = released_tests(release, &name);
+    let package = match library {
+        Library::Current => language.package(),
+        Library::Released => released_package(language, release, &work),
+    };
+    let folder = work.join(format!("{language:?}").to_lowercase());
+    language.install_in(&folder, &package, &[]);
+    generated_client_runs(language, release, &folder);
+    passes_cases(&work.join("cases"), || {
+        language.program_in(&folder, "runner")
+    });
 }
 
-#[test]
-fn a_program_in_python_runs() {
-    prints(Language::Python, "../venv/bin/python main.py");
+fn passes_in_rust(release: &str, library: Library) {
+    let name = format!("rust-{release}-{library:?}").to_lowercase();
+    let work = released_tests(release, &name);
+    let workspace = match library {
+        Library::Current => repository(),
+        Library::Released => {
+            export(release, "", &work.join("workspace"));
+            work.join("workspace")
+        }
+    };
+    let client = workspace.join("host/crates/client");
+    let manifest = format!(
+        r#"
+        workspace = {{}}
+        package = {{ name = "{name}", edition = "2024" }}
+        bin = [{{ name = "{name}", path = "runner.rs" }}]
+        profile.dev = {{ debug = false, incremental = false }}
+
+        [dependencies]
+        coracle-client.path = {client:?}
+        serde = "1"
+        serde_json = "1"
+        tokio = "1"
+        "#
+    );
+    let project = work.join("rust");
+    fs::write(project.join("Cargo.toml"), manifest).expect("the manifest is written");
+    // With one lock file and one target folder, all runners share their compiled dependencies.
+    let lock = repository().join("Cargo.lock");
+    fs::copy(lock, project.join("Cargo.lock")).expect("the lock file is copied");
+    let target = work.with_file_name("rust-runners");
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--target-dir"]).arg(&target);
+    succeed(cargo.current_dir(project));
+    let runner = target.join("debug").join(name);
+    passes_cases(&work.join("cases"), || Command::new(&runner));
 }
 
-#[test]
-fn a_program_in_typescript_passes_the_type_checker_and_runs() {
-    let line = r#"sed 's/"files": .*/"files": ["main.ts"]/' ../tsconfig.json >tsconfig.json
-        node ../node_modules/typescript/bin/tsc
-        node main.js"#;
-    prints(Language::TypeScript, line);
+macro_rules! release {
+    ($module:ident, $commit:ident, $library:ident) => {
+        mod $module {
+            use coracle_it::release::$commit;
+
+            use crate::released::{Language, Library, passes_in, passes_in_rust};
+
+            #[test]
+            fn python() {
+                passes_in(Language::Python, $commit, Library::$library);
+            }
+
+            #[test]
+            fn typescript() {
+                passes_in(Language::TypeScript, $commit, Library::$library);
+            }
+
+            #[test]
+            fn go() {
+                passes_in(Language::Go, $commit, Library::$library);
+            }
+
+            #[test]
+            fn rust() {
+                passes_in_rust($commit, Library::$library);
+            }
+        }
+    };
 }
 
-#[test]
-fn a_program_in_go_runs() {
-    let line = "go mod edit -replace coracle.dev/client=../coracle-client-go
-        GOPROXY=off CGO_ENABLED=0 go run -buildvcs=false .";
-    prints(Language::Go, line);
+mod programs {
+    release!(v0_2_0, V0_2_0, Current);
+    release!(v0_3_0, V0_3_0, Current);
+}
+
+mod libraries {
+    release!(v0_2_0, V0_2_0, Released);
+    release!(v0_3_0, V0_3_0, Released);
 }

@@ -225,8 +225,7 @@ fn heal(cluster: &mut Cluster) {
 }
 
 /// The title and the lines of each.
-fn cases() -> Vec<(String, Vec<String>)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases");
+fn cases(folder: &Path) -> Vec<(String, Vec<String>)> {
     let files = fs::read_dir(folder).expect("the cases");
     let files: BTreeSet<_> = files.map(|it| it.expect("a file").path()).collect();
     let mut cases: Vec<(String, Vec<String>)> = Vec::new();
@@ -271,10 +270,16 @@ fn variables(cluster: &Cluster, stranger: &Cluster, fsm: &str) -> Variables {
 }
 
 fn passes(program: impl Fn() -> Command) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases");
+    passes_cases(&folder, program);
+}
+
+/// Takes the runner that `program` starts through the cases in a folder.
+pub(crate) fn passes_cases(folder: &Path, program: impl Fn() -> Command) {
     let (mut shared, stranger) = (Cluster::start(3), Cluster::init(1));
     let (proxy, relay) = (Proxy::start(shared.http(1)), Relay::start(shared.http(1)));
     let mut failed = Vec::new();
-    for (number, (title, lines)) in cases().into_iter().enumerate() {
+    for (number, (title, lines)) in cases(folder).into_iter().enumerate() {
         let (fsm, mut program) = (format!("case-{number}"), program());
         let is_alone = lines.iter().any(|it| it == "replace");
         let mut own = is_alone.then(|| Cluster::start(1));
