@@ -220,8 +220,9 @@ func TestTheSchemaHasTheTypes(t *testing.T) {
 	same(t, string(schema.Methods[0]["doc"]), `"Moors."`)
 	same(t, string(schema.Methods[0]["params"]), `[{"name":"boat_id","type":{"type":"string"}},`+
 		`{"name":"nights","optional":true,"type":{"type":"integer"}},{"name":"Flag","optional":true,"type":{"type":"string"}},`+
-		`{"name":"berth","optional":true,"type":{"anyOf":[{"properties":{"next":{"items":{},"type":"array"},`+
-		`"note":{"anyOf":[{"type":"string"},{"type":"null"}]},"row":{"maximum":255,"minimum":0,"type":"integer"}},`+
+		`{"name":"berth","optional":true,"type":{"anyOf":[{"properties":{`+
+		`"row":{"maximum":255,"minimum":0,"type":"integer"},`+
+		`"note":{"anyOf":[{"type":"string"},{"type":"null"}]},"next":{"items":{},"type":"array"}},`+
 		`"required":["row"],"title":"berth","type":"object"},{"type":"null"}]}}]`)
 	same(t, strings.Contains(string(schema.Methods[0]["result"]), `"required":["row","note"]`), true)
 	leave, _ := json.Marshal(schema.Methods[1])
@@ -320,7 +321,8 @@ func TestAnEnumIsKnownToClientsAndHeldToInCalls(t *testing.T) {
 }
 
 func TestATypeThatNoSchemaExpressesSpoilsOnlyItself(t *testing.T) {
-	same(t, shaper{}.shape(planFor[coat]())["properties"], any(record{"Layers": typed("integer"), "Recipe": record{}}))
+	properties := shaper{}.shape(planFor[coat]())["properties"].(json.RawMessage)
+	same(t, string(properties), `{"Layers":{"type":"integer"},"Recipe":{}}`)
 }
 
 func (h *harbour) Clip(args struct{ Text string }) string {

@@ -3,6 +3,7 @@ package coracle
 // What a machine tells the host of its methods. docs/contract.md has the format.
 
 import (
+	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
@@ -153,7 +154,7 @@ func (s shaper) object(p *plan) record {
 	if p.wraps(s.isRow) {
 		return s.shape(p.heir.plan)
 	}
-	properties, required := record{}, []string{}
+	properties, names, required := record{}, []string{}, []string{}
 	for _, f := range p.all {
 		if f.role != public || f.isStored {
 			continue
@@ -162,18 +163,31 @@ func (s shaper) object(p *plan) record {
 		if s.isRow && (f.parent != nil || f.mayBeLeftOut() && f.plan.isReference()) {
 			property[optionalMark] = true
 		}
-		properties[f.name] = property
+		properties[f.name], names = property, append(names, f.name)
 		// A nil pointer is written as null.
 		if f.isRequired() || !s.isInput && !s.isRow && f.parent == nil && !f.omitEmpty && !f.omitZero {
 			required = append(required, f.name)
 		}
 	}
 	shape := record{"type": "object", "properties": properties, "required": required}
+	// A table stores the shape of its rows, so that form must not change.
+	if !s.isRow {
+		shape["properties"] = inDeclaredOrder(properties, names)
+	}
 	// The name of a generic type has those of its arguments, with their packages.
 	if name := p.typ.Name(); name != "" && !strings.Contains(name, "[") {
 		shape["title"] = name
 	}
 	return shape
+}
+
+// inDeclaredOrder encodes properties without sorting them. Generated clients compare this order with their own.
+func inDeclaredOrder(properties record, names []string) json.RawMessage {
+	members := make([]string, len(names))
+	for at, name := range names {
+		members[at] = string(appendAny(append(appendQuoted(nil, name), ':'), properties[name]))
+	}
+	return json.RawMessage("{" + strings.Join(members, ",") + "}")
 }
 
 func (s shaper) field(f *field) record {

@@ -26,7 +26,7 @@ pub(crate) use dispatch::{apply_frame, query};
 pub use refusal::{Refusal, Wait};
 pub use schema::schema;
 pub use serde_json::Value as Shape;
-pub use shape::shape;
+pub use shape::{ordered_shape, shape};
 #[cfg(not(target_family = "wasm"))]
 pub use test_host::{Ending, MethodHost};
 

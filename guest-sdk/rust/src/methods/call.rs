@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{HOOKS, Refusal, Shape, Signature, listed, shape, shortened, trace};
+use super::{HOOKS, Refusal, Shape, Signature, listed, ordered_shape, shortened, trace};
 use crate::json::{self, Arguments, Writer};
 
 /// Why a call has no result.
@@ -175,7 +175,7 @@ pub struct Typed<T>(pub PhantomData<T>);
 impl<'de, T: Deserialize<'de>> Typed<T> {
     /// Its JSON Schema.
     pub fn shape(self) -> Shape {
-        shape::<T>()
+        ordered_shape::<T>()
     }
 }
 

@@ -251,7 +251,7 @@ macro_rules! method {
                 doc: &[$($doc),*],
                 params: &[$($crate::methods::Parameter {
                     name: $crate::methods::wire_name(stringify!($parameter)),
-                    shape: || $crate::methods::shape::<$Type>(),
+                    shape: || $crate::methods::ordered_shape::<$Type>(),
                     is_optional: || $crate::method!(@optional $Type, $($default)?),
                 }),*],
                 result: || $crate::method!(@returns $Result).success().shape(),

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::shape::FIELD_ORDER;
 use super::{Kind, Methods, Parameter, Shape, Signature, all};
 
 /// The schema of a machine, as JSON.
@@ -9,7 +10,32 @@ pub fn schema<M: Methods>() -> String {
     let methods: Shape = all::<M>().map(|it| method(&it.signature)).collect();
     let event = |(topic, shape)| json!({"topic": topic, "type": shape});
     let events: Shape = M::events().into_iter().map(event).collect();
-    json!({"methods": methods, "events": events}).to_string()
+    to_json(&json!({"methods": methods, "events": events}))
+}
+
+/// Writes the properties of each record in their declared order, which generated clients compare with their own.
+fn to_json(shape: &Shape) -> String {
+    let member = |name: &str, json: String| format!("{}:{json}", Shape::from(name));
+    let object = |members: Vec<String>| format!("{{{}}}", members.join(","));
+    match shape {
+        Shape::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(to_json)).join(",")),
+        Shape::Object(members) => {
+            let mut written = Vec::new();
+            for (name, value) in members {
+                match (name.as_str(), shape[FIELD_ORDER].as_array()) {
+                    (FIELD_ORDER, Some(_)) => {}
+                    ("properties", Some(order)) => {
+                        let names = order.iter().filter_map(Shape::as_str);
+                        let fields = names.map(|field| member(field, to_json(&value[field])));
+                        written.push(member(name, object(fields.collect())));
+                    }
+                    _ => written.push(member(name, to_json(value))),
+                }
+            }
+            object(written)
+        }
+        scalar => scalar.to_string(),
+    }
 }
 
 fn method(signature: &Signature) -> Shape {

@@ -11,13 +11,26 @@ use super::trace::{Asked, Field, Step, Tracer};
 const MAX_PARTS: usize = 2_000;
 const MAX_DEPTH: usize = 24;
 
+/// The member of a record's shape that lists its fields as they are declared. A `Shape` sorts the keys of objects.
+pub(super) const FIELD_ORDER: &str = "x-field-order";
+
 /// The JSON Schema of a type.
 pub fn shape<'de, T: Deserialize<'de>>() -> Shape {
+    shape_of::<T>(false)
+}
+
+/// Like [`shape`], with the order of each record's fields. Tables store their shapes, and so must not use this form.
+pub fn ordered_shape<'de, T: Deserialize<'de>>() -> Shape {
+    shape_of::<T>(true)
+}
+
+fn shape_of<'de, T: Deserialize<'de>>(keeps_order: bool) -> Shape {
     let mut walk = Walk {
         run: |tracer| T::deserialize(tracer).err(),
         path: Vec::new(),
         open: Vec::new(),
         parts: 0,
+        keeps_order,
     };
     walk.here()
 }
@@ -28,6 +41,7 @@ struct Walk {
     /// The named types that the path leads through, to notice recursion.
     open: Vec<&'static str>,
     parts: usize,
+    keeps_order: bool,
 }
 
 impl Walk {
@@ -114,7 +128,12 @@ impl Walk {
     fn record(&mut self, fields: &'static [&'static str]) -> Shape {
         let property = |(index, name): (usize, &&str)| ((*name).to_owned(), self.part(index));
         let properties: Map<_, _> = fields.iter().enumerate().map(property).collect();
-        json!({"type": "object", "properties": properties, "required": self.required()})
+        let mut shape =
+            json!({"type": "object", "properties": properties, "required": self.required()});
+        if self.keeps_order {
+            shape[FIELD_ORDER] = fields.into();
+        }
+        shape
     }
 
     /// A type misses one field at a time, and only once it has taken those before.

@@ -166,3 +166,29 @@ fn what_serde_buffers_admits_its_values() {
         json!({"type": "object", "additionalProperties": {}})
     );
 }
+
+#[test]
+fn the_schema_lists_fields_in_their_declared_order() {
+    #[derive(Deserialize, serde::Serialize)]
+    struct Span {
+        #[serde(default)]
+        start: bool,
+        end: bool,
+    }
+    coracle_guest::methods! {
+        struct Calendar { count: u64 }
+
+        impl Calendar {
+            #[query]
+            fn echo(&self, span: Span) -> Span {
+                span
+            }
+        }
+    }
+    let span = concat!(
+        r#"{"properties":{"start":{"type":"boolean"},"end":{"type":"boolean"}},"#,
+        r#""required":["end"],"title":"Span","type":"object"}"#
+    );
+    let schema = coracle_guest::methods::schema::<Calendar>();
+    assert_eq!(schema.matches(span).count(), 2, "{schema}");
+}
