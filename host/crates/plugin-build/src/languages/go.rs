@@ -68,6 +68,7 @@ pub(crate) const GO: Language = Language {
         "coracle/table_catalog.go" = "go/coracle/table_catalog.go"
         "coracle/table_declare.go" = "go/coracle/table_declare.go"
         "coracle/table_indexes.go" = "go/coracle/table_indexes.go"
+        "coracle/table_key_types.go" = "go/coracle/table_key_types.go"
         "coracle/table_keys.go" = "go/coracle/table_keys.go"
         "coracle/table_ranges.go" = "go/coracle/table_ranges.go"
         "coracle/table_rows.go" = "go/coracle/table_rows.go"

@@ -83,6 +83,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/tables/fill.js" = "javascript/coracle/tables/fill.js"
         "coracle/tables/forms.js" = "javascript/coracle/tables/forms.js"
         "coracle/tables/indexes.js" = "javascript/coracle/tables/indexes.js"
+        "coracle/tables/key-types.js" = "javascript/coracle/tables/key-types.js"
         "coracle/tables/keys.js" = "javascript/coracle/tables/keys.js"
         "coracle/tables/ranges.js" = "javascript/coracle/tables/ranges.js"
         "coracle/tables/rows.js" = "javascript/coracle/tables/rows.js"

@@ -68,6 +68,7 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/storage/filling.py" = "python/coracle/storage/filling.py"
         "coracle/storage/held.py" = "python/coracle/storage/held.py"
         "coracle/storage/indexes.py" = "python/coracle/storage/indexes.py"
+        "coracle/storage/key_types.py" = "python/coracle/storage/key_types.py"
         "coracle/storage/keys.py" = "python/coracle/storage/keys.py"
         "coracle/storage/row_types.py" = "python/coracle/storage/row_types.py"
         "coracle/storage/rows.py" = "python/coracle/storage/rows.py"

@@ -1,0 +1,198 @@
+package coracle
+
+// The types that a key can have, and their conversion to the strings, integers, booleans and bytes that are stored.
+
+import (
+	"encoding/hex"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A partEncoding says how one part of a key is stored.
+type partEncoding uint8
+
+const (
+	asPrimitive partEncoding = iota
+	asInstant
+	asDateText
+	asUUIDText
+)
+
+type keyPart struct {
+	typ      reflect.Type
+	encoding partEncoding
+	// kind is the name of the encoding in the catalog, or "" if the type cannot be in a key.
+	kind string
+}
+
+func keyPartOf(t reflect.Type) keyPart {
+	switch p := planOf(t); {
+	case t.Kind() == reflect.Array && shaper{isRow: true}.shape(p)["format"] == "uuid":
+		return keyPart{t, asUUIDText, "string"}
+	case p.isPlainTime():
+		return keyPart{t, asInstant, "instant"}
+	case t.Kind() == reflect.Struct && isDate(p):
+		return keyPart{t, asDateText, "string"}
+	}
+	return keyPart{t, asPrimitive, partKind(t)}
+}
+
+// isDate tells whether a type reads and writes ISO 8601 dates. Go has no standard date type, so programs bring their own.
+func isDate(p *plan) bool {
+	const sample = `"2031-12-25"`
+	at := p.fresh()
+	return p.paired && readCommand(p, at, []byte(sample)) == nil && string(appendValue(nil, p, at)) == sample
+}
+
+// accepts tells whether a value of a type can be a bound for this part.
+func (p keyPart) accepts(t reflect.Type) bool {
+	switch p.encoding {
+	case asInstant:
+		return planOf(t).isPlainTime()
+	case asDateText:
+		return t == p.typ
+	}
+	return partKind(t) == partKind(p.typ)
+}
+
+func (p keyPart) append(list []byte, v reflect.Value) []byte {
+	switch p.encoding {
+	case asInstant:
+		instant := v.Convert(reflect.TypeFor[time.Time]()).Interface().(time.Time)
+		return appendTextPart(list, stringPart, spellInstant(instant))
+	case asDateText:
+		date := newVariable(p.typ)
+		date.value.Set(v)
+		return appendFieldPart(list, date.plan, date.at)
+	case asUUIDText:
+		return appendTextPart(list, stringPart, uuidText(v))
+	}
+	return appendPart(list, v)
+}
+
+// uuidText also formats the first bytes of a UUID, for a bound.
+func uuidText(id reflect.Value) string {
+	var text []byte
+	for at := range id.Len() {
+		if at == 4 || at == 6 || at == 8 || at == 10 {
+			text = append(text, '-')
+		}
+		text = hex.AppendEncode(text, []byte{byte(id.Index(at).Uint())})
+	}
+	return view(text)
+}
+
+// decode sets a variable to a stored part, and returns false if the variable's type cannot hold the part.
+func (p keyPart) decode(stored any, into reflect.Value) bool {
+	text, _ := stored.(string)
+	switch p.encoding {
+	case asInstant:
+		stored = parseInstant(text)
+	case asDateText:
+		return readCommand(planOf(p.typ), into.Addr().UnsafePointer(), appendAny(nil, stored)) == nil
+	case asUUIDText:
+		stored, _ = hex.DecodeString(strings.ReplaceAll(text, "-", ""))
+	}
+	if stored == nil || !reflect.ValueOf(stored).CanConvert(p.typ) {
+		return false
+	}
+	into.Set(reflect.ValueOf(stored).Convert(p.typ))
+	return true
+}
+
+// parseInstant reverses spellInstant. Any other text gives a time whose encoding differs from the text.
+func parseInstant(text string) time.Time {
+	if negative, isNegative := strings.CutPrefix(text, "-"); isNegative {
+		digits, rest, _ := strings.Cut(negative, "-")
+		year, _ := strconv.ParseInt(digits, 10, 64)
+		text = fmt.Sprintf("-%04d-%s", yearBias-year, rest)
+	}
+	instant, _ := parseWideTime(strings.TrimPrefix(text, ":"))
+	return instant
+}
+
+// A keyType encodes and decodes the keys of one table.
+type keyType struct {
+	// parts is nil if the type cannot be a key.
+	parts   []keyPart
+	isTuple bool
+}
+
+func keyTypeOf(t reflect.Type) keyType {
+	fields := partsOf(reflect.New(t).Elem())
+	isPrimitive := !slices.ContainsFunc(fields, func(v reflect.Value) bool {
+		return !v.CanSet() || partKind(v.Type()) == ""
+	})
+	// A struct of primitives is a tuple even if it is a date, so that Scan can select by its first fields.
+	if t.Kind() != reflect.Struct || !isPrimitive {
+		if part := keyPartOf(t); part.kind != "" {
+			return keyType{parts: []keyPart{part}}
+		}
+	}
+	tuple := keyType{isTuple: true}
+	for _, field := range fields {
+		part := keyPartOf(field.Type())
+		if !field.CanSet() || part.kind == "" {
+			return keyType{}
+		}
+		tuple.parts = append(tuple.parts, part)
+	}
+	return tuple
+}
+
+// storedAs returns the key type for an existing table, given the kinds in its catalog entry. Release 0.3.0 stored a
+// UUID as bytes, and its tables keep that encoding.
+func (k keyType) storedAs(kinds []string) keyType {
+	earlier := keyType{slices.Clone(k.parts), k.isTuple}
+	for at, part := range k.parts {
+		if part.encoding == asUUIDText && at < len(kinds) && kinds[at] == "bytes" {
+			earlier.parts[at] = keyPart{part.typ, asPrimitive, "bytes"}
+		}
+	}
+	return earlier
+}
+
+func (k keyType) kinds() (kinds []string) {
+	for _, part := range k.parts {
+		kinds = append(kinds, part.kind)
+	}
+	return kinds
+}
+
+// hasTextPrefix tells whether a prefix matches the start of a key, instead of whole parts.
+func (k keyType) hasTextPrefix() bool {
+	first := k.parts[0]
+	return !k.isTuple && (first.kind == "string" || first.kind == "bytes") && planOf(first.typ).enum == nil
+}
+
+func (k keyType) field(key reflect.Value, at int) reflect.Value {
+	if k.isTuple {
+		return key.Field(at)
+	}
+	return key
+}
+
+func (k keyType) encode(key reflect.Value) string {
+	var list []byte
+	for at, part := range k.parts {
+		list = part.append(list, k.field(key, at))
+	}
+	return view(list)
+}
+
+// decode fills a variable, and tells whether the key fits it.
+func (k keyType) decode(key string, into reflect.Value) bool {
+	rest := key
+	for at, part := range k.parts {
+		var stored any
+		if stored, rest = cutPart(rest); !part.decode(stored, k.field(into, at)) {
+			return false
+		}
+	}
+	// A conversion may have cut something off.
+	return k.encode(into) == key
+}
