@@ -84,6 +84,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/tables/forms.js" = "javascript/coracle/tables/forms.js"
         "coracle/tables/indexes.js" = "javascript/coracle/tables/indexes.js"
         "coracle/tables/key-types.js" = "javascript/coracle/tables/key-types.js"
+        "coracle/testing/iterators.js" = "javascript/coracle/testing/iterators.js"
         "coracle/tables/keys.js" = "javascript/coracle/tables/keys.js"
         "coracle/tables/ranges.js" = "javascript/coracle/tables/ranges.js"
         "coracle/tables/rows.js" = "javascript/coracle/tables/rows.js"
