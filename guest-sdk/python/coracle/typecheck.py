@@ -1,0 +1,67 @@
+"""Checks rows, results and events against their annotations, which Python does not enforce."""
+
+from contextlib import suppress
+from decimal import Decimal
+from reprlib import repr as short
+from typing import Any
+
+from .base import Compound, Form, Unfit
+from .catalog import catalog
+from .messages import bare
+from .walks import Writer
+
+
+class WrongType(Unfit):
+    """A value does not have the declared type of its field."""
+
+
+class CheckingWriter(Writer):
+    """Converts a value that has an equal in the declared type, such as `0` for a `Decimal`, and rejects the others."""
+
+    def __init__(self) -> None:
+        super().__init__(catalog.any)
+        self.packs = False
+
+    def mistyped(self, form: Form, value: Any, depth: int) -> Any:
+        options: list[Form] = getattr(form, "options", [form])
+        if any(is_substitute(value, option) for option in options):
+            return self.undeclared(value, depth)
+        with suppress(ValueError):
+            json = bare(value)
+            is_whole = type(value) in (float, Decimal) and Decimal(value).is_finite() and value == int(value)
+            converted = form.take(int(value) if is_whole else json)
+            # A float is rejected even when it is exact, or the mistake would show only for some amounts.
+            if (type(value), type(converted)) != (float, Decimal) and self.accepts(value, converted):
+                return form.write(converted, self, depth)
+        raise WrongType(f"is the {type(value).__name__} {short(value)}, but is declared as {form.name}")
+
+    def accepts(self, value: object, converted: object) -> bool:
+        return converted == value
+
+    def checked(self, form: Form, value: object, name: str) -> Any:
+        """Returns the value's JSON, or raises a `TypeError` that names the field."""
+        try:
+            return self.walk(form, value)
+        except WrongType as wrong:
+            raise TypeError(f"{name}{wrong.path()} {wrong.reason()}: convert the value, or change the type") from None
+
+
+class OutputWriter(CheckingWriter):
+    """A client sees only JSON, in which a string can stand for a UUID, for example."""
+
+    def accepts(self, value: object, converted: object) -> bool:
+        return True
+
+
+def is_substitute(value: object, form: Form) -> bool:
+    """True for an instance of a subclass, and for one kind of container or record in the place of another."""
+    if type(value) not in form.classes and isinstance(value, tuple(form.classes)):
+        return True
+    return isinstance(form, Compound) and isinstance(catalog.of_class(type(value)), Compound)
+
+
+def check_output(form: Form, value: object, name: str) -> None:
+    """Raises a `TypeError` if a client could not read a result or an event as its declared type."""
+    # Unlike a state, a result may have private attributes that cannot be saved.
+    with suppress(Unfit, RecursionError):
+        OutputWriter().checked(form, value, name)
