@@ -104,6 +104,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/testing/timers.js" = "javascript/coracle/testing/timers.js"
         "coracle/testing/turns.js" = "javascript/coracle/testing/turns.js"
         "coracle/testing/undo.js" = "javascript/coracle/testing/undo.js"
+        "coracle/timer_names.js" = "javascript/coracle/timer_names.js"
         "coracle/types.js" = "javascript/coracle/types.js"
         "coracle/caller.js" = "javascript/coracle/caller.js"
         "coracle/plugin.js" = "javascript/coracle/plugin.js"
