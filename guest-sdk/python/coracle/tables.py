@@ -1,6 +1,7 @@
 """What the author of a machine with tables writes: their declaration, lookups and scans."""
 
 from collections.abc import Callable, Iterator, MutableMapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from weakref import WeakValueDictionary
@@ -22,29 +23,29 @@ databases: "WeakValueDictionary[int, Database]" = WeakValueDictionary()
 class Table(MutableMapping[K, V]):
     """A dictionary that the host keeps on disk, in the order of its keys. `table` declares one.
 
-    Keys are `str`, `int`, `bool`, `bytes` or tuples of these. Within a command a key always gives the same object, and a
-    change to that object changes the table.
+    A key is a `str`, `int`, `bool`, `bytes`, `UUID`, `date`, `datetime`, `time`, an enum, or a tuple of these. Within a
+    command a key always gives the same object, and a change to that object changes the table.
     """
 
     def __init__(self, rows: "Rows") -> None:
         self._rows = rows
 
     def __getitem__(self, key: K) -> V:
-        held = self._rows.get(self._rows.shape.key(key))
+        held = self._rows.get(self._rows.shape.keys.encode(key))
         if held is None:
             raise KeyError(key)
         row: V = held.row
         return row
 
     def __setitem__(self, key: K, row: V) -> None:
-        self._rows.put(self._rows.shape.key(key, to_store=True), row)
+        self._rows.put(self._rows.shape.keys.encode(key, to_store=True), row)
 
     def __delitem__(self, key: K) -> None:
-        if not self._rows.delete(self._rows.shape.key(key)):
+        if not self._rows.delete(self._rows.shape.keys.encode(key)):
             raise KeyError(key)
 
     def __contains__(self, key: object) -> bool:
-        return self._rows.has(self._rows.shape.key(key))
+        return self._rows.has(self._rows.shape.keys.encode(key))
 
     def __len__(self) -> int:
         return self._rows.count()
@@ -55,6 +56,13 @@ class Table(MutableMapping[K, V]):
     def __reversed__(self) -> Iterator[K]:
         return (key for key, _ in self.scan(reverse=True))
 
+    # A copy is a dictionary, because a second `Table` would still read and write the same stored rows.
+    def __copy__(self) -> dict[K, V]:
+        return dict(self.scan())
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> dict[K, V]:
+        return deepcopy(dict(self.scan()), memo)
+
     def clear(self) -> None:
         """Deletes all rows, in constant time."""
         self._rows.clear()
@@ -64,8 +72,8 @@ class Table(MutableMapping[K, V]):
     ) -> Iterator[tuple[K, V]]:
         """Keys and rows from `start` to below `end`, fetched as they are needed. Rows that are added meanwhile are left out.
 
-        `after` is the last key of the page before, in either direction. `prefix` has the first parts of a tuple key, which will
-        do for the other bounds too.
+        `after` is the last key of the page before, in either direction. `prefix` is the start of a `str` or `bytes`
+        key, or the first whole parts of a tuple key. The other bounds may also be the first parts of a tuple.
         """
         return self._rows.scan(None, self._rows.shape.span(prefix, start, end, after, reverse), limit)
 
@@ -85,6 +93,14 @@ class Selection(Generic[K, V]):
 
     def __bool__(self) -> bool:
         return any(self.scan(limit=1))
+
+    def __contains__(self, item: object) -> bool:
+        """Looks for a key, or for a pair of a key and its row."""
+        shape = self._rows.shape
+        if isinstance(item, tuple) and len(item) == 2 and isinstance(item[1], shape.classes):
+            return item in self.scan()
+        wanted = shape.keys.encode(item)
+        return any(shape.keys.encode(key) == wanted for key, _ in self.scan())
 
     def first(self) -> V | None:
         """The first row, if there is one."""
@@ -106,14 +122,17 @@ def table(
     unique: Sequence[str | tuple[str, ...]] = (),
     version: int = 1,
     migrate: Callable[[Any, int], Any] | None = None,
+    defer_unique: bool = True,
 ) -> Table[K, V]:
     """Declares a field of a machine with methods as a table: `orders: Table[int, Order] = table(indexes=["customer"])`.
 
     An index is a field of the rows, or a tuple of fields. Those in `unique` refuse a command that leaves a duplicate.
+    They are checked when the command ends, so that rows can swap values. With `defer_unique=False`, assigning a
+    duplicate row also raises `Refused` immediately, which the command can catch.
 
     `migrate` gets a row of an earlier `version` as dictionaries and lists, and that version. It changes the row or returns another.
     """
-    return cast("Table[K, V]", Declaration(indexes, unique, version, migrate))
+    return cast("Table[K, V]", Declaration(indexes, unique, version, migrate, defer_unique=defer_unique))
 
 
 @dataclass(eq=False)
@@ -127,6 +146,7 @@ class Declaration:
     name: str = ""
     # The annotation, and the class that has it.
     kind: tuple[Any, type] | None = None
+    defer_unique: bool = True
 
     def __set_name__(self, owner: type, name: str) -> None:
         self.name = name

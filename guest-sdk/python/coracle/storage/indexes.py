@@ -1,39 +1,64 @@
 """The keys that an index has for rows, and for the bounds of a scan."""
 
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime, time
 from itertools import islice
 from reprlib import repr as short
+from types import NoneType
 from typing import Any
+from uuid import UUID
 
+from ..base import Form
 from ..messages import bare
 from ..plugin import TableRefused
 from ..schema import WORDS_OF_VALUES, Json
 from . import keys
+from .key_types import KeyType, instant_text, time_of_day_text
+from .row_types import type_of
 from .store import Span, Store, scanned
 
 FILLING, READY, FAILED = "filling", "ready", "failed"
 # A row's values in all the fields that any index of its table is on.
 Indexed = tuple[Any, ...]
+TIME_TEXTS: dict[Any, Callable[[Any], str]] = {datetime: instant_text, time: time_of_day_text}
 
 
 @dataclass(eq=False)
 class Index:
-    of: str
+    key_type: KeyType
     fields: tuple[str, ...]
     is_unique: bool
-    # Where its fields are in an `Indexed`, and the types in a row's key.
+    # The positions of the fields in an `Indexed`, and their types.
     places: list[int]
-    kinds: tuple[type, ...]
-    # What each of its fields can hold, as `words_of` names it.
-    words: list[set[str]]
+    forms: list[Form]
 
     def __post_init__(self) -> None:
         self.name = ",".join(self.fields)
-        self.title = f"{self.of}.{self.name}"
+        self.title = f"{self.key_type.table}.{self.name}"
         self.table = self.title.encode()
+        self.time_classes = [*map(time_class, self.forms)]
+        self.words = [set() if time_class(form) else words_of(type_of(form)) for form in self.forms]
+        self.holds_uuid = [classes_of(form) == {UUID} for form in self.forms]
 
     def parts(self, indexed: Indexed) -> list[Any]:
-        return [bare(indexed[place]) for place in self.places]
+        return [
+            self.time_part(at, indexed[place]) if self.time_classes[at] else bare(indexed[place])
+            for at, place in enumerate(self.places)
+        ]
+
+    def time_part(self, at: int, value: Any) -> str | None:
+        cls = self.time_classes[at]
+        if isinstance(value, str):
+            with suppress(ValueError):
+                value = cls.fromisoformat(value)
+        if value is not None and not isinstance(value, cls):
+            raise self.mismatch(at, value, cls.__name__)
+        return None if value is None else TIME_TEXTS[cls](value)
+
+    def mismatch(self, at: int, value: Any, wanted: str) -> TypeError:
+        return TypeError(f"the index {self.title} cannot have {short(value)} for {self.fields[at]}: want {wanted}")
 
     def entry(self, indexed: Indexed, key: bytes) -> bytes:
         return keys.storable(self.title, self.parts(indexed), key)
@@ -61,12 +86,17 @@ class Index:
 
     def sought(self, at: int, value: Any) -> Any:
         """The part for a value in one field. One of another type would find wrong rows, and hide the mistake."""
+        if self.time_classes[at]:
+            return self.time_part(at, value)
+        if self.holds_uuid[at] and isinstance(value, str):
+            with suppress(ValueError):
+                value = UUID(value)
         part, words = bare(value), self.words[at]
         word = WORDS_OF_VALUES.get(type(part))
         # The text of a `datetime` is longer than that of its day, and so sorts behind it even at midnight.
         if part is None or word in words or word == "string" and "date" in words and part[10:11] != "T":
             return part
-        raise TypeError(f"the index {self.title} cannot have {short(value)} for {self.fields[at]}: want {' or '.join(sorted(words))}")
+        raise self.mismatch(at, value, " or ".join(sorted(words)))
 
     def span(self, values: tuple[Any, ...], start: Any, end: Any, after: Any, reverse: bool) -> Span:
         count = len(self.fields)
@@ -75,9 +105,19 @@ class Index:
 
         def bound(given: Any) -> bytes:
             parts = (*values, *(part for each in keys.parts_of(given) for part in keys.parts_of(each)))
-            return keys.encode([*map(self.sought, range(count), parts), *keys.checked(self.of, parts[count:], self.kinds)])
+            return keys.encode([*map(self.sought, range(count), parts), *self.key_type.stored(parts[count:])])
 
         return keys.span(bound(()), [None if each is None else bound(each) for each in (start, end, after)], reverse)
+
+
+def classes_of(form: Form) -> set[type]:
+    """The classes that a field can hold, apart from None."""
+    return {cls for option in getattr(form, "options", [form]) for cls in option.classes or [object]} - {NoneType}
+
+
+def time_class(form: Form) -> Any:
+    """`datetime` or `time` if a field holds only that class, and otherwise None."""
+    return next((cls for cls in TIME_TEXTS if classes_of(form) == {cls}), None)
 
 
 def words_of(kind: Json) -> set[str]:

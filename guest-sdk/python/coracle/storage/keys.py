@@ -70,18 +70,15 @@ def parts_of(key: Any) -> tuple[Any, ...]:
     return key if isinstance(key, tuple) else (key,)
 
 
-def checked(table: str, parts: tuple[Any, ...], kinds: tuple[type, ...], whole: bool = False) -> tuple[Any, ...]:
-    """A key of another type would find nothing, and hide the mistake."""
-    if tuple(map(type, parts)) != kinds:
-        fit = all(isinstance(part, kind) and isinstance(part, bool) == (kind is bool) for part, kind in zip(parts, kinds))
-        if not fit or len(parts) > len(kinds) or whole and len(parts) < len(kinds):
-            raise TypeError(f"{', '.join(map(short, parts))} is no key of {table}: want {', '.join(kind.__name__ for kind in kinds)}")
-    return parts
+def prefix_end(prefix: bytes) -> bytes:
+    """An upper bound for the keys that start with these bytes."""
+    stem = prefix.rstrip(ABOVE)
+    return stem[:-1] + bytes([stem[-1] + 1]) if stem else ABOVE
 
 
 def span(prefix: bytes, bounds: Iterable[bytes | None], reverse: bool) -> Span:
     start, end, after = bounds
-    low, high = max(prefix, start or b""), min(prefix + ABOVE, ABOVE if end is None else end)
+    low, high = max(prefix, start or b""), min(prefix_end(prefix), ABOVE if end is None else end)
     if after is None:
         return Span(low, high, bool(reverse))
     return Span(low, min(high, after), True) if reverse else Span(max(low, after + ABOVE), high)

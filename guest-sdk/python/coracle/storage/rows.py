@@ -16,6 +16,8 @@ from .store import FIRST_PAGE, MAX_VALUE_BYTES, Span, scanned
 if TYPE_CHECKING:
     from .database import Database
 
+DEFERRED = "checked when the command ends, unless the table has `defer_unique=False`"
+
 
 class Unreadable(ValueError):
     """A row does not fit its type, or its migration has failed."""
@@ -41,7 +43,7 @@ class Rows:
         self.added = 0
 
     def title(self, key: bytes) -> str:
-        return f"{self.shape.name}[{short(self.shape.key_of(key))}]"
+        return f"{self.shape.name}[{self.shape.keys.shown(key)}]"
 
     def decoded(self, key: bytes, layout: int, value: bytes) -> Any:
         shape, migrate, on_default = self.shape, self.shape.migrate, self.check_default if self.varying else None
@@ -92,12 +94,21 @@ class Rows:
         if not isinstance(row, self.shape.classes):
             raise TypeError(f"{self.title(key)} cannot be {short(row)}: want a {self.shape.form.name}")
         held = self.outgoing(key)
+        if not self.shape.defer_unique:
+            self.check_unique(key, row)
         if held is None:
             held = self.unwritten[key] = Held(row)
             held.added = self.added = self.added + 1
         held.row = row
         self.database.parts.note(row)
         self.held[key] = self.watch.rows[key] = held
+
+    def check_unique(self, key: bytes, row: Any) -> None:
+        """Refuses a row that is about to be stored if a row with another key has one of its unique values."""
+        for index in self.live_indexes():
+            claim = index.claim(self.shape.indexed(row))
+            if claim and any(other != key for other, _ in self.by_index(index, claim, 2)):
+                raise index.duplicate(claim)
 
     def delete(self, key: bytes) -> bool:
         held = self.outgoing(key)
@@ -167,7 +178,8 @@ class Rows:
                 self.write(key, held)
         for index, claim in self.claims:
             if index.has_duplicate(self.store, claim):
-                raise index.duplicate(claim)
+                refusal = index.duplicate(claim)
+                raise TableRefused(f"{refusal} ({DEFERRED})") if self.shape.defer_unique else refusal
 
     def row_at(self, index: Index, entry: bytes) -> tuple[bytes, Held] | None:
         """The key and the row of an entry, unless the row has left that place."""
@@ -197,7 +209,7 @@ class Rows:
                 return
             if found[1].added <= added:
                 count += 1
-                yield self.shape.key_of(found[0]), found[1].row
+                yield self.shape.keys.decode(found[0]), found[1].row
 
     def by_key(self, span: Span, most: int) -> Iterator[tuple[bytes, Held]]:
         self.write_order(None)

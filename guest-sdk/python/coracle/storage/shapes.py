@@ -6,21 +6,19 @@ from types import GenericAlias
 from typing import Any, NoReturn, get_args, get_origin
 
 from .. import layouts
-from ..base import Form
 from ..catalog import UNRESOLVED, catalog
 from ..faults import Fault, Faults
 from ..messages import bare, dumps
 from ..records import Fields, Keyed, Named
-from ..scalars import BOOL, BYTES, INT, STR
 from ..schema import Json
 from ..sequences import Row
 from ..tables import Declaration, Table
 from . import keys, values
-from .indexes import Index, Indexed, words_of
+from .indexes import Index, Indexed, time_class
+from .key_types import SUPPORTED, KeyType, part_type
 from .row_types import type_of
 from .store import MAX_NAME_BYTES, MAX_TABLES, Span
 
-PARTS: dict[Form, tuple[type, str]] = {STR: (str, "string"), INT: (int, "integer"), BOOL: (bool, "boolean"), BYTES: (bytes, "bytes")}
 MAX_VERSION = 2**32 - 1
 
 
@@ -31,7 +29,7 @@ class Shape:
         assert declared.kind, "the definition has taken the annotation"
         annotation, self.owner = declared.kind
         self.name, self.version, self.migrate = declared.name, declared.version, declared.migrate
-        self.table = self.name.encode()
+        self.table, self.defer_unique = self.name.encode(), declared.defer_unique
         try:
             kind = catalog.bare(layouts.evaluate(annotation, self.owner))
         except UNRESOLVED as wrong:
@@ -40,11 +38,11 @@ class Shape:
             self.fault("it needs the types of its keys and rows, such as `Table[str, int]`")
         key, self.form = (catalog.of_type(each, self.owner, self.name) for each in get_args(kind))
         self.as_map = catalog.of_type(GenericAlias(dict, get_args(kind)), self.owner, self.name)
-        self.is_tuple = isinstance(key, Row)
-        parts = key.parts if isinstance(key, Row) else [key]
-        if not parts or not PARTS.keys() >= set(parts):
-            self.fault(f"{key.name} cannot be the key of a table: want str, int, bool, bytes or a tuple of these")
-        self.kinds, self.words = tuple(PARTS[part][0] for part in parts), [PARTS[part][1] for part in parts]
+        forms = key.parts if isinstance(key, Row) else [key]
+        parts = [part for part in map(part_type, forms) if part]
+        if not forms or len(parts) < len(forms):
+            self.fault(f"{key.name} cannot be the key of a table: want {SUPPORTED}, or a tuple of these")
+        self.keys, self.words = KeyType(self.name, parts, isinstance(key, Row)), [part.encoding for part in parts]
         if type(self.version) is not int or not 0 < self.version <= MAX_VERSION:
             self.fault(f"its version is {self.version!r}: want an integer from 1 to {MAX_VERSION}")
         self.type = type_of(self.form)
@@ -67,10 +65,10 @@ class Shape:
         for name in names:
             if name not in known:
                 self.fault(f"an index is on {name!r}, which is no field of {self.form.name}; it has {', '.join(known) or 'none'}")
-            if not is_indexable(type_of(known[name])):
-                self.fault(f"an index cannot be on {name}, a {known[name].name}: want str, int, bool, bytes, UUID, date or an enum")
+            if not time_class(known[name]) and not is_indexable(type_of(known[name])):
+                self.fault(f"an index cannot be on {name}, a {known[name].name}: want {SUPPORTED}")
         self.indexes = {
-            each: Index(self.name, each, wanted[each], [*map(names.index, each)], self.kinds, [words_of(type_of(known[name])) for name in each])
+            each: Index(self.keys, each, wanted[each], [*map(names.index, each)], [known[name] for name in each])
             for each in sorted(wanted)
         }
         self.indexed: Callable[[Any], Indexed] = lambda row: tuple([row.get(name) for name in names])
@@ -98,21 +96,8 @@ class Shape:
             return found
         raise TypeError(f"{self.name} has no index {name!r}; it has {'; '.join(each.name for each in self.indexes.values()) or 'none'}")
 
-    def key(self, key: Any, to_store: bool = False) -> bytes:
-        parts = keys.checked(self.name, keys.parts_of(key), self.kinds, whole=True)
-        return keys.storable(self.name, parts) if to_store else keys.encode(parts)
-
-    def key_of(self, data: bytes) -> Any:
-        parts, _ = keys.decode(data, len(self.kinds))
-        return tuple(parts) if self.is_tuple else parts[0]
-
     def span(self, prefix: Any, start: Any, end: Any, after: Any, reverse: bool) -> Span:
-        def bound(given: Any) -> bytes | None:
-            return None if given is None else keys.encode(keys.checked(self.name, keys.parts_of(given), self.kinds))
-
-        if prefix is not None and not self.is_tuple:
-            raise TypeError(f"the keys of {self.name} are no tuples, so they have no `prefix`: use `start` and `end`")
-        return keys.span(bound(prefix) or b"", map(bound, (start, end, after)), reverse)
+        return keys.span(self.keys.prefix(prefix), map(self.keys.bound, (start, end, after)), reverse)
 
 
 def fields_of(index: str | tuple[str, ...]) -> tuple[str, ...]:
@@ -120,7 +105,7 @@ def fields_of(index: str | tuple[str, ...]) -> tuple[str, ...]:
 
 
 def is_indexable(kind: Json) -> bool:
-    """Times, durations and decimals are texts too, but equal ones may be spelled differently."""
+    """True if an index can store the JSON of the values. Equal times, durations and decimals may differ in JSON."""
     if "anyOf" in kind:
         return all(map(is_indexable, kind["anyOf"]))
     if "enum" in kind:

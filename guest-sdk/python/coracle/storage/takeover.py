@@ -147,6 +147,10 @@ def sample(rows: Rows) -> Iterator[tuple[bytes, object]]:
         most, size = min(unread, SAMPLE), 0
         for key, layout, value in islice(scanned(rows.store, rows.shape.table, Span(reverse=reverse), most), most):
             try:
+                rows.shape.keys.decode(key)
+            except ValueError as wrong:
+                refuse(rows.shape.name, str(wrong))
+            try:
                 row = rows.decoded(key, layout, value)
                 if layout in untried and indexed(row) != indexed(rows.decoded(key, layout, value)):
                     refuse(rows.shape.name, f"{rows.title(key)} has other indexed fields at each read: {CONSTANT}")
