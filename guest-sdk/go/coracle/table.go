@@ -13,8 +13,9 @@ import (
 //
 //	Orders coracle.Table[int, Order] `json:"orders" index:"customer item,day" unique:"receipt" version:"2"`
 //
-// A key is a string, an integer, a bool, bytes, or a struct of these. An index names fields of the row as JSON does. Rows of an
-// earlier version, which is 1 without the tag, go through their method Migrate when they are read; see [Old].
+// A key is a string, an integer, a bool, bytes, a time.Time, a date, a UUID, or a struct of these. An index names
+// fields of the row as JSON does. Rows of an earlier version, which is 1 without the tag, go through their method
+// Migrate when they are read; see [Old].
 //
 // Within a command, a key always gives the same pointer, and what is changed behind it is stored if the command succeeds. What
 // a table cannot do, such as hold a duplicate in a unique index, refuses the command.
@@ -22,22 +23,29 @@ type Table[K, V any] struct{ id tableID }
 
 // Get returns the row, or nil. The pointer is good until the command ends.
 func (t *Table[K, V]) Get(key K) *V {
-	return (*V)(t.id.reading().fetch(encodeKey(reflect.ValueOf(key))).at)
+	rows := t.id.reading()
+	return (*V)(rows.fetch(rows.keys.encode(reflect.ValueOf(key))).at)
 }
 
 // Has tells whether there is a row.
-func (t *Table[K, V]) Has(key K) bool { return t.id.reading().has(encodeKey(reflect.ValueOf(key))) }
+func (t *Table[K, V]) Has(key K) bool {
+	rows := t.id.reading()
+	return rows.has(rows.keys.encode(reflect.ValueOf(key)))
+}
 
-// Put adds or replaces a row with a copy of the value, and returns it as Get would.
+// Put adds or replaces a row with a copy of the value, and returns it as Get would. A pointer from an earlier Get
+// then points to the new value. To keep the old value, copy it first: old := *t.Get(key).
 func (t *Table[K, V]) Put(key K, row V) *V {
-	at := (*V)(t.id.writing().insert(encodeKey(reflect.ValueOf(key))).at)
+	rows := t.id.writing()
+	at := (*V)(rows.insert(rows.keys.encode(reflect.ValueOf(key))).at)
 	*at = row
 	return at
 }
 
 // Delete removes a row, and tells whether there was one.
 func (t *Table[K, V]) Delete(key K) bool {
-	return t.id.writing().remove(encodeKey(reflect.ValueOf(key)))
+	rows := t.id.writing()
+	return rows.remove(rows.keys.encode(reflect.ValueOf(key)))
 }
 
 // Len returns the number of rows, in constant time.
@@ -49,7 +57,8 @@ func (t *Table[K, V]) Clear() { t.id.writing().clear() }
 // All yields the keys and the rows, in the order of the keys.
 func (t *Table[K, V]) All() iter.Seq2[K, *V] { return t.Scan().All() }
 
-// Scan selects all rows in the order of their keys, or those whose key is a struct that begins with these fields.
+// Scan selects all rows in the order of their keys, or those with a prefix: the start of a string or bytes key, or the
+// first whole fields of a struct key.
 func (t *Table[K, V]) Scan(prefix ...any) Range[K, V] {
 	return Range[K, V]{selection{id: t.id, prefix: prefix, limit: math.MaxInt}}
 }

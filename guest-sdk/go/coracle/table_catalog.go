@@ -127,7 +127,8 @@ func (db *database) dropOthers(layouts map[string][]uint32, entries map[string]c
 // takeOver makes the table's entry of the former one. used are the layouts that rows have.
 func (t *table) takeOver(old catalogEntry, used []uint32) {
 	own := layoutRecord{t.version, appendAny(nil, shaper{isRow: true}.shape(t.row))}
-	t.catalog = &catalogEntry{t.kinds, map[uint32]layoutRecord{}, map[string]indexRecord{}}
+	t.keys = keyTypeOf(t.key).storedAs(old.Key)
+	t.catalog = &catalogEntry{t.keys.kinds(), map[uint32]layoutRecord{}, map[string]indexRecord{}}
 	t.versions = map[uint32]int{}
 	for _, number := range used {
 		t.db.must(t.checkLayout(old, number, own))
@@ -147,7 +148,7 @@ func (t *table) takeOver(old catalogEntry, used []uint32) {
 	}
 	t.isIndexed = t.catalog.isIndexed()
 	// A layout without rows is no reason to write, for a restore by the same build must change nothing.
-	if isNew || !slices.Equal(old.Key, t.kinds) || !reflect.DeepEqual(old.Indexes, t.catalog.Indexes) {
+	if isNew || !slices.Equal(old.Key, t.keys.kinds()) || !reflect.DeepEqual(old.Indexes, t.catalog.Indexes) {
 		t.writeCatalog()
 	}
 }
@@ -210,8 +211,8 @@ func (t *table) checkLayout(old catalogEntry, number uint32, own layoutRecord) *
 	switch former, isKnown := old.Layouts[number]; {
 	case !isKnown:
 		return faultf("the table `%s` has rows that the catalog does not describe; give this table another name", t.name)
-	case !slices.Equal(old.Key, t.kinds):
-		return faultf("the keys of the table `%s` have the parts %v, not %v; keep them, and copy the rows into a new table", t.name, old.Key, t.kinds)
+	case !slices.Equal(old.Key, t.keys.kinds()):
+		return faultf("the keys of the table `%s` have the parts %v, not %v; keep them, and copy the rows into a new table", t.name, old.Key, t.keys.kinds())
 	case former.Version > t.version:
 		return faultf("the table `%s` has rows of version %d, and this build knows %d; use a later build", t.name, former.Version, t.version)
 	case former.Version < t.version && !migrates:
@@ -266,17 +267,25 @@ func (db *database) adopt(r *reader, id tableID) {
 	if r.err != nil {
 		return
 	}
-	keys := make([]string, 0, saved.value.Len())
-	for key := range saved.value.Seq() {
-		keys = append(keys, encodeKey(key))
+	// A decoded key may not find its entry in the map, because == also compares the zones of times.
+	type entry struct {
+		encoded string
+		inMap   reflect.Value
 	}
-	slices.Sort(keys)
-	hadRows, inMap := t.count() > 0, reflect.New(t.key).Elem()
-	for _, key := range keys {
+	entries := make([]entry, 0, saved.value.Len())
+	for key := range saved.value.Seq() {
+		entries = append(entries, entry{t.keys.encode(key), key})
+	}
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.encoded, b.encoded) })
+	hadRows := t.count() > 0
+	for at := range entries {
+		key, inMap := entries[at].encoded, entries[at].inMap
+		if at > 0 && key == entries[at-1].encoded {
+			db.must(faultf("the saved map `%s` has the key %s twice; remove one of the entries", t.name, showKey(key)))
+		}
 		if hadRows && t.has(key) {
 			db.must(faultf("both the saved map and the table `%s` have the key %s; give the table another name", t.name, showKey(key)))
 		}
-		db.must(t.readKey(key, inMap))
 		t.row.value(t.insert(key).at).Set(saved.value.MapIndex(inMap))
 		// Holding the rows would need the memory of the map twice more.
 		t.commit()

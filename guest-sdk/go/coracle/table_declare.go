@@ -65,7 +65,7 @@ func databaseOf(s *service) *database {
 func (db *database) declare(s *service, f *field, at unsafe.Pointer, key reflect.Type, row *plan) error {
 	tag, owner := tagOf(s.owner, f.selector), planOf(s.owner)
 	version, err := strconv.Atoi(cmp.Or(tag.Get("version"), "1"))
-	t := &table{db: db, name: f.name, field: (*tableID)(at), key: key, kinds: keyKinds(key), row: row, zero: row.fresh(), version: version}
+	t := &table{db: db, name: f.name, field: (*tableID)(at), key: key, keys: keyTypeOf(key), row: row, zero: row.fresh(), version: version}
 	switch {
 	case f.role != public:
 		return errors.New("the field must be exported, and have a name of its own in JSON")
@@ -75,8 +75,9 @@ func (db *database) declare(s *service, f *field, at unsafe.Pointer, key reflect
 		return errors.New("DropTable names it too; remove one of the two")
 	case err != nil || version < 1:
 		return fmt.Errorf("%q is no version; want a whole number from 1 on", tag.Get("version"))
-	case t.kinds == nil:
-		return fmt.Errorf("a %v is no key; want a string, an integer, a bool, bytes, or a struct that exports such fields", key)
+	case t.keys.parts == nil:
+		return fmt.Errorf("a %v is no key; want a string, an integer, a bool, bytes, a time.Time, a date, a UUID, "+
+			"or a struct that exports such fields", key)
 	case row.kind == kindPointer:
 		return fmt.Errorf("its rows are pointers already; declare them as %s", row.elem.name)
 	case owner.readsJSON || owner.readsText:

@@ -25,6 +25,8 @@ const (
 	beyondParts      = "\xff"
 	endOfText        = "\x00\x01"
 	integerPartBytes = 9
+	// yearBias is added to a negative year, so that earlier years sort first.
+	yearBias = 1_000_000_000_000
 )
 
 // partKind is the catalog's word for a type, or "" if that cannot be a part.
@@ -42,17 +44,6 @@ func partKind(t reflect.Type) string {
 	return ""
 }
 
-// keyKinds returns nil for a type that cannot be a key.
-func keyKinds(t reflect.Type) (kinds []string) {
-	for _, part := range partsOf(reflect.New(t).Elem()) {
-		if !part.CanSet() || partKind(part.Type()) == "" {
-			return nil
-		}
-		kinds = append(kinds, partKind(part.Type()))
-	}
-	return kinds
-}
-
 // partsOf returns the fields of a struct, which is a tuple, or else the key itself.
 func partsOf(key reflect.Value) (parts []reflect.Value) {
 	if key.Kind() != reflect.Struct {
@@ -62,14 +53,6 @@ func partsOf(key reflect.Value) (parts []reflect.Value) {
 		parts = append(parts, key.Field(at))
 	}
 	return parts
-}
-
-func encodeKey(key reflect.Value) string {
-	var list []byte
-	for _, part := range partsOf(key) {
-		list = appendPart(list, part)
-	}
-	return view(list)
 }
 
 func appendPart(list []byte, v reflect.Value) []byte {
@@ -145,11 +128,11 @@ func instantAt(p *plan, at unsafe.Pointer) (instant time.Time, isTime bool) {
 // spellInstant gives a text that is the same in all zones, and sorts as its time does.
 func spellInstant(instant time.Time) string {
 	// A year has at most 12 digits. A minus sorts before all digits, and a colon behind them.
-	const yearsBack, rest = 1_000_000_000_000, "-01-02T15:04:05.000000000Z"
+	const rest = "-01-02T15:04:05.000000000Z"
 	instant = instant.UTC()
 	switch year := int64(instant.Year()); {
 	case year < 0:
-		return fmt.Sprintf("-%012d%s", yearsBack+year, instant.Format(rest))
+		return fmt.Sprintf("-%012d%s", yearBias+year, instant.Format(rest))
 	case year > 9999:
 		return fmt.Sprintf(":%012d%s", year, instant.Format(rest))
 	}
@@ -177,20 +160,6 @@ func cutPart(key string) (value any, rest string) {
 		return number, key[integerPartBytes:]
 	}
 	return nil, key[1:]
-}
-
-// decodeKey fills a variable, and tells whether the key fits it.
-func decodeKey(key string, into reflect.Value) bool {
-	rest := key
-	for _, part := range partsOf(into) {
-		var value any
-		if value, rest = cutPart(rest); value == nil || !reflect.ValueOf(value).CanConvert(part.Type()) {
-			return false
-		}
-		part.Set(reflect.ValueOf(value).Convert(part.Type()))
-	}
-	// A conversion may have cut something off.
-	return encodeKey(into) == key
 }
 
 // showKey spells parts for a message.

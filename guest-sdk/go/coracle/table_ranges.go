@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 )
 
 // Pages grow, so that neither a loop that ends early nor a long one pays much.
@@ -23,7 +24,7 @@ type selection struct {
 
 // bound encodes the prefix and the values behind it. One of a wrong type is a bug, since it would find nothing in silence.
 func (s *selection) bound(t *table, values []any) string {
-	isWholeKey := len(values) == 1 && reflect.TypeOf(values[0]) == t.key && t.key.Kind() == reflect.Struct
+	isWholeKey := len(values) == 1 && (reflect.TypeOf(values[0]) == t.key || !t.keys.isTuple)
 	if s.index != nil || !isWholeKey {
 		values = slices.Concat(s.prefix, values)
 	}
@@ -31,13 +32,19 @@ func (s *selection) bound(t *table, values []any) string {
 	for at := 0; s.index != nil && at < len(s.index.fields) && len(values) > 0; at, values = at+1, values[1:] {
 		list = append(list, s.index.partFor(at, values[0])...)
 	}
-	kinds := t.kinds
+	parts := t.keys.parts
+	fits := func(v reflect.Value) bool { return len(parts) > 0 && v.IsValid() && parts[0].accepts(v.Type()) }
 	for _, value := range values {
-		for _, part := range partsOf(reflect.ValueOf(value)) {
-			if len(kinds) == 0 || !part.IsValid() || partKind(part.Type()) != kinds[0] {
-				panic(fmt.Sprintf("a range of the table `%s` cannot have a %T here; its keys have the parts %v", t.name, value, t.kinds))
+		fields := []reflect.Value{reflect.ValueOf(value)}
+		if !fits(fields[0]) {
+			fields = partsOf(fields[0])
+		}
+		for _, field := range fields {
+			if !fits(field) {
+				panic(fmt.Sprintf("a range of the table `%s` cannot have a %T here; its keys have the type %v",
+					t.name, value, t.key))
 			}
-			list, kinds = appendPart(list, part), kinds[1:]
+			list, parts = parts[0].append(list, field), parts[1:]
 		}
 	}
 	return view(list)
@@ -57,8 +64,22 @@ func (x *tableIndex) partFor(at int, value any) []byte {
 	return part
 }
 
+// prefixEnd returns an upper bound for the keys that start with these bytes. No key starts with 0xff.
+func prefixEnd(prefix string) string {
+	end := []byte(prefix)
+	for end[len(end)-1] == 0xff {
+		end = end[:len(end)-1]
+	}
+	end[len(end)-1]++
+	return string(end)
+}
+
 func (s *selection) span(t *table) keySpan {
 	span := keysWith(s.bound(t, nil))
+	if s.index == nil && span.start != "" && t.keys.hasTextPrefix() {
+		span.start = strings.TrimSuffix(span.start, endOfText)
+		span.end = prefixEnd(span.start)
+	}
 	if len(s.from) > 0 {
 		span.start = max(span.start, s.bound(t, s.from))
 	}

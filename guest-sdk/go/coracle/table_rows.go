@@ -15,7 +15,7 @@ type table struct {
 	name    string
 	field   *tableID
 	key     reflect.Type
-	kinds   []string
+	keys    keyType
 	row     *plan
 	zero    unsafe.Pointer
 	version int
@@ -241,7 +241,7 @@ func (t *table) decode(stored storedRow) (row unsafe.Pointer, parts []reference,
 }
 
 func (t *table) readKey(key string, into reflect.Value) *fault {
-	if decodeKey(key, into) {
+	if t.keys.decode(key, into) {
 		return nil
 	}
 	return faultf("the key %s of the table `%s` does not fit in %v; give the keys their former type", showKey(key), t.name, t.key)
