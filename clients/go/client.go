@@ -102,7 +102,7 @@ func (c *Client) Fsm(name string) *Fsm {
 	}
 	path := fsmPath(name)
 	newLane := func() *lane { return &lane{client: c, fsm: path, path: path + "/apply", used: time.Now()} }
-	fsm, _ := c.fsms.LoadOrStore(name, &Fsm{client: c, path: path, lane: newLane(), waiting: newLane()})
+	fsm, _ := c.fsms.LoadOrStore(name, &Fsm{client: c, name: name, path: path, lane: newLane(), waiting: newLane()})
 	return fsm.(*Fsm)
 }
 

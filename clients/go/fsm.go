@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -15,6 +14,7 @@ import (
 // Fsm has the methods and events of one fsm. Several goroutines may use it at once.
 type Fsm struct {
 	client *Client
+	name   string
 	path   string
 	// Commands that wait have a lane of their own, since they may hold it through an outage.
 	lane, waiting *lane
@@ -153,7 +153,7 @@ func encoded(method string, args any) ([]byte, error) {
 	if method == "" || strings.ContainsFunc(method, isOdd) {
 		return nil, badCall("%q is no name of a method", method)
 	}
-	body, err := json.Marshal(args)
+	body, err := Marshal(args)
 	switch {
 	case err != nil:
 		return nil, badCall("the arguments of %s: %v", method, err)

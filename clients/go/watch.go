@@ -7,6 +7,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"math"
 	"net/http"
 	"net/url"
 	"runtime"
@@ -18,7 +20,11 @@ import (
 const (
 	// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
 	heartbeatTimeout = 12 * time.Second
-	defaultPatience  = time.Minute
+	// How long an outage lasts before the first warning. An ordinary failover is shorter, and logs nothing.
+	firstWarning = 5 * time.Second
+	// The time between two warnings about the same outage.
+	warningInterval = time.Minute
+	noLimit         = time.Duration(math.MaxInt64)
 )
 
 // Event is what a machine has emitted.
@@ -40,7 +46,7 @@ type WatchOptions struct {
 	After string
 	// Index begins behind what a query with this index has seen.
 	Index *uint64
-	// Patience is how long [Watcher.Next] goes on while no node serves the watch. The default is a minute.
+	// Patience limits how long [Watcher.Next] waits while no node serves the watch. Zero means no limit.
 	Patience time.Duration
 }
 
@@ -64,7 +70,7 @@ var errWatcherClosed = closed.err(false)
 // Watch has begun when it returns, and lasts until ctx ends, or the watcher is closed or garbage.
 func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error) {
 	w := &Watcher{fsm: f, query: url.Values{"topic": slices.Clone(options.Topics)}, pause: firstPause}
-	w.patience = cmp.Or(options.Patience, defaultPatience)
+	w.patience = cmp.Or(options.Patience, noLimit)
 	switch {
 	case options.After != "" && options.Index != nil:
 		return nil, badCall("a watch begins at one place: give After or Index")
@@ -84,17 +90,19 @@ func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error)
 		if p == nil {
 			return w, nil
 		}
-		if err := w.recover(p, deadline); err != nil {
+		if err := w.recover(p, time.Until(deadline)); err != nil {
 			w.Close()
 			return nil, err
 		}
 	}
 }
 
-// Next gives the next event. If no node serves the watch for its [WatchOptions.Patience], the error is an
-// [ErrNotApplied], and another call goes on where it was. Any other error is final.
+// Next gives the next event. While no node answers, Next keeps trying and logs a warning through [log/slog].
+// If the outage exceeds [WatchOptions.Patience], the error is an [ErrNotApplied], and another call resumes the watch.
+// Any other error is final.
 func (w *Watcher) Next() (Event, error) {
-	var deadline time.Time
+	var outageBegan time.Time
+	var warnAfter time.Duration
 	for w.err == nil {
 		isFirst := w.stream == nil
 		event, p := w.step(time.Now().Add(w.fsm.client.timeout))
@@ -104,14 +112,20 @@ func (w *Watcher) Next() (Event, error) {
 		case p == nil:
 			// Every stream has a first frame, also one that always breaks off behind it.
 			if !isFirst {
-				deadline = time.Time{}
+				outageBegan = time.Time{}
 			}
 			continue
-		case deadline.IsZero():
-			deadline = time.Now().Add(w.patience)
+		case outageBegan.IsZero():
+			outageBegan, warnAfter = time.Now(), firstWarning
 		}
-		if err := w.recover(p, deadline); err != nil {
+		outage := time.Since(outageBegan)
+		if err := w.recover(p, w.patience-outage); err != nil {
 			return Event{}, err
+		}
+		if outage >= warnAfter {
+			warnAfter = outage + warningInterval
+			slog.WarnContext(w.ctx, "no node has served the watch, still trying",
+				"fsm", w.fsm.name, "outage", outage.Truncate(time.Second), "error", p.detail)
 		}
 	}
 	return Event{}, w.err
@@ -124,7 +138,7 @@ func (w *Watcher) Close() error {
 }
 
 // recover turns to another node. It gives the error if that would say the same, or if there is no time for it.
-func (w *Watcher) recover(p *problem, deadline time.Time) error {
+func (w *Watcher) recover(p *problem, left time.Duration) error {
 	c := w.fsm.client
 	if w.stream != nil {
 		w.stream.close()
@@ -141,7 +155,7 @@ func (w *Watcher) recover(p *problem, deadline time.Time) error {
 		return w.err
 	}
 	c.nodes.moveOn(w.endpoint)
-	if time.Until(deadline) <= w.pause {
+	if left <= w.pause {
 		return p.err(false)
 	}
 	c.sleep(w.ctx, w.pause)

@@ -1,6 +1,8 @@
 """Reads server-sent events, and knows where a watch goes on."""
 
 import base64
+import logging
+import math
 import time
 from collections import deque
 from collections.abc import Sequence
@@ -21,7 +23,13 @@ from ._errors import BadCall, Problem
 from ._json import from_json
 
 # Seconds for which a watch goes on while no node serves it.
-DEFAULT_PATIENCE = 60.0
+DEFAULT_PATIENCE = math.inf
+# Seconds of an outage before the first warning. An ordinary failover is shorter, and logs nothing.
+FIRST_WARNING = 5.0
+# Seconds between two warnings about the same outage.
+WARNING_INTERVAL = 60.0
+
+_logger = logging.getLogger("coracle_client")
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,34 +67,48 @@ class Events:
         self._endpoint = ""
         self._pause = FIRST_PAUSE
         self._patience = patience
-        # Seconds that attempts may still fail. The time that the consumer takes does not count.
-        self._left = cluster.timeout
+        # Seconds for which attempts have failed. The time that the consumer takes does not count.
+        self._outage = 0.0
+        self._warn_after = FIRST_WARNING
         # When the present attempt began, unless all is well.
         self._asked: float | None = None
 
     def fail(self, problem: Problem) -> None:
         self.problem = problem
         if self._asked is not None:
-            self._left -= time.monotonic() - self._asked
+            self._outage += time.monotonic() - self._asked
 
     def check(self) -> None:
         """Raises what no other node would say otherwise, or if none has served it for too long."""
-        if (problem := self.problem) and not problem.retryable:
+        if not (problem := self.problem):
+            return
+        if not problem.retryable:
             raise problem.error()
-        if problem and self._left <= 0:
-            self._left = self._patience if self.has_begun else self._cluster.timeout
-            detail = f"no node has served the watch for {self._left:g} s: {problem.detail}"
+        if self._outage >= self._limit():
+            self._reset_outage()
+            detail = f"no node has served the watch for {self._limit():g} s: {problem.detail}"
             raise replace(problem, detail=detail).error()
+        if self.has_begun and self._outage >= self._warn_after:
+            self._warn_after = self._outage + WARNING_INTERVAL
+            message = "no node has served the watch of %s for %d s, still trying: %s"
+            _logger.warning(message, self._fsm, self._outage, problem.detail)
+
+    def _limit(self) -> float:
+        return self._patience if self.has_begun else self._cluster.timeout
+
+    def _reset_outage(self) -> None:
+        self._outage, self._warn_after = 0.0, FIRST_WARNING
 
     def next_request(self) -> Flow[Request]:
         """The request for the next stream, after the pause that a failure calls for."""
         cluster = self._cluster
         self._asked = time.monotonic()
-        deadline = self._asked + self._left
+        left = self._limit() - self._outage
+        deadline = self._asked + left
         if self.problem:
             self.problem, self._pause = None, min(2 * self._pause, LONGEST_PAUSE)
             cluster.move_on(self._endpoint)
-            yield min(self._pause, self._left)
+            yield min(self._pause, left)
         yield from cluster.discover(deadline)
         self._buffer.clear()
         request = cluster.request(self._path + "&".join(self._topics + self._from), None, deadline, fsm=self._fsm)
@@ -122,5 +144,6 @@ class Events:
             self._from = ["after=" + escaped(fields[b"id"].decode())]
             # Every stream has a first frame, also one that always breaks off behind it.
             if self.has_heard or not self.has_begun:
-                self._pause, self._left, self._asked = FIRST_PAUSE, self._patience, None
+                self._pause, self._asked = FIRST_PAUSE, None
+                self._reset_outage()
             self.has_begun = self.has_heard = True

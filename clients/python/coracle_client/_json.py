@@ -3,6 +3,7 @@
 import base64
 import dataclasses
 import json
+import math
 from collections import deque
 from collections.abc import Mapping, ValuesView
 from collections.abc import Set as AbstractSet
@@ -22,7 +23,7 @@ def to_json(value: object) -> bytes:
     """Equal values give equal bytes in every process, or a node would not know a command again under its key."""
     try:
         text = _encode(value)
-    except TypeError:
+    except (TypeError, ValueError):
         text = _encode(_plain(value))
     # Half a surrogate pair becomes its escape in JSON.
     return text.encode(errors="backslashreplace")
@@ -44,15 +45,17 @@ def _plain(value: Any) -> Any:
     match value:
         case Enum():
             return _plain(value.value)
+        case float() if not math.isfinite(value):
+            raise ValueError(f"{value!r} is not a finite number")
         case None | str() | int() | float():
             return value
         case Mapping():
-            members = {_key(key): _plain(item) for key, item in value.items()}
+            members = {_key(key): _plain_field(key, item) for key, item in value.items()}
             if len(members) < len(value):
                 raise ValueError("two keys of a dictionary are the same in JSON")
             return members
         case list() | tuple() | deque() | range() | ValuesView():
-            return [_plain(it) for it in value]
+            return [_plain_field(at, item) for at, item in enumerate(value)]
         case AbstractSet():
             return _sorted([_plain(it) for it in value])
         case Decimal() if not value.is_finite():
@@ -71,6 +74,13 @@ def _plain(value: Any) -> Any:
     if (fields := fields_of(value)) is None:
         raise TypeError(f"{type(value).__name__} has no form in JSON; convert it to a text, a list or a dictionary")
     return _plain(fields)
+
+
+def _plain_field(name: object, value: Any) -> Any:
+    try:
+        return _plain(value)
+    except (TypeError, ValueError) as error:
+        raise ValueError(f"{name}: {error}") from None
 
 
 def _key(key: object) -> str:

@@ -132,7 +132,8 @@ class Fsm:
     ) -> "Watch":
         """The events whose topics begin with one of these, or all: from now, behind a cursor, or behind an index.
 
-        If no node serves it for `patience` seconds, it raises `NotApplied`. It goes on if it is read again.
+        While no node answers, the watch keeps trying and logs a warning. If you give `patience`, the watch raises
+        `NotApplied` after that many seconds of an outage, and resumes when you read it again.
         """
         return Watch(self._client, Events(self._client._cluster, self.name, topics, after, index, patience))
 

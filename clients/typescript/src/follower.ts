@@ -9,8 +9,10 @@ import type { Event, WatchOptions } from "./watch.js";
 
 /** A node that says nothing for so many milliseconds is gone. It sends a heartbeat every five seconds. */
 const HEARTBEAT_TIMEOUT = 12_000;
-/** Milliseconds for which a watch goes on while no node serves it. */
-const DEFAULT_PATIENCE = 60_000;
+/** Milliseconds of an outage before the first warning. An ordinary failover is shorter, and logs nothing. */
+const FIRST_WARNING = 5000;
+/** Milliseconds between two warnings about the same outage. */
+const WARNING_INTERVAL = 60_000;
 
 /** One stream. */
 interface Source {
@@ -41,8 +43,9 @@ export class Follower<T> {
   /** Why the stream has ended. It counts when the events before it are taken. */
   #problem: Problem | undefined;
   #step: Promise<void> | undefined;
-  /** The time for which attempts may still fail. The time that the consumer takes does not count. */
-  #left: number;
+  /** The time for which attempts have failed. The time that the consumer takes does not count. */
+  #outage = 0;
+  #warnAfter = FIRST_WARNING;
   /** When the present attempt began, unless all is well. */
   #asked: number | undefined;
 
@@ -50,14 +53,13 @@ export class Follower<T> {
     if (after !== undefined && index !== undefined) {
       throw new BadCall("a watch begins at one place: give `after` or `index`", "bad-call");
     }
-    this.#patience = patienceMs ?? DEFAULT_PATIENCE;
+    this.#patience = patienceMs ?? Infinity;
     if (!(this.#patience > 0)) throw new BadCall(`patienceMs is ${patienceMs}; want a number above 0`, "bad-call");
     this.#cluster = cluster;
     this.#fsm = fsm;
     this.#path = `${fsmPath(fsm)}/watch?`;
     this.#topics = topics.map((it) => `topic=${escaped(it)}`);
     this.#signal = signal;
-    this.#left = cluster.settings.timeoutMs;
     this.#from = index === undefined ? [] : [`index=${index}`];
     if (after !== undefined) this.#from = [`after=${escaped(after)}`];
   }
@@ -88,26 +90,42 @@ export class Follower<T> {
     // Its turn was over, and it goes on at the same node.
     if (this.#exchange?.isCut && this.hasBegun && problem.retryable) return this.#setServed();
     this.#problem = problem;
-    if (this.#asked !== undefined) this.#left -= performance.now() - this.#asked;
+    if (this.#asked !== undefined) this.#outage += performance.now() - this.#asked;
   }
 
   /** Throws what no other node would say otherwise, or if none has served it for too long. */
   #check(problem: Problem): void {
     if (!problem.retryable) throw errorOf(problem);
-    if (this.#left > 0) return;
-    this.#left = this.hasBegun ? this.#patience : this.#cluster.settings.timeoutMs;
-    throw errorOf({ ...problem, detail: `no node has served the watch for ${this.#left / 1000} s: ${problem.detail}` });
+    if (this.#outage >= this.#limit()) {
+      this.#resetOutage();
+      const detail = `no node has served the watch for ${this.#limit() / 1000} s: ${problem.detail}`;
+      throw errorOf({ ...problem, detail });
+    }
+    if (this.hasBegun && this.#outage >= this.#warnAfter) {
+      this.#warnAfter = this.#outage + WARNING_INTERVAL;
+      const seconds = Math.floor(this.#outage / 1000);
+      console.warn(`no node has served the watch of ${this.#fsm} for ${seconds} s, still trying: ${problem.detail}`);
+    }
+  }
+
+  #limit(): number {
+    return this.hasBegun ? this.#patience : this.#cluster.settings.timeoutMs;
+  }
+
+  #resetOutage(): void {
+    [this.#outage, this.#warnAfter] = [0, FIRST_WARNING];
   }
 
   async #open(): Promise<void> {
     const [cluster, signal] = [this.#cluster, this.#signal];
     if (this.#problem) this.#check(this.#problem);
     this.#asked = performance.now();
-    const deadline = this.#asked + this.#left;
+    const left = this.#limit() - this.#outage;
+    const deadline = this.#asked + left;
     if (this.#problem && this.#exchange) {
       [this.#problem, this.#pause] = [undefined, Math.min(2 * this.#pause, LONGEST_PAUSE)];
       cluster.moveOn(this.#exchange.endpoint);
-      await sleep(Math.min(this.#pause, this.#left));
+      await sleep(Math.min(this.#pause, left));
     }
     await cluster.discover(deadline, signal);
     if (!this.goesOn()) return;
@@ -164,7 +182,8 @@ export class Follower<T> {
   }
 
   #setServed(): void {
-    [this.#pause, this.#left, this.#asked] = [FIRST_PAUSE, this.#patience, undefined];
+    [this.#pause, this.#asked] = [FIRST_PAUSE, undefined];
+    this.#resetOutage();
   }
 }
 

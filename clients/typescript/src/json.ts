@@ -17,16 +17,20 @@ export function toJson(value: object): string {
     // Whatever is no bigint is thrown again.
   }
   let mark: string | undefined;
+  const paths = new Map<unknown, string>();
   const json = JSON.stringify(value, function (name, it) {
-    if (typeof it === "number" && !Number.isFinite(it)) throw new RangeError(`${name} is ${it}`);
+    const parent = paths.get(this);
+    const path = parent ? `${parent}: ${name}` : name;
+    if (typeof it === "number" && !Number.isFinite(it)) throw new RangeError(`${path} is ${it}`);
     // By their names, since a test runner may have classes of its own.
     if (it === null && Object.prototype.toString.call(this[name]) === "[object Date]") {
-      throw new RangeError(`${name} is an invalid Date`);
+      throw new RangeError(`${path} is an invalid Date`);
     }
     const kind = it?.[Symbol.toStringTag];
     // A Buffer keeps the form of its own `toJSON`, which programs read back with `Buffer.from`.
     if (kind === "Uint8Array") return toBase64(it);
-    if (kind === "Set" || kind === "Map") return kind === "Set" ? [...it] : membersOf(it);
+    if (kind === "Set" || kind === "Map") it = kind === "Set" ? [...it] : membersOf(it, path);
+    if (typeof it === "object") paths.set(it, path);
     return typeof it === "bigint" ? `${(mark ??= newMark())}${it}` : it;
   });
   return mark ? json.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : json;
@@ -36,10 +40,10 @@ function toBase64(bytes: Uint8Array): string {
   return btoa(Array.from(bytes, (it) => String.fromCharCode(it)).join(""));
 }
 
-function membersOf(map: Map<unknown, unknown>): object {
+function membersOf(map: Map<unknown, unknown>, path: string): object {
   const members = Object.fromEntries(map);
   if (Object.keys(members).length < map.size || [...map.keys()].some((it) => typeof it === "object")) {
-    throw new TypeError("the keys of a Map have to be different texts or numbers");
+    throw new TypeError(`${path}: the keys of a Map have to be different texts or numbers`);
   }
   return members;
 }

@@ -19,7 +19,10 @@ export interface WatchOptions {
   after?: string;
   /** Begins behind what a query with this index has seen. */
   index?: number;
-  /** If no node serves it for so long, it throws `NotApplied`, and goes on if it is read again. A minute by default. */
+  /**
+   * Throws `NotApplied` if no node serves the watch for this long. The watch resumes when you read it again.
+   * By default there is no limit: the watch keeps trying, and reports the outage through `console.warn`.
+   */
   patienceMs?: number;
   /** Ends the watch, which then throws the signal's reason. */
   signal?: AbortSignal;
