@@ -3,6 +3,7 @@
 
 import { toText } from "./coracle/bytes.js";
 import { client } from "./coracle/caller.js";
+import "./coracle/copies.js";
 
 export { ANSWER_TYPE as Answer } from "./coracle/answered.js";
 export { Foreign } from "./coracle/bare.js";

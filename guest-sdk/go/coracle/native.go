@@ -29,7 +29,8 @@ func startInstance(world native.World, main func(), saved []byte) (native.Machin
 	defer new(instance).enter(world)()
 	main()
 	if dispatch == nil {
-		return nil, errors.New("main has made no machine; let it call coracle.Serve or coracle.Run")
+		return nil, errors.New("main has made no machine; let it call coracle.Serve or coracle.Run of this " +
+			"project's SDK, because a harness cannot run a machine that imports another copy of the SDK")
 	}
 	i, err := &instance{state: state, dispatch: dispatch, served: served}, served.err()
 	if _, hasOwnForm := state.(snapshotter); err == nil && !hasOwnForm {
@@ -86,6 +87,8 @@ func (i *instance) enter(world native.World) func() {
 }
 
 func (i *instance) State() any { return i.state }
+
+func (i *instance) HasMethods() bool { return i.served != nil }
 
 func (i *instance) Kind(method string) string {
 	if i.served == nil || i.served.byName[method] == nil {

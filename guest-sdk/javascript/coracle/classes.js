@@ -35,7 +35,7 @@ const build = {
   },
 };
 if ("coracleBuild" in globalThis) {
-  throw new TypeError("two copies of the SDK are loaded: give the projects one by an alias, as in docs/authors/messages-javascript.md");
+  throw new TypeError("two copies of the SDK are loaded: give the projects one by an alias, as in docs/authors/unit-tests.md");
 }
 Object.defineProperty(globalThis, "coracleBuild", { value: build });
 

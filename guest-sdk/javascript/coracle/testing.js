@@ -3,17 +3,18 @@
 import { Misfit, parseExact } from "./bare.js";
 import { Root } from "./classes.js";
 import { Refusal, Wait } from "./endings.js";
-import { load } from "./load.js";
 import { wireName } from "./methods.js";
-import { save } from "./save.js";
 import { Tables } from "./tables/tables.js";
+import { OtherSdkError, checkOwnError, checkOwnTables } from "./testing/copies.js";
 import { definitionOf, withPrintedSources } from "./testing/definition.js";
 import { effectsOf, hosted } from "./testing/host.js";
 import { ends, isAnswer } from "./testing/network.js";
+import { revealPrivateFields } from "./testing/privates.js";
 import { MemoryStore } from "./testing/store.js";
 import { inTurn } from "./testing/turns.js";
 import { Timers, partsOf } from "./testing/timers.js";
 import { checkpoint } from "./testing/undo.js";
+import { checkUpgrade, transferState } from "./testing/upgrade.js";
 
 /** @import { Callable } from "./testing/definition.js" */
 /** @import { MachineClass } from "./kind.js" */
@@ -28,8 +29,8 @@ const BEGIN = 1_700_000_000_000;
 
 const MILLISECOND = 1_000_000n;
 
-/** The timers that a cluster of one node sets for a machine that starts, with their arguments. */
-const START_CALLS = { on_start: {}, on_members: { index: 0, voters: [1], learners: [], witnesses: [] } };
+/** The timers that a cluster of one node sets for a machine that starts. */
+const START_CALLS = ["on_start", 'on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}'];
 
 export class BadCall extends Error {
   name = "BadCall";
@@ -61,6 +62,8 @@ export class Harness {
   #events = [];
   /** @type {Outbox} */
   #outbox = { queue: [], count: 0 };
+  /** @type {unknown} The first bug in a timer that `advance` has not thrown yet. */
+  #bug;
 
   /**
    * @param {MachineClass & (new () => object)} Machine
@@ -71,11 +74,15 @@ export class Harness {
     this.#definition = definitionOf(Machine);
     this.#config = new Map(Object.entries(config).map(([name, value]) => [name, String(value)]));
     this.#time = BigInt(Math.floor(Number(now))) * MILLISECOND;
+    // A Date lacks the nanoseconds, and the time must not go back in an upgrade.
+    if (from && Number(now) === Number(from.now)) this.#time = from.#time;
     this.#store = from ? from.#store.copy() : new MemoryStore();
     this.#tables = new Tables(this.#store);
     const leave = this.#enter(undefined, undefined, false);
     try {
       this.state = new Machine();
+      checkOwnTables(this.state);
+      revealPrivateFields(this.state, this.#definition.classes.layout(Machine));
       this.#root = new Root(this.state, this.#definition.classes);
       const restore = from && (() => this.#takeOver(from));
       withPrintedSources(() => (this.#definition.hasMethods ? this.#tables.start(this.#root, restore) : restore?.()));
@@ -87,34 +94,34 @@ export class Harness {
       const value = (/** @type {unknown} */ args) => (kind === "timer" ? this.fire(name, args) : this.call(name, args));
       Object.defineProperty(this, name, { value });
     }
+    const startCalls = START_CALLS.filter((command) => this.#definition.method(partsOf(command)[0]));
+    // After an upgrade, a node queues these behind the timers that are due or were dormant.
+    if (from) for (const command of startCalls) this.#timers.set(command, this.#time, this.#time);
     const { filler } = this.#tables;
-    this.#timers.cancel(filler.name);
     if (this.#tables.filling()) {
       this.#definition.callables.set(filler.name, { ...filler, read: () => ({}), spell: () => "{}", answer: () => null });
       this.#timers.set(filler.name, this.#time, this.#time);
     }
     ends.set(this, {
       outbox: this.#outbox,
+      hasMethods: this.#definition.hasMethods,
       toJson: this.#definition.toJson,
       receive: (command, caller) => this.#receive(command, caller),
-      ring: (command) => this.#ring({ command, ready: this.#time, due: this.#time, chained: 0, dormant: false }),
+      ring: (command) => this.#answer(command),
     });
-    inTurn(this.#begin());
+    inTurn(from ? this.#fireThrough((command) => startCalls.includes(command)) : this.#ringNow(...startCalls));
   }
 
   /** Restores a snapshot of another machine, as an upgrade does. @param {Harness} from */
   #takeOver(from) {
     this.#outbox = { ...from.#outbox, queue: [...from.#outbox.queue] };
-    const answers = from.#timers.all().map((it) => it.command).filter(isAnswer);
-    for (const [name] of [...answers, ...this.#outbox.queue.map((it) => it.callback)].map(partsOf)) {
-      if (name && this.#definition.method(name)?.kind !== "timer") throw new Refusal(`an answer is due to ${name}: keep it in \`static timers\``);
+    this.#timers = from.#timers.revived();
+    for (const [name] of [...START_CALLS, this.#tables.filler.name].map(partsOf)) {
+      if (!this.#definition.method(name)) this.#timers.cancelMethod(name);
     }
-    const { machine } = this.#root;
-    const pieces = Array.from(from.#root.machine.snapshot?.() ?? save(from.#root), (piece) => new Uint8Array(Buffer.from(piece)));
-    if (machine.restore) machine.restore(pieces.values());
-    else load(this.#root, Buffer.concat(pieces).toString());
+    checkUpgrade(this.#definition, this.#outbox, this.#timers, this.#tables);
     this.#index = from.#index;
-    for (const { command, due } of from.#timers.all()) this.#timers.set(command, due, this.#time);
+    transferState(from.#root, this.#root);
   }
 
   /** @param {string} method @param {unknown} [args] */
@@ -158,29 +165,53 @@ export class Harness {
     throw new BadCall(`there is no ${what} ${JSON.stringify(name)}; there are ${reached.map((it) => it.name).join(", ") || "none"}`);
   }
 
-  /** @returns {Steps<void>} */
-  *#begin() {
-    for (const [name, args] of Object.entries(START_CALLS)) {
-      const method = [...this.#definition.callables.values()].find((it) => it.name === name);
-      if (method) yield* this.#run(method, method.spell(args), undefined, { due: this.#time, chained: 0 });
-    }
+  /** @param {string[]} commands @returns {Steps<void>} */
+  *#ringNow(...commands) {
+    const timer = { ready: this.#time, due: this.#time, chained: 0, dormant: false };
+    for (const command of commands) yield* this.#ring({ ...timer, command });
+  }
+
+  /** @param {string} command @returns {Steps<void>} */
+  *#answer(command) {
+    // Older answers that an upgrade has made due again come first.
+    yield* this.#fireThrough(isAnswer);
+    yield* this.#ringNow(command);
   }
 
   /** @param {bigint} delay @returns {Steps<void>} */
   *#advance(delay) {
     const end = this.#time + delay;
-    const traps = [];
     for (let timer = this.#timers.pop(end); timer; timer = this.#timers.pop(end)) {
       if (timer.ready > this.#time) this.#time = timer.ready;
-      try {
-        yield* this.#ring(timer);
-      } catch (error) {
-        if (error instanceof Refusal || error instanceof Wait) continue;
-        traps.push(error);
-      }
+      yield* this.#fireTimer(timer);
     }
     this.#time = end;
-    if (traps.length > 0) throw traps[0];
+    const bug = this.#bug;
+    this.#bug = undefined;
+    if (bug) throw bug;
+  }
+
+  /**
+   * Fires the due timers in order, up to the last whose command matches.
+   * @param {(command: string) => boolean} matches
+   * @returns {Steps<void>}
+   */
+  *#fireThrough(matches) {
+    while (this.#timers.hasPending(matches)) {
+      const timer = this.#timers.pop(this.#time);
+      if (!timer) return;
+      yield* this.#fireTimer(timer);
+    }
+  }
+
+  /** @param {Pending} timer @returns {Steps<void>} */
+  *#fireTimer(timer) {
+    try {
+      yield* this.#ring(timer);
+    } catch (error) {
+      if (error instanceof OtherSdkError) throw error;
+      if (!(error instanceof Refusal || error instanceof Wait)) this.#bug ??= error;
+    }
   }
 
   /** @param {Pending} timer @returns {Steps<void>} */
@@ -203,7 +234,10 @@ export class Harness {
       if (error instanceof Wait) return { outcome: "refused", reason: `not yet: ${error.topic}` };
       if (error instanceof Refusal) return { outcome: "refused", reason: error.message };
       if (error instanceof BadCall) return { outcome: "refused", reason: `bad call: ${error.message}` };
-      return { outcome: "failed", reason: `the receiver's method has failed: ${error}` };
+      if (!(error instanceof Trap)) throw error;
+      // A node logs the details of a bug, and does not tell the sender.
+      console.error(`a message from ${caller} has failed:`, error);
+      return { outcome: "failed", reason: "the receiver's method has failed: trap" };
     }
   }
 
@@ -234,6 +268,7 @@ export class Harness {
       isKept = true;
       return result;
     } catch (error) {
+      checkOwnError(error);
       if (error instanceof Misfit) throw new BadCall(`${name}: ${error.reason}`);
       if (error instanceof Wait && this.#definition.hasMethods) error.message = `not yet: waiting for ${error.topic}`;
       else if (!(error instanceof Refusal)) throw new Trap(`${name} has a bug: ${error}`, { cause: error });
@@ -243,7 +278,7 @@ export class Harness {
       throw error;
     } finally {
       leave();
-      this.#tables.end(isKept);
+      this.#tables.end(isKept && kind !== "query");
       if (!isKept || kind === "query") undos.forEach((undo) => undo());
     }
   }

@@ -31,6 +31,7 @@ mod exports; // what can be called of either kind of machine
 pub(crate) mod network; // joins machines
 pub(crate) mod queues; // messages and their answers
 mod timers; // the table of timers
+mod upgrade; // hands a machine's data to another machine
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,23 +45,19 @@ pub use timers::Timer;
 
 use crate::methods::Kind;
 use crate::methods::native::{Effect, Outcome, spell};
-use crate::store::{self, Store};
-use crate::table::catalog::CATALOG;
-use crate::table::fields::{FILL, Opening};
-use crate::{Delay, Environment, Error};
+use crate::store::Store;
+use crate::table::fields::Opening;
+use crate::{Delay, Environment};
 use queues::Queues;
-use timers::{Firing, Timers};
+use timers::{Firing, Timers, method_of};
 
 /// Where `coracle test` begins too, in nanoseconds.
 const BEGIN: u64 = 1_700_000_000_000_000_000;
 
-/// The timers that a cluster of one node sets for a machine that starts, with their arguments.
-const START_CALLS: [(&str, &str); 2] = [
-    ("on_start", "{}"),
-    (
-        "on_members",
-        r#"{"index":0,"learners":[],"voters":[1],"witnesses":[]}"#,
-    ),
+/// The timers that a cluster of one node sets for a machine that starts.
+const START_CALLS: [&str; 2] = [
+    "on_start",
+    r#"on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}"#,
 ];
 
 /// Why a call has no result.
@@ -132,6 +129,8 @@ pub struct Harness<M> {
     timers: Timers,
     queues: Queues,
     events: Vec<(String, Value)>,
+    /// The first bug in a timer that `advance` has not returned yet.
+    bug: Option<Failure>,
 }
 
 /// What a node would tell the machine.
@@ -189,49 +188,11 @@ impl<M: Machine> Harness<M> {
             timers: Timers::default(),
             queues: Queues::default(),
             events: Vec::new(),
+            bug: None,
         };
         harness.store.keep();
         harness.start().expect("the machine starts");
         harness
-    }
-
-    /// Restores a copy of the state, rows, timers and messages into the machine `N`, which may be `M`, and calls its `on_start` and
-    /// `on_members`. New indexes fill, and dormant timers and answers are tried again, in [`advance`](Self::advance).
-    ///
-    /// # Errors
-    /// The upgrade is refused, or one of those two methods fails.
-    pub fn upgrade<N: Machine>(&self) -> Result<Harness<N>, Error> {
-        self.queues.check_upgrade(&(N::EXPORTS.signatures)())?;
-        let own = self.world.environment(None);
-        self.store.enter();
-        let saved = (M::EXPORTS.save)(&self.state, &own)?;
-        let store = self.store.fork();
-        store.begin();
-        if M::EXPORTS.has_tables && !N::EXPORTS.has_tables {
-            if let Some(name) = store::tables().keys().find(|it| !it.starts_with('.')) {
-                return Err(Error::new(format!(
-                    "table `{name}`: it has rows, and the machine has no tables: keep it, or make it a `DroppedTable`, which deletes its rows"
-                )));
-            }
-            store::clear(CATALOG);
-        }
-        let mut next = Harness {
-            state: (N::EXPORTS.load)(&own, &saved, Opening::Start)?,
-            store,
-            world: self.world.clone(),
-            caller: self.caller.clone(),
-            timers: self.timers.clone(),
-            queues: self.queues.clone(),
-            events: Vec::new(),
-        };
-        next.store.keep();
-        next.timers.revive();
-        match Harness::<N>::has_method(FILL) {
-            true => next.timers.set(FILL.into(), self.now(), self.now(), None),
-            false => next.timers.cancel(FILL),
-        }
-        next.start()?;
-        Ok(next)
     }
 
     fn has_method(name: &str) -> bool {
@@ -239,9 +200,10 @@ impl<M: Machine> Harness<M> {
     }
 
     fn start(&mut self) -> Result<(), Failure> {
-        for (name, arguments) in START_CALLS.into_iter().filter(|it| Self::has_method(it.0)) {
-            let command = format!("{name} {arguments}");
-            self.run(command.as_bytes(), Some(Firing::at(self.now())))?;
+        for command in START_CALLS {
+            if Self::has_method(method_of(command)) {
+                self.run(command.as_bytes(), Some(Firing::at(self.now())))?;
+            }
         }
         Ok(())
     }
@@ -303,23 +265,35 @@ impl<M: Machine> Harness<M> {
     /// The first [`Failure::Trap`] of a timer, once all the time has passed.
     pub fn advance(&mut self, delay: impl Delay) -> Result<(), Failure> {
         let end = self.world.time.saturating_add(delay.nanoseconds());
-        let mut first = Ok(());
         while let Some((command, timer)) = self.timers.pop(end) {
             self.world.time = self.world.time.max(timer.ready);
-            match self.run(command.as_bytes(), Some(timer)) {
-                Ok(_) => self.queues.forget_answer(&command),
-                Err(bug @ (Failure::Trap(_) | Failure::BadCall(_))) => {
-                    self.timers.keep_dormant(command, timer);
-                    first = first.and(Err(bug));
-                }
-                Err(_) if self.queues.keeps_answer(&command) => {
-                    self.timers.keep_dormant(command, timer);
-                }
-                Err(_) => {}
-            }
+            self.fire_timer(command, timer);
         }
         self.world.time = end;
-        first
+        self.bug.take().map_or(Ok(()), Err)
+    }
+
+    /// Fires the due timers in order, up to the last whose command matches.
+    fn fire_through(&mut self, matches: impl Fn(&Self, &str) -> bool) {
+        while self.timers.pending().any(|command| matches(self, command))
+            && let Some((command, timer)) = self.timers.pop(self.now())
+        {
+            self.fire_timer(command, timer);
+        }
+    }
+
+    fn fire_timer(&mut self, command: String, timer: Firing) {
+        match self.run(command.as_bytes(), Some(timer)) {
+            Ok(_) => self.queues.forget_answer(&command),
+            Err(bug @ (Failure::Trap(_) | Failure::BadCall(_))) => {
+                self.timers.keep_dormant(command, timer);
+                self.bug.get_or_insert(bug);
+            }
+            Err(_) if self.queues.keeps_answer(&command) => {
+                self.timers.keep_dormant(command, timer);
+            }
+            Err(_) => {}
+        }
     }
 
     /// Has calls come with an access token of this name. At first it is `test`.

@@ -13,7 +13,6 @@ package coracletest
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"machine/coracle"
 	"machine/coracle/internal/native"
@@ -48,6 +47,8 @@ type Harness struct {
 	// outbox has the messages without an answer, and sends counts all.
 	outbox []queued
 	sends  int
+	// bug is the first bug in a timer that TryAdvance has not returned yet.
+	bug error
 }
 
 // An Option is what [Config] and [Now] return.
@@ -69,7 +70,7 @@ func Now(now time.Time) Option {
 const begin = 1_700_000_000 * time.Second
 
 // startCalls are the timers that a cluster of one node sets for a machine that starts.
-var startCalls = []string{"on_start {}", `on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}`}
+var startCalls = []string{"on_start", `on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}`}
 
 // turn lets parallel tests share the SDK, which serves one call at a time.
 var turn sync.Mutex
@@ -87,60 +88,14 @@ func New(t *testing.T, main func(), options ...Option) *Harness {
 	if !hasClock {
 		t.Log("time.Now shows the real time, and not the machine's; that needs Go 1.25")
 	}
-	h.must(h.start(main, nil))
-	return h
-}
-
-// Upgrade hands the state, the tables, timers and messages to the machine of another main, and calls its OnStart and OnMembers. If
-// that machine refuses them, all stays as it was. New indexes fill, and dormant timers and answers are tried again, in Advance.
-func (h *Harness) Upgrade(main func()) (err error) {
-	h.t.Helper()
-	var saved []byte
-	if trap := h.guarded("snapshot", func() { saved, err = h.machine.Snapshot(h.world) }); trap != nil || err != nil {
-		return errors.Join(trap, err)
-	}
-	if err := h.start(main, saved); err != nil {
-		return err
-	}
-	for _, timer := range h.timers {
-		timer.isDormant = false
-	}
-	if h.timers.cancel(fillIndexes); h.machine.Kind(fillIndexes) != "" {
-		h.timers.set(fillIndexes, h.world.Time, h.world.Time, nil)
-	}
-	return nil
-}
-
-// Restore takes the machine through a snapshot, as an upgrade to the same main does. It ends the test at an error.
-func (h *Harness) Restore() {
-	h.t.Helper()
-	h.must(h.Upgrade(h.main))
-}
-
-// fillIndexes is the timer of a machine that has indexes.
-const fillIndexes = "coracle_fill_indexes"
-
-func (h *Harness) start(main func(), saved []byte) error {
-	h.t.Helper()
-	var machine native.Machine
-	var unfit error
-	h.world.Store.Begin(true)
-	trap := h.guarded("main", func() { machine, unfit = native.Start(h.world, main, saved) })
-	if trap == nil && unfit == nil {
-		unfit = h.checkCallbacks(machine)
-	}
-	if err := errors.Join(trap, unfit); err != nil {
-		h.world.Store.Undo()
-		return err
-	}
-	h.main, h.machine = main, machine
+	h.must(h.load(main, nil))
 	for _, call := range startCalls {
 		if h.machine.Kind(methodOf(call)) != "" {
 			_, err := h.run(call, false, &pending{due: h.world.Time})
 			h.must(err)
 		}
 	}
-	return nil
+	return h
 }
 
 // Call calls a command or query as a client does, and returns its result as JSON. The arguments are the method's own struct,
@@ -191,18 +146,33 @@ func (h *Harness) TryAdvance(delay time.Duration) (first error) {
 	end := h.world.Time + int64(delay)
 	for timer := h.timers.pop(end); timer != nil; timer = h.timers.pop(end) {
 		h.world.Time = max(h.world.Time, timer.ready)
-		switch _, err := h.run(timer.command, false, timer); err.(type) {
-		case *Trap, *BadCall:
-			h.timers.keepDormant(timer)
-			first = cmp.Or(first, err)
-		case *Refused, *NotYet:
-			if isAnswer(timer.command) {
-				h.timers.keepDormant(timer)
-			}
-		}
+		h.fireTimer(timer)
 	}
 	h.world.Time = end
+	first, h.bug = h.bug, nil
 	return first
+}
+
+// fireThrough fires the due timers in order, up to the last whose command matches.
+func (h *Harness) fireThrough(matches func(command string) bool) {
+	isDue := func(timer *pending) bool {
+		return !timer.isDormant && timer.ready <= h.world.Time && matches(timer.command)
+	}
+	for slices.ContainsFunc(h.timers, isDue) {
+		h.fireTimer(h.timers.pop(h.world.Time))
+	}
+}
+
+func (h *Harness) fireTimer(timer *pending) {
+	switch _, err := h.run(timer.command, false, timer); err.(type) {
+	case *Trap, *BadCall:
+		h.timers.keepDormant(timer)
+		h.bug = cmp.Or(h.bug, err)
+	case *Refused, *NotYet:
+		if isAnswer(timer.command) {
+			h.timers.keepDormant(timer)
+		}
+	}
 }
 
 // TakeEvents returns the events since it was last called, in their order.

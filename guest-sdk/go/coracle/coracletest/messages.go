@@ -3,12 +3,14 @@ package coracletest
 // The messages of a machine, and answers that a test gives by hand.
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"machine/coracle"
 	"machine/coracle/internal/native"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // A Message is what a machine has sent. Its arguments are JSON.
@@ -23,6 +25,7 @@ type queued struct {
 const (
 	noAnswer, bouncedAnswer = 0, 1
 	maxAnswerBytes          = 64 << 10
+	maxResultDepth          = 125
 	answerMark              = ` { "answer":`
 )
 
@@ -63,6 +66,8 @@ func Answer(h *Harness, link string, answer coracle.Answer) error {
 	if others != "}" {
 		others = "," + others
 	}
+	// Older answers that an upgrade has made due again come first.
+	h.fireThrough(isAnswer)
 	timer := &pending{command: method + answerMark + strings.TrimSpace(text.String()) + others, ready: h.world.Time, due: h.world.Time}
 	_, err := h.run(timer.command, false, timer)
 	if err != nil {
@@ -84,15 +89,31 @@ func Respond(h *Harness, link string, status int, body string) error {
 }
 
 func truncated(answer coracle.Answer) coracle.Answer {
-	if len(answer.Result) > maxAnswerBytes {
+	if len(answer.Result) > maxAnswerBytes || depthOf(answer.Result) > maxResultDepth {
 		answer.Result, answer.Truncated = nil, true
 	}
 	for _, text := range []*string{&answer.Reason, &answer.Body} {
 		if len(*text) > maxAnswerBytes {
-			*text, answer.Truncated = (*text)[:maxAnswerBytes], true
+			// A character that is cut becomes a single replacement character.
+			*text, answer.Truncated = strings.ToValidUTF8((*text)[:maxAnswerBytes], string(utf8.RuneError)), true
 		}
 	}
 	return answer
+}
+
+func depthOf(result json.RawMessage) (deepest int) {
+	decoder, depth := json.NewDecoder(bytes.NewReader(result)), 0
+	decoder.UseNumber()
+	for token, err := decoder.Token(); err == nil; token, err = decoder.Token() {
+		switch token {
+		case json.Delim('['), json.Delim('{'):
+			depth++
+		case json.Delim(']'), json.Delim('}'):
+			depth--
+		}
+		deepest = max(deepest, depth)
+	}
+	return deepest
 }
 
 func (h *Harness) oldest(link string) int {

@@ -36,6 +36,9 @@ func (n *Network) Link(sender, link, receiver string) {
 		if n.machines[name] == nil {
 			n.t.Fatalf("the network has no machine %q; it has %v", name, slices.Sorted(maps.Keys(n.machines)))
 		}
+		if !n.machines[name].machine.HasMethods() {
+			n.t.Fatalf("%q cannot be linked; both ends of a link need methods", name)
+		}
 	}
 	n.routes = slices.DeleteFunc(n.routes, func(r route) bool { return r.sender == sender && r.link == link })
 	n.routes = append(n.routes, route{sender, link, receiver})
@@ -89,5 +92,7 @@ func (h *Harness) receive(command, caller string) coracle.Answer {
 	case *BadCall:
 		return coracle.Answer{Outcome: coracle.OutcomeRefused, Reason: "bad call: " + err.Reason}
 	}
-	return coracle.Answer{Outcome: coracle.OutcomeFailed, Reason: "the receiver's method has failed: " + err.Error()}
+	// A node logs the details of a bug, and does not tell the sender.
+	h.t.Logf("a message from %s has failed: %v", caller, err)
+	return coracle.Answer{Outcome: coracle.OutcomeFailed, Reason: "the receiver's method has failed: trap"}
 }

@@ -62,6 +62,10 @@ func (all *timers) cancel(command string) {
 	*all = slices.DeleteFunc(*all, func(timer *pending) bool { return timer.command == command })
 }
 
+func (all *timers) cancelMethod(method string) {
+	*all = slices.DeleteFunc(*all, func(timer *pending) bool { return methodOf(timer.command) == method })
+}
+
 // pop removes the first one, if it fires by a time.
 func (all *timers) pop(until int64) *pending {
 	for _, timer := range *all {
@@ -76,7 +80,7 @@ func (all *timers) pop(until int64) *pending {
 func (all *timers) listed() (list []Timer) {
 	for _, timer := range *all {
 		method, arguments, _ := strings.Cut(timer.command, " ")
-		list = append(list, Timer{method, arguments, time.Unix(0, timer.due), timer.isDormant})
+		list = append(list, Timer{method, cmp.Or(arguments, "{}"), time.Unix(0, timer.due), timer.isDormant})
 	}
 	return list
 }

@@ -9,6 +9,7 @@ import { jsonWriter } from "../dispatch.js";
 import { Refusal } from "../endings.js";
 import { hasMethods } from "../kind.js";
 import { declared, wireName } from "../methods.js";
+import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
 
 /** @import { MachineClass } from "../kind.js" */
 /** @import { Method } from "../methods.js" */
@@ -42,6 +43,9 @@ export function definitionOf(Machine) {
     const toJson = jsonWriter(answerWriter(classes));
     return { ...(hasMethods(Machine) ? withMethods : withApply)(Machine, classes, toJson), classes };
   });
+  if (faults.length > 0 && hasOtherCopies()) {
+    faults.unshift(`two copies of the SDK are loaded. If ${Machine.name} imports the other copy, ${ALIAS_HINT}`);
+  }
   if (faults.length > 0) throw new TypeError(["these declarations cannot be used:", ...faults].join("\n  "));
   return definition;
 }

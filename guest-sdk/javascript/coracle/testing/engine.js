@@ -2,6 +2,7 @@
 
 import v8 from "node:v8";
 import vm from "node:vm";
+import "./iterators.js";
 
 /** @type {(owner: object, name: string, value: unknown) => void} */
 function supply(owner, name, value) {

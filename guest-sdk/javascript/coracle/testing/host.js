@@ -3,6 +3,7 @@
 import { encoded } from "../bytes.js";
 import { running } from "../effects.js";
 import { world } from "../world.js";
+import { blockOtherCopies } from "./copies.js";
 
 /** @import { Send } from "./network.js" */
 /** @import { Definition } from "./definition.js" */
@@ -30,7 +31,9 @@ export function hosted({ method, toJson }, { time, due, index, caller, config, h
   Object.assign(running, { host, method, toJson, reply: hasEffects ? [""] : undefined, effects: 0 });
   Object.assign(world, { isHosted: true, index: host.index, config: (/** @type {string} */ name) => config.get(name) });
   const startClock = stopClock(Number(time / 1_000_000n));
+  const unblock = blockOtherCopies();
   return () => {
+    unblock();
     startClock();
     Object.assign(running, before.running);
     Object.assign(world, before.world);

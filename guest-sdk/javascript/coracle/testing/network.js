@@ -13,6 +13,7 @@ import { inTurn } from "./turns.js";
 /**
  * @typedef {object} End What a link needs of a harness.
  * @property {Outbox} outbox
+ * @property {boolean} hasMethods
  * @property {(value: unknown) => string} toJson
  * @property {(command: string, caller: string) => Steps<Told>} receive
  * @property {(timer: string) => Steps<void>} ring
@@ -22,6 +23,7 @@ import { inTurn } from "./turns.js";
 const MAX_DELIVERIES = 10_000;
 
 const MAX_ANSWER_BYTES = 64 << 10;
+const MAX_RESULT_DEPTH = 125;
 
 /** The statuses from 400 to 499 that are no refusal. */
 const UNDECIDED = [401, 403, 408, 409, 425, 429];
@@ -73,12 +75,24 @@ function* settle({ outbox, toJson, ring }, link, { outcome = "ok", result = null
   if (at < 0) throw new RangeError(`no message waits on the link ${JSON.stringify(link)}: sent() lists those that do`);
   const [{ number, when, callback }] = outbox.queue.splice(at, 1);
   if (!callback || (when === BOUNCED && outcome === "ok")) return;
-  const areLong = [toJson([result]).slice(1, -1), reason, body].map((text) => Buffer.byteLength(text) > MAX_ANSWER_BYTES);
+  const resultJson = toJson([result]).slice(1, -1);
+  const areLong = [resultJson, reason, body].map((text) => Buffer.byteLength(text) > MAX_ANSWER_BYTES);
+  areLong[0] ||= depthOf(resultJson) > MAX_RESULT_DEPTH;
   [reason, body] = [reason, body].map((text) => Buffer.from(text).toString("utf8", 0, MAX_ANSWER_BYTES));
   const id = `msg_${number.toString(16).padStart(32, "0")}`;
   const json = toJson({ link, id, outcome, result: areLong[0] ? null : result, reason, status, body, truncated: areLong.includes(true) });
   const [method, others] = partsOf(callback);
   yield* ring(`${method} ${ANSWER_MARK}${json}${others === "{}" ? "" : ","}${others.slice(1)}`);
+}
+
+/** @param {string} json */
+function depthOf(json) {
+  let [depth, deepest] = [0, 0];
+  for (const [token] of json.matchAll(/"(?:[^"\\]|\\.)*"|[[\]{}]/g)) {
+    if (token === "[" || token === "{") deepest = Math.max(deepest, ++depth);
+    if (token === "]" || token === "}") depth--;
+  }
+  return deepest;
 }
 
 export class Network {
@@ -97,6 +111,9 @@ export class Network {
       if (Object.hasOwn(this.#machines, name)) return endOf(this.#machines[name]);
       throw new RangeError(`the network has no machine ${JSON.stringify(name)}; it has ${Object.keys(this.#machines).join(", ")}`);
     });
+    if (!from.hasMethods || !to.hasMethods) {
+      throw new TypeError(`"${from.hasMethods ? receiver : sender}" cannot be linked: both ends of a link need methods`);
+    }
     this.#links.set(`${sender} ${link}`, { sender, link, from, to });
   }
 

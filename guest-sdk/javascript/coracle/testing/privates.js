@@ -30,6 +30,20 @@ export const readPrivate = (field, objects) => forEach(objects, [], `${VALUE} = 
 /** @type {(field: string, objects: object[], values: unknown[]) => void} */
 export const writePrivate = (field, objects, values) => void forEach(objects, values, `${OBJECT}.${field} = ${VALUE}`);
 
+/**
+ * Lets a snapshot reach the private fields of a machine.
+ * @param {object} machine
+ * @param {import("../classes.js").Layout} layout
+ */
+export function revealPrivateFields(machine, layout) {
+  for (const field of privateFields(machine)) {
+    layout.privates.set(field, {
+      get: (object) => readPrivate(field, [object])[0],
+      set: (object, value) => writePrivate(field, [object], [value]),
+    });
+  }
+}
+
 /** @type {(prototype: object | null) => boolean} */
 const mayHavePrivates = (prototype) =>
   prototype !== null && (String(prototype.constructor).includes("#") || mayHavePrivates(Object.getPrototypeOf(prototype)));

@@ -34,6 +34,23 @@ export class Timers {
     this.#byCommand.delete(command);
   }
 
+  /** @param {string} method */
+  cancelMethod(method) {
+    for (const command of this.#byCommand.keys()) if (partsOf(command)[0] === method) this.cancel(command);
+  }
+
+  /** @param {(command: string) => boolean} matches */
+  hasPending(matches) {
+    return [...this.#byCommand.values()].some((timer) => !timer.dormant && matches(timer.command));
+  }
+
+  /** A copy in which the dormant timers are due again, in their original order. */
+  revived() {
+    const copy = new Timers();
+    for (const [command, timer] of this.#byCommand) copy.#byCommand.set(command, { ...timer, dormant: false });
+    return copy;
+  }
+
   /**
    * Removes the first one, if it fires by this time.
    * @param {bigint} until

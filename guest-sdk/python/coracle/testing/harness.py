@@ -27,7 +27,7 @@ from ..text import FLOATS, parse
 from .clock import Clock
 from .outbox import Outbox, is_answer
 from .store import MemoryStore
-from .timers import SECOND, Pending, Timer, Timers
+from .timers import SECOND, Pending, Timer, Timers, method_of
 from .undo import checkpoint
 
 __all__ = ["BadCall", "Event", "Harness", "Trap", "upgraded"]
@@ -37,8 +37,11 @@ T = TypeVar("T")
 
 # Where `coracle test` begins too, in seconds.
 BEGIN = 1_700_000_000
-# The timers that a cluster of one node sets for a machine that starts, with their arguments.
-START_CALLS = {"on_start": b"{}", "on_members": b'{"index":0,"learners":[],"voters":[1],"witnesses":[]}'}
+# The timers that a cluster of one node sets for a machine that starts, by their methods.
+START_CALLS = {
+    "on_start": b"on_start",
+    "on_members": b'on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}',
+}
 
 # The SDK and the clock serve one call at a time.
 turn = RLock()
@@ -71,12 +74,16 @@ class Harness(Generic[M]):
         self._timers = Timers()
         self._outbox = Outbox()
         self._events: list[Event] = []
+        # The first bug in a timer that `advance` has not raised yet.
+        self._trap: Trap | None = None
         #: The name of the access token with which calls come.
         self.caller: str | None = "test"
         with self._hosted(None):
             #: The machine itself, to look at.
             self.state: M = self._made(machine)
-        self._start()
+        for name, command in START_CALLS.items():
+            if name in self._methods:
+                self._ring(Pending.at_once(self._time)._replace(command=command))
 
     def _load(self, machine: type, store: MemoryStore) -> None:
         self._definition = examined(machine)
@@ -96,12 +103,33 @@ class Harness(Generic[M]):
         self._store.contents.clear()
         return make()
 
-    def _start(self) -> None:
+    def _restart(self) -> None:
+        """After an upgrade, a node queues its own timers behind those that are due or were dormant."""
+        self._timers.revive()
+        for name, command in START_CALLS.items():
+            if name in self._methods:
+                self._timers.set(command, self._time, self._time, None)
+            else:
+                self._timers.cancel_method(name)
+        self._timers.cancel_method(FILL)
         if self._database and self._database.filling():
             self._timers.set(FILL.encode(), self._time, self._time, None)
-        for name, arguments in START_CALLS.items():
-            if name in self._methods:
-                self._run(self._methods[name], arguments, Pending.at_once(self._time))
+        self._fire_through(lambda command: command in START_CALLS.values())
+
+    def _check_upgrade(self) -> None:
+        """Refuses a machine that a node would refuse because of the timers or messages."""
+        machine, messages = self._definition.cls.__name__, self._outbox.listed()
+        answers = [*filter(is_answer, self._timers.by_command)]
+        for name in map(method_of, answers + [each.callback for each in messages if each.callback]):
+            if name not in self._methods or self._methods[name].kind != TIMER:
+                raise Refused(f"an answer is due to {name}: keep that `@timer` in {machine}")
+        if self._methods:
+            return
+        if messages:
+            raise Refused(f"{machine} has no methods, but the link {messages[0].link} has messages: deliver them first")
+        for name in map(method_of, self._timers.by_command):
+            if name not in (*START_CALLS, FILL):
+                raise Refused(f"{machine} has no methods, but the timer {name} is set: cancel the timer first")
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         if "state" not in vars(self):
@@ -129,22 +157,13 @@ class Harness(Generic[M]):
         if not (delay.total_seconds() if isinstance(delay, timedelta) else delay) >= 0:
             raise ValueError(f"time cannot advance by {delay!r}: want 0 or more seconds")
         end = min(self._time + nanoseconds(delay), LAST)
-        traps: list[Trap] = []
         while timer := self._timers.pop(end):
             self._time = max(self._time, timer.ready)
-            try:
-                with suppress(Refused, Wait):
-                    self._ring(timer)
-            except Trap as trap:
-                traps.append(trap)
-            except BadCall as wrong:
-                # An upgrade has dropped the method, or changed its parameters.
-                name = timer.command.decode().partition(" ")[0]
-                traps.append(Trap(f"the timer {name} does not fit the machine: {wrong}"))
-                traps[-1].__cause__ = wrong
+            self._fire_timer(timer)
         self._time = end
-        if traps:
-            raise traps[0]
+        trap, self._trap = self._trap, None
+        if trap:
+            raise trap
 
     def take_events(self) -> list[Event]:
         """The events since this was last asked, in their order."""
@@ -166,6 +185,23 @@ class Harness(Generic[M]):
         if name.encode() not in reached:
             raise BadCall(unknown(name.encode(), reached, what))
         return reached[name.encode()]
+
+    def _fire_through(self, matches: Callable[[bytes], bool]) -> None:
+        """Fires the due timers in order, up to the last whose command matches."""
+        while self._timers.has_pending(matches) and (timer := self._timers.pop(self._time)):
+            self._fire_timer(timer)
+
+    def _fire_timer(self, timer: Pending) -> None:
+        try:
+            with suppress(Refused, Wait):
+                self._ring(timer)
+        except Trap as trap:
+            self._trap = self._trap or trap
+        except BadCall as wrong:
+            # An upgrade has dropped the method, or changed its parameters.
+            if not self._trap:
+                self._trap = Trap(f"the timer {method_of(timer.command)} does not fit the machine: {wrong}")
+                self._trap.__cause__ = wrong
 
     def _ring(self, timer: Pending) -> None:
         name, _, arguments = timer.command.partition(b" ")
@@ -274,20 +310,15 @@ class Harness(Generic[M]):
 def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
     """A harness in which this machine has taken over a snapshot, the tables, timers and messages. The old one stays as it is.
 
-    The machine may be the same, to test a restore. New indexes fill, and dormant timers and answers are tried again, in `advance`.
-    Raises `Refused`.
+    The machine may be the same, to test a restore. Dormant timers and answers fire again: before `on_start` and
+    `on_members` if the machine has either, and otherwise in `advance`. The next `advance` raises a bug in any of these,
+    and fills new indexes. Raises `Refused` if the upgrade is refused.
     """
     new, file = copy(harness), BytesIO()
     new._load(machine, harness._store.copy())
-    new._timers, new._events = deepcopy(harness._timers), []
-    new._timers.cancel(FILL.encode())
-    new._outbox = deepcopy(harness._outbox)
-    answers = [*filter(is_answer, new._timers.by_command)]
-    for call in answers + [each.callback for each in new._outbox.listed() if each.callback]:
-        name = call.decode().partition(" ")[0]
-        if name not in new._methods or new._methods[name].kind != TIMER:
-            raise Refused(f"an answer is due to {name}: keep that `@timer` in {machine.__name__}")
-    new._timers.revive()
+    new._timers, new._outbox = deepcopy(harness._timers), deepcopy(harness._outbox)
+    new._events, new._trap = [], None
+    new._check_upgrade()
     try:
         with harness._hosted(None):
             harness.state.snapshot(file)
@@ -295,7 +326,7 @@ def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
             new.state = new._made(partial(new._definition.cls.restore, BytesIO(file.getvalue())))
     except ValueError as wrong:
         raise Refused(str(wrong)) from wrong
-    new._start()
+    new._restart()
     return new
 
 

@@ -3,15 +3,17 @@
 None of this is a member of `Harness`, where it would hide a machine's method of the same name.
 """
 
+import logging
 from typing import Any, get_args
 
 from ..answers import Answer, Outcome
+from ..messages import to_json
 from ..methods import Wait
 from ..plugin import Refused
 from ..signatures import COMMAND
 from ..text import FLOATS, parse
 from .harness import BadCall, Harness, Trap
-from .outbox import Message
+from .outbox import Message, is_answer
 from .timers import Pending
 
 # Machines that are not quiet after so many messages are taken to send in a circle.
@@ -30,7 +32,7 @@ def answer(harness: Harness[Any], link: str, outcome: Outcome = "ok", *, result:
     """Answers the oldest message on a link. Raises what the callback raises, and the answer then stays as a dormant timer."""
     if outcome not in get_args(Outcome):
         raise ValueError(f"{outcome!r} is no outcome: want one of {', '.join(get_args(Outcome))}")
-    settle(harness, link, Answer(outcome, result=result, reason=reason))
+    settle(harness, link, Answer(outcome, reason=reason), to_json(result))
 
 
 def respond(harness: Harness[Any], link: str, status: int, body: str = "") -> None:
@@ -52,6 +54,8 @@ class Network:
         for name in sender, receiver:
             if name not in self._machines:
                 raise LookupError(f"the network has no machine {name!r}; it has {', '.join(self._machines)}")
+            if not self._machines[name]._methods:
+                raise TypeError(f"{name!r} cannot be linked: both ends of a link need methods")
         self._links[sender, link] = receiver
 
     def deliver(self, limit: int = MAX_DELIVERIES) -> int:
@@ -65,25 +69,30 @@ class Network:
                     if count >= limit:
                         raise RuntimeError(f"{name} still sends on {link} after {limit} messages: end the circle, or raise `limit`")
                     count += 1
-                    settle(sender, link, receive(self._machines[receiver], queue[0].command, f"fsm:{name}"))
+                    settle(sender, link, *receive(self._machines[receiver], queue[0].command, f"fsm:{name}"))
         return count
 
 
-def receive(harness: Harness[Any], command: bytes, caller: str) -> Answer:
+def receive(harness: Harness[Any], command: bytes, caller: str) -> tuple[Answer, bytes]:
+    """Returns the answer and the JSON of its result, which a node passes on without parsing its numbers."""
     name, _, arguments = command.partition(b" ")
     try:
-        result = harness._apply(harness._find(name.decode(), COMMAND, COMMAND), arguments, None, caller)
+        return Answer("ok"), harness._apply(harness._find(name.decode(), COMMAND, COMMAND), arguments, None, caller)
     except Refused as refusal:
-        return Answer("refused", reason=str(refusal))
+        failure = Answer("refused", reason=str(refusal))
     except Wait as wait:
-        return Answer("refused", reason=f"not yet: {wait.topic}")
+        failure = Answer("refused", reason=f"not yet: {wait.topic}")
     except BadCall as wrong:
-        return Answer("refused", reason=f"bad call: {wrong}")
-    except Trap as trap:
-        return Answer("failed", reason=f"the receiver's method has failed: {trap}")
-    return Answer("ok", result=parse(result.decode(), FLOATS))
+        failure = Answer("refused", reason=f"bad call: {wrong}")
+    except Trap:
+        # A node logs the details of a bug, and does not tell the sender.
+        logging.getLogger(__name__).exception("a message from %s has failed", caller)
+        failure = Answer("failed", reason="the receiver's method has failed: trap")
+    return failure, b"null"
 
 
-def settle(harness: Harness[Any], link: str, given: Answer) -> None:
-    if command := harness._outbox.pop(link).timer(given):
+def settle(harness: Harness[Any], link: str, given: Answer, result: bytes = b"null") -> None:
+    if command := harness._outbox.pop(link).timer(given, result):
+        # Older answers that an upgrade has made due again come first.
+        harness._fire_through(is_answer)
         harness._ring(Pending.at_once(harness._time)._replace(command=command))

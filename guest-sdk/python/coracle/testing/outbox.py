@@ -1,6 +1,8 @@
 """The messages of a machine that have no answer yet."""
 
+import re
 from collections import deque
+from itertools import accumulate
 from typing import Any, NamedTuple
 
 from ..answers import ANSWER_MARK, Answer
@@ -8,6 +10,8 @@ from ..messages import to_json
 from ..sends import ALWAYS, NEVER
 
 MAX_ANSWER_BYTES = 64 << 10
+MAX_RESULT_DEPTH = 125
+NOT_BRACKETS = re.compile(rb'"(?:[^"\\]++|\\.)*+"|[^][{}"]++')
 
 
 class Message(NamedTuple):
@@ -24,18 +28,20 @@ class Queued(NamedTuple):
     when: int
     callback: bytes
 
-    def timer(self, answer: Answer) -> bytes | None:
-        """The command that brings an answer, if the callback takes it."""
+    def timer(self, answer: Answer, result: bytes) -> bytes | None:
+        """The command that brings an answer with this JSON as its result, if the callback takes it."""
         if self.when == NEVER or answer.ok and self.when != ALWAYS:
             return None
-        members = {"link": ""} | vars(answer) | {"link": self.link, "id": f"msg_{self.number:032x}"}
-        if len(to_json(answer.result)) > MAX_ANSWER_BYTES:
-            members.update(result=None, truncated=True)
+        members: dict[str, Any] = {"link": self.link, "id": f"msg_{self.number:032x}"}
+        members |= {name: getattr(answer, name) for name in ("outcome", "reason", "status", "body", "truncated")}
+        if len(result) > MAX_ANSWER_BYTES or depth_of(result) > MAX_RESULT_DEPTH:
+            result, members["truncated"] = b"null", True
         for name in "reason", "body":
             if len(text := members[name].encode(errors="replace")) > MAX_ANSWER_BYTES:
                 members.update({name: text[:MAX_ANSWER_BYTES].decode(errors="replace")}, truncated=True)
         method, _, others = self.callback.partition(b" {")
-        return b"%b %b%b%b%b" % (method, ANSWER_MARK, to_json(members), b"" if others == b"}" else b",", others)
+        json = b'%b,"result":%b}' % (to_json(members)[:-1], result)
+        return b"%b %b%b%b%b" % (method, ANSWER_MARK, json, b"" if others == b"}" else b",", others)
 
 
 class Outbox:
@@ -58,6 +64,10 @@ class Outbox:
 
     def listed(self) -> list[Queued]:
         return sorted(message for queue in self.queues.values() for message in queue)
+
+
+def depth_of(json: bytes) -> int:
+    return max(accumulate(1 if bracket in b"[{" else -1 for bracket in NOT_BRACKETS.sub(b"", json)), default=0)
 
 
 def split(data: bytes) -> tuple[bytes, bytes]:

@@ -60,7 +60,6 @@ class MemoryStore:
 
     def set(self, table: bytes, key: bytes, row: tuple[int, bytes] | None) -> None:
         contents = self.to_write(table)
-        within(table, "bytes in a key", len(key), store.MAX_KEY_BYTES)
         self.journal.append(partial(contents.set, key, contents.rows.get(key)))
         contents.set(key, row)
 
@@ -69,6 +68,7 @@ class MemoryStore:
         return NUMBER.pack(row[0]) + row[1] if row else b""
 
     def put(self, table: bytes, key: bytes, version: int, value: bytes) -> None:
+        within(table, "bytes in a key", len(key), store.MAX_KEY_BYTES)
         within(table, "bytes in a value", len(value), store.MAX_VALUE_BYTES)
         self.set(table, key, (version, value))
         within(table, "versions", len(+self.of(table).versions), store.MAX_LAYOUTS)

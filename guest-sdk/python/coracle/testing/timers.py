@@ -1,5 +1,6 @@
 """The timers of a machine, in the order in which a node fires them."""
 
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from ..text import FLOATS, parse
@@ -34,6 +35,10 @@ class Pending(NamedTuple):
         return cls(now, now, 0, b"")
 
 
+def method_of(command: bytes) -> str:
+    return command.partition(b" ")[0].decode()
+
+
 class Timers:
     def __init__(self) -> None:
         self.by_command: dict[bytes, Pending] = {}
@@ -49,13 +54,21 @@ class Timers:
     def cancel(self, command: bytes) -> None:
         self.by_command.pop(command, None)
 
+    def cancel_method(self, name: str) -> None:
+        self.by_command = {command: each for command, each in self.by_command.items() if method_of(command) != name}
+
+    def has_pending(self, matches: Callable[[bytes], bool]) -> bool:
+        return any(not each.dormant and matches(each.command) for each in self.by_command.values())
+
     def pop(self, until: int) -> Pending | None:
         """Removes the first one, if it fires by this time."""
         first = min((each for each in self.by_command.values() if not each.dormant), default=None)
         return self.by_command.pop(first.command) if first and first.ready <= until else None
 
     def keep_dormant(self, timer: Pending) -> None:
-        self.by_command[timer.command] = timer._replace(dormant=True)
+        # An answer was never set as a timer, so it gets its place in the order here.
+        self.count += 1
+        self.by_command[timer.command] = timer._replace(dormant=True, number=timer.number or self.count)
 
     def revive(self) -> None:
         """Makes the dormant timers due again."""

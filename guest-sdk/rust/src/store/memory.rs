@@ -55,7 +55,6 @@ impl Memory {
 
     /// Answers whether there was a row.
     fn write(&mut self, name: &str, key: &[u8], row: Option<Row>) -> bool {
-        check("bytes in a key", key.len(), MAX_KEY_BYTES);
         let old = self.replace(name, key, row);
         let was_there = old.is_some();
         let journal = self.journal.get_or_insert_default();
@@ -113,10 +112,6 @@ impl Store {
             memory.journal.is_some(),
             "a query cannot write to the table {table:?}: make the method a command"
         );
-        assert!(
-            (1..=MAX_NAME_BYTES).contains(&table.len()) && !table.contains(char::is_control),
-            "{table:?} is no name of a table: want printable text of 1 to {MAX_NAME_BYTES} bytes"
-        );
         memory
     }
 
@@ -125,6 +120,11 @@ impl Store {
     }
 
     pub(super) fn put(&self, table: &str, key: &[u8], version: u32, value: &[u8]) {
+        assert!(
+            (1..=MAX_NAME_BYTES).contains(&table.len()) && !table.contains(char::is_control),
+            "{table:?} is no name of a table: want printable text of 1 to {MAX_NAME_BYTES} bytes"
+        );
+        check("bytes in a key", key.len(), MAX_KEY_BYTES);
         check("bytes in a value", value.len(), MAX_VALUE_BYTES);
         let row = Row {
             key: key.to_vec(),

@@ -117,15 +117,19 @@ impl<M: Machine> Harness<M> {
         };
         let (method, arguments) = split(&callback.command);
         let arguments = with_answer(arguments, &answer.into_json(&link, &id));
+        // Older answers that an upgrade has made due again come first.
+        self.fire_through(|harness, command| harness.queues.keeps_answer(command));
         self.call_back(link, format!("{method} {arguments}"))
     }
 
-    /// Calls the methods of the answers that have stayed, as `coracle fsm link --retry` does.
+    /// Calls the methods of the answers that have stayed, as `coracle fsm link --retry` does. The other dormant
+    /// timers fire again in [`advance`](Self::advance).
     ///
     /// # Errors
     /// The first of those that stay again.
     pub fn retry_answers(&mut self, link: &str) -> Result<(), Failure> {
         let mut first = Ok(());
+        self.timers.revive();
         for (link, command) in Vec::from_iter(self.queues.kept.extract_if(.., |it| it.0 == link)) {
             self.timers.cancel(&command);
             first = first.and(self.call_back(link, command));
@@ -189,9 +193,8 @@ impl Answer {
             Err(Failure::Refused(reason)) => Self::refused(&reason),
             Err(Failure::NotYet(topic)) => Self::refused(&format!("not yet: {topic}")),
             Err(Failure::BadCall(why)) => Self::refused(&format!("bad call: {why}")),
-            Err(Failure::Trap(why)) => {
-                Self::failed(&format!("the receiver's method has failed: {why}"))
-            }
+            // A node does not tell the sender the details. The panic has printed them.
+            Err(Failure::Trap(_)) => Self::failed("the receiver's method has failed: trap"),
         }
     }
 
@@ -202,8 +205,10 @@ impl Answer {
             (self.result, self.truncated) = ("null".to_owned(), true);
         }
         for text in [&mut self.reason, &mut self.body] {
-            self.truncated |= text.len() > MAX_ANSWER_BYTES;
-            text.truncate(text.floor_char_boundary(MAX_ANSWER_BYTES));
+            if text.len() > MAX_ANSWER_BYTES {
+                *text = String::from_utf8_lossy(&text.as_bytes()[..MAX_ANSWER_BYTES]).into_owned();
+                self.truncated = true;
+            }
         }
         let others = json!({
             "link": link, "id": id, "outcome": self.outcome, "reason": self.reason,

@@ -42,6 +42,10 @@ impl Firing {
     }
 }
 
+pub(super) fn method_of(command: &str) -> &str {
+    command.split(' ').next().unwrap_or(command)
+}
+
 /// The timers with their commands, sorted by their times, and then in the order in which they were set.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Timers(Vec<(String, Firing)>);
@@ -80,6 +84,16 @@ impl Timers {
 
     pub(super) fn cancel(&mut self, command: &str) {
         self.0.retain(|(other, _)| other != command);
+    }
+
+    pub(super) fn cancel_method(&mut self, method: &str) {
+        self.0.retain(|(command, _)| method_of(command) != method);
+    }
+
+    /// The commands of the timers that are not dormant.
+    pub(super) fn pending(&self) -> impl Iterator<Item = &str> {
+        let pending = self.0.iter().filter(|(_, timer)| !timer.is_dormant);
+        pending.map(|(command, _)| command.as_str())
     }
 
     /// Removes the first one, if it fires by this time.

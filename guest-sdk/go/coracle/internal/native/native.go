@@ -36,6 +36,8 @@ type Outcome struct {
 // A Machine is what one run of main has made. Only one of all may be in use at a time.
 type Machine interface {
 	State() any
+	// HasMethods is false for a machine with one Apply.
+	HasMethods() bool
 	// Kind is "command", "query" or "timer", or "" if there is no such method.
 	Kind(method string) string
 	// Methods lists those of some kinds.

@@ -40,6 +40,7 @@ pub(crate) const GO: Language = Language {
         "coracle/coracletest/network.go" = "go/coracle/coracletest/network.go"
         "coracle/coracletest/timers.go" = "go/coracle/coracletest/timers.go"
         "coracle/coracletest/undo.go" = "go/coracle/coracletest/undo.go"
+        "coracle/coracletest/upgrade.go" = "go/coracle/coracletest/upgrade.go"
         "coracle/internal/native/native.go" = "go/coracle/internal/native/native.go"
         "coracle/native.go" = "go/coracle/native.go"
         "coracle/stage.go" = "go/coracle/stage.go"

@@ -1,0 +1,86 @@
+package coracletest
+
+// Loads a machine into a harness, at the start or in an upgrade.
+
+import (
+	"cmp"
+	"errors"
+	"machine/coracle/internal/native"
+	"slices"
+)
+
+// hostTimers are the timers that a node sets after an upgrade, if the machine has their methods.
+var hostTimers = slices.Concat(startCalls, []string{fillIndexes})
+
+// fillIndexes is the timer of a machine that has indexes.
+const fillIndexes = "coracle_fill_indexes"
+
+// Upgrade hands the state, the tables, timers and messages to the machine of another main, and calls its OnStart and
+// OnMembers. If the upgrade is refused, nothing changes.
+//
+// Dormant timers and answers fire again: before OnStart and OnMembers if the machine has either, and otherwise in
+// Advance. The next Advance reports a bug in any of these, and fills new indexes.
+func (h *Harness) Upgrade(main func()) (err error) {
+	h.t.Helper()
+	var saved []byte
+	if trap := h.guarded("snapshot", func() { saved, err = h.machine.Snapshot(h.world) }); trap != nil || err != nil {
+		return errors.Join(trap, err)
+	}
+	if err := h.load(main, saved); err != nil {
+		return err
+	}
+	h.bug = nil
+	for _, timer := range h.timers {
+		timer.isDormant = false
+	}
+	for _, call := range hostTimers {
+		if method := methodOf(call); h.machine.Kind(method) == "" {
+			h.timers.cancelMethod(method)
+		} else {
+			h.timers.set(call, h.world.Time, h.world.Time, nil)
+		}
+	}
+	h.fireThrough(func(command string) bool { return slices.Contains(startCalls, command) })
+	return nil
+}
+
+// Restore takes the machine through a snapshot, as an upgrade to the same main does. It ends the test at an error.
+func (h *Harness) Restore() {
+	h.t.Helper()
+	h.must(h.Upgrade(h.main))
+}
+
+func (h *Harness) load(main func(), saved []byte) error {
+	h.t.Helper()
+	var machine native.Machine
+	var unfit error
+	h.world.Store.Begin(true)
+	trap := h.guarded("main", func() { machine, unfit = native.Start(h.world, main, saved) })
+	if trap == nil && unfit == nil {
+		unfit = cmp.Or(h.checkCallbacks(machine), h.checkMethods(machine))
+	}
+	if err := errors.Join(trap, unfit); err != nil {
+		h.world.Store.Undo()
+		return err
+	}
+	h.main, h.machine = main, machine
+	return nil
+}
+
+// checkMethods refuses a machine with one Apply while there are messages or timers.
+func (h *Harness) checkMethods(next native.Machine) error {
+	if next.HasMethods() {
+		return nil
+	}
+	const noMethods = "the machine has no methods, but "
+	if len(h.outbox) > 0 {
+		return &Refused{noMethods + "the link " + h.outbox[0].link + " has messages; deliver them first"}
+	}
+	for _, timer := range h.timers {
+		method := methodOf(timer.command)
+		if !slices.ContainsFunc(hostTimers, func(call string) bool { return methodOf(call) == method }) {
+			return &Refused{noMethods + "the timer " + method + " is set; cancel the timer first"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+//! Upgrades the machine in a harness, with the checks and the order of timers that a node has.
+
+use super::timers::method_of;
+use super::{Harness, Machine, START_CALLS, caught};
+use crate::table::catalog::CATALOG;
+use crate::table::fields::{FILL, Opening};
+use crate::{Error, store};
+
+/// The timers that a node sets after an upgrade, if the machine has their methods.
+const HOST_TIMERS: [&str; 3] = [START_CALLS[0], START_CALLS[1], FILL];
+
+impl<M: Machine> Harness<M> {
+    /// Restores a copy of the state, rows, timers and messages into the machine `N`, which may be `M`, and calls its
+    /// `on_start` and `on_members`.
+    ///
+    /// Dormant timers and answers fire again: before those two methods if `N` has either, and otherwise in
+    /// [`advance`](Self::advance). The next `advance` returns a bug in any of these, and fills new indexes.
+    ///
+    /// # Errors
+    /// The upgrade is refused, or a migration panics.
+    pub fn upgrade<N: Machine>(&self) -> Result<Harness<N>, Error> {
+        let methods = (N::EXPORTS.signatures)();
+        self.queues.check_upgrade(&methods)?;
+        if methods.is_empty() {
+            self.check_needs_no_methods()?;
+        }
+        let own = self.world.environment(None);
+        self.store.enter();
+        let saved = caught(|| (M::EXPORTS.save)(&self.state, &own))??;
+        let store = self.store.fork();
+        store.begin();
+        if M::EXPORTS.has_tables && !N::EXPORTS.has_tables {
+            if let Some(name) = store::tables().keys().find(|name| !name.starts_with('.')) {
+                return Err(Error::new(format!(
+                    "table `{name}`: it has rows, and the machine has no tables: keep it, or make it a \
+                     `DroppedTable`, which deletes its rows"
+                )));
+            }
+            store::clear(CATALOG);
+        }
+        let mut next = Harness {
+            state: caught(|| (N::EXPORTS.load)(&own, &saved, Opening::Start))??,
+            store,
+            world: self.world.clone(),
+            caller: self.caller.clone(),
+            timers: self.timers.clone(),
+            queues: self.queues.clone(),
+            events: Vec::new(),
+            bug: None,
+        };
+        next.store.keep();
+        next.restart();
+        Ok(next)
+    }
+
+    /// Refuses an upgrade to a machine with one `apply` while there are messages or timers.
+    fn check_needs_no_methods(&self) -> Result<(), Error> {
+        if let Some(message) = self.queues.messages.front() {
+            return Err(Error::new(format!(
+                "the machine has no methods, but the link `{}` has messages: deliver them first",
+                message.link
+            )));
+        }
+        for timer in self.timers() {
+            if !HOST_TIMERS.map(method_of).contains(&&*timer.method) {
+                return Err(Error::new(format!(
+                    "the machine has no methods, but the timer `{}` is set: cancel the timer first",
+                    timer.method
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// A node queues its own timers behind those that are due or were dormant.
+    fn restart(&mut self) {
+        let now = self.now();
+        self.timers.revive();
+        for command in HOST_TIMERS {
+            match Self::has_method(method_of(command)) {
+                true => self.timers.set(command.into(), now, now, None),
+                false => self.timers.cancel_method(method_of(command)),
+            }
+        }
+        self.fire_through(|_, command| START_CALLS.contains(&command));
+    }
+}
