@@ -1,3 +1,5 @@
+//go:build !go1.27 && !coracle_fallback_gc
+
 #include "textflag.h"
 
 // func goroutine() unsafe.Pointer
