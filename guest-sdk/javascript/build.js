@@ -7,6 +7,7 @@ import { componentize } from "componentize-qjs";
 import { build } from "esbuild";
 import { OTHER_KIND } from "./coracle/kind.js";
 import { explained } from "./coracle/lacks.js";
+import { localeWarning } from "./coracle/locale-warning.js";
 import { announced, docsOf, revealed, withoutAsyncCycles } from "./coracle/rewrite.js";
 
 const [contract, output] = process.argv.slice(2);
@@ -47,8 +48,12 @@ const NOT_AUTHORS = /^coracle(\.js$|[/\\])|node_modules/;
 /** Where the author's lines are in the bundle: line, first column, and the place. The last of a line comes first. */
 let places = [];
 
+/** The warning about the last bundle. A build may bundle several times, and warns only once. */
+let warning;
+
 try {
   writeFileSync(output, await plugin());
+  if (warning) console.error(warning);
 } catch (error) {
   // esbuild has already said what is wrong.
   const declarations = /these declarations cannot be used:[^]*?(?=\s*\(end\))/.exec(error.message)?.[0];
@@ -91,7 +96,9 @@ async function bundle(hasMethods, source, hasTables = false) {
   });
   const [map, code] = outputFiles.map((file) => file.text);
   if (hasMethods && !hasTables && HAS_TABLES.test(code)) return bundle(hasMethods, source, true);
-  places = placesOf(code, new SourceMap(JSON.parse(map)));
+  const sourceMap = new SourceMap(JSON.parse(map));
+  places = placesOf(code, sourceMap);
+  warning = localeWarning(code, sourceMap, source);
   const lines = new Set(places.map(([line]) => line));
   const rewritten = withoutAsyncCycles(revealed(code, (line) => lines.has(line)));
   return `${rewritten}\nglobalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};\n`;

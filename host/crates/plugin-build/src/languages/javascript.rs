@@ -66,6 +66,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/kind.js" = "javascript/coracle/kind.js"
         "coracle/lacks.js" = "javascript/coracle/lacks.js"
         "coracle/load.js" = "javascript/coracle/load.js"
+        "coracle/locale-warning.js" = "javascript/coracle/locale-warning.js"
         "coracle/methods.js" = "javascript/coracle/methods.js"
         "coracle/narrow.js" = "javascript/coracle/narrow.js"
         "coracle/parse.js" = "javascript/coracle/parse.js"
