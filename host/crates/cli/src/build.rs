@@ -103,6 +103,9 @@ pub(super) enum For {
 /// Builds the project in a folder, and answers where the component is.
 pub(super) fn build(folder: &Path, purpose: For) -> Result<PathBuf, Failure> {
     let project = Project::find(folder)?;
+    for warning in project.build_warnings()? {
+        console::say(&format!("warning: {warning}"));
+    }
     let component = project.build(purpose == For::Dev)?;
     let file = project.component();
     if purpose == For::Use {

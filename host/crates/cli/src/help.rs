@@ -11,7 +11,7 @@ const MAX_WIDTH: usize = 100;
 const GROUPS: &[(&str, &[&str])] = &[
     (
         "For authors of plugins",
-        &["demo", "new", "dev", "build", "test", "doctor"],
+        &["demo", "new", "dev", "build", "test", "sdk", "doctor"],
     ),
     (
         "For users of an fsm",

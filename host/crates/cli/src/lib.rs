@@ -48,6 +48,7 @@ mod recover;
 mod replay;
 mod restore;
 mod rollback;
+mod sdk;
 mod settling;
 mod shell;
 mod slow;
@@ -193,6 +194,9 @@ enum Command {
     Build(build::Build),
     /// Prove that a plugin can be replicated, without a cluster
     Test(test::Test),
+    /// Update the copy of the SDK in a project
+    #[command(subcommand)]
+    Sdk(sdk::Sdk),
     /// Show which tools of languages are installed, and how to get the others
     Doctor(build::Doctor),
     /// Lay out a new cluster: a folder for each node, with certificate and configuration
@@ -459,6 +463,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Dev(command) => command.run(global).await,
         Command::Build(command) => command.run(global),
         Command::Test(command) => command.run(global).await,
+        Command::Sdk(command) => command.run(global),
         Command::Doctor(command) => command.run(global),
         Command::Init(command) => command.run(global),
         Command::Start(command) => command.run().await,

@@ -13,11 +13,16 @@ mod languages;
 mod module;
 mod project;
 mod quickjs;
+mod sdk_copy;
 mod tool;
 mod unit_tests;
+mod warnings;
 
 pub use component::finished;
 pub use error::BuildError;
 pub use language::{LANGUAGES, Language};
 pub use project::Project;
+pub use sdk_copy::{
+    BehaviourChange, FileAction, FileUpdate, SdkError, SdkUpdate, SdkVersion, UpdateOptions,
+};
 pub use tool::Tool;

@@ -93,7 +93,9 @@ impl Project {
         for (path, text) in clients::files(language.name, template) {
             write(&folder.join(path), text.replace(NAME, &name))?;
         }
-        Self::find(folder)
+        let project = Self::find(folder)?;
+        project.record_sdk()?;
+        Ok(project)
     }
 
     /// Where the component is written.

@@ -1,0 +1,48 @@
+//! The copy of an SDK in a project: whether the copy is outdated or edited, and how to update it.
+
+mod apply;
+mod changes;
+mod error;
+mod files;
+mod lock_file;
+mod plan;
+mod release;
+#[cfg(test)]
+mod tests;
+mod version;
+
+pub use apply::UpdateOptions;
+pub use changes::BehaviourChange;
+pub use error::SdkError;
+pub use plan::{FileAction, FileUpdate, SdkUpdate};
+pub use version::SdkVersion;
+
+use crate::project::write;
+use crate::{BuildError, Project};
+use lock_file::LOCK_FILE;
+use release::Release;
+
+impl Project {
+    /// Compares the project's copy of the SDK with the SDK in this program. Writes nothing.
+    ///
+    /// # Errors
+    /// A file of the copy cannot be read, or the lock file is invalid.
+    pub fn plan_sdk_update(&self) -> Result<SdkUpdate, SdkError> {
+        SdkUpdate::plan(&self.folder, Release::current(self.language))
+    }
+
+    /// Writes the lock file of a new project.
+    pub(crate) fn record_sdk(&self) -> Result<(), BuildError> {
+        let lock = Release::current(self.language).lock_file();
+        write(&self.folder.join(LOCK_FILE), lock.to_string())
+    }
+
+    /// Returns a warning unless the copy is current, or the project has no copy.
+    pub(crate) fn sdk_warning(&self) -> Result<Option<String>, SdkError> {
+        match self.plan_sdk_update() {
+            Ok(update) => update.build_warning(),
+            // The compiler does not need the lock file, and reports unreadable sources itself.
+            Err(error) => Ok(Some(format!("cannot check the project's SDK: {error}"))),
+        }
+    }
+}
