@@ -1,7 +1,8 @@
 """Finds the faults of a machine with the author's own Python, which takes a second where the compiler takes many.
 
-`coracle build` runs this in the project's folder, with the folders of its packages as arguments. That Python may be older than
-the plugin's, and has no host. So only what would surely fail there too is told, with the exit code `FOUND`.
+`coracle build` runs this in the project's folder, with the folders of its packages as arguments. The author's Python
+may differ from the plugin's in version and platform. The exit code `FOUND` stops the build, and is reserved for errors
+that cannot come from those differences. With `SUSPECTED`, the build prints the error and lets the compiler decide.
 """
 
 import ast
@@ -13,13 +14,21 @@ from contextlib import redirect_stderr, redirect_stdout
 from glob import glob
 from importlib import import_module
 from io import StringIO
+from pathlib import Path
 
 FOUND = 3
+SUSPECTED = 4
 # The release of Python in a plugin, and what older ones cannot parse: type parameters, free f-strings, `except A, B`.
 PLUGINS = 3, 14
 NEW_SYNTAX = re.compile(r"\btype\s+\w|\b(def|class)\s+\w+\s*\[|\b(r?[ft]|[ft]r)['\"]|\bexcept\b.*,|f-string", re.IGNORECASE)
 # What a plugin can import, and this Python perhaps not.
 NEW_MODULES = {"annotationlib", "compression", "componentize_py_runtime", "componentize_py_types", "wit_world"}
+# Names with which a function can find out where it runs.
+ENVIRONMENT_PROBE = re.compile(
+    rb"\b(version_info|hexversion|sys\.\w+|platform|os\.\w+|environ|getenv|find_spec|hasattr|getattr|except|suppress)\b"
+)
+# How Python reports an annotation that needs a later standard library. The SDK quotes these messages.
+ANNOTATION_ERROR = re.compile("has no attribute|not subscriptable|unsupported operand|not defined|arguments for")
 PROJECT = os.getcwd()
 
 
@@ -32,11 +41,14 @@ def is_bound(name: str, path: str) -> bool:
     with open(path, "rb") as file:
         nodes = [*ast.walk(ast.parse(file.read()))]
     stored = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
-    return name in stored or any(name == (getattr(node, "asname", None) or getattr(node, "name", None)) for node in nodes)
+    named = (getattr(node, "asname", None) or getattr(node, "name", None) for node in nodes)
+    # `import a.b` binds `a`, and `from a import *` may bind any name.
+    declared = {dotted.partition(".")[0] for dotted in named if isinstance(dotted, str)}
+    return name in stored | declared or "*" in declared
 
 
-def is_certain(error: BaseException, place: str) -> bool:
-    """True if a plugin would have this error too. `place` is the file in which it was raised."""
+def is_likely(error: BaseException, place: str) -> bool:
+    """True if a plugin would probably have this error too. `place` is the file in which it was raised."""
     is_older = sys.version_info < PLUGINS
     if isinstance(error, SyntaxError):
         return is_own(error.filename) and not (is_older and NEW_SYNTAX.search(f"{error.msg} {error.text}"))
@@ -49,7 +61,42 @@ def is_certain(error: BaseException, place: str) -> bool:
     return place == getattr(sys.modules.get("dataclasses"), "__file__", None)
 
 
-def fault() -> str | None:
+def branches_on_import(node: ast.AST) -> bool:
+    """True if code outside of functions chooses between alternatives."""
+    if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
+        return False
+    if isinstance(node, (ast.If, ast.IfExp, ast.BoolOp, ast.Match, ast.Try, ast.With)):
+        return True
+    return any(map(branches_on_import, ast.iter_child_nodes(node)))
+
+
+def may_adapt(path: str) -> bool:
+    """True if importing the file may run different code in a plugin."""
+    source = Path(path).read_bytes()
+    return bool(ENVIRONMENT_PROBE.search(source)) or branches_on_import(ast.parse(source))
+
+
+def is_certain(error: BaseException, imported: set[str]) -> bool:
+    """True if neither the version nor the platform of this Python can explain the error."""
+    if any("-packages" in path for path in imported):
+        return False
+    sdk = os.path.join(PROJECT, "coracle", "")
+    if any(may_adapt(path) for path in imported if is_own(path) and not path.startswith(sdk)):
+        return False
+    if sys.version_info >= PLUGINS:
+        return sys.version_info[:2] == PLUGINS
+    if type(error).__module__ == "coracle.faults":
+        return not ANNOTATION_ERROR.search(str(error))
+    return isinstance(error, ModuleNotFoundError)
+
+
+def imported_files() -> set[str]:
+    return {path for module in [*sys.modules.values()] if (path := getattr(module, "__file__", None))}
+
+
+def check() -> int:
+    """Prints the machine's error, if there is one, and returns the exit code."""
+    preloaded = imported_files()
     try:
         with redirect_stdout(StringIO()), redirect_stderr(StringIO()):
             main = import_module("main")
@@ -57,13 +104,18 @@ def fault() -> str | None:
             vars(sys.modules["coracle.host"]).update(methods=object(), store=object())
             main.Machine()
     except Exception as error:  # noqa: BLE001
-        if type(error).__module__ == "coracle.faults":
-            return f"{error}\n"
         told = traceback.TracebackException.from_exception(error)
-        if is_certain(error, told.stack[-1].filename):
+        # A module whose import failed is no longer in `sys.modules`.
+        imported = (imported_files() | {frame.filename for frame in told.stack}) - preloaded
+        if type(error).__module__ == "coracle.faults":
+            sys.stderr.write(f"{error}\n")
+        elif is_likely(error, told.stack[-1].filename):
             told.stack[:] = [frame for frame in told.stack if is_own(frame.filename)]
-            return "".join(told.format())
-    return None
+            sys.stderr.writelines(told.format())
+        else:
+            return 0
+        return FOUND if is_certain(error, imported) else SUSPECTED
+    return 0
 
 
 if __name__ == "__main__":
@@ -71,6 +123,4 @@ if __name__ == "__main__":
     first = next((place for place, path in enumerate(sys.path) if path.endswith("-packages")), len(sys.path))
     active = glob(os.environ["VIRTUAL_ENV"] + "/lib/*/site-packages") if "VIRTUAL_ENV" in os.environ else []
     sys.path[first:first] = [PROJECT, *sys.argv[1:], *active]
-    if found := fault():
-        sys.stderr.write(found)
-        sys.exit(FOUND)
+    sys.exit(check())

@@ -22,6 +22,8 @@ static COMPONENTIZE: Tool = Tool {
 /// What finds faults without the compiler, and its exit code if it has found one.
 const CHECK: &str = include_str!("../../sdk/python/check.py");
 const FOUND: i32 = 3;
+/// The exit code of `CHECK` for an error that the plugin's Python may not have.
+const SUSPECTED: i32 = 4;
 
 /// Python.
 pub(crate) const PYTHON: Language = Language {
@@ -161,6 +163,15 @@ fn check(folder: &Path) -> Result<(), BuildError> {
             let _ = std::io::stderr().write_all(told.as_bytes());
             Err(BuildError::Failed { program: "Python" })
         }
+        Ok(ran) if ran.status.code() == Some(SUSPECTED) => {
+            let _ = writeln!(
+                std::io::stderr(),
+                "warning: your python3 cannot load the machine:\n{}\
+                 The build continues, because the plugin's Python 3.14 may accept this code.",
+                String::from_utf8_lossy(&ran.stderr)
+            );
+            Ok(())
+        }
         Ok(_) | Err(_) => Ok(()),
     }
 }
@@ -198,7 +209,7 @@ fn with_remedy(program: &str) -> String {
 fn remedy_for_missing(module: &str) -> String {
     match module {
         "coracle" => "The SDK is the folder `coracle` beside main.py, and no package. To get it back, run \
-                      `coracle new fresh --lang python` elsewhere, and copy fresh/coracle into this project."
+                      `coracle sdk update --force`."
             .to_owned(),
         "coracle_client" => "`coracle_client` is for programs that call a cluster. A machine has no network, and \
                              imports `coracle`."
@@ -256,7 +267,7 @@ mod tests {
         };
         assert!(told("shelves.oak").contains("If `shelves` comes from a package"));
         assert!(told("shelves.oak").ends_with("pip install PACKAGE\n"));
-        assert!(told("coracle").contains("copy fresh/coracle"));
+        assert!(told("coracle").contains("coracle sdk update"));
         for ours in ["coracle", "coracle.host", "coracle_client"] {
             assert!(!told(ours).contains("pip"), "{ours}");
         }
