@@ -157,6 +157,8 @@ async function component(code, hasMethods) {
   try {
     // The engine would collect cycles in whichever command comes, whatever fuel that has. coracle/collector.js chooses.
     const made = await componentize({ witPath, jsSource: code, sync: true, disableGc: true });
+    // `coracle build` computes the source digest from this file, which must cover everything that the engine is given.
+    writeFileSync(`${output}.inputs`, JSON.stringify([wit, code]));
     return made.component;
   } finally {
     rmSync(witPath);

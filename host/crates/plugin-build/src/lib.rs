@@ -13,6 +13,7 @@ mod languages;
 mod module;
 mod project;
 mod quickjs;
+mod reproducible;
 mod sdk_copy;
 mod tool;
 mod unit_tests;
@@ -22,6 +23,7 @@ pub use component::finished;
 pub use error::BuildError;
 pub use language::{LANGUAGES, Language};
 pub use project::Project;
+pub use reproducible::source_digest::SourceDigest;
 pub use sdk_copy::{
     BehaviourChange, FileAction, FileUpdate, SdkError, SdkUpdate, SdkVersion, UpdateOptions,
 };

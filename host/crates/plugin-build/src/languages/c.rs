@@ -5,6 +5,7 @@ use std::path::Path;
 use crate::component::component;
 use crate::languages::zig::COMPILER;
 use crate::languages::{files, templates};
+use crate::reproducible::line_tables;
 use crate::tool::run;
 use crate::{BuildError, Language};
 
@@ -13,12 +14,13 @@ pub(crate) const C: Language = Language {
     name: "c",
     main: "main.c",
     templates: templates!("c" "c" "counter" "kv"),
-    files: files!("coracle.h" = "c/coracle.h" "coracle_store.h" = "c/coracle_store.h" ".gitignore" = "gitignore"),
+    files: files!(
+        "coracle.h" = "c/coracle.h" "coracle_store.h" = "c/coracle_store.h" ".gitignore" = "gitignore"
+        "plugin-name.txt" = "c/plugin-name.txt"
+    ),
     tools: &[&COMPILER],
     build: |folder, _| {
-        // C has no name for a program but this.
-        let name = folder.file_name().unwrap_or_default().to_string_lossy();
-        let name = format!("-DCORACLE_NAME={name:?}");
+        let name = format!("-DCORACLE_NAME={:?}", plugin_name(folder));
         build(folder, "cc", &[&name, "main.c"])
     },
 };
@@ -42,6 +44,15 @@ pub(crate) const CPP: Language = Language {
 /// What would go on in silence otherwise, and ends the call.
 const CHECKED: &str = "-fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,local-bounds,null";
 
+/// C has no manifest that names a program. A project that was created before 0.4.0 is named after its folder.
+fn plugin_name(folder: &Path) -> String {
+    let text = std::fs::read_to_string(folder.join("plugin-name.txt")).unwrap_or_default();
+    match text.trim_start_matches('\u{feff}').trim() {
+        "" => folder.file_name().unwrap_or_default().display().to_string(),
+        name => name.to_owned(),
+    }
+}
+
 fn build(folder: &Path, compiler: &str, arguments: &[&str]) -> Result<Vec<u8>, BuildError> {
     let scratch = crate::tool::scratch()?;
     let module = scratch.path().join("module.wasm");
@@ -55,8 +66,11 @@ fn build(folder: &Path, compiler: &str, arguments: &[&str]) -> Result<Vec<u8>, B
         CHECKED,
         "-Wl,-z,stack-size=1048576",
     ]);
+    // The checks would otherwise store the absolute paths of the compiler's headers.
+    zig.arg("-fsanitize-undefined-strip-path-components=-1");
     // Errors in how a macro is used are not explained by what is in it.
     zig.arg("-fmacro-backtrace-limit=1");
     run(COMPILER.name, zig.args(arguments).arg("-o").arg(&module))?;
-    component(&std::fs::read(&module).map_err(BuildError::file("read", &module))?)
+    let module = std::fs::read(&module).map_err(BuildError::file("read", &module))?;
+    line_tables::without_directories(&component(&module)?)
 }

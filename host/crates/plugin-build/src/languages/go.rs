@@ -94,6 +94,8 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         "build",
         "-buildmode=c-shared",
         "-trimpath",
+        // Otherwise every commit to the surrounding repository changes the plugin.
+        "-buildvcs=false",
         "-ldflags=-s -w -checklinkname=0",
         "-o",
     ]);

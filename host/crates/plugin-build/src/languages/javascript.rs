@@ -5,6 +5,7 @@ use std::path::Path;
 use crate::component::{self, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
+use crate::reproducible::source_digest;
 use crate::tool::{Tool, release, run};
 use crate::{BuildError, Language};
 
@@ -157,7 +158,13 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     )?;
     let mut node = NODE.command(folder)?;
     run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;
-    finished(&output)
+    let component = finished(&output)?;
+    // The build script of an SDK before 0.4.0 does not report its inputs.
+    let Ok(inputs) = std::fs::read_to_string(output.with_added_extension("inputs")) else {
+        return Ok(component);
+    };
+    let version = installed(folder, QUICKJS).unwrap_or_default();
+    source_digest::append(component, &[&version, &script, &inputs])
 }
 
 fn install_packages(folder: &Path) -> Result<(), BuildError> {

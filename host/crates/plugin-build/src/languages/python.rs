@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use crate::component::{contract, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
+use crate::reproducible::python_inputs::Recorder;
 use crate::tool::{Tool, release};
 use crate::{BuildError, Language, byte_lists, interpreter};
 
@@ -111,7 +112,7 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         )?;
     let has_store = has_methods && has_tables(folder)?;
     let contract = contract(mentions(folder, &["caller"])?, has_methods, has_store);
-    write(&scratch.path().join("wit/fsm.wit"), contract)?;
+    write(&scratch.path().join("wit/fsm.wit"), &contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;
     componentize
         .arg("-q")
@@ -121,6 +122,8 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     for packages in own_packages(folder) {
         componentize.arg("-p").arg(packages);
     }
+    let recorder = Recorder::install(scratch.path())?;
+    componentize.arg("-p").arg(&recorder.folder);
     // It is written in Rust, whose stack says nothing to anybody here.
     componentize.env("RUST_BACKTRACE", "0");
     componentize.arg("-o").arg(&output).stdin(Stdio::null());
@@ -135,7 +138,8 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     match ran.status.success() {
         true => byte_lists::freed(finished(&output)?, &version)
             .and_then(|component| interpreter::mended(component, &version))
-            .map_err(|error| BuildError::Component(error.to_string())),
+            .map_err(|error| BuildError::Component(error.to_string()))
+            .and_then(|component| recorder.append_digest(component, &[&version, &contract])),
         false => Err(failed()),
     }
 }
@@ -208,12 +212,16 @@ fn with_remedy(program: &str) -> String {
 /// How to get a module that cannot be imported. It names no package: that of the module's name may be a stranger's.
 fn remedy_for_missing(module: &str) -> String {
     match module {
-        "coracle" => "The SDK is the folder `coracle` beside main.py, and no package. To get it back, run \
+        "coracle" => {
+            "The SDK is the folder `coracle` beside main.py, and no package. To get it back, run \
                       `coracle sdk update --force`."
-            .to_owned(),
-        "coracle_client" => "`coracle_client` is for programs that call a cluster. A machine has no network, and \
+                .to_owned()
+        }
+        "coracle_client" => {
+            "`coracle_client` is for programs that call a cluster. A machine has no network, and \
                              imports `coracle`."
-            .to_owned(),
+                .to_owned()
+        }
         _ => format!(
             "If `{module}` comes from a package in pure Python, look up that package's name, which may differ, \
              and install it in the project's folder:\n  python3 -m venv .venv && .venv/bin/pip install PACKAGE"

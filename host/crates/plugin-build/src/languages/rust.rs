@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::component::{CONTRACT, finished};
 use crate::languages::templates;
 use crate::tool::Tool;
-use crate::{BuildError, Language};
+use crate::{BuildError, Language, reproducible};
 
 const TARGET: &str = "wasm32-wasip2";
 
@@ -79,7 +79,7 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
         cargo.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
         cargo.env("CARGO_PROFILE_DEV_DEBUG", "line-tables-only");
     } else {
-        cargo.arg("--release");
+        reproducible::cargo::configure(&mut cargo, folder)?;
     }
     let output = cargo.stderr(Stdio::inherit()).output().ok();
     let output = output.filter(|output| output.status.success());

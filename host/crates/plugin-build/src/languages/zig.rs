@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::component::component;
 use crate::languages::{files, templates};
+use crate::reproducible::line_tables;
 use crate::tool::{Tool, release, run};
 use crate::{BuildError, Language};
 
@@ -51,5 +52,6 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     ]);
     zig.arg(format!("-femit-bin={}", module.display()));
     run(COMPILER.name, &mut zig)?;
-    component(&std::fs::read(&module).map_err(BuildError::file("read", &module))?)
+    let module = std::fs::read(&module).map_err(BuildError::file("read", &module))?;
+    line_tables::without_directories(&component(&module)?)
 }
