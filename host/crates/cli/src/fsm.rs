@@ -1,8 +1,10 @@
 //! `coracle fsm` and `coracle upgrade`: state machines and the plugins that they run.
 
 mod create;
+mod deploy;
 mod many;
 mod place;
+mod unchanged;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,6 +27,8 @@ pub(super) enum Fsm {
     Create(create::Create),
     /// Create many fsms from one plugin, by a file of their names
     CreateMany(many::CreateMany),
+    /// Create an fsm, or update it if its plugin, limits or replicas differ
+    Deploy(deploy::Deploy),
     /// List the fsms
     List,
     /// Show one fsm, with its replicas, methods, timers and links
@@ -63,7 +67,7 @@ pub(super) enum Fsm {
     },
 }
 
-// What `create` and `create-many` give a new fsm. A doc comment would become their help.
+// What `create`, `create-many` and `deploy` give a new fsm. A doc comment would become their help.
 #[derive(Debug, Args)]
 struct Properties {
     /// Run it on so many nodes, which the cluster chooses [default: as the cluster's admin has set, or on all]
@@ -95,7 +99,8 @@ at that index.
 
 The upgrade is rehearsed on a copy first, while commands go on. If the new plugin cannot restore the
 data, or is the same build and does not give it back as it was, nothing changes and the exit code is
-9. `coracle fsm rollback` undoes an upgrade.
+9. `coracle fsm rollback` undoes an upgrade. A file that was built from the same source as the
+running plugin counts as the same build, so the previous version stays available for a rollback.
 
 Examples:
   coracle upgrade kv kv-v2.wasm --plan
@@ -283,6 +288,7 @@ impl Fsm {
                 }
             }
             Self::CreateMany(many) => many.run(&client, global).await,
+            Self::Deploy(deploy) => deploy.run(&client, global).await,
             Self::List => {
                 let list = client.list_fsms().await?;
                 if global.json() {
@@ -350,37 +356,24 @@ impl Upgrade {
 
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.replica_client(&self.fsm).await?;
+        let running = match client.get_fsm(&self.fsm).await {
+            Ok(fsm) => Some(unchanged::running_plugin(&client, &fsm).await),
+            Err(_) => None,
+        };
+        if !self.plan {
+            coracle_client::check_fsm_name(&self.fsm).map_err(|e| Failure::usage(e.to_string()))?;
+        }
+        let plugin = unchanged::resolve_against(&client, &self.plugin, running).await?;
         if self.plan {
-            let plugin = resolve(&client, &self.plugin).await?;
             return plan::show(&client, &self.fsm, plugin, global).await;
         }
-        let ran = client.get_fsm(&self.fsm).await.ok().map(|it| it.plugin);
-        let before = methods::of(&client, &self.fsm).await;
-        let upgraded = upgrade_with(
-            &client,
-            &self.fsm,
-            &self.plugin,
-            self.force,
-            self.probation(),
-        )
-        .await?;
-        rollback::warn_if_unrecorded(&client, &self.fsm, ran).await;
-        if self.probation.is_some() {
+        let upgrade = upgrade_with(&client, &self.fsm, plugin, self.force, self.probation());
+        let upgraded = with_warnings(&client, &self.fsm, running, upgrade).await?;
+        if self.probation.is_some() && running != Some(plugin) {
             console::say(&format!(
                 "it is on probation: `coracle fsm history {}` says how that ends",
                 self.fsm
             ));
-        }
-        if let Some((old, _)) = before
-            && let Some((new, timers)) = methods::of(&client, &self.fsm).await
-            && timers.pending + timers.dormant > 0
-        {
-            for name in methods::stranded(&old, &new) {
-                console::say(&format!(
-                    "warning: the timer method `{name}` is gone or takes other arguments. Timers that were set for it \
-                     may be dormant until an upgrade takes their arguments again; see `coracle status`"
-                ));
-            }
         }
         if global.json() {
             console::json(&upgraded)
@@ -391,6 +384,30 @@ impl Upgrade {
     }
 }
 
+/// Runs an upgrade from the plugin `running`, and warns if it cannot be undone or may leave timers dormant.
+async fn with_warnings(
+    client: &Client,
+    fsm: &str,
+    running: Option<DigestHex>,
+    upgrade: impl Future<Output = Result<Checked<Upgraded>, Failure>>,
+) -> Result<Checked<Upgraded>, Failure> {
+    let before = methods::of(client, fsm).await;
+    let upgraded = upgrade.await?;
+    rollback::warn_if_unrecorded(client, fsm, running).await;
+    if let Some((old, _)) = before
+        && let Some((new, timers)) = methods::of(client, fsm).await
+        && timers.pending + timers.dormant > 0
+    {
+        for name in methods::stranded(&old, &new) {
+            console::say(&format!(
+                "warning: the timer method `{name}` is gone or takes other arguments. Timers that were set for it \
+                 may be dormant until an upgrade takes their arguments again; see `coracle status`"
+            ));
+        }
+    }
+    Ok(upgraded)
+}
+
 /// Uploads the plugin if it is a file, and has the fsm go on with it.
 pub(super) async fn upgrade(
     client: &Client,
@@ -398,18 +415,18 @@ pub(super) async fn upgrade(
     plugin: &Path,
     force: bool,
 ) -> Result<Checked<Upgraded>, Failure> {
-    upgrade_with(client, fsm, plugin, force, None).await
+    coracle_client::check_fsm_name(fsm).map_err(|e| Failure::usage(e.to_string()))?;
+    let digest = resolve(client, plugin).await?;
+    upgrade_with(client, fsm, digest, force, None).await
 }
 
 async fn upgrade_with(
     client: &Client,
     fsm: &str,
-    plugin: &Path,
+    digest: DigestHex,
     force: bool,
     probation: Option<Probation>,
 ) -> Result<Checked<Upgraded>, Failure> {
-    coracle_client::check_fsm_name(fsm).map_err(|e| Failure::usage(e.to_string()))?;
-    let digest = resolve(client, plugin).await?;
     let label = format!("upgrading {fsm}");
     let upgraded = match probation {
         Some(it) => progress::during(&label, client.upgrade_on_probation(fsm, digest, &it)).await?,

@@ -203,7 +203,7 @@ fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
 }
 
 /// The signatures beside a plugin's file, verified.
-fn signatures(file: &Path) -> Result<Vec<Signature>, Failure> {
+pub(super) fn signatures(file: &Path) -> Result<Vec<Signature>, Failure> {
     let path = signature::beside(file);
     let text = match coracle_node::text::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),

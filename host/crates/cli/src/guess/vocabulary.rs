@@ -104,7 +104,6 @@ pub(super) const HINTS: Table = &[
             "run",
             "install",
             "update",
-            "fsm deploy",
             "fsm run",
             "fsm start",
         ],

@@ -1,0 +1,182 @@
+//! `coracle fsm deploy`: creates an fsm, or changes only what differs from the command line.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use clap::Args;
+use coracle_client::{Client, Code, CreateFsm, CreateOptions, FsmInfo, FsmState, check_fsm_name};
+use coracle_contract::Limits;
+use coracle_node::config::new_fsm_limits;
+use serde_json::json;
+
+use super::{Properties, resolve, unchanged, upgrade_with, with_warnings};
+use crate::failure::Exit;
+use crate::restore::awaiting;
+use crate::{Failure, Global, console, progress};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints `created`, `updated` or `unchanged`. Running it again changes nothing and keeps the previous
+version for a rollback, even if the plugin was rebuilt from the same source.
+
+Limits and replicas that you do not name keep their values. The settings of an existing fsm cannot
+change: if --config differs from them, nothing changes and the exit code is 6.
+
+Example:
+  coracle fsm deploy jobs queue.wasm --config retries=3 --limit memory_bytes=67108864")]
+pub(crate) struct Deploy {
+    /// The fsm
+    name: String,
+    /// The plugin: a file, or the digest or name of a plugin that the cluster has
+    plugin: PathBuf,
+    #[command(flatten)]
+    properties: Properties,
+}
+
+impl Deploy {
+    pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let name = &self.name;
+        check_fsm_name(name).map_err(|error| Failure::usage(error.to_string()))?;
+        let spec = self.properties.spec()?;
+        Limits::default()
+            .with(&spec.limits)
+            .map_err(|unknown| Failure::usage(unknown.to_string()))?;
+        let result = match client.exact().get_fsm(name).await {
+            Ok(current) if awaiting::is_awaiting(&current) => {
+                let text = format!("fsm {name} is waiting for a restore; finish the restore first");
+                return Err(Failure::new(Exit::Conflict, text));
+            }
+            Ok(current) => {
+                let client = global.replica_client(name).await?;
+                match self.update(&client, &current.into_known(), &spec).await? {
+                    true => "updated",
+                    false => "unchanged",
+                }
+            }
+            Err(error) if error.code() == Some(Code::NotFound) => {
+                self.create(client, spec).await?;
+                "created"
+            }
+            Err(error) => return Err(error.into()),
+        };
+        if global.json() {
+            return console::json(&json!({ "name": name, "result": result }));
+        }
+        console::value(result, &format!("fsm {name} is {result}"))
+    }
+
+    async fn create(&self, client: &Client, mut spec: CreateFsm) -> Result<(), Failure> {
+        spec.plugin = resolve(client, &self.plugin).await?;
+        let mut options = CreateOptions::default();
+        options.replicas = self.properties.replicas;
+        let created = client.create_fsm_with(&self.name, &spec, options);
+        progress::during(&format!("creating fsm {}", self.name), created).await?;
+        Ok(())
+    }
+
+    /// Returns whether anything has changed.
+    async fn update(
+        &self,
+        client: &Client,
+        current: &FsmInfo,
+        spec: &CreateFsm,
+    ) -> Result<bool, Failure> {
+        let name = &self.name;
+        check_settings(current, &spec.config)?;
+        let running = unchanged::running_plugin(client, current).await;
+        let plugin = unchanged::resolve_against(client, &self.plugin, Some(running)).await?;
+        report_kept_limits(current, &spec.limits);
+        let (raised, lowered) = (spec.limits.clone().into_iter())
+            .filter(|(limit, value)| current.limits.get(limit) != Some(value))
+            .partition(|(limit, value)| current.limits.get(limit) < Some(value));
+        // The new plugin may need the raised limits, and the old plugin may not fit within the lowered limits.
+        let mut has_changed = self.set_limits(client, raised).await?;
+        // If the node and the history disagree, upgrade: repeating an upgrade keeps the rollback option.
+        if plugin != running || plugin != current.plugin {
+            let upgrade = upgrade_with(client, name, plugin, false, None);
+            with_warnings(client, name, Some(current.plugin), upgrade).await?;
+            console::say(&format!("{name} runs the new plugin {plugin}"));
+            has_changed = true;
+        }
+        has_changed |= self.set_limits(client, lowered).await?;
+        has_changed |= self.set_replicas(client).await?;
+        if !has_changed && !matches!(current.state, FsmState::Running | FsmState::Elsewhere) {
+            let text = format!(
+                "fsm {name} needs no change, but its state is `{}`",
+                current.state
+            );
+            return Err(Failure::new(Exit::Unavailable, text).hint("see `coracle status`"));
+        }
+        Ok(has_changed)
+    }
+
+    async fn set_limits(
+        &self,
+        client: &Client,
+        limits: BTreeMap<String, u64>,
+    ) -> Result<bool, Failure> {
+        if limits.is_empty() {
+            return Ok(false);
+        }
+        let (name, listed) = (&self.name, list_limits(limits.iter()));
+        let label = format!("changing the limits of {name}");
+        progress::during(&label, client.set_limits(name, limits)).await?;
+        console::say(&format!("{name} now has {listed}"));
+        Ok(true)
+    }
+
+    async fn set_replicas(&self, client: &Client) -> Result<bool, Failure> {
+        let name = &self.name;
+        if let Some(count) = self.properties.replicas
+            && client.replicas(name).await?.replicas != Some(count)
+        {
+            client.set_replicas(name, count).await?;
+            console::say(&format!(
+                "the number of replicas of {name} is set to {count}; they move in the background"
+            ));
+            return Ok(true);
+        }
+        Ok(false)
+    }
+}
+
+/// The error names only keys, because values may be secrets.
+fn check_settings(current: &FsmInfo, wanted: &BTreeMap<String, String>) -> Result<(), Failure> {
+    let mut keys = BTreeSet::from_iter(current.config.keys().chain(wanted.keys()).cloned());
+    keys.retain(|key| current.config.get(key) != wanted.get(key));
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let (name, keys) = (&current.name, Vec::from_iter(keys).join(", "));
+    let text = format!(
+        "the settings of fsm {name} cannot change, and --config differs in: {keys}; nothing has changed"
+    );
+    Err(Failure::new(Exit::Conflict, text).hint(&format!(
+        "give the settings that `coracle fsm show {name}` lists, or copy the fsm with `coracle fsm create NEW \
+         --from-snapshot FILE --config KEY=VALUE`"
+    )))
+}
+
+/// Removing `--limit` from a script does not reset that limit, which must not go unnoticed.
+fn report_kept_limits(current: &FsmInfo, wanted: &BTreeMap<String, u64>) {
+    let defaults = Vec::from_iter(
+        Limits::default()
+            .by_name()
+            .chain(new_fsm_limits().by_name()),
+    );
+    let kept = current.limits.iter().filter(|(limit, value)| {
+        !wanted.contains_key(*limit) && !defaults.contains(&(limit.as_str(), **value))
+    });
+    let kept = list_limits(kept);
+    if !kept.is_empty() {
+        console::say(&format!(
+            "note: {} keeps limits that no --limit names: {kept}",
+            current.name
+        ));
+    }
+}
+
+fn list_limits<'a>(limits: impl Iterator<Item = (&'a String, &'a u64)>) -> String {
+    let pairs = limits.map(|(limit, value)| format!("{}={value}", Limits::public_name(limit)));
+    Vec::from_iter(pairs).join(" ")
+}

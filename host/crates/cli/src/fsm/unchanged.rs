@@ -1,0 +1,76 @@
+//! Recognises a rebuild of the plugin that an fsm already runs. Upgrading to such a file would replace the version that
+//! is kept for a rollback with a copy of the current version.
+
+use std::path::Path;
+
+use coracle_client::{Client, DigestHex, FsmInfo};
+use coracle_driver::directory::Signer;
+use coracle_plugin_build::SourceDigest;
+
+use super::resolve;
+use crate::{Failure, console, plugin};
+
+/// A node without a current replica learns of an upgrade or a rollback late. The history has the change at once.
+pub(super) async fn running_plugin(client: &Client, fsm: &FsmInfo) -> DigestHex {
+    let history = client.stale_history(&fsm.name).await.ok();
+    let latest = history.and_then(|history| history.changes.last()?.to.digest.parse().ok());
+    latest.unwrap_or(fsm.plugin)
+}
+
+/// Returns `running` if `given` is a file that was built from the same source. Otherwise resolves `given` as usual.
+pub(super) async fn resolve_against(
+    client: &Client,
+    given: &Path,
+    running: Option<DigestHex>,
+) -> Result<DigestHex, Failure> {
+    // A pipe can be read only once, so it is left to the upload.
+    if let Some(running) = running
+        && given.is_file()
+        && is_rebuild(client, given, running).await?
+        && !has_new_signer(client, given, running).await?
+    {
+        console::say(&format!(
+            "{} was built from the same source as the running plugin, which is kept",
+            given.display()
+        ));
+        return Ok(running);
+    }
+    resolve(client, given).await
+}
+
+async fn is_rebuild(client: &Client, file: &Path, running: DigestHex) -> Result<bool, Failure> {
+    let bytes = plugin::read(file)?;
+    let source = SourceDigest::of(&bytes);
+    if source.is_none() || plugin::digest(&bytes).0 == running.0 {
+        return Ok(false);
+    }
+    match client.plugin_file(running).await.map_err(Failure::from) {
+        Ok(running) => Ok(SourceDigest::of(&running) == source),
+        Err(failure) if failure.is_outage() => Err(failure),
+        // A tenant may replace a shared plugin, although it may not download that plugin.
+        Err(failure) => {
+            console::say(&format!(
+                "warning: {} counts as a new version, because the running plugin cannot be read: {}",
+                file.display(),
+                failure.message()
+            ));
+            Ok(false)
+        }
+    }
+}
+
+/// A signature covers exact bytes, so it cannot be transferred to the running plugin.
+async fn has_new_signer(client: &Client, file: &Path, running: DigestHex) -> Result<bool, Failure> {
+    let signatures = plugin::signatures(file)?;
+    if signatures.is_empty() {
+        return Ok(false);
+    }
+    let mut plugins = client.list_plugins().await?.plugins.into_iter();
+    let known = plugins
+        .find(|plugin| plugin.digest == running)
+        .map(|plugin| plugin.signers)
+        .unwrap_or_default();
+    Ok(signatures
+        .iter()
+        .any(|signature| !known.contains(&Signer(signature.signer).to_string())))
+}
