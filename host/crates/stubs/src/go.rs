@@ -84,7 +84,7 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
         .replace("$class", &writer.class);
     let mut parts = vec![head.replace("$fsm", &quoted(&model.fsm))];
     for (record, name) in model.records.iter().zip(&writer.records) {
-        parts.extend(name.as_ref().map(|it| writer.structure(it, &record.fields)));
+        parts.extend(name.as_ref().map(|name| writer.record(name, record)));
     }
     let mut members = Scope::new(MEMBERS);
     let names = members.take_all(model.methods.iter().map(|it| pascal(&it.name)));
@@ -147,7 +147,7 @@ fn has_tags(record: &Record) -> bool {
 
 impl Writer<'_> {
     fn imports(&self) -> String {
-        let mut all = BTreeSet::from(["context", "encoding/json", "fmt", "slices", "strings"]);
+        let mut all = BTreeSet::from(["context", "fmt", "slices", "strings"]);
         all.extend(native::IMPORTS.into_iter().filter(|_| self.model.is_native));
         all.extend(self.has_big.get().then_some("math/big"));
         let all = joined(all.into_iter().map(|it| format!("\t\"{it}\"\n")), "");
@@ -187,6 +187,17 @@ impl Writer<'_> {
                 Some(value) => format!("*{}", inner(value).trim_start_matches('*')),
                 None => "any".into(),
             },
+        }
+    }
+
+    /// `go vet` reports an unkeyed literal. A field that made the compiler refuse one would break existing programs.
+    fn record(&self, name: &str, record: &Record) -> String {
+        let structure = self.structure(name, &record.fields);
+        match record.first_moved {
+            Some(_) => format!(
+                "// {name} has its fields in a different order than the machine. Use keyed literals.\n{structure}"
+            ),
+            None => structure,
         }
     }
 
@@ -297,7 +308,7 @@ fn tuple(length: usize) -> String {
     let types = each(&|at| format!("T{at}"), ", ");
     format!(
         "// {name} is a list of fixed length.\ntype {name}[{types} any] struct {{\n{}}}\n\n\
-         func (t {name}[{types}]) MarshalJSON() ([]byte, error) {{\n\treturn json.Marshal([]any{{{}}})\n}}\n\n\
+         func (t {name}[{types}]) MarshalJSON() ([]byte, error) {{\n\treturn coracle.Marshal([]any{{{}}})\n}}\n\n\
          func (t *{name}[{types}]) UnmarshalJSON(data []byte) error {{\n\treturn coracle.Unmarshal(data, &[]any{{{}}})\n}}\n",
         each(&|at| format!("\tV{at:<width$} T{at}\n"), ""),
         each(&|at| format!("t.V{at}"), ", "),

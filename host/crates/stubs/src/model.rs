@@ -52,8 +52,10 @@ pub(crate) struct Field {
 pub(crate) struct Record {
     /// An identifier, which others may have too.
     pub(crate) name: String,
-    /// The required ones first.
+    /// The required fields first, and each group in alphabetical order. Existing programs rely on these positions.
     pub(crate) fields: Vec<Field>,
+    /// The position of the first field that the machine declares at another position.
+    pub(crate) first_moved: Option<usize>,
     formats: BTreeSet<Format>,
 }
 
@@ -107,6 +109,19 @@ impl Shape {
         let lists = count(|it| matches!(it, Self::List(_) | Self::Tuple(_)));
         let maps = count(|it| matches!(it, Self::Map(_) | Self::Keyed(..)));
         lists > 1 || maps > 0 && maps + count(|it| matches!(it, Self::Record(_))) > 1
+    }
+
+    /// Whether the JSON of a float, which may be an integer or a string such as `"NaN"`, could also be of this shape.
+    pub(crate) fn overlaps_floats(&self) -> bool {
+        matches!(
+            self,
+            Self::Integer { .. }
+                | Self::Integers(_)
+                | Self::Text
+                | Self::Words(_)
+                | Self::Enum(_)
+                | Self::Native(_)
+        )
     }
 
     fn union(all: impl Iterator<Item = Self>) -> Self {
@@ -238,6 +253,26 @@ impl Model {
         }
     }
 
+    /// Whether a shape contains, at any depth, a float that cannot be mistaken for another alternative of a union.
+    pub(crate) fn has_floats(&self, shape: &Shape) -> bool {
+        match shape {
+            Shape::Number => true,
+            Shape::List(inner) | Shape::Map(inner) | Shape::Keyed(_, inner) => {
+                self.has_floats(inner)
+            }
+            Shape::Tuple(items) => items.iter().any(|item| self.has_floats(item)),
+            Shape::Union(each) if !shape.is_ambiguous() => each.iter().any(|option| match option {
+                Shape::Number => !each.iter().any(Shape::overlaps_floats),
+                _ => self.has_floats(option),
+            }),
+            Shape::Record(at) => self.records[*at]
+                .fields
+                .iter()
+                .any(|field| self.has_floats(&field.shape)),
+            _ => false,
+        }
+    }
+
     /// `place` names a record that has no title.
     fn shape(&mut self, of: &Type, place: &str, depth: usize) -> Shape {
         if let Some(format) = Format::of(of).filter(|_| self.is_native && of.any_of.is_empty()) {
@@ -315,14 +350,21 @@ impl Model {
             .iter()
             .flat_map(|it| self.formats(&it.shape))
             .collect();
+        let mut pairs = fields.iter().zip(of.declared_order());
+        let first_moved = pairs.position(|(field, declared)| field.name != declared);
         let place = self.places.entry((of.title.clone(), fields.clone()));
-        Shape::Record(*place.or_insert_with(|| {
+        let at = *place.or_insert_with(|| {
             self.records.push(Record {
                 name,
                 fields,
+                first_moved,
                 formats,
             });
             self.records.len() - 1
-        }))
+        });
+        // Declarations that differ only in their order share one record.
+        let record = &mut self.records[at];
+        record.first_moved = record.first_moved.into_iter().chain(first_moved).min();
+        Shape::Record(at)
     }
 }

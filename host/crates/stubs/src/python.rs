@@ -18,6 +18,9 @@ const RESERVED: &str = "False None True and as assert async await break class co
 /// Names of types that a method, a field or a parameter may hide.
 const BUILTINS: [&str; 7] = ["bool", "bytes", "dict", "float", "int", "list", "str"];
 
+/// Makes the following fields keyword-only for type checkers, while existing positional calls keep working.
+const KEYWORD_ONLY: &str = "    if _typing.TYPE_CHECKING:\n        _: _dataclasses.KW_ONLY\n";
+
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
 
 /// The option of a query or command that gives way to a parameter of its name, which programs pass already.
@@ -99,6 +102,13 @@ pub(crate) fn write(model: &Model) -> String {
         model.origin("python"),
         include_str!("python/head.txt").replace("$imports", imports),
     )];
+    if model
+        .records
+        .iter()
+        .any(|record| record.first_moved.is_some())
+    {
+        parts.push(include_str!("python/order.txt").to_owned());
+    }
     parts.extend(writer.enums());
     let records = model.records.iter().zip(&writer.records);
     parts.extend(records.map(|(record, name)| writer.record(record, name, &file)));
@@ -159,7 +169,9 @@ impl Writer<'_> {
     fn reader(&self, shape: &Shape) -> Option<String> {
         match shape {
             Shape::Enum(at) => Some(format!("_member({})", self.enums[*at].as_ref()?)),
-            Shape::Native(format) => native::reader(*format).map(str::to_owned),
+            Shape::Native(format) => native::strict_reader(*format),
+            Shape::Number if self.model.is_native => Some("_float".into()),
+            Shape::Number => Some("_large_float".into()),
             Shape::Keyed(key, value) => Some(format!(
                 "_keyed({}, {})",
                 self.some_reader(key),
@@ -172,7 +184,10 @@ impl Writer<'_> {
                 Some(format!("_tuple({})", joined(readers, ", ")))
             }
             Shape::Record(at) => Some(format!("{}._read", self.records[*at])),
-            Shape::Union(each) if !shape.is_ambiguous() => self.union_reader(each),
+            Shape::Union(each) if !shape.is_ambiguous() => match shape.nullable() {
+                Some(leaf @ (Shape::Native(_) | Shape::Number)) => self.reader(leaf),
+                _ => self.union_reader(each),
+            },
             _ => None,
         }
     }
@@ -202,12 +217,16 @@ impl Writer<'_> {
         // The readers of these leave other values alone.
         let (leaves, others): (Vec<_>, Vec<_>) = each
             .iter()
-            .partition(|it| matches!(it, Shape::Enum(_) | Shape::Native(_)));
+            .partition(|it| matches!(it, Shape::Enum(_) | Shape::Native(_) | Shape::Number));
         let mut cases: Vec<_> = others.into_iter().filter_map(case).collect();
         cases.sort();
         let cases = joined(cases.into_iter().map(|(_, case)| case), ", ");
         let mut readers = Vec::from_iter((!cases.is_empty()).then(|| format!("_union({cases})")));
-        readers.extend(leaves.into_iter().filter_map(|it| self.reader(it)));
+        readers.extend(leaves.into_iter().filter_map(|leaf| match leaf {
+            Shape::Native(format) => native::reader(*format).map(str::to_owned),
+            Shape::Number if each.iter().any(Shape::overlaps_floats) => None,
+            _ => self.reader(leaf),
+        }));
         match readers.len() {
             0 | 1 => readers.pop(),
             _ => Some(format!("_in_turn({})", readers.join(", "))),
@@ -233,7 +252,7 @@ impl Writer<'_> {
         };
         (
             format!("{name}: {annotation}{rest}"),
-            format!("{key}: {}", self.spelled(&field.shape, value)),
+            format!("{key}: {}", self.spelled(field, value)),
         )
     }
 
@@ -241,19 +260,31 @@ impl Writer<'_> {
         let wishes = record.fields.iter().map(|it| snake(&it.name));
         let names = file.inner("mro staticmethod").take_all(wishes);
         let (mut fields, mut read, mut sent) = (String::new(), Vec::new(), Vec::new());
-        for (field, name) in record.fields.iter().zip(&names) {
+        for (at, (field, name)) in record.fields.iter().zip(&names).enumerate() {
+            if record.first_moved == Some(at) {
+                fields += KEYWORD_ONLY;
+            }
             let (declared, value) = self.declared(field, name, "self.");
             fields += &format!("    {declared}\n");
             sent.push(value);
             let key = quoted(&field.name);
-            let value = self.read(&field.shape, &format!("it[{key}]"));
+            let value = match self.reader(&field.shape) {
+                Some(reader) if !self.model.formats(&field.shape).is_empty() => {
+                    format!("_named({key}, {reader})(it[{key}])")
+                }
+                _ => self.read(&field.shape, &format!("it[{key}]")),
+            };
             read.push(match field.optional {
-                true => format!("{value} if {key} in it else None"),
-                false => value,
+                true => format!("{name}={value} if {key} in it else None"),
+                false => format!("{name}={value}"),
             });
         }
+        let decorator = match record.first_moved {
+            Some(at) => format!("@_warn_if_positional({at})\n"),
+            None => String::new(),
+        };
         format!(
-            "@dataclass(frozen=True)\nclass {class}:\n{fields}\n    \
+            "{decorator}@dataclass(frozen=True)\nclass {class}:\n{fields}\n    \
              @staticmethod\n    def _read(it: Any) -> {class}:\n        return {class}({})\n\n    \
              def _json(self) -> Any:\n        return _json({{{}}})\n",
             read.join(", "),
@@ -292,7 +323,7 @@ impl Writer<'_> {
             let (topic, watch) = (quoted(topic), format!("{}Watch", habit.prefix));
             parts.push(format!(
                 "    def {name}(self, rest: {text} = \"\", *, after: {text} | None = None, \
-                 index: {int} | None = None, patience: {float} = 60.0) -> {watch}[{}]:\n{}        \
+                 index: {int} | None = None, patience: {float} = _NO_LIMIT) -> {watch}[{}]:\n{}        \
                  return {watch}(self._fsm.watch({topic} + rest, after=after, index=index, patience=patience), {topic}, {})\n",
                 self.annotation(shape),
                 docstring(&format!("The events whose topics begin with {topic} and `rest`.")),

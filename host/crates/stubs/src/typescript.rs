@@ -111,7 +111,9 @@ impl Writer<'_> {
             }
             Shape::Tuple(items) => format!("[{}]", all(items, ", ")),
             Shape::Record(at) => self.records[*at].clone(),
-            Shape::Union(_) if shape.is_ambiguous() && self.converts(shape) => "unknown".into(),
+            Shape::Union(_) if shape.is_ambiguous() && self.has_native_form(shape) => {
+                "unknown".into()
+            }
             Shape::Union(each) => all(each, " | "),
         }
     }

@@ -175,3 +175,11 @@ fn a_parameter_keeps_its_name_beside_the_idempotency_key() {
         &[r#"{"idempotency_key": idempotency_key}), wait=wait, idempotency_key=idempotency_key_)"#],
     );
 }
+
+#[test]
+fn no_python_watch_has_a_limit_by_default() {
+    let source = coracle_stubs::python("shop", &shop());
+    has(&source, &["_NO_LIMIT = float(\"inf\")"]);
+    let unlimited = source.matches("patience: builtins.float = _NO_LIMIT)");
+    assert_eq!(unlimited.count(), source.matches("._fsm.watch(").count());
+}

@@ -9,7 +9,7 @@ use crate::text::{joined, one_line, quoted, scalar};
 /// What the file declares besides.
 pub(super) const RESERVED: &str = "AnyEvent Events MapOf OtherEvent";
 
-pub(super) const IMPORTS: [&str; 4] = ["bytes", "encoding/base64", "math", "time"];
+pub(super) const IMPORTS: [&str; 5] = ["bytes", "encoding/base64", "encoding/json", "math", "time"];
 
 /// None where `encoding/json` has the format.
 fn leaf(format: Format) -> Option<String> {

@@ -1,7 +1,7 @@
 //! What Python gains with native types: enums, a class for each topic, and the names of the conversions in `native.txt`.
 
 use super::Writer;
-use crate::model::Shape;
+use crate::model::Field;
 use crate::names::{Scope, constant, pascal};
 use crate::native::Format;
 use crate::text::{joined, quoted, scalar};
@@ -11,7 +11,7 @@ pub(super) const RESERVED: &str =
     "AnyEvent ArithmeticError AsyncEvents Events LookupError OSError OtherEvent ValueError";
 
 /// Under other names, because fields are often called `date` or `uuid`.
-pub(super) const IMPORTS: &str = "import base64 as _base64\nimport datetime as _datetime\nimport decimal as _decimal\n\
+pub(super) const IMPORTS: &str = "import base64 as _base64\nimport datetime as _datetime\n\
     import enum as _enum\nimport re as _re\nimport uuid as _uuid\nimport zoneinfo as _zoneinfo\n";
 
 pub(super) fn annotation(format: Format) -> &'static str {
@@ -42,6 +42,15 @@ pub(super) fn reader(format: Format) -> Option<&'static str> {
     })
 }
 
+/// Like [`reader`], for a value that cannot be of another type. A value that is out of range is then an error.
+pub(super) fn strict_reader(format: Format) -> Option<String> {
+    let reader = reader(format)?;
+    Some(match annotation(format).starts_with("_datetime.") {
+        true => format!("_in_range({reader})"),
+        false => reader.to_owned(),
+    })
+}
+
 /// None where `_json` writes the format by itself.
 fn writer(format: Format) -> Option<String> {
     Some(match format {
@@ -56,14 +65,20 @@ fn writer(format: Format) -> Option<String> {
 
 impl Writer<'_> {
     /// An expression for this value, in which `_json` finds nothing that it would write in another format.
-    pub(super) fn spelled(&self, shape: &Shape, value: String) -> String {
+    pub(super) fn spelled(&self, field: &Field, value: String) -> String {
         let writers = joined(
-            self.model.formats(shape).into_iter().filter_map(writer),
+            self.model
+                .formats(&field.shape)
+                .into_iter()
+                .filter_map(writer),
             ", ",
         );
         match writers.is_empty() {
             true => value,
-            false => format!("_spelled({value}, _in_turn({writers}))"),
+            false => format!(
+                "_spelled({value}, _named({}, _in_turn({writers})))",
+                quoted(&field.name)
+            ),
         }
     }
 

@@ -112,8 +112,12 @@ impl Writer<'_> {
         )
     }
 
+    fn converts(&self, shape: &Shape) -> bool {
+        self.has_native_form(shape) || self.model.is_native && self.model.has_floats(shape)
+    }
+
     /// Whether JSON has a part of it in another form.
-    pub(super) fn converts(&self, shape: &Shape) -> bool {
+    pub(super) fn has_native_form(&self, shape: &Shape) -> bool {
         self.model
             .formats(shape)
             .into_iter()
@@ -125,6 +129,7 @@ impl Writer<'_> {
         match shape {
             _ if !self.converts(shape) || shape.is_ambiguous() => None,
             Shape::Native(format) => leaf(*format).map(str::to_owned),
+            Shape::Number => Some("_as.float".into()),
             Shape::List(item) => Some(format!("_as.list({})", self.form(item)?)),
             Shape::Map(value) | Shape::Keyed(_, value) => {
                 Some(format!("_as.map({})", self.form(value)?))
@@ -159,6 +164,9 @@ impl Writer<'_> {
     fn union_form(&self, each: &[Shape]) -> String {
         let (mut records, mut forms) = (Vec::new(), Vec::new());
         for shape in each {
+            if *shape == Shape::Number && each.iter().any(Shape::overlaps_floats) {
+                continue;
+            }
             let Shape::Record(at) = shape else {
                 forms.extend(self.form(shape));
                 continue;
