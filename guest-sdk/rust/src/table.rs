@@ -31,8 +31,9 @@ use open::Open;
 
 /// An ordered map on disk. It must be a field of the struct in [`methods!`](crate::methods!).
 ///
-/// A key is a string, an integer, a `bool`, a `Vec<u8>`, a type that serde writes as one of these, or a tuple of them. The
-/// field takes `#[index(a, b)]`, `#[unique(a, b)]` and `#[version(2, migrate)]`.
+/// A key is a string, an integer, a `bool`, a `Vec<u8>`, a time, a type that serde writes as one of these (such as a
+/// UUID, a date or an enum without data), or a tuple of them. The field takes `#[index(a, b)]`, `#[unique(a, b)]` and
+/// `#[version(2, migrate)]`.
 ///
 /// A key or row that is too long, a duplicate in a unique index and a read of an index that is not ready refuse the call
 /// when the method returns. A row that cannot be read causes a panic.

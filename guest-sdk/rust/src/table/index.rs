@@ -36,7 +36,7 @@ pub(super) fn parsed(json: &[u8]) -> Result<Value, String> {
 
 pub(super) fn holds_time(open: &Open, field: &str) -> bool {
     let shape = &open.declared.row["properties"][field];
-    shape["format"] == "date-time" || shape["anyOf"][0]["format"] == "date-time"
+    instant::is_instant(shape) || instant::is_instant(&shape["anyOf"][0])
 }
 
 impl Index {
@@ -86,23 +86,15 @@ impl Index {
         self.entry(open, &row.key, &parsed(&table.renewed(row)?)?)
     }
 
-    /// Encodes the parts of an entry or a bound, of which the first is for the field number `from`.
-    pub(super) fn encode(
-        &self,
-        open: &Open,
-        parts: &[Value],
-        from: usize,
-    ) -> Result<Vec<u8>, String> {
+    /// Encodes the values of the first fields, for an entry or a bound.
+    pub(super) fn encode(&self, open: &Open, parts: &[Value]) -> Result<Vec<u8>, String> {
         if open.entry.borrow().indexes[&self.name].sdk != SDK_WITH_INSTANTS {
             return key::encode(parts);
         }
         let mut parts = parts.to_vec();
-        for (part, field) in parts.iter_mut().zip(self.fields.iter().skip(from)) {
-            if let Value::Text(text) = part
-                && holds_time(open, field)
-                && let Some(spelled) = instant::spelled(text)
-            {
-                *text = spelled;
+        for (part, field) in parts.iter_mut().zip(&self.fields) {
+            if holds_time(open, field) {
+                instant::normalize(part);
             }
         }
         key::encode(&parts)
@@ -121,7 +113,7 @@ impl Index {
             part => Ok(part.cloned().unwrap_or_default()),
         };
         let parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
-        let values = self.encode(open, &parts, 0).map_err(named)?;
+        let values = self.encode(open, &parts).map_err(named)?;
         Ok(IndexEntry {
             key: key::limited([&values, key].concat()).map_err(named)?,
             claim: (self.is_unique && !parts.contains(&Value::Null)).then_some(values),

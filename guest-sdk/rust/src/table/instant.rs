@@ -1,11 +1,14 @@
-//! Spells a time for an index, so that it is the same in all zones and sorts in its order.
+//! Spells a time for a key or an index, so that it is the same in all zones and sorts in its order.
+
+use crate::Value;
+use crate::methods::Shape;
 
 const DAY_MINUTES: i64 = 24 * 60;
 /// More years than any time has. Added to a negative one, it keeps their order.
 const YEARS_BACK: i64 = 1_000_000_000_000;
 
 /// The time in UTC with nine decimals. None unless the text is in RFC 3339, with any year.
-pub(super) fn spelled(text: &str) -> Option<String> {
+fn spelled(text: &str) -> Option<String> {
     let (date, time) = text.split_once('T')?;
     let (date, day) = date.rsplit_once('-')?;
     let (year, month) = date.rsplit_once('-')?;
@@ -34,16 +37,75 @@ pub(super) fn spelled(text: &str) -> Option<String> {
         _ => (year, month + 1, 1),
     };
     let minute = minute.rem_euclid(DAY_MINUTES);
-    let (hour, minute) = (minute / 60, minute % 60);
+    let clock = [minute / 60, minute % 60, second];
+    Some(formatted([year, month, day], clock, fraction))
+}
+
+fn formatted(
+    [year, month, day]: [i64; 3],
+    [hour, minute, second]: [i64; 3],
+    fraction: &str,
+) -> String {
     // A minus sorts before all digits, and a colon behind them.
     let year = match year {
         ..0 => format!("-{:012}", YEARS_BACK + year),
         0..=9999 => format!("{year:04}"),
         _ => format!(":{year:012}"),
     };
-    Some(format!(
-        "{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction:0<9}Z"
-    ))
+    format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction:0<9}Z")
+}
+
+/// Converts a stored time to ISO 8601 if its year is outside 0 to 9999. Other stored times are in that format already.
+pub(super) fn with_signed_year(stored: &str) -> Option<String> {
+    let (year, rest) = stored.strip_prefix(['-', ':'])?.split_once('-')?;
+    let bias = if stored.starts_with('-') {
+        YEARS_BACK
+    } else {
+        0
+    };
+    Some(format!("{:+05}-{rest}", year.parse::<i64>().ok()? - bias))
+}
+
+/// Whether the type is `std::time::SystemTime`, which serde writes as a record.
+pub(super) fn is_system_time(shape: &Shape) -> bool {
+    shape["title"] == "SystemTime" && shape["properties"]["secs_since_epoch"].is_object()
+}
+
+pub(super) fn is_instant(shape: &Shape) -> bool {
+    shape["format"] == "date-time" || is_system_time(shape)
+}
+
+/// The stored text of a `SystemTime`, or none for any other value.
+pub(super) fn of_system_time(time: &Value) -> Option<String> {
+    /// The calendar repeats after 400 years.
+    const CYCLE_DAYS: i64 = 146_097;
+
+    let field = |name| match time.get(name)? {
+        Value::Int(number @ 0..) => i64::try_from(*number).ok(),
+        _ => None,
+    };
+    let (seconds, nanos) = (field("secs_since_epoch")?, field("nanos_since_epoch")?);
+    let days = seconds / 60 / DAY_MINUTES;
+    let (mut year, mut month, mut day) = (1970 + days / CYCLE_DAYS * 400, 1, days % CYCLE_DAYS + 1);
+    let days_in_year = |year| 365 + i64::from(days_in(year, 2) == 29);
+    while day > days_in_year(year) {
+        (year, day) = (year + 1, day - days_in_year(year));
+    }
+    while day > days_in(year, month) {
+        (month, day) = (month + 1, day - days_in(year, month));
+    }
+    let clock = [seconds / 3600 % 24, seconds / 60 % 60, seconds % 60];
+    // The JSON reader could not convert a later year back to a `SystemTime`.
+    (year <= 9999).then(|| formatted([year, month, day], clock, &format!("{nanos:09}")))
+}
+
+/// Replaces a time in RFC 3339 by its stored text. Other values, such as the bound `"2026-01"`, stay as they are.
+pub(super) fn normalize(part: &mut Value) {
+    if let Value::Text(text) = part
+        && let Some(stored) = spelled(text)
+    {
+        *text = stored;
+    }
 }
 
 fn two_digits(text: &str) -> Option<i64> {

@@ -3,6 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::instant;
 use crate::json::{Dialect, Reader, Writer};
 use crate::methods::Shape;
 use crate::store::MAX_KEY_BYTES;
@@ -15,6 +16,8 @@ const NEGATIVE: u8 = 4;
 const NATURAL: u8 = 5;
 const BYTES: u8 = 6;
 const STRING: u8 = 7;
+/// Ends a string or bytes.
+const END: [u8; 2] = [0, 1];
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -23,10 +26,19 @@ pub(super) enum Kind {
     Integer,
     Boolean,
     Bytes,
+    /// A time, stored as a string that sorts chronologically.
+    Instant,
 }
 
 impl Kind {
     pub(super) fn of(shape: &Shape) -> Option<Self> {
+        if instant::is_instant(shape) {
+            return Some(Self::Instant);
+        }
+        // The `Date` of the crate `time` does not tell serde that it is a string.
+        if shape["format"] == "date" {
+            return Some(Self::String);
+        }
         match shape["type"].as_str()? {
             "string" => Some(Self::String),
             "integer" => Some(Self::Integer),
@@ -38,11 +50,11 @@ impl Kind {
     fn takes(self, part: &Value) -> bool {
         matches!(
             (self, part),
-            (Self::String, Value::Text(_))
+            (Self::String | Self::Instant, Value::Text(_))
                 | (Self::Integer, Value::Int(_))
                 | (Self::Boolean, Value::Bool(_))
                 | (Self::Bytes, Value::List(_))
-        )
+        ) || (self == Self::Instant && instant::of_system_time(part).is_some())
     }
 }
 
@@ -81,31 +93,67 @@ impl Wanted {
 pub(super) struct Keys {
     pub(super) kinds: Vec<Kind>,
     is_tuple: bool,
+    is_enum: bool,
 }
 
 impl Keys {
-    pub(super) fn of(shape: &Shape) -> Option<Self> {
+    /// `stored` are the kinds of an existing table. Release 0.3.0 stored a time as the string that serde writes, and
+    /// its tables keep that encoding.
+    pub(super) fn of(shape: &Shape, stored: &[Kind]) -> Option<Self> {
         let items = shape["prefixItems"].as_array().filter(|it| !it.is_empty());
         let parts = items.map_or(std::slice::from_ref(shape), Vec::as_slice);
+        let kind = |(at, part): (usize, &Shape)| match stored.get(at) {
+            Some(Kind::String) if part["type"] == "string" => Some(Kind::String),
+            _ => Kind::of(part),
+        };
         Some(Self {
-            kinds: parts.iter().map(Kind::of).collect::<Option<_>>()?,
+            kinds: parts.iter().enumerate().map(kind).collect::<Option<_>>()?,
             is_tuple: items.is_some(),
+            is_enum: shape["enum"].is_array(),
         })
     }
 
     pub(super) fn encode(&self, key: &impl Serialize) -> Result<Vec<u8>, String> {
         let bytes = match value(key) {
-            Value::List(parts) if self.is_tuple => encode(&parts),
-            part => encode(&[part]),
+            Value::List(mut parts) if self.is_tuple => self.encode_parts(&mut parts),
+            part => self.encode_parts(&mut [part]),
         };
         limited(bytes?)
     }
 
+    /// Encodes the first parts of a key.
+    pub(super) fn encode_parts(&self, parts: &mut [Value]) -> Result<Vec<u8>, String> {
+        self.instants(parts).for_each(instant::normalize);
+        encode(parts)
+    }
+
+    /// The bytes that all keys with this prefix start with. `encoded` is the prefix as whole parts.
+    pub(super) fn prefix<'e>(&self, prefix: &Value, encoded: &'e [u8]) -> &'e [u8] {
+        let is_text = matches!(prefix, Value::Text(_)) || is_bytes(prefix, Some(self.kinds[0]));
+        match encoded.strip_suffix(&END) {
+            Some(start) if is_text && !self.is_tuple && !self.is_enum => start,
+            _ => encoded,
+        }
+    }
+
     pub(super) fn decode<K: DeserializeOwned>(&self, bytes: &[u8]) -> Result<K, Error> {
-        match &decode(bytes)[..] {
+        let mut parts = decode(bytes);
+        for part in self.instants(&mut parts) {
+            if let Value::Text(text) = part
+                && let Some(signed) = instant::with_signed_year(text)
+            {
+                *text = signed;
+            }
+        }
+        match &parts[..] {
             [part] if !self.is_tuple => convert(part),
             parts => convert(&parts),
         }
+    }
+
+    fn instants<'p>(&self, parts: &'p mut [Value]) -> impl Iterator<Item = &'p mut Value> {
+        let typed = parts.iter_mut().zip(&self.kinds);
+        typed.filter_map(|(part, kind)| (*kind == Kind::Instant).then_some(part))
     }
 }
 
@@ -132,13 +180,29 @@ pub(super) fn value(key: &impl Serialize) -> Value {
     convert(key).expect("the SDK writes JSON")
 }
 
+/// Whether a list is one part of bytes, and not a tuple. Both look alike in JSON, so the expected kind decides.
+fn is_bytes(value: &Value, kind: Option<Kind>) -> bool {
+    kind == Some(Kind::Bytes)
+        && matches!(value, Value::List(items) if !matches!(items[..], [Value::List(_), ..]))
+}
+
+/// Adds the parts of nested tuples, such as the cursor `(rank, key)` of a table with tuple keys.
+fn flatten(value: &Value, kinds: &[Wanted], parts: &mut Vec<Value>) {
+    let kind = kinds.get(parts.len()).and_then(|wanted| wanted.kind);
+    match value {
+        Value::List(items) if !is_bytes(value, kind) => {
+            for item in items {
+                flatten(item, kinds, parts);
+            }
+        }
+        part => parts.push(part.clone()),
+    }
+}
+
 /// The parts of a bound, which must begin like these kinds.
-pub(super) fn parts<'v>(bound: &'v Value, kinds: &[Wanted]) -> Result<&'v [Value], String> {
-    let wants_bytes = kinds.first().is_some_and(|it| it.kind == Some(Kind::Bytes));
-    let parts = match bound {
-        Value::List(parts) if !wants_bytes || matches!(parts[..], [Value::List(_), ..]) => parts,
-        part => std::slice::from_ref(part),
-    };
+pub(super) fn parts(bound: &Value, kinds: &[Wanted]) -> Result<Vec<Value>, String> {
+    let mut parts = Vec::new();
+    flatten(bound, kinds, &mut parts);
     let fits = |(part, kind): (_, &Wanted)| kind.takes(part);
     match parts.len() <= kinds.len() && parts.iter().zip(kinds).all(fits) {
         true => Ok(parts),
@@ -159,7 +223,7 @@ pub(super) fn encode(parts: &[Value]) -> Result<Vec<u8>, String> {
 
 pub(super) fn unfit(part: &Value) -> String {
     format!(
-        "{:.80} cannot be part of a key: take a string, a boolean or an integer of 64 bits",
+        "{:.80} cannot be part of a key: take a string, a boolean, an integer of 64 bits or a time up to 9999",
         json(part)
     )
 }
@@ -178,7 +242,7 @@ fn push(part: &Value, out: &mut Vec<u8>) -> Option<()> {
         }
         Value::Text(text) => escape(STRING, text.as_bytes(), out),
         Value::List(_) => escape(BYTES, &convert::<Vec<u8>>(part).ok()?, out),
-        _ => return None,
+        _ => escape(STRING, instant::of_system_time(part)?.as_bytes(), out),
     }
     Some(())
 }
@@ -191,7 +255,7 @@ fn escape(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
             out.push(0xff);
         }
     }
-    out.extend([0, 1]);
+    out.extend(END);
 }
 
 fn unescape(rest: &mut &[u8]) -> Option<Vec<u8>> {
@@ -227,6 +291,14 @@ fn decode(mut key: &[u8]) -> Vec<Value> {
 /// Spells a key for an error.
 pub(super) fn shown(key: &[u8]) -> String {
     Vec::from_iter(decode(key).iter().map(json)).join(", ")
+}
+
+/// An upper bound for the keys that start with these bytes, which may end within a part.
+pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
+    match prefix.iter().rposition(|byte| *byte != 0xff) {
+        Some(last) => [&prefix[..last], &[prefix[last] + 1]].concat(),
+        None => above(prefix),
+    }
 }
 
 /// A bound above all keys that begin with these parts.

@@ -62,15 +62,19 @@ fn connect<'t>(
         ));
     }
     let (declared, entry) = (table.declared(), Entry::load(name)?);
-    let keys = Keys::of(&declared.key).ok_or_else(|| {
-        format!("table `{name}`: its key must be a string, an integer, a bool, a `Vec<u8>` or a tuple of these")
-    })?;
     let is_equal =
         |it: &Layout| it.version == declared.version && types::are_equal(&it.shape, &declared.row);
     let layout = match entry.layouts.iter().find(|it| is_equal(it.1)) {
         Some((number, _)) => *number,
         None => entry.layouts.keys().max().map_or(1, |last| last + 1),
     };
+    // An empty table changes its key encoding only with its layout, because the same plugin's `restore` must not write.
+    let is_new = !entry.layouts.contains_key(&layout) && store::count(name) == 0;
+    let stored = if is_new { &[][..] } else { &entry.key };
+    let keys = Keys::of(&declared.key, stored).ok_or_else(|| {
+        format!("table `{name}`: its key must be a string, an integer, a bool, a `Vec<u8>`, a UUID, a date, a time, \
+            an enum without data, or a tuple of these")
+    })?;
     Ok(table.slot().get_or_init(|| Open {
         name,
         position,
@@ -130,7 +134,7 @@ fn check_indexes(declared: &Declared) -> Result<(), String> {
             .find(|it| !types::can_index(&declared.row, it))
         {
             return Err(format!(
-                "`{field}` cannot be indexed: name a field of the rows that is a string, an integer or a bool"
+                "`{field}` cannot be indexed: name a field of the rows that is a string, an integer, a bool or a time"
             ));
         }
     }

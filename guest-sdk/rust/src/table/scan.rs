@@ -19,6 +19,8 @@ const FIRST_PAGE_ROWS: usize = 8;
 const MAX_PAGE_ROWS: usize = 1024;
 /// A scan of an index compares one of so many rows of other layouts with its entry. To compare all would double its cost.
 const CHECK_INTERVAL_ROWS: usize = 16;
+const ONE_LOOKUP: &str =
+    "a scan can use one index and one `by`: declare an index on all the fields, or use `filter`";
 
 /// Some rows of a [`Table`], fetched as they are needed. That of [`Table::iter`] is an iterator of keys and rows.
 ///
@@ -86,16 +88,22 @@ impl<T> Scan<T> {
 
     /// In the order of an index, such as `"customer,day"`.
     pub fn index(self, index: &str) -> Self {
+        let range = &self.cursor.range;
+        assert!(
+            range.values.is_none() || range.index.as_deref() == Some(index),
+            "{ONE_LOOKUP}"
+        );
         self.with(|it| it.index = Some(index.to_owned()))
     }
 
     /// Only the rows with this value, or tuple of values, in the first fields of an index.
     pub fn by(self, index: &str, values: impl Serialize) -> Self {
+        assert!(self.cursor.range.values.is_none(), "{ONE_LOOKUP}");
         self.index(index)
             .with(|it| it.values = Some(key::value(&values)))
     }
 
-    /// Only the keys that begin with these whole parts.
+    /// Only the string or bytes keys that start with this prefix. Tuple keys, enums and indexes match whole parts.
     pub fn prefix(self, parts: impl Serialize) -> Self {
         self.bound(Bound::Prefix, Some(parts))
     }
@@ -244,21 +252,33 @@ impl Range {
         let parts = |bound, from: usize| {
             sure(key::parts(bound, &kinds[from..]).map_err(|it| open.named(it)))
         };
-        let values = self.values.as_ref().map_or(&[][..], |it| parts(it, 0));
-        let encode = |parts: &[Value], from: usize| match index {
-            Some(index) => index.encode(open, parts, from),
-            None => key::encode(parts),
+        let values = self
+            .values
+            .as_ref()
+            .map_or(Vec::new(), |values| parts(values, 0));
+        let encode = |rest: &[Value]| -> Result<_, String> {
+            let mut all = [&values, rest].concat();
+            let Some(index) = index else {
+                return open.keys.encode_parts(&mut all);
+            };
+            let mut key = all.split_off(index.fields.len().min(all.len()));
+            Ok([index.encode(open, &all)?, open.keys.encode_parts(&mut key)?].concat())
         };
-        let base = encode(values, 0)?;
+        let base = encode(&[])?;
         let (mut start, mut end) = (base.clone(), key::above(&base));
         for (bound, value) in &self.bounds {
-            let rest = encode(parts(value, values.len()), values.len())?;
-            let at = [base.clone(), rest].concat();
+            let at = encode(&parts(value, values.len()))?;
             match bound {
                 Bound::Start => start = start.max(at),
                 Bound::After if !self.is_reversed => start = start.max(key::above(&at)),
                 Bound::After | Bound::End => end = end.min(at),
-                Bound::Prefix => (end, start) = (end.min(key::above(&at)), start.max(at)),
+                Bound::Prefix => {
+                    let prefix = match index {
+                        Some(_) => &at,
+                        None => open.keys.prefix(value, &at),
+                    };
+                    (start, end) = (start.max(prefix.to_vec()), end.min(key::prefix_end(prefix)));
+                }
             }
         }
         let table = index.map_or_else(|| open.name.to_owned(), |it| it.table(open.name));

@@ -1,5 +1,6 @@
 //! Whether one type of rows reads all that another has written. The old type may come from any SDK.
 
+use super::instant::is_system_time;
 use crate::methods::Shape;
 
 /// Members of a type that only people and generated clients read.
@@ -49,7 +50,10 @@ fn member<'s>(shape: &'s Shape, name: &str) -> Option<&'s Shape> {
 
 /// False only if the type shows that the field is missing, or cannot be part of a key.
 pub(super) fn can_index(row: &Shape, field: &str) -> bool {
-    let is_part = |it: &Shape| !matches!(it["type"].as_str(), Some("number" | "array" | "object"));
+    let is_part = |shape: &Shape| {
+        is_system_time(shape)
+            || !matches!(shape["type"].as_str(), Some("number" | "array" | "object"))
+    };
     matches!(row["type"].as_str(), None | Some("object"))
         && member(row, field).is_some_and(|it| choices(it).into_iter().all(is_part))
 }

@@ -1,6 +1,7 @@
 //! Tables, as an author uses them.
 
 mod calls; // limits, refusals and misuse
+mod key_types; // prefixes, cursors, and times and enums as keys
 mod keys; // the bytes that all SDKs share
 mod model; // random commands beside a plain map
 mod times; // their order in an index

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::refused;
 
 /// The SDK knows that crate's type by its name.
-mod chrono {
+pub(crate) mod chrono {
     use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
     #[derive(serde::Serialize)]
-    pub(super) struct DateTime(String);
+    pub(crate) struct DateTime(String);
 
     impl Visitor<'_> for DateTime {
         type Value = Self;
