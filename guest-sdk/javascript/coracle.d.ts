@@ -1,3 +1,5 @@
+/// <reference lib="esnext.iterator" />
+
 // A machine is the class that main.js or main.ts exports by `export default`:
 //
 // - Its fields are the state: plain data, Date, BigInt, Uint8Array, Map, Set and instances of your classes, at any depth.
@@ -163,7 +165,7 @@ export interface Range<Bound> {
   end?: Bound | null;
   /** Begins behind this, in the direction of the scan. */
   after?: Bound | null;
-  /** Only the tuples that begin with these parts. */
+  /** The start of a String or Uint8Array key. For a tuple key or an index, the first whole parts. */
   prefix?: Bound | null;
   reverse?: boolean;
   limit?: number | null;
@@ -171,9 +173,14 @@ export interface Range<Bound> {
 
 /** Rows in order. They are fetched while a loop runs, and the loop may change the table. */
 export interface Rows<Key, Row, Bound> extends Iterable<[Key, Row]> {
-  scan(range?: Range<Bound>): IterableIterator<[Key, Row]>;
-  keys(range?: Range<Bound>): IterableIterator<Key>;
-  values(range?: Range<Bound>): IterableIterator<Row>;
+  /** The number of rows. The result of `by` reads its rows to count them. */
+  readonly size: number;
+  scan(range?: Range<Bound>): IteratorObject<[Key, Row], any, any>;
+  /** The same as `scan`. */
+  entries(range?: Range<Bound>): IteratorObject<[Key, Row], any, any>;
+  keys(range?: Range<Bound>): IteratorObject<Key, any, any>;
+  values(range?: Range<Bound>): IteratorObject<Row, any, any>;
+  forEach(callback: (row: Row, key: Key, rows: this) => void, thisArg?: unknown): void;
 }
 
 /** The field of an index, or its fields. */
@@ -203,7 +210,7 @@ export interface Table<Key, Row> extends Rows<Key, Row, Key extends unknown[] ? 
 
 /**
  * Declares a table, as the first value of a public field of a machine with methods. A key is String, Integer, BigInt,
- * Boolean, Uint8Array, or a `tuple` of these. A row has any type but a Standard Schema.
+ * Boolean, Uint8Array, Date, a `oneOf`, or a `tuple` of these. A row has any type but a Standard Schema.
  */
 export const Table: new <K, R>(key: K, row: R, options?: NoInfer<TableOptions<Wanted<R>>>) => Table<Wanted<K>, Wanted<R>>;
 

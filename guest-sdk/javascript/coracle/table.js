@@ -30,6 +30,18 @@ class Selection {
   /** @param {(range?: Range) => Generator<[unknown, unknown]>} scan */
   constructor(scan) {
     this.scan = scan;
+    // Otherwise `Object.keys` and `for...in` would report "scan" as if it were the key of a row.
+    Object.defineProperty(this, "scan", { enumerable: false });
+  }
+
+  /** @param {Range} [range] */
+  entries(range) {
+    return this.scan(range);
+  }
+
+  /** @param {(row: unknown, key: unknown, rows: this) => void} callback @param {unknown} [thisArg] */
+  forEach(callback, thisArg) {
+    for (const [key, row] of this.scan()) callback.call(thisArg, row, key, this);
   }
 
   /** @param {Range} [range] */
@@ -48,6 +60,19 @@ class Selection {
 
   toJSON() {
     throw new TypeError("a table cannot be sent: send some rows, such as [...table.values({ limit: 100 })]");
+  }
+}
+
+/** The result of `by`. If `size` or `length` were undefined, a comparison with them would silently be false. */
+class IndexSelection extends Selection {
+  get size() {
+    let count = 0;
+    this.forEach(() => count++);
+    return count;
+  }
+
+  get length() {
+    throw new TypeError("the result of by() is not an array: use `size`, or [...rows.values()]");
   }
 }
 
@@ -94,6 +119,6 @@ export class Table extends Selection {
 
   /** @param {string | string[]} fields @param {unknown[]} values */
   by(fields, ...values) {
-    return new Selection((range = {}) => rowsOf(this).scanIndex(String(fields), values, range));
+    return new IndexSelection((range = {}) => rowsOf(this).scanIndex(String(fields), values, range));
   }
 }

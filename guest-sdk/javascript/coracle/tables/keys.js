@@ -2,9 +2,6 @@
 
 import { fromLetters, fromUtf8, toLetters } from "../bytes.js";
 import { Refusal } from "../endings.js";
-import { Integer } from "../types.js";
-
-/** @import { Type } from "../types.js" */
 
 /** A refusal by a table. It is always undone, because an author who checks first has not foreseen it. */
 export class TableRefusal extends Refusal {}
@@ -15,10 +12,7 @@ export const MAX_KEY_BYTES = 1024;
 export const ABOVE = "\xff";
 
 const [NULL, FALSE, TRUE, NEGATIVE, NATURAL, BYTES, STRING] = "\x01\x02\x03\x04\x05\x06\x07";
-const END = "\0\x01";
-
-/** The catalog's names for the types of a key's parts. */
-const KINDS = new Map().set(String, "string").set(Integer, "integer").set(BigInt, "integer").set(Boolean, "boolean").set(Uint8Array, "bytes");
+export const END = "\0\x01";
 
 const digits = new Uint8Array(8);
 const integer = new DataView(digits.buffer);
@@ -78,46 +72,3 @@ export const toHex = (key) => Array.from(key, (letter) => letter.charCodeAt(0).t
 
 /** @type {(hex: string) => string} */
 export const fromHex = (hex) => hex.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));
-
-/** The keys of one table. */
-export class KeyType {
-  /** @param {string} table @param {Type | undefined} type @param {string[]} faults */
-  constructor(table, type, faults) {
-    this.table = table;
-    this.isTuple = type?.kind === "tuple";
-    this.parts = /** @type {Type[]} */ (this.isTuple ? type?.parts : [type]);
-    /** @type {string[]} */
-    this.kinds = this.parts.map((part) => KINDS.get(part?.declared));
-    if (this.kinds.length === 0 || !this.kinds.every(Boolean)) {
-      faults.push(`the key of the table ${table} must be String, Integer, BigInt, Boolean, Uint8Array, or a tuple() of these`);
-    }
-  }
-
-  /** @param {unknown} key */
-  encode(key) {
-    if (!this.isTuple) return this.#part(key, 0);
-    if (Array.isArray(key) && key.length === this.parts.length) return this.bound(key);
-    throw new TypeError(`a key of the table ${this.table} is a list of ${this.parts.length}, not ${shown(key)}`);
-  }
-
-  /** @param {unknown} first A key, or its first parts. */
-  bound(first) {
-    return (Array.isArray(first) ? first : [first]).map((part, at) => this.#part(part, at)).join("");
-  }
-
-  /** @param {unknown} part @param {number} at */
-  #part(part, at) {
-    if (this.parts[at]?.holds(part)) return encodedPart(part);
-    throw new TypeError(`a key of the table ${this.table} has ${shown(part)}: want ${this.parts[at]?.want ?? "fewer parts"}`);
-  }
-
-  /** @param {string} key */
-  decode(key) {
-    const parts = decodedParts(key).map((part, at) => {
-      if (this.parts[at].declared !== Integer) return part;
-      if (Number.isSafeInteger(Number(part))) return Number(part);
-      throw new RangeError(`the table ${this.table} has the key ${part}, which needs the type BigInt`);
-    });
-    return this.isTuple ? parts : parts[0];
-  }
-}

@@ -8,6 +8,13 @@ import { ABOVE, TableRefusal, shown } from "./keys.js";
 
 const KEYS = ["start", "end", "after", "prefix", "reverse", "limit"];
 
+/** @type {(prefix: string) => string} An upper bound for the keys that start with these bytes. */
+function prefixEnd(prefix) {
+  let last = prefix.length - 1;
+  while (prefix[last] === ABOVE) last--;
+  return prefix.slice(0, last) + String.fromCharCode(prefix.charCodeAt(last) + 1);
+}
+
 /**
  * @param {Range} range
  * @param {string} base What all keys begin with.
@@ -24,7 +31,7 @@ export function spanOf(range, base, encode) {
     return range[role] === undefined || range[role] === null ? undefined : encode(range[role], role);
   });
   let start = prefix ?? base;
-  let end = start + ABOVE;
+  let end = prefix ? prefixEnd(prefix) : base + ABOVE;
   if (from !== undefined && from > start) start = from;
   if (to !== undefined && to < end) end = to;
   if (after !== undefined && reverse && after < end) end = after;

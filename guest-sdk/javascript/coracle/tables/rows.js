@@ -6,7 +6,8 @@
 import { toBytes, toText } from "../bytes.js";
 import { hasPlainField } from "./forms.js";
 import { Index, partOf } from "./indexes.js";
-import { ABOVE, KeyType, MAX_KEY_BYTES, TableRefusal, shownKey } from "./keys.js";
+import { KeyType } from "./key-types.js";
+import { ABOVE, MAX_KEY_BYTES, TableRefusal, shownKey } from "./keys.js";
 import { spanOf } from "./ranges.js";
 import { HostTable, MAX_VALUE_BYTES } from "./store.js";
 import { RowType, typed } from "./values.js";
@@ -108,7 +109,9 @@ export class Rows {
 
   /** @param {Range} range */
   scan(range) {
-    return this.#scan(spanOf(range, "", (bound) => this.keys.bound(bound)), this.store.call);
+    const { keys } = this;
+    const span = spanOf(range, "", (bound, role) => (role === "prefix" ? keys.prefix(bound) : keys.bound(bound)));
+    return this.#scan(span, this.store.call);
   }
 
   /** @param {string} name @param {unknown[]} values @param {Range} range */

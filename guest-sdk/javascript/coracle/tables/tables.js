@@ -3,7 +3,7 @@
 import { Misfit } from "../bare.js";
 import { callAgain } from "../effects.js";
 import { StateError } from "../places.js";
-import { MAP, valueOf } from "../types.js";
+import { Integer, MAP, valueOf } from "../types.js";
 import { open, sample } from "./catalog.js";
 import { declaredTables } from "./declared.js";
 import { fillSlice } from "./fill.js";
@@ -105,7 +105,9 @@ export class Tables {
   #bind(root, rows) {
     const { name, keys, values } = rows;
     const table = root.machine[name];
-    const key = keys.isTuple ? typed([Object], name, root.classes) : keys.parts[0];
+    // A state cannot declare a tuple or a oneOf, so `#move` checks such keys.
+    const plain = keys.isTuple ? [Object] : keys.parts[0].values && (keys.kinds[0] === "string" ? String : Integer);
+    const key = plain ? typed(plain, name, root.classes) : keys.parts[0];
     root.first.set(name, { type: { ...MAP, key, item: values.inState }, isUndefined: true });
     root.unsaved.delete(name);
     Object.defineProperty(root.machine, name, {
