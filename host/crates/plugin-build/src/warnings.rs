@@ -1,4 +1,6 @@
-//! Warnings about a project's SDK and toolchain, which are shown before a build.
+//! Warnings about a project's SDK, toolchain and sources, which are shown before a build.
+
+mod overwritten_rows; // Go pointers that are used after `Put`
 
 use crate::languages::{go::GO, python::PYTHON};
 use crate::tool::release;
@@ -8,13 +10,18 @@ use crate::{Project, SdkError, interpreter};
 const NEWEST_GO: [u32; 2] = [1, 26];
 
 impl Project {
-    /// Returns warnings about an outdated copy of the SDK, and about a compiler that the SDK's patches do not support.
+    /// Returns warnings about an outdated copy of the SDK, a compiler that the SDK's patches do not support, and likely
+    /// mistakes with Go tables.
     ///
     /// # Errors
     /// [`SdkError::Interrupted`] if the copy may mix the files of two versions, and must not be built.
     pub fn build_warnings(&self) -> Result<Vec<String>, SdkError> {
         let warnings = [self.sdk_warning()?, self.compiler_warning()];
-        Ok(warnings.into_iter().flatten().collect())
+        let mut warnings = Vec::from_iter(warnings.into_iter().flatten());
+        if self.language.name == GO.name {
+            warnings.extend(overwritten_rows::warnings(&self.folder));
+        }
+        Ok(warnings)
     }
 
     fn compiler_warning(&self) -> Option<String> {
