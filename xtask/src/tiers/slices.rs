@@ -143,7 +143,7 @@ pub(crate) const SLICES: &[Tier] = &[
         name: "chaos",
         about: "every scenario of real faults on real processes; needs root",
         minutes: 10,
-        programs: &[],
+        programs: &[Node],
         rules: &[],
         run: |_, _| chaos::test(),
     },
