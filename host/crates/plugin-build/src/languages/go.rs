@@ -51,6 +51,7 @@ pub(crate) const GO: Language = Language {
         "coracle/enum.go" = "go/coracle/enum.go"
         "coracle/fault.go" = "go/coracle/fault.go"
         "coracle/fields.go" = "go/coracle/fields.go"
+        "coracle/foreign.go" = "go/coracle/foreign.go"
         "coracle/maps.go" = "go/coracle/maps.go"
         "coracle/marshal.go" = "go/coracle/marshal.go"
         "coracle/methods.go" = "go/coracle/methods.go"
