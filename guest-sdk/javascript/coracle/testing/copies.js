@@ -47,7 +47,7 @@ export function blockOtherCopies() {
   const host = { declare: fail, client: fail, due: fail, time: fail, index: fail };
   const restores = copies.filter((copy) => copy.running !== running).map((copy) => {
     const before = { running: { ...copy.running }, world: { ...copy.world } };
-    Object.assign(copy.running, { host, method: fail, reply: { push: fail } });
+    Object.assign(copy.running, { host, method: fail, toJson: fail, reply: { push: fail } });
     Object.assign(copy.world, { index: fail, config: fail });
     return () => {
       Object.assign(copy.running, before.running);

@@ -1,0 +1,63 @@
+package coracletest
+
+// The rules for upgrades that the machine of the shared cases in tests/languages/kits cannot show.
+
+import (
+	"machine/coracle"
+	"testing"
+	"time"
+)
+
+type gate struct{ IsOpen bool }
+
+type gateAnswer struct{ Answer coracle.Answer }
+
+func (g *gate) Ask()                         { coracle.Send("out", "ask", nil, coracle.Then(g.Told, gateAnswer{})) }
+func (g *gate) Plan()                        { coracle.After(time.Second, g.Ask, nil) }
+func (g *gate) Notify()                      { coracle.Send("out", "notify", nil) }
+func (g *gate) OnStart()                     { panic("start") }
+func (g *gate) Apply(string) (string, error) { return "", nil }
+func (g *gate) Query(string) (string, error) { return "", nil }
+
+func (g *gate) Told(args gateAnswer) {
+	if !g.IsOpen {
+		panic("closed")
+	}
+	coracle.Emit(string(args.Answer.Outcome), nil)
+}
+
+func serveGate() {
+	g := &gate{}
+	coracle.Serve(g, coracle.Command(g.Ask), coracle.Command(g.Plan), coracle.Command(g.Notify), coracle.Timer(g.Told))
+}
+
+func TestTimersAndMessagesNeedMethods(t *testing.T) {
+	plain := func() { coracle.Run(&gate{}) }
+	shows(t, "<nil>", New(t, serveGate).Upgrade(plain))
+	for method, reason := range map[string]string{"plan": "timer ask", "notify": "link out"} {
+		h := New(t, serveGate)
+		h.MustCall(method, nil)
+		shows(t, reason, h.Upgrade(plain))
+	}
+}
+
+func TestADormantAnswerPrecedesANewAnswerAfterAnUpgrade(t *testing.T) {
+	h := New(t, serveGate)
+	h.MustCall("ask", nil)
+	h.MustCall("ask", nil)
+	shows(t, "closed", Respond(h, "out", 500, ""))
+	h.State().(*gate).IsOpen = true
+	h.Restore()
+	h.must(Respond(h, "out", 200, ""))
+	shows(t, "[{unknown null} {ok null}]", h.TakeEvents())
+}
+
+func TestAdvanceReportsABugInOnStartOnce(t *testing.T) {
+	h := New(t, serveGate)
+	h.must(h.Upgrade(func() {
+		g := &gate{}
+		coracle.Serve(g, coracle.Timer(g.OnStart))
+	}))
+	shows(t, "on_start has a bug", h.TryAdvance(0))
+	h.Advance(0)
+}

@@ -1,0 +1,87 @@
+// The rules for upgrades that the machine of the shared cases in tests/languages/kits cannot show.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Answer, Integer, Table, after, emit, send } from "../coracle.js";
+import { Harness, Network, Trap, answer } from "../coracle/testing.js";
+
+class Gate {
+  static commands = { ask: {}, plan: {}, notify: {}, store: {} };
+  static timers = { told: { takes: { answer: Answer } } };
+  isOpen = false;
+  rows = new Table(Integer, Integer);
+
+  ask() {
+    send("out", "ask", {}, { then: "told" });
+  }
+  plan() {
+    after(0.001, "ask");
+  }
+  notify() {
+    send("out", "notify");
+  }
+  store() {
+    this.rows.set(1, 1);
+  }
+  told({ answer }) {
+    assert(this.isOpen);
+    emit(answer.outcome);
+  }
+}
+
+class PlainGate {
+  isOpen = false;
+  apply() {}
+  query() {}
+}
+
+test("rows, timers and messages need methods", () => {
+  const from = new Harness(Gate);
+  const network = new Network({ from, plain: new Harness(PlainGate, { from }) });
+  assert.throws(() => network.link("from", "out", "plain"), /"plain" cannot be linked/);
+  for (const [method, reason] of [["store", /table rows/], ["plan", /timer ask/], ["notify", /link out/]]) {
+    from.call(method);
+    assert.throws(() => new Harness(PlainGate, { from }), reason);
+  }
+});
+
+test("a dormant answer precedes a new answer after an upgrade", () => {
+  const from = new Harness(Gate);
+  from.ask();
+  from.ask();
+  assert.throws(() => answer(from, "out", "unknown"), Trap);
+  from.state.isOpen = true;
+  const gate = new Harness(Gate, { from });
+  answer(gate, "out");
+  assert.deepEqual(gate.takeEvents().map((event) => event.topic), ["unknown", "ok"]);
+});
+
+test("advance reports a bug in onStart once", () => {
+  class BrokenGate extends Gate {
+    onStart() {
+      throw new RangeError("start");
+    }
+  }
+  const gate = new Harness(BrokenGate, { from: new Harness(Gate) });
+  assert.throws(() => gate.advance(0), /on_start has a bug/);
+  gate.advance(0);
+});
+
+test("an upgrade keeps fractions of a millisecond", () => {
+  const from = new Harness(Gate);
+  from.plan();
+  from.advance(0.0005);
+  const gate = new Harness(Gate, { from });
+  gate.advance(0.0005);
+  assert.deepEqual(gate.timers, []);
+});
+
+test("an async snapshot is rejected instead of being read as empty", () => {
+  class AsyncGate extends PlainGate {
+    async snapshot() {
+      return ["saved"];
+    }
+    restore() {}
+  }
+  assert.throws(() => new Harness(AsyncGate, { from: new Harness(AsyncGate) }), /remove its `async`/);
+});
