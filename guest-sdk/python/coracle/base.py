@@ -198,7 +198,7 @@ class Compound(Form):
         return json
 
     def write_other(self, value: Any, out: "Writer", depth: int) -> Any:
-        return out.undeclared(value, depth)
+        return out.mistyped(self, value, depth)
 
     def contents(self, value: Any, out: "Writer", depth: int) -> Any:
         raise NotImplementedError

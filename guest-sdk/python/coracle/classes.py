@@ -1,6 +1,7 @@
 """The forms of classes without fields: enums, subclasses of the built-in types, and what a hook converts."""
 
 from collections.abc import Callable
+from datetime import time
 from decimal import Decimal
 from enum import Flag
 from math import isfinite
@@ -13,6 +14,7 @@ from .layouts import attributes_of, compares, slots_of
 from .names import declare
 from .records import Nominal, read_attributes, write_attributes
 from .splitting import shape_of, whole
+from .times import truncated
 from .walks import Reader, Writer
 
 T = TypeVar("T")
@@ -56,7 +58,7 @@ class Member(Nominal):
     def write(self, value: Any, out: Writer, depth: int) -> Any:
         if type(value) is self.cls:
             return self.bare(value)
-        return out.any.write(value, out, depth) if isinstance(value, self.cls) else out.undeclared(value, depth)
+        return out.any.write(value, out, depth) if isinstance(value, self.cls) else out.mistyped(self, value, depth)
 
     def read(self, json: Any, source: Reader) -> Any:
         return self.read_other(json, source) if source.marked and tag_of(json) else self.take(json)
@@ -207,3 +209,6 @@ class Narrow(Converted):
 
     def read_as(self, name: str, json: Any, source: Reader) -> Any:
         return self.converted(json, source) if name == self.name else self.read(json, source)
+
+    def take(self, json: Any) -> Any:
+        return super().take(truncated(json) if self.cls is time else json)

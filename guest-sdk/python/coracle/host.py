@@ -42,6 +42,10 @@ class Running:
         self.due = 0
         # The place of the command in its frame. None in a machine with one `apply`.
         self.position: int | None = None
+        # The arguments of the call, as JSON.
+        self.arguments = b""
+        # A test harness sets this to a function that checks the topic and data of an event.
+        self.check_event: Any = None
         # What timers may call, by function.
         self.targets: dict[object, Method] = {}
         # None between calls, and in a machine without tables.

@@ -12,7 +12,7 @@ from uuid import UUID
 from .base import ESCAPE, SCALARS, TAG, TEXT, Compound, Form, Mismatch, Unfit, tag_of
 from .scalars import INT
 from .splitting import Long, shape_of
-from .text import marked_text, parse
+from .text import marked_text, parse, with_decimals
 from .walks import SHORT, Reader, Writer, fits
 
 FLAVOURS: dict[str, type] = {cls.__name__: cls for cls in (dict, OrderedDict, Counter, defaultdict)}
@@ -27,6 +27,11 @@ def is_distinct(key: Any) -> bool:
 def hashable(key: Any) -> Any:
     """Other languages write a pair as a list, also if it is a key."""
     return tuple([hashable(part) for part in key]) if type(key) is list else key
+
+
+def is_pairs(json: Any) -> bool:
+    """Go and JavaScript write a map as a list of pairs if its keys are neither strings nor integers."""
+    return type(json) is list and all(type(pair) is list and len(pair) == 2 for pair in json)
 
 
 def all_text(keys: Any) -> bool:
@@ -199,7 +204,7 @@ class Mapping(Compound):
         """The keys, and a dictionary that has the JSON of the items in the same order."""
         if source.marked and tag_of(json):
             pairs = json["~#map"]
-            if type(pairs) is not list or not all(type(pair) is list and len(pair) == 2 for pair in pairs):
+            if not is_pairs(pairs):
                 raise Mismatch(json, self)
             keys = [hashable(self.key.read(key, source)) for key, _ in pairs]
             return keys, {place: item for place, (_, item) in enumerate(pairs)}
@@ -236,6 +241,8 @@ class Mapping(Compound):
             raise Unfit(f"a {self.name} would lose some of these keys, which are equal: {short(keys)}")
 
     def take(self, json: Any) -> Any:
+        if str not in self.spelled and is_pairs(json):
+            json = self.members_of(json)
         if type(json) is not dict:
             raise Mismatch(json, self)
         form, taken = self.item, self.item.taken
@@ -245,6 +252,12 @@ class Mapping(Compound):
             if len(value) < len(json):
                 raise Unfit(f"some of these keys are equal: {short([*json])}")
         return value if self.cls is dict else defaultdict(self.factory, value) if self.cls is defaultdict else self.cls(value)
+
+    def members_of(self, pairs: list[list[Any]]) -> dict[str, Any]:
+        members = {key if type(key) is str else with_decimals(key): item for key, item in pairs}
+        if len(members) < len(pairs):
+            raise Unfit(f"some of these keys are equal: {short([key for key, _ in pairs])}")
+        return members
 
     def take_key(self, text: str) -> Any:
         if self.key is INT:

@@ -16,13 +16,11 @@ from .records import Record
 from .scalars import STR, Spelled
 from .sequences import in_order
 from .state import unlimited
-from .text import DIGITS, SPACE, WHOLE, lenient, parse, strict
+from .text import DIGITS, SPACE, WHOLE, lenient, parse, strict, with_decimals
 
 LIMIT = 128
 ALIKE = bytes.maketrans(b"{}123456789", b"[]000000000")
 NO_BRACKETS = bytes(set(range(256)) - set(b"[]"))
-
-with_decimals = json.JSONEncoder(ensure_ascii=False, default=str).encode
 
 
 def decoder_of(form: Form) -> Callable[[bytes], Any]:

@@ -11,7 +11,7 @@ from . import host
 from .host import running
 from .messages import to_json
 from .signatures import COMMAND, MARK, QUERY, TIMER, Mark, topic_of
-from .times import MICROSECOND
+from .times import EPOCH, MICROSECOND
 
 F = TypeVar("F", bound=Callable[..., Any])
 P = ParamSpec("P")
@@ -20,7 +20,6 @@ EMIT, SET, CANCEL = range(3)
 HEAD = Struct("<BI").pack
 TIMED_HEAD = Struct("<BQI").pack
 LENGTH = Struct("<I").pack
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # The last time that the host can hold: in nanoseconds, and in seconds rounded up.
 LAST = 2**64 - 1
 LAST_SECONDS = LAST // 10**9 + 1
@@ -69,6 +68,8 @@ def emit(topic: str, data: Any = None) -> None:
     name, json = topic_of(topic), to_json(data)
     if running.effects is None:
         return outside_of_commands("emit")
+    if running.check_event:
+        running.check_event(topic, data)
     running.effects.append(HEAD(EMIT, len(name)) + name + LENGTH(len(json)) + json)
 
 
@@ -77,7 +78,7 @@ def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.arg
     if running.effects is None:
         return outside_of_commands("after")
     time = host.environment.time() + nanoseconds(delay)
-    running.effects.append(setting(time, command_of(method, args, kwargs)))
+    running.effects += timer_effects(time, method, args, kwargs)
 
 
 def at(time: float | datetime, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
@@ -85,15 +86,16 @@ def at(time: float | datetime, method: Callable[P, object], /, *args: P.args, **
     if running.effects is None:
         return outside_of_commands("at")
     since = time.astimezone(UTC) - EPOCH if isinstance(time, datetime) else time
-    running.effects.append(setting(nanoseconds(since), command_of(method, args, kwargs)))
+    if isinstance(time, (int, float)):
+        check_unit(time)
+    running.effects += timer_effects(nanoseconds(since), method, args, kwargs)
 
 
 def cancel(method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
     """Removes the timer that was set with this method and these arguments, if there is one."""
     if running.effects is None:
         return outside_of_commands("cancel")
-    call = command_of(method, args, kwargs)
-    running.effects.append(HEAD(CANCEL, len(call)) + call)
+    running.effects += timer_effects(None, method, args, kwargs)
 
 
 def due() -> float | None:
@@ -123,9 +125,20 @@ def setting(time: int, call: bytes) -> bytes:
     return TIMED_HEAD(SET, min(time, LAST), len(call)) + call
 
 
-def command_of(method: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+def check_unit(time: float) -> None:
+    """Rejects a number that is within a tenth of the current time in a smaller unit. Its timer would never fire."""
+    now = host.environment.time()
+    for unit, length in ("milliseconds", 10**6), ("microseconds", 10**3), ("nanoseconds", 1):
+        if time > LAST_SECONDS and abs(time * length - now) < now // 10:
+            raise ValueError(f"`at` takes seconds or a datetime, but {time} looks like {unit}")
+
+
+def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[bytes]:
+    """The effects that set a timer, or cancel it if the time is None."""
     found = running.targets.get(getattr(method, "__func__", None))
     if found is None:
         name = getattr(method, "__qualname__", method)
         raise TypeError(f"a timer cannot call {name!r}: give it a method of the machine that is no query, such as `self.expire`")
-    return found.command(args, kwargs)
+    names = found.timer_names(found.bind(args, kwargs), to_cancel=time is None)
+    effects = [] if time is None else [setting(time, names.pop(0))]
+    return effects + [HEAD(CANCEL, len(name)) + name for name in names]

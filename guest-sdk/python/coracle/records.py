@@ -71,7 +71,9 @@ class Fields(Nominal, Compound):
         return f"{self.name}: want {{{', '.join(self.parameters)}}}"
 
     def write_other(self, value: Any, out: Writer, depth: int) -> Any:
-        return out.any.write(value, out, depth) if self.cls in type(value).__mro__ else out.undeclared(value, depth)
+        if self.cls in type(value).__mro__:
+            return out.any.write(value, out, depth)
+        return out.mistyped(self, value, depth)
 
     def written(self, values: dict[str, Any], out: Writer, depth: int) -> dict[str, Any]:
         json, fields = values, self.fields
@@ -81,10 +83,18 @@ class Fields(Nominal, Compound):
                 if type(item) not in form.same:
                     if json is values:
                         json = values.copy()
-                    json[name] = form.write(item, out, depth)
+                    if item is None and self.defaults_to_none(name) and not form.holds(None, 0):
+                        json[name] = out.undeclared(None, depth)
+                    else:
+                        json[name] = form.write(item, out, depth)
         except Unfit as wrong:
             raise wrong.at(f".{name}") from None
         return json
+
+    def defaults_to_none(self, name: str) -> bool:
+        """True for a field such as `note: str = None`, which is implicitly optional."""
+        field = getattr(self.cls, "__dataclass_fields__", {}).get(name)
+        return (field.default if field else getattr(self.cls, name, self)) is None
 
     def read_field(self, name: str, json: Any, source: Reader) -> Any:
         try:
@@ -248,7 +258,7 @@ class Keyed(Fields):
         return not depth or all(self.fields[name].holds(item, depth - 1) for name, item in value.items())
 
     def write(self, value: Any, out: Writer, depth: int) -> Any:
-        return super().write(value, out, depth) if self.holds(value, 0) else out.undeclared(value, depth)
+        return super().write(value, out, depth) if self.holds(value, 0) else out.mistyped(self, value, depth)
 
     def contents(self, value: Any, out: Writer, depth: int) -> Any:
         return self.written(value, out, depth)

@@ -57,7 +57,7 @@ class Scalar(Form):
             return value
         if type(value) is RawText and str in self.same:
             return out.tag("text", base64(value.encode(errors="surrogateescape")))
-        return out.undeclared(value, depth)
+        return out.mistyped(self, value, depth)
 
     def read(self, json: Any, source: Reader) -> Any:
         return json if type(json) in self.same else self.read_other(json, source)
@@ -77,7 +77,7 @@ class Scalar(Form):
 
 
 class Float(Scalar):
-    """As everywhere in Python, an `int` will do for a `float`, and stays an `int`."""
+    """An `int` in a state stays an `int`. An argument becomes a `float`, since most senders write 2.0 as 2."""
 
     def __init__(self) -> None:
         super().__init__(float, float=float, int=int)
@@ -93,7 +93,7 @@ class Float(Scalar):
         if type(json) is int:
             if float(json) != json:
                 raise Inexact(f"a float cannot hold {json} exactly")
-            return json
+            return float(json)
         return float_of(json) if type(json) is Decimal else super().take(json)
 
 
@@ -110,7 +110,7 @@ class Spelled(Form):
 
     def write(self, value: Any, out: Writer, depth: int) -> Any:
         if type(value) not in self.classes:
-            return out.undeclared(value, depth)
+            return out.mistyped(self, value, depth)
         out.tags += 1
         return {self.key: self.spell(value)}
 
@@ -138,10 +138,16 @@ class Bytes(Spelled):
         super().__init__(bytes, "bytes", base64, bytes_of)
 
     def write(self, value: Any, out: Writer, depth: int) -> Any:
-        return base64(value) if type(value) is bytes else out.undeclared(value, depth)
+        return base64(value) if type(value) is bytes else out.mistyped(self, value, depth)
 
     def label(self, json: Any, out: Writer) -> Any:
         return out.tag("bytes", json)
+
+    def take(self, json: Any) -> Any:
+        # Rust writes bytes as a list of numbers.
+        if type(json) is list and all(type(item) is int and 0 <= item <= 0xFF for item in json):
+            return bytes(json)
+        return super().take(json)
 
 
 class Decimals(Spelled):
@@ -180,7 +186,7 @@ class Choice(Form):
             json = self.forms[type(value)].write(value, out, depth)
             if len(self.forms) == 1 or type(self.take(json)) is type(value):
                 return json
-        return out.undeclared(value, depth)
+        return out.mistyped(self, value, depth)
 
     def read(self, json: Any, source: Reader) -> Any:
         return self.read_other(json, source) if type(json) is dict else self.take(json)

@@ -238,7 +238,7 @@ class Row(Compound):
 
     def write(self, value: Any, out: Writer, depth: int) -> Any:
         if type(value) is not tuple or len(value) != len(self.parts):
-            return out.undeclared(value, depth)
+            return out.mistyped(self, value, depth)
         return write_all(self.parts, value, out, depth + 1) if depth < out.max_depth else out.cut(self, value)
 
     def contents(self, value: Any, out: Writer, depth: int) -> Any:

@@ -2,9 +2,11 @@
 
 import ast
 import inspect
+import logging
 import re
 import tokenize
 from collections.abc import Callable, Iterator
+from functools import cache
 from reprlib import repr as short
 from types import FunctionType, NoneType
 from typing import Any, NamedTuple
@@ -15,9 +17,10 @@ from .base import Form
 from .catalog import catalog
 from .faults import Fault, Faults
 from .host import running
-from .messages import LIMIT, bare, check, to_json, with_decimals
+from .messages import LIMIT, bare, check, to_json
 from .scalars import NONE
-from .text import DIGITS, SURROGATE, WHOLE, parse
+from .text import DIGITS, SURROGATE, WHOLE, parse, with_decimals
+from .timer_names import MAX_DECIMAL_PLACES, Normaliser
 
 COMMAND, QUERY, TIMER = "command", "query", "timer"
 # The attribute in which a decorator leaves its `Mark`. `functools.wraps` passes it on.
@@ -105,9 +108,11 @@ class Method:
 
     def arguments(self, data: bytes, of_timer: bool = False) -> dict[str, Any]:
         """Makes the arguments of what follows the name in a call. Raises `BadCall`."""
+        if not of_timer:
+            running.arguments = data
+        answer = None
         if self.takes_answers and data.startswith(ANSWER_MARK):
-            answer, others = split_answer(data)
-            return self.arguments(others, of_timer) | {"answer": answer}
+            answer, data = split_answer(data)
         try:
             if len(data) >= LIMIT:
                 check(data)
@@ -129,7 +134,7 @@ class Method:
                     given[name] = parameters[name].take(item)
                 except ValueError as wrong:
                     raise BadCall(f"{self.name}: `{name}`: {wrong}") from None
-        return given
+        return given if answer is None else given | {"answer": answer}
 
     def known(self, given: dict[str, Any]) -> dict[str, Any]:
         """Checks the names of the arguments. A hook gets only those that it asks for."""
@@ -146,8 +151,8 @@ class Method:
     def unknown(self, name: str) -> str:
         return f"{self.name} has no parameter {short(name)}; it has {', '.join(self.parameters) or 'none'}"
 
-    def command(self, positional: tuple[Any, ...], named: dict[str, Any], is_callback: bool = False) -> bytes:
-        """The command of a timer. It is also the timer's name, so all languages must write the same bytes."""
+    def bind(self, positional: tuple[Any, ...], named: dict[str, Any], is_callback: bool = False) -> dict[str, Any]:
+        """The arguments of a timer or callback, by name."""
         if self.faults:
             raise Faults(self.faults)
         places = [name for name in self.positional if name != "answer"] if is_callback else self.positional
@@ -161,11 +166,18 @@ class Method:
             if name in given:
                 raise TypeError(f"{self.name} gets the argument `{name}` twice")
             given[name] = item
+        return given
+
+    def command(self, given: dict[str, Any], is_callback: bool = False) -> bytes:
+        """The command of a timer or callback, with the arguments as the author gave them."""
         members, fits = [], len(given) + is_callback == len(self.parameters)
         for name in sorted(given):
             item = given[name]
             if type(item) not in PLAIN or type(item) not in self.parameters[name].taken:
-                item, fits = canonical(bare(item)), False
+                json, fits = canonical(bare(item)), False
+                if self.parameters[name].untyped and json != item:
+                    warn_once(f"{self.name} receives `{name}` as plain JSON: annotate the parameter with its type")
+                item = json
             members.append(b'"%b":%b' % (name.encode(), to_json(item)))
         data = b"{%b}" % b",".join(members)
         if not fits or len(data) >= LIMIT:
@@ -175,6 +187,26 @@ class Method:
             except BadCall as wrong:
                 raise TypeError(str(wrong)) from None
         return b"%b %b" % (self.name.encode(), data)
+
+    def timer_names(self, given: dict[str, Any], to_cancel: bool) -> list[bytes]:
+        """The name of a timer, followed by other names under which the same timer may have been set."""
+        # SDKs up to 0.3.0 used this name.
+        verbatim = self.command(given)
+        if all(type(item) in self.parameters[name].taken for name, item in given.items()):
+            return [verbatim]
+        json, usual = bare(given), Normaliser()
+        spellings = [usual.members(self.parameters, json)]
+        if usual.has_local_times:
+            warn_once(f"a timer for {self.name} has a time outside UTC: only the same zone moves or cancels it")
+        if to_cancel and usual.has_decimals:
+            spellings += [Normaliser(places).members(self.parameters, json) for places in range(MAX_DECIMAL_PLACES + 1)]
+        commands = [b"%b %b" % (self.name.encode(), to_json(canonical(each))) for each in spellings]
+        return [*dict.fromkeys([*commands, verbatim])]
+
+
+@cache
+def warn_once(message: str) -> None:
+    logging.getLogger(__package__).warning(message)
 
 
 def canonical(json: Any) -> Any:

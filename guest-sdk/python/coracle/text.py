@@ -17,6 +17,7 @@ TOKEN = re.compile(r'("(?:[^"\\]++|\\.)*+")(:?)|NaN|-?Infinity')
 
 strict = json.JSONEncoder(ensure_ascii=False, allow_nan=False, check_circular=False, separators=(",", ":")).encode
 lenient = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
+with_decimals = json.JSONEncoder(ensure_ascii=False, default=str).encode
 
 
 def marked_text(tree: Any) -> str:

@@ -4,16 +4,22 @@ import re
 import sys
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
+from functools import lru_cache
 from reprlib import repr as short
 from typing import Any
 
 from .base import NUMBERS, Mismatch, Unfit
+from .host import running
 from .scalars import Spelled
 from .walks import Reader, Writer
 
 TIME = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][^\[]+)(?:\[!?([^\]]+)\])?")
 TOO_FINE = re.compile(r"[.,][0-9]{6}0*[1-9]")
 SECONDS = re.compile(r"(-?)([0-9]+)(?:\.([0-9]+))?")
+BEYOND_MICROSECONDS = re.compile(r"(?<=[.,][0-9]{6})[0-9]+")
+# Go writes a duration as a number of nanoseconds, and marks it with a tab (docs/contract-messages.md).
+NANOSECONDS = re.compile(rb"(?<![0-9])(-?[0-9]+)\t")
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MICROSECOND = timedelta(microseconds=1)
 # A `timedelta` has 14 digits before the point, and 6 behind it.
 MAX_EXPONENT = 20
@@ -22,6 +28,27 @@ MAX_EXPONENT = 20
 def refuse_if_too_fine(text: str) -> None:
     if TOO_FINE.search(text):
         raise Unfit(f"{short(text)} is finer than the microseconds that Python holds")
+
+
+def truncated(json: Any) -> Any:
+    """Drops the digits that Python cannot hold. Only arguments lose them: a saved state is refused instead."""
+    return BEYOND_MICROSECONDS.sub("", json) if type(json) is str else json
+
+
+def from_rust(json: Any, suffix: str, origin: Any) -> Any:
+    """Adds serde's form of a `Duration` or a `SystemTime` to the origin. Returns None for any other object."""
+    seconds, nanos = json.get(f"secs{suffix}"), json.get(f"nanos{suffix}")
+    if len(json) != 2 or type(seconds) is not int or type(nanos) is not int:
+        return None
+    try:
+        return origin + timedelta(seconds=seconds, microseconds=nanos // 1000)
+    except OverflowError:
+        return None
+
+
+@lru_cache(maxsize=1)
+def nanosecond_counts(arguments: bytes) -> frozenset[bytes]:
+    return frozenset(NANOSECONDS.findall(arguments))
 
 
 def key_of(zone: tzinfo | None) -> str | None:
@@ -82,6 +109,10 @@ class Times(Spelled):
         parts = [value.replace(tzinfo=None).isoformat(), out.any.write(value.tzinfo, out, depth + 3), value.fold]
         return out.tag("as", ["datetime", parts])
 
+    def take(self, json: Any) -> Any:
+        time = from_rust(json, "_since_epoch", EPOCH) if type(json) is dict else None
+        return time or super().take(truncated(json))
+
     def read_as(self, name: str, json: Any, source: Reader) -> Any:
         if name != "datetime":
             return self.read(json, source)
@@ -114,12 +145,15 @@ class Durations(Spelled):
         self.shapes |= NUMBERS
 
     def take(self, json: Any) -> Any:
+        if type(json) is dict and (duration := from_rust(json, "", timedelta())) is not None:
+            return duration
         if type(json) not in NUMBERS:
-            return super().take(json)
-        seconds = Decimal(str(json))
+            return super().take(truncated(json))
+        is_from_go = type(json) is int and b"%d" % json in nanosecond_counts(running.arguments)
+        seconds = Decimal(f"{json}e-9" if is_from_go else str(json))
         if abs(seconds.adjusted()) > MAX_EXPONENT:
             raise Mismatch(json, self)
-        return self.parsed(f"{seconds:f}")
+        return self.parsed(truncated(f"{seconds:f}"))
 
 
 TIMES = Times()

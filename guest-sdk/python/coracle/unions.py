@@ -7,7 +7,7 @@ from typing import Any
 
 from .base import ANY, NUMBERS, SCALARS, Ambiguous, Form, Mismatch, Unfit, named, tag_of
 from .records import Fields
-from .scalars import Choice
+from .scalars import FLOAT, INT, NONE, Choice
 from .splitting import shape_of
 from .walks import Reader, Undecided, Writer, fits
 
@@ -25,6 +25,7 @@ class Union(Form):
 
     def link(self, options: list[Form]) -> None:
         self.options = options
+        self.optional = [each for each in options if each is not NONE] if len(options) == 2 and NONE in options else []
         self.name = " | ".join(option.name for option in options)
         self.shapes = frozenset(shape for option in options for shape in option.shapes)
         self.by_shape = {shape: [each for each in options if shape in each.shapes] for shape in self.shapes}
@@ -73,7 +74,7 @@ class Union(Form):
     def write(self, value: Any, out: Writer, depth: int) -> Any:
         option = self.option_of(value)
         if option is None:
-            return out.undeclared(value, depth)
+            return out.mistyped(self, value, depth)
         if option in self.alone:
             return option.write(value, out, depth)
         json = out.unpacked(option.write, value, depth)
@@ -139,7 +140,8 @@ class Union(Form):
         raise FitsNone(json, self, reasons)
 
     def take(self, json: Any) -> Any:
-        candidates = self.by_shape.get(type(json), [])
+        # `T | None` takes all that `T` takes, including the forms that only other languages write.
+        candidates = self.by_shape.get(type(json)) or (self.optional if type(json) in (list, dict) else [])
         if len(candidates) > 1 and type(json) is dict:
             if usual := self.of_command.get(tuple(json)):
                 return usual.take(json)
@@ -156,7 +158,7 @@ class Union(Form):
                 reasons.append((candidate, wrong))
         if not taken:
             raise FitsNone(json, self, reasons)
-        value = taken[0][1]
+        value = json if type(json) is int and taken[0][0] is FLOAT and INT in candidates else taken[0][1]
         # `Any` takes what is left, and the value of an enum is as good as a tag.
         rivals = [(form, other) for form, other in taken[1:] if not form.untyped and not alike(value, other)]
         if rivals and not any(isinstance(each, Enum) for _, each in taken):

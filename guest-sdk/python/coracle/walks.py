@@ -115,6 +115,10 @@ class Writer:
         """Writes a value that is not of the type of its place."""
         return self.tag("as", [ANY, self.any.write(value, self, depth + 2)])
 
+    def mistyped(self, form: Form, value: Any, depth: int) -> Any:
+        """Writes a value that `form` does not hold. A state keeps it, because a snapshot must not fail."""
+        return self.undeclared(value, depth)
+
     def key(self, text: str) -> str:
         if text[:2] != TAG:
             return text

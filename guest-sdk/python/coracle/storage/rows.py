@@ -140,6 +140,8 @@ class Rows:
         if value == held.value:
             return
         self.database.must_write(shape.name)
+        if values.MISTYPED in value:
+            value = values.type_checked(shape.form, held.row, value, held.value, self.title(key))
         if len(value) > MAX_VALUE_BYTES:
             raise TableRefused(f"{self.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
         indexed = shape.indexed(held.row)

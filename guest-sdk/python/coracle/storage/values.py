@@ -12,9 +12,12 @@ from ..migration import Opened, Opener, Uncut
 from ..sequences import ranks
 from ..state import Saved, dump, parse_state, unlimited, usual_parser
 from ..text import marked_text
+from ..typecheck import CheckingWriter
 from ..walks import ROOT, Reader, Writer
 
 MARKED = '{"~#state":1}\n'
+# The tag of a value that does not have its declared type.
+MISTYPED = b'{"~#as":["any",'
 # To make a writer costs more than to write a row, so the last one is used again.
 spare: list[Writer] = []
 # The functions in C that give the time or random bytes, and the modules in Python that stand before such functions.
@@ -47,8 +50,26 @@ def written(form: Form, row: Any) -> bytes:
         out.seen.clear()
         out.stand_ins.clear()
         spare.append(out)
+    return stored_form(json)
+
+
+def stored_form(json: Any) -> bytes:
     text = marked_text(json)
     return (MARKED + text if '"~#' in text else text).encode()
+
+
+def type_checked(form: Form, row: Any, value: bytes, stored: bytes | None, title: str) -> bytes:
+    """The value to store for a row with a mistyped field. Raises `TypeError` if the field cannot be converted."""
+    old = decode(form, stored, None) if stored and MISTYPED in stored else None
+    with unlimited(form.name):
+        try:
+            if old is not None:
+                CheckingWriter().checked(form, old, title)
+        except TypeError:
+            return value  # An earlier SDK stored this row unchecked, and it must remain writable.
+        out = CheckingWriter()
+        json = out.checked(form, row, title)
+        return value if out.twice or out.shared or out.unescaped else stored_form(json)
 
 
 def decode(form: Form, value: bytes, on_default: Callable[[Form, str], None] | None, migrate: Callable[[Any], Any] | None = None) -> Any:

@@ -24,6 +24,7 @@ from ..sends import SEND
 from ..signatures import COMMAND, FILL, QUERY, TIMER, BadCall, Method, topic_of
 from ..state import load, parse_state
 from ..text import FLOATS, parse
+from ..typecheck import check_output
 from .clock import Clock
 from .outbox import Outbox, is_answer
 from .store import MemoryStore
@@ -225,7 +226,10 @@ class Harness(Generic[M]):
             except Wait as wait:
                 topic_of(wait.topic)
                 raise
-            return b"null" if method.kind == TIMER else to_json(result)
+            if method.kind == TIMER:
+                return b"null"
+            check_output(method.result, result, "result")
+            return to_json(result)
 
         result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY, checks_first=method.checks_first)
         for effect in effects:
@@ -285,6 +289,7 @@ class Harness(Generic[M]):
             host.environment = SimpleNamespace(time=lambda: self._time, index=lambda: self._index, config=self._config.get)
             host.methods = SimpleNamespace(client=lambda _: name)
             running.effects, running.due, running.position = None, 0, 0
+            running.check_event = lambda topic, data: check_output(self._event_type(topic), data, f"event {topic}")
             running.targets = {each.function: each for each in self._methods.values() if each.kind != QUERY}
             try:
                 yield
@@ -292,13 +297,16 @@ class Harness(Generic[M]):
                 host.environment, host.methods, usual = before
                 vars(running).update(usual)
 
+    def _event_type(self, topic: str) -> Form:
+        prefix = max((each for each in self._topics if topic.startswith(each)), key=len, default="")
+        return self._topics.get(prefix, catalog.any)
+
     def _keep(self, effect: bytes, by: Pending | None) -> None:
         """Takes in an effect as docs/contract.md spells it."""
         if effect[0] == EMIT:
             end = 5 + int.from_bytes(effect[1:5], "little")
             topic = effect[5:end].decode()
-            prefix = max((each for each in self._topics if topic.startswith(each)), key=len, default="")
-            self._events.append(Event(topic, typed(self._topics.get(prefix, catalog.any), effect[end + 4 :])))
+            self._events.append(Event(topic, typed(self._event_type(topic), effect[end + 4 :])))
         elif effect[0] == SEND:
             self._outbox.add(effect)
         elif effect[0] == CANCEL:

@@ -1,0 +1,122 @@
+"""Mistakes and conversions that only Python allows. tests/languages/values has the cases that all SDKs share."""
+
+import time
+import unittest
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta, timezone
+from datetime import time as time_of_day
+from decimal import Decimal
+from enum import StrEnum
+from unittest.mock import patch
+from uuid import UUID
+
+from coracle import Table, after, at, cancel, command, emit, machine, table, timer
+from coracle.signatures import Method
+from coracle.storage import values
+from coracle.testing import Harness, Trap
+
+Either = float | int
+
+
+class Status(StrEnum):
+    OPEN = "open"
+
+
+@dataclass
+class Invoice:
+    name: str = ""
+    total: Decimal = Decimal(0)
+    count: int = 0
+    status: Status = Status.OPEN
+    parts: list[Decimal] = field(default_factory=list)
+    note: str = None
+
+
+class Values(unittest.TestCase):
+    def setUp(self):
+        test = self
+
+        @machine(events={"invoice": Invoice})
+        class Books:
+            invoices: Table[int, Invoice] = table()
+
+            @command
+            def act(self) -> Invoice | None:
+                return test.action(self)
+
+            @command
+            def take(self, holds: list[timedelta], opens: time_of_day | None = None, either: Either = 0) -> None:
+                test.taken = holds, opens, either
+
+            @timer
+            def remind(self, total: Decimal, due: datetime | None = None) -> None:
+                test.taken = str(total), due.hour
+
+            @timer
+            def untyped(self, key) -> None:
+                pass
+
+        self.books = Harness(Books)
+
+    def act(self, action):
+        self.action = action
+        return self.books.act()
+
+    def store(self, invoice):
+        self.act(lambda books: books.invoices.__setitem__(1, invoice))
+
+    def test_a_mistyped_field_is_named_in_rows_results_and_events(self):
+        paths = self.store, lambda row: self.act(lambda _: row), lambda row: self.act(lambda _: emit("invoice", row))
+        for name, value in ("total", 0.5), ("name", None), ("count", 1.5), ("status", "x"), ("parts", [0.1]):
+            for path in paths:
+                with self.subTest(name), self.assertRaisesRegex(Trap, rf"\.{name}\S* is the"):
+                    path(Invoice(**{name: value}))
+
+    def test_an_equal_value_is_stored_with_the_declared_type(self):
+        self.store(Invoice(total=sum([]), count=4 / 2, status="open"))
+        self.assertEqual(repr(self.books.state.invoices[1]), repr(Invoice(count=2)))
+
+    def test_a_row_that_was_stored_unchecked_stays_writable(self):
+        with patch.object(values, "MISTYPED", b"never"):
+            self.store(Invoice(name=None))
+        self.act(lambda books: setattr(books.invoices[1], "count", 3))
+        self.assertEqual(self.books.state.invoices[1], Invoice(name=None, count=3))
+
+    def test_arguments_lose_only_the_digits_beyond_microseconds(self):
+        self.books.take([0.1 + 0.2, 90], "08:30:00.123456789", 2)
+        holds = [timedelta(milliseconds=300), timedelta(seconds=90)]
+        self.assertEqual(repr(self.taken), repr((holds, time_of_day(8, 30, 0, 123456), 2)))
+
+    def test_only_marked_numbers_are_nanoseconds(self):
+        method = Method("take", type(self.books.state).take)
+        holds = method.arguments(b'{"holds":[-1500000001\t,1]}')["holds"]
+        self.assertEqual(holds, [timedelta(seconds=-1.5), timedelta(seconds=1)])
+
+    def test_a_timer_is_named_by_the_declared_types(self):
+        self.act(lambda books: after(9, books.remind, 5, "2027-01-05T00:00:00Z"))
+        self.act(lambda books: after(9, books.remind, Decimal(5), datetime(2027, 1, 5, tzinfo=UTC)))
+        self.assertEqual(len(self.books.timers), 1)
+
+    def test_a_timer_of_an_earlier_sdk_is_moved_and_cancelled(self):
+        for action, left in (lambda books: cancel(books.remind, 5), 0), (lambda books: after(1, books.remind, 5), 1):
+            with patch.object(Method, "timer_names", return_value=[b'remind {"total":5}']):
+                self.act(lambda books: after(9, books.remind, 5))
+            self.act(action)
+            self.assertEqual(len(self.books.timers), left)
+
+    def test_a_timer_keeps_zones_and_trailing_zeros(self):
+        due = datetime(2027, 1, 5, 9, tzinfo=timezone(timedelta(hours=2)))
+        with self.assertLogs() as logs:
+            self.act(lambda books: after(0, books.remind, Decimal("1.50"), due))
+        self.assertIn("outside UTC", logs.output[0])
+        self.books.advance(0)
+        self.assertEqual(self.taken, ("1.50", 9))
+
+    def test_an_untyped_parameter_warns_that_it_loses_the_type(self):
+        with self.assertLogs() as logs:
+            self.act(lambda books: after(9, books.untyped, UUID(int=1)))
+        self.assertIn("`key` as plain JSON", logs.output[0])
+
+    def test_at_rejects_other_units(self):
+        with self.assertRaisesRegex(Trap, "looks like nanoseconds"):
+            self.act(lambda books: at(time.time_ns(), books.remind, 5))
