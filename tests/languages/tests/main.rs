@@ -3,6 +3,7 @@
 mod bare;
 mod builtins;
 mod capacity;
+mod deployment;
 mod dev;
 mod endurance;
 mod environment;
@@ -16,6 +17,7 @@ mod pages;
 mod quickjs;
 mod relay;
 mod repository;
+mod reproducible;
 mod state_go;
 mod state_javascript;
 mod state_plain;

@@ -15,6 +15,7 @@ mod config;
 mod console_sessions;
 mod containers;
 mod damage;
+mod deploy;
 mod discards;
 mod disks;
 mod divergence;
