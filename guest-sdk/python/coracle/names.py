@@ -11,6 +11,8 @@ from .base import Unfit
 roots: set[str] = set()
 # A class goes by its bare name, as in other languages, unless the build has two of that name.
 classes: dict[str, set[type]] = {}
+# In a unit test of an upgrade, the classes that replace those of the earlier versions.
+successors: dict[type, type] = {}
 
 
 def root_of(module: ModuleType | None) -> str | None:
@@ -68,4 +70,4 @@ def find(name: str) -> Any:
     found: Any = sys.modules.get(module or "builtins")
     for part in path.split("."):
         found = getattr(found, part, None)
-    return found
+    return successors.get(found, found) if isinstance(found, type) else found

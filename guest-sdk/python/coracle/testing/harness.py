@@ -10,7 +10,7 @@ from threading import RLock
 from types import SimpleNamespace
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from .. import host, layouts
+from .. import host, layouts, names
 from ..base import Form
 from ..catalog import catalog
 from ..definition import Definition, definitions
@@ -30,6 +30,7 @@ from .outbox import Outbox, is_answer
 from .store import MemoryStore
 from .timers import SECOND, Pending, Timer, Timers, method_of
 from .undo import checkpoint
+from .versions import successors
 
 __all__ = ["BadCall", "Event", "Harness", "Trap", "upgraded"]
 
@@ -74,6 +75,7 @@ class Harness(Generic[M]):
         self._index = 0
         self._timers = Timers()
         self._outbox = Outbox()
+        self._successors: dict[type, type] = {}
         self._events: list[Event] = []
         # The first bug in a timer that `advance` has not raised yet.
         self._trap: Trap | None = None
@@ -285,7 +287,8 @@ class Harness(Generic[M]):
     def _hosted(self, caller: str | None) -> Iterator[None]:
         name = None if caller is None else caller.encode()
         with turn, self._clock.stopped_at(self._time):
-            before = host.environment, host.methods, vars(running).copy()
+            before = host.environment, host.methods, names.successors, vars(running).copy()
+            names.successors = self._successors
             host.environment = SimpleNamespace(time=lambda: self._time, index=lambda: self._index, config=self._config.get)
             host.methods = SimpleNamespace(client=lambda _: name)
             running.effects, running.due, running.position = None, 0, 0
@@ -294,7 +297,7 @@ class Harness(Generic[M]):
             try:
                 yield
             finally:
-                host.environment, host.methods, usual = before
+                host.environment, host.methods, names.successors, usual = before
                 vars(running).update(usual)
 
     def _event_type(self, topic: str) -> Form:
@@ -326,6 +329,7 @@ def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
     new._load(machine, harness._store.copy())
     new._timers, new._outbox = deepcopy(harness._timers), deepcopy(harness._outbox)
     new._events, new._trap = [], None
+    new._successors = successors(harness._definition.cls, machine, harness._successors)
     new._check_upgrade()
     try:
         with harness._hosted(None):

@@ -88,6 +88,7 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/testing/store.py" = "python/coracle/testing/store.py"
         "coracle/testing/timers.py" = "python/coracle/testing/timers.py"
         "coracle/testing/undo.py" = "python/coracle/testing/undo.py"
+        "coracle/testing/versions.py" = "python/coracle/testing/versions.py"
         "coracle/text.py" = "python/coracle/text.py"
         "coracle/timer_names.py" = "python/coracle/timer_names.py"
         "coracle/typecheck.py" = "python/coracle/typecheck.py"
