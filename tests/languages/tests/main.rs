@@ -18,6 +18,7 @@ mod quickjs;
 mod relay;
 mod repository;
 mod reproducible;
+mod sdk_update;
 mod state_go;
 mod state_javascript;
 mod state_plain;

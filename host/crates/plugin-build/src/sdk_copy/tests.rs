@@ -364,6 +364,7 @@ fn a_new_project_in_every_language_is_up_to_date() {
         "Cargo.toml",
         "go.mod",
         "package.json",
+        "plugin-name.txt",
         "pytest.ini",
         "tsconfig.json",
     ];
