@@ -212,7 +212,8 @@ func (t *table) checkLayout(old catalogEntry, number uint32, own layoutRecord) *
 	case !isKnown:
 		return faultf("the table `%s` has rows that the catalog does not describe; give this table another name", t.name)
 	case !slices.Equal(old.Key, t.keys.kinds()):
-		return faultf("the keys of the table `%s` have the parts %v, not %v; keep them, and copy the rows into a new table", t.name, old.Key, t.keys.kinds())
+		return faultf("the keys of the table `%s` have the parts %v, not %v; keep them, and copy the rows into a new table",
+			t.name, old.Key, t.keys.kinds())
 	case former.Version > t.version:
 		return faultf("the table `%s` has rows of version %d, and this build knows %d; use a later build", t.name, former.Version, t.version)
 	case former.Version < t.version && !migrates:

@@ -65,7 +65,10 @@ func databaseOf(s *service) *database {
 func (db *database) declare(s *service, f *field, at unsafe.Pointer, key reflect.Type, row *plan) error {
 	tag, owner := tagOf(s.owner, f.selector), planOf(s.owner)
 	version, err := strconv.Atoi(cmp.Or(tag.Get("version"), "1"))
-	t := &table{db: db, name: f.name, field: (*tableID)(at), key: key, keys: keyTypeOf(key), row: row, zero: row.fresh(), version: version}
+	t := &table{
+		db: db, name: f.name, field: (*tableID)(at), key: key, keys: keyTypeOf(key),
+		row: row, zero: row.fresh(), version: version,
+	}
 	switch {
 	case f.role != public:
 		return errors.New("the field must be exported, and have a name of its own in JSON")

@@ -29,9 +29,13 @@ type keyPart struct {
 	kind string
 }
 
+func isUUID(p *plan) bool {
+	return p.kind == kindArray && shaper{isRow: true}.shape(p)["format"] == "uuid"
+}
+
 func keyPartOf(t reflect.Type) keyPart {
 	switch p := planOf(t); {
-	case t.Kind() == reflect.Array && shaper{isRow: true}.shape(p)["format"] == "uuid":
+	case isUUID(p):
 		return keyPart{t, asUUIDText, "string"}
 	case p.isPlainTime():
 		return keyPart{t, asInstant, "instant"}
@@ -41,7 +45,7 @@ func keyPartOf(t reflect.Type) keyPart {
 	return keyPart{t, asPrimitive, partKind(t)}
 }
 
-// isDate tells whether a type reads and writes ISO 8601 dates. Go has no standard date type, so programs bring their own.
+// isDate tells whether a type reads and writes ISO 8601 dates. Go has no standard date type.
 func isDate(p *plan) bool {
 	const sample = `"2031-12-25"`
 	at := p.fresh()

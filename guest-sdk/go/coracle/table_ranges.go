@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Pages grow, so that neither a loop that ends early nor a long one pays much.
@@ -50,11 +51,30 @@ func (s *selection) bound(t *table, values []any) string {
 	return view(list)
 }
 
+// asFieldValue converts a value that means the same as a value of an indexed field, but has another text.
+func asFieldValue(field *plan, value any) any {
+	switch given := value.(type) {
+	case string:
+		if isUUID(field) {
+			if id := newVariable(field.typ); readCommand(field, id.at, appendAny(nil, given)) == nil {
+				return id.value.Interface()
+			}
+		}
+	case time.Time:
+		// The text of any later time of day already sorts between its date and the next.
+		if given.Format("15:04:05.999999999") == "00:00:00" && isDate(field) {
+			return given.Format(time.DateOnly)
+		}
+	}
+	return value
+}
+
 // partFor encodes a value that is sought in one of the fields.
 func (x *tableIndex) partFor(at int, value any) []byte {
 	if value == nil {
 		return []byte{nullPart}
 	}
+	value = asFieldValue(planOf(pointee(x.fields[at].plan.typ)), value)
 	given := newVariable(reflect.TypeOf(value))
 	given.value.Set(reflect.ValueOf(value))
 	part := x.appendPart(nil, x.fields[at], given.plan, given.at)

@@ -182,6 +182,17 @@ func addInvoices(s *invoiceBook) {
 	}
 }
 
+func TestAnIndexFindsADateByMidnightAndAUUIDByItsText(t *testing.T) {
+	change(New(t, serving[invoiceBook]()), func(s *invoiceBook) {
+		addInvoices(s)
+		midnight := s.Rows.Get(UUID{2}).Due.Time
+		same(t, keysOf(s.Rows.By("Status,Due", "paid").From(midnight)), []UUID{{2}})
+		same(t, keysOf(s.Rows.By("Status,Due", "paid").Below(midnight.Add(1))), []UUID{{1}, {2}})
+		s.Rows.Get(UUID{1}).ID = UUID{0xab}
+		same(t, keysOf(s.Rows.By("ID", "AB000000-0000-0000-0000-000000000000")), []UUID{{1}})
+	})
+}
+
 func TestTablesOfRelease030KeepTheirBytes(t *testing.T) {
 	h, lines := New(t, serving[invoiceBook]()), wordsByLine(t, "tables-0.3.0/go.txt")
 	unhex := func(words ...string) string {

@@ -64,22 +64,35 @@ pub(super) struct Wanted {
     /// None stands for any.
     kind: Option<Kind>,
     is_optional: bool,
+    is_date: bool,
+    is_uuid: bool,
 }
 
 impl Wanted {
-    pub(super) fn in_key(kind: Kind) -> Self {
+    pub(super) fn of(shape: &Shape) -> Self {
+        let options = &shape["anyOf"];
+        let is_optional = options[1]["type"] == "null";
+        let shape = if is_optional { &options[0] } else { shape };
         Self {
-            kind: Some(kind),
-            is_optional: false,
+            kind: Kind::of(shape),
+            is_optional,
+            is_date: shape["format"] == "date",
+            is_uuid: shape["format"] == "uuid",
         }
     }
 
-    pub(super) fn in_field(shape: &Shape) -> Self {
-        let options = &shape["anyOf"];
-        let is_optional = options[1]["type"] == "null";
-        Self {
-            kind: Kind::of(if is_optional { &options[0] } else { shape }),
-            is_optional,
+    /// Converts a text that means the same as a stored value, but would not sort next to it.
+    fn normalize(self, part: &mut Value) {
+        let Value::Text(text) = part else { return };
+        if self.is_uuid {
+            text.make_ascii_lowercase();
+        }
+        // The text of any later time of day already sorts between its date and the next.
+        if self.is_date
+            && let Some((date, rest)) = text.split_once("T00:00:00")
+            && !rest.starts_with('.')
+        {
+            text.truncate(date.len());
         }
     }
 
@@ -92,6 +105,7 @@ impl Wanted {
 /// The form of a table's keys.
 pub(super) struct Keys {
     pub(super) kinds: Vec<Kind>,
+    pub(super) wanted: Vec<Wanted>,
     is_tuple: bool,
     is_enum: bool,
 }
@@ -108,6 +122,7 @@ impl Keys {
         };
         Some(Self {
             kinds: parts.iter().enumerate().map(kind).collect::<Option<_>>()?,
+            wanted: parts.iter().map(Wanted::of).collect(),
             is_tuple: items.is_some(),
             is_enum: shape["enum"].is_array(),
         })
@@ -203,6 +218,9 @@ fn flatten(value: &Value, kinds: &[Wanted], parts: &mut Vec<Value>) {
 pub(super) fn parts(bound: &Value, kinds: &[Wanted]) -> Result<Vec<Value>, String> {
     let mut parts = Vec::new();
     flatten(bound, kinds, &mut parts);
+    for (part, wanted) in parts.iter_mut().zip(kinds) {
+        wanted.normalize(part);
+    }
     let fits = |(part, kind): (_, &Wanted)| kind.takes(part);
     match parts.len() <= kinds.len() && parts.iter().zip(kinds).all(fits) {
         true => Ok(parts),

@@ -246,8 +246,8 @@ fn ready(open: &Open, name: &str) -> Result<Index, String> {
 impl Range {
     fn pages(&self, open: &Open, index: Option<&Index>) -> Result<Pages, String> {
         let fields = index.iter().flat_map(|it| &it.fields);
-        let fields = fields.map(|field| Wanted::in_field(&open.declared.row["properties"][field]));
-        let of_key = open.keys.kinds.iter().copied().map(Wanted::in_key);
+        let fields = fields.map(|field| Wanted::of(&open.declared.row["properties"][field]));
+        let of_key = open.keys.wanted.iter().copied();
         let kinds = Vec::from_iter(fields.chain(of_key));
         let parts = |bound, from: usize| {
             sure(key::parts(bound, &kinds[from..]).map_err(|it| open.named(it)))

@@ -7,7 +7,8 @@ use coracle_guest::{Table, methods, store};
 use data_encoding::HEXLOWER as HEX;
 use serde::{Deserialize, Serialize};
 
-use crate::times::chrono::DateTime;
+use crate::mocks::chrono::{DateTime, NaiveDate};
+use crate::mocks::uuid::Uuid;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 enum Status {
@@ -35,6 +36,7 @@ macro_rules! keyed_by {
 }
 
 keyed_by!(Names: String, Blobs: Vec<u8>, Pairs: (String, u8), Statuses: Status, Times: DateTime, Clocks: SystemTime);
+keyed_by!(Visits: (Uuid, NaiveDate));
 
 fn with_keys<M: coracle_guest::testing::Machine>(keys: impl Serialize) -> Harness<M> {
     let mut harness = Harness::<M>::new();
@@ -101,6 +103,22 @@ fn tuples_and_enums_match_whole_parts() {
     assert_eq!(
         keys(statuses.state().rows.iter().prefix(Status::Paid)),
         [Status::Paid]
+    );
+}
+
+#[test]
+fn a_scan_finds_a_date_by_midnight_and_a_uuid_in_upper_case() {
+    let id = "ab000000-0000-0000-0000-000000000000";
+    let all = [(id, "2026-01-01"), (id, "2026-01-02")];
+    let visits = with_keys::<Visits>(all);
+    let scan = || visits.state().rows.iter().prefix(id.to_uppercase());
+    assert_eq!(
+        json!(keys(scan().start((id, "2026-01-02T00:00:00Z")))),
+        json!(all[1..])
+    );
+    assert_eq!(
+        json!(keys(scan().end((id, "2026-01-02T00:00:00.5Z")))),
+        json!(all)
     );
 }
 

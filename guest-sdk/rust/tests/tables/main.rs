@@ -3,6 +3,7 @@
 mod calls; // limits, refusals and misuse
 mod key_types; // prefixes, cursors, and times and enums as keys
 mod keys; // the bytes that all SDKs share
+mod mocks; // types of chrono and uuid
 mod model; // random commands beside a plain map
 mod times; // their order in an index
 mod upgrades; // restore, migration and new indexes

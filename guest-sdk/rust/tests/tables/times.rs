@@ -5,33 +5,8 @@ use coracle_guest::testing::Harness;
 use coracle_guest::{Error, Table, methods, store};
 use serde::{Deserialize, Serialize};
 
+use crate::mocks::chrono;
 use crate::refused;
-
-/// The SDK knows that crate's type by its name.
-pub(crate) mod chrono {
-    use serde::de::{Deserialize, Deserializer, Error, Visitor};
-
-    #[derive(serde::Serialize)]
-    pub(crate) struct DateTime(String);
-
-    impl Visitor<'_> for DateTime {
-        type Value = Self;
-
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("a time")
-        }
-
-        fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
-            Ok(Self(text.to_owned()))
-        }
-    }
-
-    impl<'de> Deserialize<'de> for DateTime {
-        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-            from.deserialize_str(Self(String::new()))
-        }
-    }
-}
 
 #[derive(Serialize, Deserialize)]
 struct Visit {
