@@ -2,7 +2,11 @@ package coracle
 
 // What the sender of a message is told. docs/contract-messages.md has the format.
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+)
 
 // An Outcome is what became of a message.
 type Outcome string
@@ -42,8 +46,26 @@ func (a Answer) NotApplied() bool { return a.Outcome == OutcomeRefused || a.Outc
 // Unknown tells whether the message may be applied or not.
 func (a Answer) Unknown() bool { return !a.OK() && !a.NotApplied() }
 
-// DecodeResult reads the result as json.Unmarshal does, so it passes over fields that the receiver has gained.
-func (a Answer) DecodeResult(into any) error { return json.Unmarshal(a.Result, into) }
+// DecodeResult reads the result into a variable, and ignores fields that the receiver has gained. It takes all that
+// json.Unmarshal takes. A zero variable also takes the times, durations and maps of other languages, and user_id for an
+// untagged field UserID.
+func (a Answer) DecodeResult(into any) error {
+	variable := reflect.ValueOf(into)
+	// Only json.Unmarshal adds to the maps and pointers that a variable already has.
+	if variable.Kind() != reflect.Pointer || variable.IsNil() || !variable.Elem().IsZero() {
+		return json.Unmarshal(a.Result, into)
+	}
+	r := reader{scanner: scanner{text: a.Result, limit: maxCommandDepth}, isAnswer: true}
+	r.value(planOf(variable.Type().Elem()), variable.UnsafePointer())
+	if r.end(); r.err == nil {
+		return nil
+	}
+	variable.Elem().SetZero()
+	if err := json.Unmarshal(a.Result, into); err != nil {
+		return fmt.Errorf("%w (%w)", r.err, err)
+	}
+	return nil
+}
 
 // DecodeBody reads a hook's body as json.Unmarshal does.
 func (a Answer) DecodeBody(into any) error { return json.Unmarshal([]byte(a.Body), into) }

@@ -33,6 +33,8 @@ type arguments struct {
 	called, given *variable
 	// parameters are in the order of the fields, and sorted in that of their names.
 	parameters, sorted []*parameter
+	// trial reads the arguments of a new timer. It is nil if all parameters are plain.
+	trial *arguments
 }
 
 type parameter struct {
@@ -45,6 +47,12 @@ type parameter struct {
 }
 
 func (p *parameter) isOptional() bool { return p.preset != nil || !p.isRequired() }
+
+// isPlain tells whether each value of the parameter has one spelling, which its method is sure to take.
+func (p *parameter) isPlain() bool {
+	isBasic := slices.Contains([]kind{kindBool, kindInt, kindUint, kindString}, p.plan.kind)
+	return isBasic && p.plan.enum == nil && p.plan.methods == methods{}
+}
 
 // isRequired tells whether arguments must have the field.
 func (f *field) isRequired() bool {
@@ -69,6 +77,9 @@ func argumentsOf(t reflect.Type) (*arguments, error) {
 	}
 	byName := func(a, b *parameter) int { return strings.Compare(a.wireName, b.wireName) }
 	a.sorted = slices.SortedFunc(slices.Values(a.parameters), byName)
+	if slices.ContainsFunc(a.parameters, func(p *parameter) bool { return !p.isPlain() }) {
+		a.trial = a.without(nil)
+	}
 	return a, nil
 }
 
@@ -177,7 +188,9 @@ func (a *arguments) known() string {
 }
 
 // appendGiven adds the variable `given` in the form that all languages agree on, since these bytes name a timer.
-func (a *arguments) appendGiven(out []byte) []byte {
+func (a *arguments) appendGiven(out []byte) []byte { return a.appendGivenFor(forTimer, out) }
+
+func (a *arguments) appendGivenFor(use use, out []byte) []byte {
 	out = append(out, '{')
 	first := len(out)
 	for _, p := range a.sorted {
@@ -190,8 +203,8 @@ func (a *arguments) appendGiven(out []byte) []byte {
 		}
 		out = append(append(append(out, '"'), p.wireName...), `":`...)
 		begin := len(out)
-		if out = appendValue(out, p.plan, at); p.quoted {
-			out = appendQuoted(out[:begin], string(out[begin:]))
+		if out = appendFor(use, out, p.plan, at); p.quoted {
+			out = quoteFrom(out, begin)
 		} else if p.plan.kind == kindInt && !p.plan.writesJSON && !p.plan.writesText {
 			continue
 		}
@@ -202,13 +215,16 @@ func (a *arguments) appendGiven(out []byte) []byte {
 				panic(fmt.Sprintf("a timer cannot have this argument `%s`: %v", p.wireName, wrong))
 			}
 		}
-		out = appendCanonical(out[:begin], &s)
+		out = appendCanonical(use, out[:begin], &s)
 	}
 	return append(out, '}')
 }
 
+// From hugeFloat on, no fixed-width integer holds a number, and Python may refuse its digits.
+const hugeFloat = 1 << 128
+
 // appendCanonical adds the next value with sorted keys, without needless escapes, and with whole numbers as integers.
-func appendCanonical(out []byte, s *scanner) []byte {
+func appendCanonical(use use, out []byte, s *scanner) []byte {
 	switch s.peek() {
 	case '"':
 		return appendUnescaped(out, s.quoted())
@@ -219,14 +235,14 @@ func appendCanonical(out []byte, s *scanner) []byte {
 			if n > 0 {
 				out = append(out, ',')
 			}
-			out = appendCanonical(out, s)
+			out = appendCanonical(use, out, s)
 		}
 		return append(out, ']')
 	case '{':
 		var members [][2][]byte
 		for s.enter('{'); s.more('}', len(members)); {
 			name := s.name()
-			members = append(members, [2][]byte{name, appendCanonical(nil, s)})
+			members = append(members, [2][]byte{name, appendCanonical(use, nil, s)})
 		}
 		slices.SortStableFunc(members, func(a, b [2][]byte) int { return bytes.Compare(a[0], b[0]) })
 		out = append(out, '{')
@@ -239,11 +255,17 @@ func appendCanonical(out []byte, s *scanner) []byte {
 		return append(out, '}')
 	}
 	text := s.skip()
+	if s.pos < len(s.text) && s.text[s.pos] == durationMark {
+		return append(append(out, text...), durationMark)
+	}
 	if !isNumber(text) || isWhole(text) && string(text) != "-0" {
 		return append(out, text...)
 	}
 	switch number, err := strconv.ParseFloat(view(text), 64); {
-	case err != nil:
+	case err != nil, use == forMessage && max(number, -number) >= hugeFloat:
+		return append(out, text...)
+	case use != forOldTimer && significantDigits(text) > significantDigits(appendFloat(nil, number, 8)):
+		// A json.Number may have more digits than a float.
 		return append(out, text...)
 	case number == 0:
 		return append(out, '0')

@@ -153,12 +153,16 @@ func (m *Method) call(list []byte) ([]byte, error) {
 		return append(list, "null"...), nil
 	}
 	m.result.value.Set(results[0])
-	return appendValue(list, m.result.plan, m.result.at), nil
+	return appendFor(forResult, list, m.result.plan, m.result.at), nil
 }
 
 // appendValue adds the JSON of a result, an event or an argument.
 func appendValue(list []byte, p *plan, at unsafe.Pointer) []byte {
-	w := writer{pass: answering, typed: true, out: list}
+	return appendFor(forClient, list, p, at)
+}
+
+func appendFor(use use, list []byte, p *plan, at unsafe.Pointer) []byte {
+	w := writer{pass: answering, use: use, typed: true, out: list}
 	if w.value(p, at); w.err != nil {
 		panic(fmt.Sprintf("a %v cannot be written: %v", p.typ, w.err))
 	}

@@ -3,8 +3,10 @@ package coracle
 // What a method does beside changing the state. All of it happens only if the command succeeds.
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
+	"log"
 	"math"
 	"reflect"
 	"time"
@@ -31,8 +33,25 @@ func Emit(topic string, data any) {
 // After sets a timer: it has a command or a timer method called after a delay, with a struct of arguments or nil. The same method
 // with the same arguments is the same timer, which is moved.
 func After(delay time.Duration, method, arguments any) {
+	if delay > 1 && delay < shortDelay && !isBare() {
+		warnOnce("coracle.After got a delay below 0.1 ms; a plain number is nanoseconds, so write 30*time.Second")
+	}
 	from := now()
 	setTimer("After", from+min(max(int64(delay), 0), math.MaxInt64-from), method, arguments)
+}
+
+// A delay below shortDelay is probably a number of seconds that lacks its unit.
+const shortDelay = 100 * time.Microsecond
+
+// warned has at most one entry for each type of the program, and one for After.
+var warned = map[string]bool{}
+
+// warnOnce logs a probable mistake that a correct program could also make on purpose.
+func warnOnce(message string) {
+	if !warned[message] {
+		warned[message] = true
+		log.Print("warning: ", message)
+	}
 }
 
 // At is [After] with a time.
@@ -43,7 +62,7 @@ func At(due time.Time, method, arguments any) {
 // Cancel removes the timer with this method and these arguments, if there is one.
 func Cancel(method, arguments any) {
 	if !isBare() {
-		running.effects = appendCall(beginEffect("Cancel", cancelEffect), method, arguments)
+		running.effects = appendCall(beginEffect("Cancel", cancelEffect), cancelEffect, method, arguments)
 	}
 }
 
@@ -58,6 +77,8 @@ func Due() time.Time {
 // Seconds makes a delay of a number that a client has given. One that is too large gives the longest there is.
 func Seconds(seconds float64) time.Duration {
 	switch nanoseconds := math.Round(seconds * float64(time.Second)); {
+	case math.IsNaN(seconds):
+		panic("coracle.Seconds got NaN; want a number of seconds")
 	case nanoseconds >= math.MaxInt64:
 		return math.MaxInt64
 	case nanoseconds > 0:
@@ -118,11 +139,11 @@ func setTimer(function string, due int64, method, arguments any) {
 		return
 	}
 	list := binary.LittleEndian.AppendUint64(beginEffect(function, setEffect), uint64(max(due, 1)))
-	running.effects = appendCall(list, method, arguments)
+	running.effects = appendCall(list, setEffect, method, arguments)
 }
 
 // appendCall adds the command of a timer, with its size.
-func appendCall(list []byte, method, arguments any) []byte {
+func appendCall(list []byte, effect byte, method, arguments any) []byte {
 	var m *Method
 	if function := reflect.ValueOf(method); function.Kind() == reflect.Func {
 		m = served.byCode[function.Pointer()]
@@ -142,9 +163,29 @@ func appendCall(list []byte, method, arguments any) []byte {
 		panic(fmt.Sprintf("%s takes a %v; give that to its timer, not a %T", m.name, a.given.plan.typ, arguments))
 	default:
 		a.given.value.Set(reflect.ValueOf(arguments))
-		list = a.appendGiven(list)
+		start := len(list)
+		if list = a.appendGiven(list); a.trial == nil {
+			break
+		}
+		if effect == setEffect {
+			// Otherwise the mistake would show only when the timer is due.
+			if wrong := a.trial.read(list[start:], false); wrong != nil {
+				panic(fmt.Sprintf("a timer cannot call %s: %v", m.name, wrong))
+			}
+		}
+		return m.cancelOldName(setSize(list, begin), list[start:])
 	}
 	return setSize(list, begin)
+}
+
+// cancelOldName adds an effect that removes the same timer if an SDK up to 0.3.0 has set it under another name.
+func (m *Method) cancelOldName(list, spelled []byte) []byte {
+	old := m.arguments.appendGivenFor(forOldTimer, nil)
+	if bytes.Equal(old, spelled) {
+		return list
+	}
+	running.count++
+	return appendSized(append(list, cancelEffect), m.name+" "+string(old))
 }
 
 // now is the time of the command. time.Now would ask the host twice.

@@ -133,7 +133,9 @@ func (r *reader) readMap(p *plan, m, first reflect.Value) {
 	key, value := p.key.value(keyAt), p.elem.value(valueAt)
 	hasFirst := first.Len() > 0
 	closing, isSet := byte('}'), false
-	if r.peek() == '[' && (r.state != nil || !p.key.hasNames(false)) {
+	// JavaScript writes pairs also for some keys that have names here, such as times.
+	takesPairs := (r.strict || r.isAnswer) && p.key.kind != kindString
+	if r.peek() == '[' && (r.state != nil || takesPairs || !p.key.hasNames(false)) {
 		closing = ']'
 		r.enter('[')
 		isSet = r.state != nil && r.within != "map" && (p.elem.size == 0 || p.elem.kind == kindBool && (r.within == "set" || r.peek() != '['))

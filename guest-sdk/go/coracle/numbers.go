@@ -58,9 +58,34 @@ func (w *writer) float(number float64, size uintptr) {
 		w.tagText("float", "Infinity")
 	case math.IsInf(number, -1):
 		w.tagText("float", "-Infinity")
-	default:
+	case math.Abs(number) < 1<<24 || w.use == forOldTimer:
 		w.out = appendFloat(w.out, number, size)
+	case !w.typed && (w.state == nil || !w.state.isRow):
+		// A plain state and the answer of Apply have the bytes of encoding/json.
+		w.out = appendFloat(w.out, number, size)
+	case w.use == forTimer || w.use == forMessage:
+		// A call has whole floats as integers, which need all the digits of a float32.
+		w.out = appendLargeFloat(w.out, number, 8)
+	default:
+		w.out = appendLargeFloat(w.out, number, size)
 	}
+}
+
+// appendLargeFloat uses an exponent where appendFloat would pad with zeros, and so write a different integer.
+func appendLargeFloat(out []byte, number float64, size uintptr) []byte {
+	begin := len(out)
+	out = appendFloat(out, number, size)
+	text := out[begin:]
+	if size == 8 && math.Abs(number) < 1<<53 || !isWhole(text) || view(text) == strconv.FormatFloat(number, 'f', 0, 64) {
+		return out
+	}
+	return strconv.AppendFloat(out[:begin], number, 'e', -1, int(8*size))
+}
+
+// significantDigits counts the digits of a number without its leading and trailing zeros.
+func significantDigits(number []byte) int {
+	mantissa, _, _ := strings.Cut(strings.ToLower(view(number)), "e")
+	return len(strings.Trim(strings.Replace(mantissa, ".", "", 1), "+-0"))
 }
 
 // appendFloat spells a number as JavaScript and encoding/json do.
@@ -122,6 +147,9 @@ func (r *reader) bigFloat(number *big.Float) {
 		number.SetPrec(precision)
 	} else if r.state == nil && isWhole(text) {
 		number.SetPrec(max(64, bitsOfWhole(text)))
+	} else if r.state == nil {
+		// With one bit more than its digits need, a decimal is written back as it came.
+		number.SetPrec(max(64, uint(math.Ceil(float64(significantDigits(text))*math.Log2(10)))+1))
 	}
 	if _, _, err := number.Parse(string(text), 0); err != nil {
 		r.fail("%.*q is no big.Float", maxShown, text)

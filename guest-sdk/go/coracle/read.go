@@ -20,6 +20,8 @@ type reader struct {
 	marked bool
 	// strict: the arguments of a method are read, which must have all that the schema requires.
 	strict bool
+	// isAnswer: another machine's result is read, which may have more fields, and names in snake case.
+	isAnswer bool
 	// within is the word of the innermost tag, and note the name in a `~#as` around the value.
 	within, note string
 	*loader
@@ -114,6 +116,10 @@ func (r *reader) bare(p *plan, at unsafe.Pointer) {
 		}
 		return
 	}
+	if c == '{' && r.state == nil && (p.kind == kindTime || p.typ == durationType) {
+		r.fromRust(p, at)
+		return
+	}
 	switch p.kind {
 	case kindBool:
 		if *(*bool)(at) = r.word("true"); !*(*bool)(at) && !r.word("false") {
@@ -170,7 +176,7 @@ func (r *reader) numberInText(p *plan, at unsafe.Pointer) {
 	isSpecial := string(text) == "NaN" || string(text) == "Infinity" || string(text) == "-Infinity"
 	switch {
 	case r.err != nil:
-	case p.typ == reflect.TypeFor[time.Duration]() || r.within == "duration" && p.kind == kindInt && p.size == 8:
+	case p.typ == durationType || r.within == "duration" && p.kind == kindInt && p.size == 8:
 		length, ok := parseDuration(string(text))
 		if *(*time.Duration)(at) = length; !ok {
 			r.fail("%.*q does not fit in time.Duration", maxShown, text)
@@ -247,12 +253,16 @@ func (r *reader) array(p *plan, at unsafe.Pointer) {
 
 func (r *reader) items(elem *plan, first unsafe.Pointer, room int) {
 	r.enter('[')
-	for n := 0; r.more(']', n); n++ {
+	n := 0
+	for ; r.more(']', n); n++ {
 		if n == room {
 			r.fail("want at most %d items", room)
 		} else if r.value(elem, elem.item(first, n)); r.err != nil {
 			r.err.inItem(n)
 		}
+	}
+	if r.strict && n < room {
+		r.fail("want %d items, not %d", room, n)
 	}
 }
 
@@ -355,7 +365,7 @@ func (p *plan) takes(word string) bool {
 	case "float":
 		return p.kind == kindFloat || p.paired
 	case "int":
-		return p.kind != kindString && p.kind != kindRaw && p.typ != reflect.TypeFor[time.Duration]()
+		return p.kind != kindString && p.kind != kindRaw && p.typ != durationType
 	case "decimal", "time", "date", "duration", "uuid", "set", "tuple", "map":
 		return p.kind != kindRaw && !(p.isBytes && !p.paired)
 	}

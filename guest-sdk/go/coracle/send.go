@@ -86,11 +86,11 @@ func appendNamed(list []byte, given any) []byte {
 	a := sentStructs[value.Type()]
 	if a == nil {
 		if p := planOf(value.Type()); p.kind != kindStruct || p.writesJSON {
-			s := scanner{text: appendAny(nil, given), limit: maxDepth}
+			s := scanner{text: appendFor(forMessage, nil, planFor[any](), unsafe.Pointer(&given)), limit: maxDepth}
 			if s.peek() != '{' {
 				panic(fmt.Sprintf("a %T has no names for the arguments of a message; want a struct, a map or nil", given))
 			}
-			return appendCanonical(list, &s)
+			return appendCanonical(forMessage, list, &s)
 		}
 		var err error
 		if a, err = argumentsOf(value.Type()); err != nil {
@@ -99,7 +99,7 @@ func appendNamed(list []byte, given any) []byte {
 		sentStructs[value.Type()] = a
 	}
 	a.given.value.Set(value)
-	return a.appendGiven(list)
+	return a.appendGivenFor(forMessage, list)
 }
 
 func (c Callback) appendTo(list []byte) []byte {

@@ -103,10 +103,13 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 			name = unescapedName(name)
 		}
 		f := p.find(name, r.sees)
+		if f == nil && r.isAnswer {
+			f = p.findSnakeCase(string(name))
+		}
 		switch {
 		case r.err != nil:
 			return
-		case f == nil && r.state == nil && p.open:
+		case f == nil && r.state == nil && (p.open || r.isAnswer):
 			r.skip()
 		case f == nil && r.state == nil:
 			r.fail("no such field; there are %s", p.publicNames())
@@ -152,6 +155,16 @@ func goneFault(p *plan) *fault {
 	gone := faultf("the saved state has this field, and %s has not; keep it, or let a method Migrate take or drop it", p.name)
 	gone.isUnknown = true
 	return gone
+}
+
+// findSnakeCase finds an untagged field by the name that it would have as an argument.
+func (p *plan) findSnakeCase(name string) *field {
+	for _, f := range p.all {
+		if f.role == public && !f.tagged && snakeCase(f.name) == name {
+			return f
+		}
+	}
+	return nil
 }
 
 func (p *plan) publicNames() string {

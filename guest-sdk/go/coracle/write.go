@@ -38,11 +38,25 @@ const (
 	sketching
 )
 
+// A use says where the JSON of the pass `answering` goes, which decides how some numbers are written.
+type use uint8
+
+const (
+	forClient use = iota
+	// forResult goes to a client, or to the sender of a message.
+	forResult
+	forMessage
+	forTimer
+	// forOldTimer gives the name that SDKs up to 0.3.0 gave a timer. They altered some numbers.
+	forOldTimer
+)
+
 // A writer makes JSON of values. After its first fault, what it has written is of no use.
 type writer struct {
 	out    []byte
 	chunks [][]byte
 	pass   pass
+	use    use
 	// typed: a schema describes what is written, so a nil slice or map is an empty one.
 	typed bool
 	// sees is the last role of the fields that are written.
@@ -140,6 +154,9 @@ func (w *writer) value(p *plan, at unsafe.Pointer) {
 		w.out = strconv.AppendBool(w.out, *(*bool)(at))
 	case kindInt:
 		w.out = strconv.AppendInt(w.out, loadInt(at, p.size), 10)
+		if w.use != forClient && p.typ == durationType {
+			w.markDuration()
+		}
 	case kindUint:
 		w.out = strconv.AppendUint(w.out, loadUint(at, p.size), 10)
 	case kindFloat:
@@ -244,7 +261,9 @@ func (w *writer) object(p *plan, at unsafe.Pointer) {
 		w.unusual = true
 	}
 	if w.open('{') {
-		w.members(p.fields, at, 0)
+		if w.members(p.fields, at, 0) == 0 && w.typed && len(p.fields) > 0 && p.fields[0].role == private {
+			warnOnce("a " + p.typ.String() + " is written as {}; export its fields")
+		}
 		w.close('}')
 	}
 }
@@ -298,8 +317,12 @@ func (w *writer) members(fields []*field, base unsafe.Pointer, written int) int 
 // quote carries out the option `string`, unless the value is null or has a tag.
 func (w *writer) quote(begin int) {
 	if c := w.out[begin]; c != 'n' && c != '{' {
-		w.out = appendQuoted(w.out[:begin], string(w.out[begin:]))
+		w.out = quoteFrom(w.out, begin)
 	}
+}
+
+func quoteFrom(out []byte, begin int) []byte {
+	return appendQuoted(out[:begin], strings.TrimSuffix(string(out[begin:]), string(durationMark)))
 }
 
 // leavesOut tells whether a field is not written. A state leaves out only what comes back as it is.

@@ -36,7 +36,8 @@ var undecided = []int{401, 403, 408, 409, 425, 429}
 func Sent(h *Harness) (messages []Message) {
 	for _, message := range h.outbox {
 		method, arguments, _ := strings.Cut(message.command, " ")
-		messages = append(messages, Message{message.link, method, arguments})
+		// The tab that marks a duration is of no interest to a test.
+		messages = append(messages, Message{message.link, method, strings.ReplaceAll(arguments, "\t", "")})
 	}
 	return messages
 }
