@@ -16,7 +16,7 @@ mod sharing; // one object that is reached in two ways
 mod token; // the next value, with its tag taken off
 mod write; // the serializer
 
-pub(crate) use arguments::Arguments;
+pub(crate) use arguments::{Arguments, Spans};
 pub(crate) use error::{Error, Result};
 pub(crate) use read::{Dialect, Reader};
 pub(crate) use scan::{Scanner, path, step};

@@ -123,8 +123,13 @@ impl Answer {
 /// The SDK's reader knows how other languages write times and numbers, but refuses a field that the receiver has added.
 fn parse<'a, T: Deserialize<'a>>(part: &str, text: &'a str) -> Result<T, Error> {
     let read = Reader::new(text, Dialect::Command).all();
-    read.or_else(|_| serde_json::from_str(text))
-        .map_err(|why| Error::new(format!("the answer's {part} does not fit: {why}")))
+    read.or_else(|error| {
+        serde_json::from_str(text).map_err(|other| match error.way_to_unknown(text).is_empty() {
+            true => error.within(text).to_string(),
+            false => other.to_string(),
+        })
+    })
+    .map_err(|why| Error::new(format!("the answer's {part} does not fit: {why}")))
 }
 
 impl<'de> Deserialize<'de> for Answer {

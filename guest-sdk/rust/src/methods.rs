@@ -11,6 +11,7 @@ mod refusal; // why a method does not succeed
 mod schema; // what the host is told of the methods
 mod shape; // the JSON Schema of a type
 pub(crate) mod timer; // the bytes that name a timer
+mod timer_names; // equal arguments with different JSON
 mod trace; // asks a type what it reads
 
 #[cfg(not(target_family = "wasm"))]

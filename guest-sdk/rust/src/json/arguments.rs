@@ -1,10 +1,18 @@
 //! The named arguments of a call, read in one pass.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use serde::Deserialize;
 
 use super::{Dialect, Error, Reader, Result};
+
+/// The places of the values that can be written in several ways, in the order in which they end.
+#[derive(Default)]
+pub(crate) struct Spans {
+    pub(crate) sets: Vec<Range<usize>>,
+    pub(crate) decimals: Vec<Range<usize>>,
+}
 
 /// An object whose members each have a type of their own.
 pub(crate) struct Arguments<'a> {
@@ -19,6 +27,11 @@ impl<'a> Arguments<'a> {
             reader: Reader::new(text, Dialect::Command),
             is_first: true,
         }
+    }
+
+    /// While this is `Some`, the reader records spans in it.
+    pub(crate) fn spans(&mut self) -> &mut Option<Box<Spans>> {
+        &mut self.reader.spans
     }
 
     /// The name of the next argument, or none at the end of the text.

@@ -15,7 +15,20 @@ const DECIMAL_DIGITS: usize = 28;
 /// Whether [`from_text`] has to see a text for a type that takes texts.
 #[inline]
 pub(super) fn misreads_text(target: &str) -> bool {
-    target.starts_with("time::") || target.starts_with("rust_decimal::")
+    target.starts_with("time::") || is_decimal(target) || is_instant(target)
+}
+
+#[inline]
+pub(super) fn is_decimal(target: &str) -> bool {
+    target.starts_with("rust_decimal::")
+}
+
+/// Whether a type holds a time without the name of its zone, which Python appends in brackets.
+#[inline]
+pub(super) fn is_instant(target: &str) -> bool {
+    target == "SystemTime"
+        || target.starts_with("chrono::datetime::")
+        || target.ends_with("::OffsetDateTime")
 }
 
 pub(super) fn from_text(text: &str, target: &str) -> Result<Option<String>> {
@@ -33,12 +46,17 @@ pub(super) fn from_text(text: &str, target: &str) -> Result<Option<String>> {
             let nanos = length()?;
             format!("[{},{}]", nanos / NANOS, nanos % NANOS)
         }
-        _ if target.starts_with("rust_decimal::") && !fits_decimal(text) => {
+        _ if is_decimal(target) && !fits_decimal(text) => {
             return Err(super::number::inexact(text, "a Decimal"));
         }
         _ if is_bytes(target) => list(&base64(text)?),
         _ => return Ok(None),
     }))
+}
+
+pub(super) fn from_nanoseconds(digits: &str) -> Result<String> {
+    let nanos = natural(digits).ok_or_else(|| super::number::inexact(digits, "a Duration"))?;
+    Ok(format!("[{},{}]", nanos / NANOS, nanos % NANOS))
 }
 
 fn is_bytes(target: &str) -> bool {

@@ -25,6 +25,15 @@ pub(super) fn inexact(spelling: &str, kind: &str) -> Error {
     Error::loss(format!("{kind} cannot hold {spelling:.60} exactly"))
 }
 
+/// Whether a number without an exponent has more digits than every `f64` keeps.
+pub(super) fn exceeds_double(spelling: &str) -> bool {
+    let digits = spelling
+        .trim_matches(['-', '0', '.'])
+        .bytes()
+        .filter(u8::is_ascii_digit);
+    !spelling.contains(['e', 'E']) && digits.count() > f64::DIGITS as usize
+}
+
 fn integer(spelling: &str, want: Want, dialect: Dialect) -> Option<Token> {
     let narrow = spelling.parse().map(Token::U64);
     if let Ok(token) = narrow.or_else(|_| spelling.parse().map(Token::I64)) {

@@ -10,7 +10,7 @@ use serde::de::{self, IntoDeserializer, Visitor};
 use super::members::{Declared, Items, Members, Variant};
 use super::probe::{self, Findings};
 use super::token::{Asker, Token, Want};
-use super::{Error, KEEPS_TAGS, RAW_NUMBER, RAW_VALUE, Result, Scanner, foreign};
+use super::{Error, KEEPS_TAGS, RAW_NUMBER, RAW_VALUE, Result, Scanner, Spans, foreign};
 
 /// Lists and objects in each other that a command may have. A state has no limit, for it holds commands deeper down.
 const MAX_COMMAND_DEPTH: usize = 127;
@@ -44,6 +44,7 @@ pub(crate) struct Reader<'de, 't> {
     pub(super) spells_keys: bool,
     pub(super) is_probe: bool,
     pub(super) findings: Findings,
+    pub(super) spans: Option<Box<Spans>>,
 }
 
 impl<'de> Reader<'de, 'de> {
@@ -85,6 +86,7 @@ impl<'de, 't> Reader<'de, 't> {
             spells_keys: false,
             is_probe: false,
             findings: Findings::default(),
+            spans: None,
         }
     }
 
@@ -211,6 +213,16 @@ impl<'de, 't> Reader<'de, 't> {
         self.open()?;
         let read = visitor.visit_seq(Items::new(self));
         self.close(b']', read)
+    }
+
+    #[cold]
+    fn recorded_set<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
+        let start = self.scanner.at;
+        let set = self.list(visitor)?;
+        if let Some(spans) = &mut self.spans {
+            spans.sets.push(start..self.scanner.at);
+        }
+        Ok(set)
     }
 
     #[inline]
@@ -368,6 +380,12 @@ fn is_buffer<T>() -> bool {
     type_name::<T>().starts_with("serde_core::private::content::Content")
 }
 
+/// A `BTreeSet` needs no sorting, and its order is part of the names of existing timers.
+#[inline]
+fn is_hash_set<T>() -> bool {
+    type_name::<T>().starts_with("std::collections::hash::set::HashSet<")
+}
+
 macro_rules! wanting {
     ($($method:ident $want:ident),+) => {
         $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -487,6 +505,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.scanner.peek() {
+            b'[' if is_hash_set::<V::Value>() && self.spans.is_some() => self.recorded_set(visitor),
             b'[' => self.list(visitor),
             _ => self.any(Want::List, None, visitor),
         }

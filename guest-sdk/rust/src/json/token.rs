@@ -91,7 +91,15 @@ impl<'t> Reader<'_, 't> {
 
     pub(super) fn token(&mut self, asker: &Asker<'_>) -> Result<Token> {
         use Want::{Any, Bool, Bytes, F32, F64, List, Map, Struct, Tags, Text, Unit, Whole};
+        let start = self.scanner.at;
         let token = self.any_token(asker)?;
+        if let Some(spans) = &mut self.spans
+            && foreign::is_decimal(asker.target)
+            // A value that fails at first may be read a second time.
+            && spans.decimals.last().is_none_or(|last| last.end <= start)
+        {
+            spans.decimals.push(start..self.scanner.at);
+        }
         let (found, fitting): (_, &[Want]) = match &token {
             _ if matches!(asker.want, Any | Tags) => return Ok(token),
             Token::Within(_) | Token::Instead(_) | Token::Digits(_) => return Ok(token),
@@ -151,6 +159,10 @@ impl<'t> Reader<'_, 't> {
         let keeps_digits = std::mem::needs_drop::<serde_json::Number>();
         match asker.want {
             Want::Whole | Want::F32 | Want::F64 => {}
+            // The type would round the number to a float.
+            Want::Any if foreign::is_decimal(asker.target) && number::exceeds_double(spelling) => {
+                return Ok(Token::Instead(format!("\"{spelling}\"")));
+            }
             Want::Any if keeps_digits && !(whole && spelling.parse::<i64>().is_ok()) => {
                 if spelling.parse::<u64>().is_err() {
                     return Ok(Token::Digits(spelling.into()));
@@ -161,6 +173,9 @@ impl<'t> Reader<'_, 't> {
                 return Ok(Token::Instead(format!("{{\"~#int\":\"{spelling}\"}}")));
             }
             Want::Tags => {}
+            Want::Struct if whole && self.is_go_duration(asker) => {
+                return foreign::from_nanoseconds(spelling).map(Token::Instead);
+            }
             _ => {
                 let limbs = whole.then(|| foreign::from_whole(spelling, asker.target));
                 let found = || Unexpected::Other("a number");
@@ -174,6 +189,12 @@ impl<'t> Reader<'_, 't> {
             return Err(number::inexact(spelling, "its type"));
         }
         Ok(token)
+    }
+
+    /// Go marks the nanoseconds of a duration with a tab (docs/contract-messages.md).
+    fn is_go_duration(&self, asker: &Asker<'_>) -> bool {
+        let next = self.scanner.text.as_bytes().get(self.scanner.at);
+        asker.target == "core::time::Duration" && next == Some(&b'\t')
     }
 
     fn string(&mut self, asker: &Asker<'_>, is_key: bool) -> Result<Token> {
@@ -191,6 +212,13 @@ impl<'t> Reader<'_, 't> {
         };
         if is_key && let Some(token) = self.spelled_key(text, asker)? {
             return Ok(token);
+        }
+        if self.dialect == Dialect::Command
+            && foreign::is_instant(asker.target)
+            && let Some((time, _zone)) =
+                text.strip_suffix(']').and_then(|text| text.split_once('['))
+        {
+            return Ok(Token::Instead(serde_json::Value::from(time).to_string()));
         }
         let is_foreign = match asker.want {
             Want::List | Want::Struct => true,

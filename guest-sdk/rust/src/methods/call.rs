@@ -21,7 +21,7 @@ pub enum Failure {
 /// The arguments of a call, as far as they are not read yet.
 pub struct Call<'a> {
     signature: &'static Signature,
-    arguments: Arguments<'a>,
+    pub(super) arguments: Arguments<'a>,
     /// The parameter whose value is next.
     name: &'static str,
 }

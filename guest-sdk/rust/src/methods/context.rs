@@ -44,7 +44,7 @@ pub struct Context {
     /// The position of the command in its frame.
     pub(super) position: u32,
     pub(super) due: Option<u64>,
-    timer: Spell,
+    timer: fn(&str, &[u8], bool) -> Result<timer::Names, String>,
     callback: Spell,
 }
 
@@ -70,7 +70,7 @@ impl Context {
             effects: None,
             position: 0,
             due: None,
-            timer: timer::command::<M>,
+            timer: timer::names::<M>,
             callback: timer::callback::<M>,
         }
     }
@@ -116,16 +116,24 @@ impl Context {
     #[track_caller]
     pub fn after(&self, delay: impl Delay, method: &str, arguments: impl Serialize) {
         let time = self.time().saturating_add(delay.nanoseconds());
-        self.at(time, method, arguments);
+        self.schedule(time, method, &arguments);
     }
 
     /// As [`after`](Self::after), at a time in nanoseconds since the Unix epoch.
     ///
     /// # Panics
-    /// As `after`.
+    /// As `after`, or if the time is evidently in a larger unit, such as seconds.
     #[track_caller]
     pub fn at(&self, time: u64, method: &str, arguments: impl Serialize) {
-        self.set_timer(time, &self.command(method, &arguments));
+        check_unit(time, self.time());
+        self.schedule(time, method, &arguments);
+    }
+
+    #[track_caller]
+    fn schedule(&self, time: u64, method: &str, arguments: &impl Serialize) {
+        let names = self.names(method, arguments, false);
+        self.set_timer(time, &names.command);
+        self.cancel_timers(names.others);
     }
 
     #[track_caller]
@@ -142,8 +150,15 @@ impl Context {
     /// As [`after`](Self::after).
     #[track_caller]
     pub fn cancel(&self, method: &str, arguments: impl Serialize) {
-        let command = self.command(method, &arguments);
-        sized(&mut self.effect(CANCEL), |out| out.extend(command));
+        let names = self.names(method, &arguments, true);
+        self.cancel_timers([names.command].into_iter().chain(names.others));
+    }
+
+    #[track_caller]
+    fn cancel_timers(&self, commands: impl IntoIterator<Item = Vec<u8>>) {
+        for command in commands {
+            sized(&mut self.effect(CANCEL), |out| out.extend(command));
+        }
     }
 
     /// Calls a method of the fsm or hook that a link leads to, if the command succeeds. The arguments are a struct, a map or
@@ -166,8 +181,9 @@ impl Context {
     }
 
     #[track_caller]
-    fn command(&self, method: &str, arguments: &impl Serialize) -> Vec<u8> {
-        spell(self.timer, "a timer", method, arguments)
+    fn names(&self, method: &str, arguments: &impl Serialize, to_cancel: bool) -> timer::Names {
+        let names = |method: &str, json: &[u8]| (self.timer)(method, json, to_cancel);
+        spell(names, "a timer", method, arguments)
     }
 
     #[track_caller]
@@ -240,12 +256,32 @@ impl Sent<'_> {
 }
 
 #[track_caller]
-fn spell(how: Spell, who: &str, method: &str, arguments: &impl Serialize) -> Vec<u8> {
+fn spell<T>(
+    how: impl Fn(&str, &[u8]) -> Result<T, String>,
+    who: &str,
+    method: &str,
+    arguments: &impl Serialize,
+) -> T {
     let mut json = Vec::new();
     Writer::answer(arguments, &mut json).expect("an argument's Serialize does not fail");
     match how(method, &json) {
         Ok(command) => command,
         Err(why) => panic!("{who} cannot make this call: {why}"),
+    }
+}
+
+/// Rejects a number that is within a tenth of the current time in a larger unit. Its timer would fire at once.
+#[track_caller]
+fn check_unit(time: u64, now: u64) {
+    for (unit, length) in [
+        ("seconds", 1_000_000_000),
+        ("milliseconds", 1_000_000),
+        ("microseconds", 1_000),
+    ] {
+        assert!(
+            time.saturating_mul(length).abs_diff(now) >= now / 10 || time >= now / 2,
+            "`at` takes nanoseconds since the Unix epoch, but {time} looks like {unit}"
+        );
     }
 }
 
@@ -298,6 +334,7 @@ impl Delay for u64 {
 
 impl Delay for f64 {
     fn nanoseconds(self) -> u64 {
+        assert!(!self.is_nan(), "a delay is NaN: want a number of seconds");
         (self * 1e9).round() as u64
     }
 }

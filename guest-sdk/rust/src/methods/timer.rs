@@ -1,8 +1,8 @@
 //! The command of a timer or a message. Its bytes are a timer's name, so the SDKs of all languages write the same.
 
-use super::{Call, Failure, Kind, Method, Methods, Target, find, shortened};
+use super::{Call, Failure, Kind, Method, Methods, Target, find, shortened, timer_names};
 use crate::Value;
-use crate::json::{Dialect, Reader, Writer};
+use crate::json::{Dialect, Reader, Spans, Writer};
 
 /// The parameter of a callback that the host fills.
 const ANSWER: &str = "answer";
@@ -10,13 +10,43 @@ const ANSWER: &str = "answer";
 /// Stands for that while the other arguments are checked.
 const SAMPLE_ANSWER: &str = r#"{"outcome":"ok","status":0}"#;
 
+/// The name of a timer, and other names under which the same timer may have been set.
+pub(super) struct Names {
+    pub(super) command: Vec<u8>,
+    pub(super) others: Vec<Vec<u8>>,
+}
+
 /// `NAME {"a":1}`, of arguments in JSON: an object, a list in the order of the parameters, or `null`.
-pub(super) fn command<M: Methods>(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
+pub(super) fn names<M: Methods>(
+    name: &str,
+    arguments: &[u8],
+    to_cancel: bool,
+) -> Result<Names, String> {
     let method = find::<M>(name.as_bytes(), &[Kind::Command, Kind::Timer])?;
     let params = method.signature.params.iter().map(|it| it.name);
     let command = spelled(name, named(name, params, arguments)?)?;
-    check(method, &String::from_utf8_lossy(&command[name.len()..]))?;
-    Ok(command)
+    let verbatim = String::from_utf8_lossy(&command[name.len()..]);
+    let spans = check(method, &verbatim)?;
+    if spans.sets.is_empty() && spans.decimals.is_empty() {
+        return Ok(Names {
+            command,
+            others: Vec::new(),
+        });
+    }
+    let sorted = timer_names::with_sorted_sets(&verbatim, &spans);
+    // SDKs up to 0.3.0 did not sort sets.
+    let mut others = vec![verbatim.into_owned()];
+    if to_cancel && !spans.decimals.is_empty() {
+        let spans = check(method, &sorted)?;
+        others.extend(timer_names::with_other_places(&sorted, &spans));
+    }
+    others.retain(|other| *other != sorted);
+    others.dedup();
+    let call = |arguments: &String| [name, arguments].concat().into_bytes();
+    Ok(Names {
+        command: call(&sorted),
+        others: others.iter().map(call).collect(),
+    })
 }
 
 /// The call of the method that takes a message's answer, without that argument.
@@ -82,11 +112,12 @@ fn spelled(name: &str, mut named: Value) -> Result<Vec<u8>, String> {
     Ok(command)
 }
 
-fn check<M>(method: &'static Method<M>, arguments: &str) -> Result<(), String> {
+fn check<M>(method: &'static Method<M>, arguments: &str) -> Result<Box<Spans>, String> {
     let mut call = Call::new(&method.signature, arguments);
+    *call.arguments.spans() = Some(Box::default());
     match (method.run)(Target::Nothing, &mut call, &mut Vec::new()) {
         Err(Failure::BadCall(why)) => Err(why),
-        _ => Ok(()),
+        _ => Ok(call.arguments.spans().take().unwrap_or_default()),
     }
 }
 

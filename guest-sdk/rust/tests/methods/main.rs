@@ -5,3 +5,4 @@ mod harness;
 mod messages;
 mod shapes; // the schema
 mod templates; // against the scripts of all languages
+mod values; // conversions and mistakes in timers and messages
