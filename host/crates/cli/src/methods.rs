@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use coracle_client::{Client, FsmTable, FsmTimers};
-use coracle_contract::{FILL_INDEXES, Method, MethodKind, ON_MEMBERS, ON_START, Schema, printable};
+use coracle_contract::{
+    FILL_INDEXES, Method, MethodKind, ON_MEMBERS, ON_START, Parameter, Schema, Type, printable,
+};
 
 use super::times::moment;
 use super::{call, words};
@@ -113,11 +115,18 @@ fn takes_calls_of(new: &Method, old: &Method) -> bool {
     };
     let is_known = given.iter().all(|old| {
         let mut same = wanted.iter().filter(|it| it.name == old.name);
-        same.any(|it| it.shape.to_string() == old.shape.to_string())
+        same.any(|new| {
+            is_answer(new) && is_answer(old) || new.shape.to_string() == old.shape.to_string()
+        })
     });
     let mut needed = wanted.iter().filter(|it| !it.optional);
     let is_given = needed.all(|new| given.iter().any(|it| it.name == new.name && !it.optional));
     new.kind != MethodKind::Query && is_known && is_given
+}
+
+/// Whether this is the parameter of a callback that the host fills. Each SDK describes its type differently.
+fn is_answer(Parameter { name, shape, .. }: &Parameter) -> bool {
+    name == "answer" && (shape.properties.contains_key("outcome") || *shape == Type::default())
 }
 
 #[cfg(test)]
@@ -135,6 +144,21 @@ mod tests {
         let (old, new) = (schema(FILL_INDEXES, ""), schema("expire", ""));
         assert_eq!((lines(&old).len(), lines(&new).len()), (0, 1));
         assert_eq!(stranded(&old, &new).next(), None);
+    }
+
+    #[test]
+    fn a_callback_takes_answers_however_its_sdk_describes_them() {
+        let callback = |shape| schema("paid", &format!(r#"{{"name":"answer","type":{shape}}}"#));
+        let callbacks = [
+            "{}",
+            r#"{"properties":{"id":{},"outcome":{"type":"string"}},"required":["id","outcome"]}"#,
+            r#"{"properties":{"id":{},"outcome":{"enum":["ok"]}},"required":["outcome"]}"#,
+        ]
+        .map(callback);
+        for old in &callbacks {
+            assert!(callbacks.iter().all(|new| stranded(old, new).count() == 0));
+            assert_eq!(stranded(old, &callback(r#"{"type":"string"}"#)).count(), 1);
+        }
     }
 
     #[test]
