@@ -127,7 +127,10 @@ fn command(folder: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Where projects keep the dependencies that they have in common.
-fn shared_target() -> PathBuf {
+///
+/// # Panics
+/// If the program is not in cargo's target folder.
+pub fn shared_target() -> PathBuf {
     let programs = binary();
     let target = programs.ancestors().nth(2).expect("target/debug/coracle");
     target.join("languages")

@@ -28,4 +28,5 @@ mod stubs;
 mod tables;
 mod templates;
 mod tutorial;
+mod values;
 mod voyage;

@@ -213,6 +213,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "values",
+        about: "every type on every path: calls, rows, timers, messages between languages, clients and kits",
+        minutes: 7,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "values::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "kits",
         about: "the kits for unit tests agree with a node, and every template passes its unit test",
         minutes: 4,

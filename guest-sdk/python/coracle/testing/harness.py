@@ -18,12 +18,13 @@ from ..dispatch import unknown
 from ..faults import Faults
 from ..host import running
 from ..messages import to_json
-from ..methods import CANCEL, EMIT, EPOCH, LAST, Wait, nanoseconds
+from ..methods import CANCEL, EMIT, LAST, Wait, nanoseconds
 from ..plugin import Refused, TableRefused, handler
 from ..sends import SEND
 from ..signatures import COMMAND, FILL, QUERY, TIMER, BadCall, Method, topic_of
 from ..state import load, parse_state
 from ..text import FLOATS, parse
+from ..times import EPOCH
 from ..typecheck import check_output
 from .clock import Clock
 from .outbox import Outbox, is_answer

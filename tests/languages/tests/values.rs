@@ -1,0 +1,81 @@
+//! Prepares the projects and the node for the matrix of values, and runs it. See `values/README.md`.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use coracle_it::{Cluster, binary, skip};
+use coracle_languages::{Project, shared_target, succeed};
+
+/// For each language: the machine and the driver of its test kit, each with its place in a project.
+const SOURCES: [(&str, [(&str, &str); 2]); 4] = [
+    (
+        "rust",
+        [("lib.rs", "src/lib.rs"), ("kit.rs", "examples/kit.rs")],
+    ),
+    (
+        "go",
+        [("main.go", "main.go"), ("kit_test.go.txt", "main_test.go")],
+    ),
+    ("javascript", [("main.js", "main.js"), ("kit.js", "kit.js")]),
+    ("python", [("main.py", "main.py"), ("kit.py", "kit.py")]),
+];
+
+fn matrix() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("values")
+}
+
+fn built(language: &str, files: [(&str, &str); 2]) -> Option<Project> {
+    let project = Project::new("values", language, "counter")?;
+    for (from, to) in files {
+        let to = project.folder().join(to);
+        fs::create_dir_all(to.parent().expect("a folder")).expect("a folder");
+        fs::copy(matrix().join(language).join(from), to).expect("a copy");
+    }
+    if language == "rust" {
+        let crates = concat!(
+            "[dependencies]\n",
+            include_str!("../values/rust/dependencies.toml")
+        );
+        project.edit("Cargo.toml", "[dependencies]\n", crates);
+    }
+    succeed(project.coracle(&["build"]));
+    Some(project)
+}
+
+#[test]
+fn a_value_means_the_same_on_every_path() {
+    let projects = SOURCES
+        .into_iter()
+        .map(|(language, files)| Some((language, built(language, files)?)));
+    let Some(projects) = projects.collect::<Option<Vec<_>>>() else {
+        return;
+    };
+    let cluster = Cluster::start(1);
+    let folders = tempfile::tempdir().expect("a temporary folder");
+    for (language, project) in &projects {
+        symlink(project.folder(), folders.path().join(language)).expect("a link");
+        let plugin = project.component().display().to_string();
+        cluster.coracle_ok(&["fsm", "create", language, &plugin]);
+    }
+    for (sender, _) in SOURCES {
+        for (receiver, _) in SOURCES {
+            cluster.coracle_ok(&["fsm", "link", sender, receiver]);
+        }
+    }
+    let token = cluster.coracle_ok(&["token", "create", "access", "values", "--role", "write"]);
+    let tested = Command::new("pytest")
+        .args(["-q", "--tb=short", "-p", "no:cacheprovider"])
+        .current_dir(matrix())
+        .env("CARGO_TARGET_DIR", shared_target())
+        .env("CORACLE", binary())
+        .env("VALUES_NODE", cluster.http(1))
+        .env("VALUES_TOKEN", token.trim())
+        .env("VALUES_PROJECTS", folders.path())
+        .output();
+    match tested {
+        Ok(output) => println!("{}", succeed(output)),
+        Err(error) => skip(&format!("pytest: {error}")),
+    }
+}
