@@ -102,6 +102,24 @@ export function toDate(bare) {
   return date;
 }
 
+/**
+ * Reads a time in a call. Unlike a time in a state, it loses the digits that a Date cannot hold.
+ * @param {any} bare
+ */
+export function dateArgument(bare) {
+  if (typeof bare === "string") return toDate(bare.replace(/(\.\d{3})\d+/, "$1"));
+  // Rust writes a SystemTime as this object.
+  const { secs_since_epoch: seconds, nanos_since_epoch: nanos, ...others } = isPlain(bare) ? bare : {};
+  const isFromRust = Number.isInteger(seconds) && Number.isInteger(nanos) && Object.keys(others).length === 0;
+  return toDate(isFromRust ? new Date(seconds * 1000 + Math.floor(nanos / 1e6)).toJSON() : bare);
+}
+
+/** Reads bytes in a call. Rust writes them as a list of numbers. @param {unknown} bare */
+export function bytesArgument(bare) {
+  const isList = Array.isArray(bare) && bare.every((item) => Number.isInteger(item) && item >= 0 && item <= 0xff);
+  return isList ? Uint8Array.from(bare) : fromBase64(bare);
+}
+
 /** @param {unknown} bare */
 export function toBigInt(bare) {
   const isWhole = typeof bare === "string" ? /^-?\d+$/.test(bare) : typeof bare === "bigint" || Number.isSafeInteger(bare);

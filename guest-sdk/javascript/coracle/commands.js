@@ -1,6 +1,6 @@
 // Makes the value that a method, `apply` or `query` wants out of a text.
 
-import { Misfit, define, hasUnsafe, isPlain, parseExact, tooLarge } from "./bare.js";
+import { Misfit, bytesArgument, dateArgument, define, hasUnsafe, isPlain, parseExact, tooLarge } from "./bare.js";
 import { validated } from "./schema.js";
 import { Integer, OTHERS, bareKey, typeOf, valueOf } from "./types.js";
 
@@ -134,6 +134,8 @@ class Compiler {
     this.takesLarge ||= !NO_LARGE.includes(type?.declared);
     const { isOpen } = this;
     if (type?.kind === "schema") return (bare) => validated(type.declared, bare, isOpen);
+    if (type?.kind === "value" && type.declared.prototype === Date.prototype) return dateArgument;
+    if (type?.declared === Uint8Array) return bytesArgument;
     if (type?.kind === "value") return (bare) => valueOf(type, bare);
     const any = this.isExact ? withoutLarge : /** @type {Read} */ (bare) => bare;
     return type ? (bare) => valueOf(type, any(bare)) : any;

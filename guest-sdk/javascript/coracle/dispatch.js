@@ -76,7 +76,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
           isCalled = true;
           tables?.begin(true);
           const outcome = method.code.call(machine, args);
-          const json = toJson(isAsync ? settled(outcome) : outcome);
+          const json = toJson(isAsync ? settled(outcome) : outcome, method.givesFloats);
           tables?.commit();
           tables?.end(true);
           reply[slot + 1] = SHORT[json.length] ?? number(json.length);
@@ -108,7 +108,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
         method = queries.get(space < 0 ? text : text.slice(0, space)) ?? unknown(text, queries, "query");
         const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
         tables?.begin(false);
-        const json = toJson(settled(method.code.call(machine, args)));
+        const json = toJson(settled(method.code.call(machine, args)), method.givesFloats);
         tables?.commit();
         tables?.end(false);
         return toBytes(json);
@@ -121,14 +121,14 @@ export function dispatcher(Machine, classes, host, docs, tables) {
   };
 }
 
-/** @type {(write: (value: unknown) => string) => (value: unknown) => string} */
-export const jsonWriter = (write) => (value) => {
+/** @type {(write: ReturnType<typeof answerWriter>) => ReturnType<typeof answerWriter>} */
+export const jsonWriter = (write) => (value, hasFloats) => {
   if (typeof value === "number") {
     if (Number.isSafeInteger(value)) return `${value}`;
-    if (Number.isInteger(value)) throw new RangeError(`the number ${value} is not exact: use a BigInt`);
+    if (Number.isInteger(value) && !hasFloats) throw new RangeError(`the number ${value} is not exact: use a BigInt`);
   }
   if (value === undefined || value === null) return "null";
-  return typeof value === "string" ? JSON.stringify(value) : write(value);
+  return typeof value === "string" ? JSON.stringify(value) : write(value, hasFloats);
 };
 
 /** @type {(letters: string) => string} */

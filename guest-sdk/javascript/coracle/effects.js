@@ -3,6 +3,7 @@
 import { Misfit, isPlain, parseExact } from "./bare.js";
 import { SHORT, number } from "./bytes.js";
 import { checkTopic } from "./endings.js";
+import { hasOneSpelling, normalised } from "./timer_names.js";
 import { world } from "./world.js";
 
 /** @import { Method } from "./methods.js" */
@@ -22,8 +23,8 @@ export const running = {
   host: undefined,
   /** @type {(name: string) => Method | undefined} */
   method: () => undefined,
-  /** @type {(value: unknown) => string} */
-  toJson: JSON.stringify,
+  /** @type {(value: unknown, hasFloats?: boolean) => string} */
+  toJson: (value) => JSON.stringify(value),
   /** @type {string[] | undefined} The reply so far, as `encoded` takes it. Only commands have one. */
   reply: undefined,
   /** How many effects the command has added to it. */
@@ -31,6 +32,11 @@ export const running = {
   /** Of the command in its frame. */
   position: 0,
 };
+
+const CANCEL = "\x02";
+
+/** From this size on, no fixed-width integer holds a number, and Python may refuse its digits. */
+const HUGE = 2 ** 128;
 
 /** The last time that the host knows, in nanoseconds. */
 const LAST = 2n ** 64n - 1n;
@@ -52,7 +58,7 @@ export function emit(topic, data) {
     checkTopic(topic);
     checked = topic;
   }
-  const json = running.toJson(data);
+  const json = running.toJson(data, true);
   reply.push("\0", SHORT[topic.length] ?? number(topic.length), topic, "", SHORT[json.length] ?? number(json.length), json);
   running.effects++;
 }
@@ -67,12 +73,17 @@ export function after(seconds, method, args) {
 export function at(time, method, args) {
   const millis = time instanceof Date ? time.getTime() : time;
   if (typeof millis !== "number" || isNaN(millis)) throw new TypeError(`at() wants a Date or milliseconds, not ${String(time)}`);
+  const now = Number(running.host?.time() ?? 0) / 1e6;
+  // Such a time is in January 1970, so the timer would fire at once.
+  if (Math.abs(millis * 1000 - now) < now / 10) {
+    throw new RangeError(`at() takes a Date or milliseconds, but ${millis} looks like seconds`);
+  }
   add("at", setting(nanoseconds(Math.max(millis, 0), 1e6)), method, args);
 }
 
 /** @param {string} method @param {object} [args] */
 export function cancel(method, args) {
-  add("cancel", "\x02", method, args);
+  add("cancel", CANCEL, method, args);
 }
 
 /** Sets one of the host's own timers for now. Those have bare names. @param {string} name */
@@ -116,32 +127,54 @@ function add(verb, head, name, args = {}) {
     throw new TypeError(`${verb}() wants a name from \`static timers\` or \`static commands\`, not ${shownName(name)}`);
   }
   const json = canonical(args);
+  let received;
   try {
-    method.read(json);
+    received = method.read(json);
   } catch (error) {
     throw error instanceof Misfit ? new TypeError(`${verb}() cannot call ${name}: ${error.reason}`) : error;
   }
-  const command = `${method.name} ${json}`;
+  const normal = hasOneSpelling(received) ? json : normalArguments(method, json, received);
+  const command = `${method.name} ${normal}`;
   reply.push(head, SHORT[command.length] ?? number(command.length), command);
   running.effects++;
+  if (normal === json) return;
+  // SDKs up to 0.3.0 named the same timer by its arguments as they were given.
+  const verbatim = `${method.name} ${json}`;
+  reply.push(CANCEL, number(verbatim.length), verbatim);
+  running.effects++;
+}
+
+/** @type {(method: Method, json: string, received: unknown) => string} */
+function normalArguments(method, json, received) {
+  const normal = canonical(normalised(parseExact(json), received));
+  try {
+    if (normal !== json) method.read(normal);
+    return normal;
+  } catch (error) {
+    // A schema that makes a BigInt of a string, for example, may take nothing but that string.
+    if (error instanceof Misfit) return json;
+    throw error;
+  }
 }
 
 /**
  * A timer is known by its bytes, also after an upgrade to another language. So all SDKs write them alike.
  * @param {unknown} value
+ * @param {boolean} [isMessage] The text names no timer, so a huge float can keep its exponent.
  * @returns {string}
  */
-export function canonical(value) {
+export function canonical(value, isMessage) {
+  if (isMessage && typeof value === "number" && isFinite(value) && Math.abs(value) >= HUGE) return String(value);
   if (typeof value === "number" && Number.isInteger(value)) return String(Number.isSafeInteger(value) ? value : BigInt(value));
   if (typeof value === "bigint") return String(value);
   if (typeof value === "string" || typeof value === "boolean" || value === null) return JSON.stringify(value);
   if (typeof value === "number" && isFinite(value)) return String(value);
-  if (Array.isArray(value)) return `[${Array.from(value, canonical).join()}]`;
-  if (!isPlain(value)) return canonical(parseExact(running.toJson(value)));
+  if (Array.isArray(value)) return `[${Array.from(value, (item) => canonical(item, isMessage)).join()}]`;
+  if (!isPlain(value)) return canonical(parseExact(running.toJson(value, true)), isMessage);
   const fields = /** @type {Record<string, unknown>} */ (value);
   let text = "";
   for (const key of Object.keys(fields).sort(byCodePoints)) {
-    if (fields[key] !== undefined) text += `${text && ","}${JSON.stringify(key)}:${canonical(fields[key])}`;
+    if (fields[key] !== undefined) text += `${text && ","}${JSON.stringify(key)}:${canonical(fields[key], isMessage)}`;
   }
   return `{${text}}`;
 }

@@ -24,6 +24,7 @@ import { Integer, typeOf } from "./types.js";
  * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback] Checks
  *   the other arguments of a timer that takes answers.
  * @property {Described} result
+ * @property {boolean} [givesFloats] The declared result contains a `Number`.
  * @property {string} [doc]
  */
 
@@ -126,6 +127,7 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
   });
   const givesNothing = gives === undefined && !/\breturn\b(?!;)/.test(String(code));
   const read = withRequired(argumentsReader(type, `${where}.takes`, isOpen, classes), required, type);
+  const result = given(givesNothing ? null : gives, `${where}.gives`, classes);
   return {
     name: wireName(name),
     kind,
@@ -134,7 +136,8 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
     read,
     callback: kind === "timer" ? callbackOf(type, read) : undefined,
     params: properties && !additionalProperties && !isOpen ? params : undefined,
-    result: given(givesNothing ? null : gives, `${where}.gives`, classes),
+    result,
+    givesFloats: JSON.stringify(result).includes('"type":"number"'),
     doc,
   };
 }

@@ -1,6 +1,6 @@
 // A Standard Schema (https://standardschema.dev) as the type of a command.
 
-import { Misfit, define, fromBase64, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
+import { Misfit, bytesArgument, dateArgument, define, isPlain, parseExact, toBigInt, tooLarge } from "./bare.js";
 import { Eventual } from "./promise.js";
 
 /** Most times that a schema is asked about the fields of one command. */
@@ -21,9 +21,9 @@ const MAX_ROUNDS = 8;
 /** Makes what JSON does not have of its bare form, by the name that a schema has for it. */
 const CONVERSIONS = new Map(
   /** @type {[string, (bare: any) => unknown][]} */ ([
-    ["date", toDate],
+    ["date", dateArgument],
     ["bigint", toBigInt],
-    ["uint8array", fromBase64],
+    ["uint8array", bytesArgument],
     ["set", (bare) => (Array.isArray(bare) ? new Set(bare) : bare)],
     ["map", (bare) => (isPlain(bare) ? new Map(Object.entries(bare)) : bare)],
   ]),
@@ -80,13 +80,13 @@ function forZod(schema, bare) {
   const { def, bag, innerType } = schema._zod;
   switch (def.type) {
     case "date":
-      return def.coerce ? bare : tried(toDate, bare);
+      return def.coerce ? bare : tried(dateArgument, bare);
     case "bigint":
       return tried(toBigInt, bare);
     case "literal":
       return def.values.includes(bare) || typeof def.values[0] !== "bigint" ? bare : tried(toBigInt, bare);
     case "custom":
-      return bag.Class === Uint8Array ? tried(fromBase64, bare) : bare;
+      return bag.Class === Uint8Array ? tried(bytesArgument, bare) : bare;
     case "array":
     case "tuple":
       return Array.isArray(bare) ? bare.map((item, at) => forZod(def.element ?? def.items[at] ?? def.rest, item)) : bare;

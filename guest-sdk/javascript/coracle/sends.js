@@ -90,14 +90,15 @@ function spelledCall(method, args) {
   for (let at = 0; at < count; at++) {
     const value = args[sorted[at]];
     if (value === undefined) return anyCall(method, args);
-    text += heads[at] + (typeof value === "string" ? JSON.stringify(value) : Number.isSafeInteger(value) ? value : canonical(value));
+    if (typeof value === "string") text += heads[at] + JSON.stringify(value);
+    else text += heads[at] + (Number.isSafeInteger(value) ? value : canonical(value, true));
   }
   return text + "}";
 }
 
 /** @type {(method: string, args: Fields) => string} */
 function anyCall(method, args) {
-  const json = canonical(args);
+  const json = canonical(args, true);
   if (json[0] !== "{") throw new TypeError(`the arguments of ${method} are ${json.slice(0, 40)}: want an object that has them by name`);
   return `${method} ${json}`;
 }

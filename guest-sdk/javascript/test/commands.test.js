@@ -45,9 +45,10 @@ test("declared types read bare forms, and tags are data", () => {
   const type = { at: Date, data: Uint8Array, keys: MapOf(Integer, SetOf(String)), any: Object };
   const expected = { at: new Date(0), data: new Uint8Array([1]), keys: new Map([[1, new Set("a")]]), any: { "~#ref": 0 } };
   assert.deepEqual(command(type, '{"at":"1970-01-01T01:00:00+01:00","data":"AQ==","keys":{"1":["a"]},"any":{"~#ref":0}}'), expected);
-  for (const text of ["2026-02-30T00:00:00Z", "2026-01-01T00:00:00", "2026-01-01T00:00:00.0001Z"]) {
+  for (const text of ["2026-02-30T00:00:00Z", "2026-01-01T00:00:00"]) {
     assert.match(command(Date, text), /^malformed/);
   }
+  assert.deepEqual(command(Date, "2026-01-01T00:00:00.0019Z"), new Date("2026-01-01T00:00:00.001Z"));
   assert.equal(command(Money, '"1.50"', { stateClasses }).text(), "1.50");
 });
 

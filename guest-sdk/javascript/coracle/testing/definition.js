@@ -30,7 +30,7 @@ import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
  * @property {boolean} hasMethods
  * @property {Map<string, Callable>} callables By their names in the class.
  * @property {(name: string) => Method | undefined} method
- * @property {(value: unknown) => string} toJson
+ * @property {(value: unknown, hasFloats?: boolean) => string} toJson
  */
 
 /** @type {(Machine: MachineClass) => Definition & { classes: Classes }} */
@@ -56,8 +56,8 @@ function withMethods(Machine, classes, toJson) {
   const callables = new Map();
   for (const method of methods.values()) {
     const name = ["onStart", "onMembers"].find((it) => wireName(it) === method.name && it in Machine.prototype) ?? method.name;
-    const answer = (/** @type {unknown} */ outcome) => parseExact(toJson(outcome));
-    callables.set(name, { ...method, spell: (args = {}) => toJson(args), answer });
+    const answer = (/** @type {unknown} */ outcome) => parseExact(toJson(outcome, method.givesFloats));
+    callables.set(name, { ...method, spell: (args = {}) => toJson(args, true), answer });
   }
   return { hasMethods: true, callables, method: (name) => methods.get(wireName(name)), toJson };
 }

@@ -14,7 +14,7 @@ import { inTurn } from "./turns.js";
  * @typedef {object} End What a link needs of a harness.
  * @property {Outbox} outbox
  * @property {boolean} hasMethods
- * @property {(value: unknown) => string} toJson
+ * @property {(value: unknown, hasFloats?: boolean) => string} toJson
  * @property {(command: string, caller: string) => Steps<Told>} receive
  * @property {(timer: string) => Steps<void>} ring
  */
@@ -75,12 +75,13 @@ function* settle({ outbox, toJson, ring }, link, { outcome = "ok", result = null
   if (at < 0) throw new RangeError(`no message waits on the link ${JSON.stringify(link)}: sent() lists those that do`);
   const [{ number, when, callback }] = outbox.queue.splice(at, 1);
   if (!callback || (when === BOUNCED && outcome === "ok")) return;
-  const resultJson = toJson([result]).slice(1, -1);
+  const resultJson = toJson([result], true).slice(1, -1);
   const areLong = [resultJson, reason, body].map((text) => Buffer.byteLength(text) > MAX_ANSWER_BYTES);
   areLong[0] ||= depthOf(resultJson) > MAX_RESULT_DEPTH;
   [reason, body] = [reason, body].map((text) => Buffer.from(text).toString("utf8", 0, MAX_ANSWER_BYTES));
   const id = `msg_${number.toString(16).padStart(32, "0")}`;
-  const json = toJson({ link, id, outcome, result: areLong[0] ? null : result, reason, status, body, truncated: areLong.includes(true) });
+  const truncated = areLong.includes(true);
+  const json = toJson({ link, id, outcome, result: areLong[0] ? null : result, reason, status, body, truncated }, true);
   const [method, others] = partsOf(callback);
   yield* ring(`${method} ${ANSWER_MARK}${json}${others === "{}" ? "" : ","}${others.slice(1)}`);
 }
