@@ -6,3 +6,4 @@ mod messages;
 mod shapes; // the schema
 mod templates; // against the scripts of all languages
 mod values; // conversions and mistakes in timers and messages
+mod upgrades;

@@ -1,0 +1,109 @@
+//! The rules for upgrades that the machine of the shared cases in `tests/languages/kits` cannot show.
+
+use coracle_guest::messages::Answer;
+use coracle_guest::testing::{Failure, Harness};
+use coracle_guest::{machine, methods, store};
+
+methods! {
+    struct Gate { is_open: bool }
+
+    impl Gate {
+        #[command]
+        fn open(&mut self) {
+            self.is_open = true;
+        }
+
+        #[command]
+        fn ask(&mut self, context: &Context) {
+            context.send("out", "ask", ()).then("told", ());
+        }
+
+        #[command]
+        fn plan(&mut self, context: &Context) {
+            context.after(1, "ask", ());
+        }
+
+        #[command]
+        fn notify(&mut self, context: &Context) {
+            context.send("out", "notify", ());
+        }
+
+        #[command]
+        fn remove(&mut self, table: String, key_bytes: usize) -> bool {
+            store::remove(&table, &vec![0; key_bytes])
+        }
+
+        #[timer]
+        fn told(&mut self, answer: Answer, context: &Context) {
+            assert!(self.is_open);
+            context.emit(answer.reason, ());
+        }
+    }
+}
+
+machine! {
+    struct PlainGate { is_open: bool }
+
+    impl PlainGate {
+        fn apply(&mut self, _: String) -> Result<bool, String> {
+            Ok(self.is_open)
+        }
+
+        fn query(&self, _: String) -> Result<bool, String> {
+            Ok(self.is_open)
+        }
+    }
+}
+
+methods! {
+    struct BrokenGate { is_open: bool }
+
+    impl BrokenGate {
+        #[timer]
+        fn on_start(&mut self) {
+            assert!(self.is_open, "closed");
+        }
+    }
+}
+
+#[test]
+fn timers_and_messages_need_methods() {
+    let mut gate = Harness::<Gate>::new();
+    gate.upgrade::<PlainGate>().unwrap();
+    for (method, reason) in [("plan", "timer `ask`"), ("notify", "link `out`")] {
+        gate.call(method, ()).unwrap();
+        let refusal = gate.upgrade::<PlainGate>().unwrap_err().to_string();
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+}
+
+#[test]
+fn a_dormant_answer_precedes_a_new_answer_after_an_upgrade() -> Result<(), Failure> {
+    let mut gate = Harness::<Gate>::new();
+    gate.call("ask", ())?;
+    gate.call("ask", ())?;
+    assert!(gate.answer("out", Answer::refused("old")).is_err());
+    gate.call("open", ())?;
+    let mut gate = gate.upgrade::<Gate>().unwrap();
+    gate.answer("out", Answer::refused("new"))?;
+    let topics = gate.take_events().into_iter().map(|(topic, _)| topic);
+    assert_eq!(Vec::from_iter(topics), ["old", "new"]);
+    Ok(())
+}
+
+#[test]
+fn advance_reports_a_bug_in_on_start_once_for_each_attempt() {
+    let mut gate = Harness::<Gate>::new().upgrade::<BrokenGate>().unwrap();
+    let bug = Err(Failure::Trap("closed".into()));
+    assert_eq!(gate.advance(0), bug);
+    assert_eq!(gate.advance(0), Ok(()));
+    gate.retry_answers("out").unwrap();
+    assert_eq!(gate.advance(0), bug);
+}
+
+#[test]
+fn removing_a_row_that_cannot_exist_does_not_trap() {
+    for row in [("rows", 2000), ("", 1)] {
+        assert_eq!(Harness::<Gate>::new().call("remove", row), Ok(false.into()));
+    }
+}
