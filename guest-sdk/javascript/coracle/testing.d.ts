@@ -18,8 +18,8 @@ export interface Options {
   /** When the machine begins: a Date, or milliseconds as from `Date.now()`. */
   now?: Date | number;
   /**
-   * Upgrades: takes over a copy of this one's state, tables, timers, messages, settings and time, or throws why it cannot.
-   * Classes in the state must be named in `fieldTypes` or `stateClasses`.
+   * Upgrades: takes over a copy of this one's state, tables, timers, messages, settings and time, or throws why it
+   * cannot. Classes in the state must be named in `fieldTypes` or `stateClasses`.
    *
    * Dormant timers and answers fire again: before `onStart` and `onMembers` if the machine has either, and otherwise in
    * `advance`. The next `advance` throws a bug in any of these, and fills new indexes.

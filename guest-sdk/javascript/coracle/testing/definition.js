@@ -44,7 +44,7 @@ export function definitionOf(Machine) {
     return { ...(hasMethods(Machine) ? withMethods : withApply)(Machine, classes, toJson), classes };
   });
   if (faults.length > 0 && hasOtherCopies()) {
-    faults.unshift(`two copies of the SDK are loaded. If ${Machine.name} imports the other copy, ${ALIAS_HINT}`);
+    faults.unshift(`two copies of the SDK are loaded. If the machine imports the other copy, ${ALIAS_HINT}`);
   }
   if (faults.length > 0) throw new TypeError(["these declarations cannot be used:", ...faults].join("\n  "));
   return definition;

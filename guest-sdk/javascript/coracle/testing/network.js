@@ -113,7 +113,8 @@ export class Network {
       throw new RangeError(`the network has no machine ${JSON.stringify(name)}; it has ${Object.keys(this.#machines).join(", ")}`);
     });
     if (!from.hasMethods || !to.hasMethods) {
-      throw new TypeError(`"${from.hasMethods ? receiver : sender}" cannot be linked: both ends of a link need methods`);
+      const name = from.hasMethods ? receiver : sender;
+      throw new TypeError(`"${name}" cannot be linked: both ends of a link need methods`);
     }
     this.#links.set(`${sender} ${link}`, { sender, link, from, to });
   }
