@@ -2,6 +2,7 @@
 
 import time
 import unittest
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone
 from datetime import time as time_of_day
@@ -30,6 +31,9 @@ class Invoice:
     status: Status = Status.OPEN
     parts: list[Decimal] = field(default_factory=list)
     note: str = None
+    paid: bool = False
+    phase: complex = 0j
+    codes: Sequence[str] = ()
 
 
 class Values(unittest.TestCase):
@@ -73,8 +77,14 @@ class Values(unittest.TestCase):
                     path(Invoice(**{name: value}))
 
     def test_an_equal_value_is_stored_with_the_declared_type(self):
-        self.store(Invoice(total=sum([]), count=4 / 2, status="open"))
+        self.store(Invoice(total=sum([]), count=4 / 2, status="open", paid=0))
         self.assertEqual(repr(self.books.state.invoices[1]), repr(Invoice(count=2)))
+
+    def test_what_a_type_checker_accepts_is_stored(self):
+        self.store(Invoice(phase=1.5, codes="ab"))
+        self.assertEqual(self.books.state.invoices[1], Invoice(phase=1.5, codes="ab"))
+        with self.assertRaisesRegex(Trap, "parts is the str"):
+            self.store(Invoice(parts="12"))
 
     def test_a_row_that_was_stored_unchecked_stays_writable(self):
         with patch.object(values, "MISTYPED", b"never"):

@@ -8,6 +8,7 @@ from typing import Any
 from .base import Compound, Form, Unfit
 from .catalog import catalog
 from .messages import bare
+from .scalars import BOOL
 from .walks import Writer
 
 
@@ -27,7 +28,7 @@ class CheckingWriter(Writer):
         if any(is_substitute(value, option) for option in options):
             return self.undeclared(value, depth)
         with suppress(ValueError):
-            json = bare(value)
+            json = bool(value) if BOOL in options and value in (0, 1) else bare(value)
             is_whole = type(value) in (float, Decimal) and Decimal(value).is_finite() and value == int(value)
             converted = form.take(int(value) if is_whole else json)
             # A float is rejected even when it is exact, or the mistake would show only for some amounts.
@@ -54,9 +55,14 @@ class OutputWriter(CheckingWriter):
 
 
 def is_substitute(value: object, form: Form) -> bool:
-    """True for an instance of a subclass, and for one kind of container or record in the place of another."""
-    if type(value) not in form.classes and isinstance(value, tuple(form.classes)):
+    """True for what a type checker accepts, and for one kind of container or record in the place of another."""
+    if form.holds(value, 0) or type(value) not in form.classes and isinstance(value, tuple(form.classes)):
         return True
+    if isinstance(value, (int, float)):
+        return complex in form.classes
+    if isinstance(value, (str, bytes)):
+        # An abstract type such as `Sequence[str]` has the form of a list, under its own name.
+        return list in form.classes and not form.name.lower().startswith("list")
     return isinstance(form, Compound) and isinstance(catalog.of_class(type(value)), Compound)
 
 

@@ -70,7 +70,7 @@ fn a_value_means_the_same_on_every_path() {
         .current_dir(matrix())
         .env("CARGO_TARGET_DIR", shared_target())
         .env("CORACLE", binary())
-        .env("VALUES_NODE", cluster.http(1))
+        .env("VALUES_NODE", cluster.http(1).trim_start_matches("http://"))
         .env("VALUES_TOKEN", token.trim())
         .env("VALUES_PROJECTS", folders.path())
         .output();
