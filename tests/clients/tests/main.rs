@@ -6,6 +6,7 @@ mod habits; // what only one language has: forks, event loops, signals
 mod installed; // installs the packages, and builds programs with them
 mod manual; // the blocks of the libraries' pages
 mod nodes; // the cluster, and how programs find it
+mod outage; // watches during a long outage
 mod pattern; // what an answer has to be like
 mod placement; // which node gets a call, among mocks
 mod proxy; // meddles with requests
