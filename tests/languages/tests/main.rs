@@ -11,6 +11,7 @@ mod examples;
 mod flawed;
 mod generated;
 mod kits;
+mod memory;
 mod messages;
 mod methods;
 mod pages;

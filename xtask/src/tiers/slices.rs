@@ -261,6 +261,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "memory",
+        about: "guest memory stays flat while data passes through each host function, in each SDK",
+        minutes: 15,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "memory::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "capacity",
         about: "machines in Rust, Go and JavaScript fill their memory, are upgraded, and are drained",
         minutes: 12,
