@@ -84,7 +84,8 @@ class Recorder:
         if (name := self.name_of(path)) is None:
             return
         try:
-            description = describe(path)
+            # componentize-py links a native extension itself, so an import only checks that the file exists.
+            description = content(path) if path.endswith(".so") else describe(path)
         except IsADirectoryError:
             # Paths that are relative to an open directory cannot be resolved here.
             self.write(f"{UNTRACKED}it opens the directory {name!a}")

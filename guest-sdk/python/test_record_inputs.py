@@ -55,6 +55,10 @@ class RecordTest(unittest.TestCase):
                 self.assertEqual(record(code, UNREAD), original)
                 self.assertNotEqual(record(code, change), original)
 
+    def test_a_native_extension_counts_although_python_does_not_open_it(self):
+        code = "import importlib.util as u; u.find_spec('fast')"
+        self.assertNotEqual(record(code, {"fast.so": "one"}), record(code, {"fast.so": "two"}))
+
     def test_cached_bytecode_does_not_hide_the_source(self):
         cache = "import py_compile, sys; py_compile.compile(sys.argv[1] + '/project/rates.py')"
         self.assertEqual(record("import rates", {}, before=cache), record("import rates", {}))

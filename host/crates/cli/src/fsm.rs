@@ -357,7 +357,10 @@ impl Upgrade {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.replica_client(&self.fsm).await?;
         let running = match client.get_fsm(&self.fsm).await {
-            Ok(fsm) => Some(unchanged::running_plugin(&client, &fsm).await),
+            Ok(fsm) => unchanged::running_plugin(&client, &fsm)
+                .await
+                .ok()
+                .or(Some(fsm.plugin)),
             Err(_) => None,
         };
         if !self.plan {

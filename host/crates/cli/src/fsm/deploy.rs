@@ -46,9 +46,9 @@ impl Deploy {
                 let text = format!("fsm {name} is waiting for a restore; finish the restore first");
                 return Err(Failure::new(Exit::Conflict, text));
             }
-            Ok(current) => {
+            Ok(_) => {
                 let client = global.replica_client(name).await?;
-                match self.update(&client, &current.into_known(), &spec).await? {
+                match self.update(&client, &spec).await? {
                     true => "updated",
                     false => "unchanged",
                 }
@@ -75,15 +75,11 @@ impl Deploy {
     }
 
     /// Returns whether anything has changed.
-    async fn update(
-        &self,
-        client: &Client,
-        current: &FsmInfo,
-        spec: &CreateFsm,
-    ) -> Result<bool, Failure> {
+    async fn update(&self, client: &Client, spec: &CreateFsm) -> Result<bool, Failure> {
         let name = &self.name;
+        let current = &client.get_fsm(name).await?;
         check_settings(current, &spec.config)?;
-        let running = unchanged::running_plugin(client, current).await;
+        let running = unchanged::running_plugin(client, current).await?;
         let plugin = unchanged::resolve_against(client, &self.plugin, Some(running)).await?;
         report_kept_limits(current, &spec.limits);
         let (raised, lowered) = (spec.limits.clone().into_iter())

@@ -3,18 +3,25 @@
 
 use std::path::Path;
 
-use coracle_client::{Client, DigestHex, FsmInfo};
+use coracle_client::{Client, Code, DigestHex, FsmInfo};
 use coracle_driver::directory::Signer;
 use coracle_plugin_build::SourceDigest;
 
 use super::resolve;
 use crate::{Failure, console, plugin};
 
-/// A node without a current replica learns of an upgrade or a rollback late. The history has the change at once.
-pub(super) async fn running_plugin(client: &Client, fsm: &FsmInfo) -> DigestHex {
-    let history = client.stale_history(&fsm.name).await.ok();
-    let latest = history.and_then(|history| history.changes.last()?.to.digest.parse().ok());
-    latest.unwrap_or(fsm.plugin)
+/// Returns the plugin that the history names, because a node without a current replica learns of a change late.
+///
+/// `fsm` must have been read through the same client. That read brings the node's copy of the history up to date.
+pub(super) async fn running_plugin(client: &Client, fsm: &FsmInfo) -> Result<DigestHex, Failure> {
+    let latest = match client.stale_history(&fsm.name).await {
+        Ok(mut history) => history.changes.pop(),
+        // Nodes of older releases keep no history.
+        Err(error) if error.code() == Some(Code::NotFound) => None,
+        Err(error) => return Err(error.into()),
+    };
+    let plugin = latest.and_then(|change| change.to.digest.parse().ok());
+    Ok(plugin.unwrap_or(fsm.plugin))
 }
 
 /// Returns `running` if `given` is a file that was built from the same source. Otherwise resolves `given` as usual.
