@@ -42,7 +42,7 @@ class Pipe:
             case "send":
                 coracle.send("link", "echo", {"text": text}, then=(self.answered, key))
             case "log":
-                logging.info(text)
+                logging.getLogger(__name__).info(text)
             case "print":
                 print(text)
             case "keep":
