@@ -99,6 +99,15 @@ class TypedKeys(unittest.TestCase):
         self.assertTrue(with_index(datetime, [utc]).state.users.by("value", oslo.isoformat()))
         self.assertTrue(with_index(UUID, [UUID(int=255)]).state.users.by("value", UUID(int=255).hex.upper()))
 
+    def test_a_malformed_date_is_not_a_bound(self):
+        users = with_index(date, [date(2026, 1, 9)]).state.users
+        for text in "2026-1-5", "01/05/2026", "20260105", "today":
+            for bound in "start", "end", "after":
+                self.assertRaisesRegex(TypeError, "want a date", users.by("value").scan, **{bound: text})
+            self.assertFalse(users.by("value", text))
+        for start, end in ("", "9999"), ("2026-01", "2026-01~"), ("2026-01-08 10:00", "2026-01-32"):
+            self.assertEqual(keys_of(users.by("value").scan(start=start, end=end)), [0])
+
     def test_an_index_cursor_can_hold_a_typed_key(self):
         harness = Harness(machine_of(users=(Table[tuple[date, Status], Invoice], table(indexes=["status"]))))
         first, second = (date.min, Status.PAID), (date.min, Status.SENT)

@@ -1,5 +1,6 @@
 """The keys that an index has for rows, and for the bounds of a scan."""
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,6 +24,8 @@ FILLING, READY, FAILED = "filling", "ready", "failed"
 # A row's values in all the fields that any index of its table is on.
 Indexed = tuple[Any, ...]
 TIME_TEXTS: dict[Any, Callable[[Any], str]] = {datetime: instant_text, time: time_of_day_text}
+# The texts that sort correctly among dates: a date with any suffix, or the start of a date, as in "2026-01~".
+DATE_BOUND = re.compile(r"\d{4}-\d\d-\d\d.*|(\d{0,4}|\d{4}-\d{0,2}|\d{4}-\d\d-\d?)[z-\U0010ffff]*", re.ASCII)
 
 
 @dataclass(eq=False)
@@ -98,6 +101,10 @@ class Index:
             return part
         raise self.mismatch(at, value, " or ".join(sorted(words)))
 
+    def check_bound(self, at: int, value: Any) -> None:
+        if isinstance(value, str) and self.words[at] - {"null"} == {"date"} and not DATE_BOUND.fullmatch(value):
+            raise self.mismatch(at, value, "a date, or a text such as '2026-01-31'")
+
     def span(self, values: tuple[Any, ...], start: Any, end: Any, after: Any, reverse: bool) -> Span:
         count = len(self.fields)
         if len(values) > count:
@@ -105,6 +112,8 @@ class Index:
 
         def bound(given: Any) -> bytes:
             parts = (*values, *(part for each in keys.parts_of(given) for part in keys.parts_of(each)))
+            for at in range(len(values), min(count, len(parts))):
+                self.check_bound(at, parts[at])
             return keys.encode([*map(self.sought, range(count), parts), *self.key_type.stored(parts[count:])])
 
         return keys.span(bound(()), [None if each is None else bound(each) for each in (start, end, after)], reverse)
