@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use coracle_client::DigestHex;
 use coracle_it::Cluster;
+use sha2::{Digest as _, Sha256};
 
 /// A cluster of that name whose nodes find the folders `n1/data`, `n2/data` and so on of a `.tar.gz` as their own. None
 /// is started.
@@ -29,6 +31,28 @@ pub fn unpack(archive: &Path, name: &str, nodes: u64) -> Cluster {
             .expect("tar runs");
         assert!(status.success(), "tar ended with {status}");
         fs::remove_file(node.join("first-start")).expect("init leaves it");
+    }
+    cluster
+}
+
+/// Like [`unpack`], for the three nodes that `make-folder.sh` of 0.2.0 or later has left.
+///
+/// Adds what the archive omits: the plugins, and the setting that keeps rollbacks possible.
+///
+/// # Panics
+/// If a file cannot be read or written.
+pub fn unpack_release(release: &str) -> Cluster {
+    let kept = crate::kept(release);
+    let cluster = unpack(&kept.join("folder.tar.gz"), "kept", 3);
+    for id in cluster.ids() {
+        for plugin in fs::read_dir(kept.join("plugins")).expect("the plugins are kept") {
+            let bytes = fs::read(plugin.expect("an entry").path()).expect("a plugin");
+            let path = format!("plugins/{}.wasm", DigestHex(Sha256::digest(&bytes).into()));
+            fs::write(cluster.data(id).join(path), bytes).expect("the plugin is written");
+        }
+        let config = fs::read_to_string(cluster.config(id)).expect("a configuration");
+        let config = config + "[snapshot]\nrollback_ms = 3153600000000\n";
+        fs::write(cluster.config(id), config).expect("the configuration is written");
     }
     cluster
 }

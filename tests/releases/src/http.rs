@@ -1,7 +1,7 @@
 //! Requests as a program without our client writes them.
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 
 use coracle_it::TOKEN;
 use serde_json::Value;
@@ -48,20 +48,21 @@ pub fn ask(node: &str, line: &str, headers: &[&str], body: &[u8]) -> Answer {
 /// # Panics
 /// If no answer comes.
 pub fn ask_bare(node: &str, line: &str, headers: &[&str], body: &[u8]) -> Answer {
-    let (method, path) = line.split_once(' ').expect("a method and a path");
-    let mut curl = Command::new("curl")
-        .args(["-si", "--noproxy", "*", "--data-binary", "@-", "-X", method])
-        .args(["-H", "Expect:", "-H", "Coracle-Timeout: 120s"])
-        .args(headers.iter().flat_map(|header| ["-H", header]))
-        .arg(format!("{node}{path}"))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("curl runs");
-    let mut input = curl.stdin.take().expect("it is piped");
-    input.write_all(body).expect("curl reads the body");
-    drop(input);
-    let mut head = curl.wait_with_output().expect("curl ends").stdout;
+    let host = node.strip_prefix("http://").expect("a plain HTTP endpoint");
+    let length = body.len();
+    // An HTTP/1.0 response is never chunked, and ends when the connection closes.
+    let first = format!("{line} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}");
+    let lines = [
+        &[first.as_str(), "Coracle-Timeout: 120s"],
+        headers,
+        &["\r\n"],
+    ]
+    .concat();
+    let request = [lines.join("\r\n").as_bytes(), body].concat();
+    let mut stream = TcpStream::connect(host).expect("the node listens");
+    stream.write_all(&request).expect("the request is sent");
+    let mut head = Vec::new();
+    stream.read_to_end(&mut head).expect("the node responds");
     let end = head.windows(4).position(|it| it == b"\r\n\r\n");
     let body = head.split_off(end.expect("an answer") + 4);
     let head = String::from_utf8_lossy(&head).into_owned();

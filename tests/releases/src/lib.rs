@@ -1,5 +1,6 @@
 //! What is kept of each release, for the tests of the two promises (docs/upgrading.md).
 
+pub mod cli;
 pub mod folder;
 pub mod http;
 

@@ -4,12 +4,11 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
-use coracle_client::DigestHex;
 use coracle_it::{Cluster, binary, eventually};
-use coracle_releases::folder::{check_answers, extract, unpack};
+use coracle_releases::cli::ok;
+use coracle_releases::folder::{check_answers, extract, unpack_release};
 use coracle_releases::kept;
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 fn file(name: &str) -> PathBuf {
@@ -37,17 +36,9 @@ impl Saved {
 
 /// Starts the nodes as they were left. Their schedule finds the backup `plain` in its folder.
 fn old_cluster(saved: &Saved) -> Cluster {
-    let mut cluster = unpack(&file("folder.tar.gz"), "kept", 3);
+    let mut cluster = unpack_release("bb35cae");
     fs::rename(saved.path("plain"), saved.path("scheduled")).unwrap();
     for id in cluster.ids() {
-        for plugin in fs::read_dir(file("plugins")).unwrap() {
-            let bytes = fs::read(plugin.unwrap().path()).unwrap();
-            let path = format!("plugins/{}.wasm", DigestHex(Sha256::digest(&bytes).into()));
-            fs::write(cluster.data(id).join(path), bytes).unwrap();
-        }
-        let config = fs::read_to_string(cluster.config(id)).unwrap();
-        let as_it_was = config + "[snapshot]\nrollback_ms = 3153600000000\n";
-        fs::write(cluster.config(id), as_it_was).unwrap();
         // The schedule writes below the folder in which a node runs.
         let mut node = Command::new(binary());
         node.stderr(File::create(cluster.log_path(id)).unwrap());
@@ -56,12 +47,6 @@ fn old_cluster(saved: &Saved) -> Cluster {
     }
     cluster.wait_for_leader();
     cluster
-}
-
-fn ok(cluster: &Cluster, line: &str) -> String {
-    // An fsm stands still while its plugin is compiled.
-    let words: Vec<&str> = line.split(' ').chain(["--timeout", "120s"]).collect();
-    cluster.coracle_ok(&words).trim().to_owned()
 }
 
 fn documents(text: &str) -> Vec<Value> {

@@ -4,16 +4,20 @@
 #![allow(clippy::print_stdout, reason = "steps explain a failure")]
 
 mod closed_types;
+mod folder_642a4fd;
 mod folder_944e5cb;
 mod folder_bb35cae;
 mod former_flags;
 mod former_names;
 mod image_only;
+mod json_output;
 mod log_targets;
 mod migration;
 mod programs;
 mod requests;
 mod rolling;
 mod sdks;
+mod sdks_642a4fd;
 mod surface;
+mod templates;
 mod tokenless;

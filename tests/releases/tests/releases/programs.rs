@@ -3,6 +3,8 @@
 #[allow(deprecated, reason = "it was not when the program was written")]
 #[path = "../../461fb13/programs/client.rs"]
 mod client_461fb13;
+#[path = "../../642a4fd/programs/client.rs"]
+mod client_642a4fd;
 #[allow(deprecated, reason = "it was not when the program was written")]
 #[path = "../../944e5cb/programs/client.rs"]
 mod client_944e5cb;
@@ -88,6 +90,21 @@ fn a_client_and_a_guest_of_0_2_0_run() {
         "1",
         "1",
         "1 pending",
+    ];
+    assert_eq!(seen.unwrap(), expected);
+}
+
+#[test]
+fn a_client_and_a_guest_of_0_3_0_run() {
+    let cluster = Cluster::start(1);
+    let depot = fs::read(plugin("release-642a4fd")).unwrap();
+    let seen = cluster.run(client_642a4fd::run(&cluster.client(), depot));
+    let expected = [
+        "Some(1) on [1]",
+        "[1, 401]",
+        "parcels has 402 rows",
+        "parcels.town has 402 rows",
+        "open, 1 sent",
     ];
     assert_eq!(seen.unwrap(), expected);
 }

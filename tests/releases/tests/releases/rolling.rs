@@ -1,9 +1,10 @@
 //! A cluster of an earlier release is upgraded node by node, and goes back, while clients write.
 //!
-//! `CORACLE_PREVIOUS` names its binary: that of 944e5cb for `features`, of 0.2.0 for `messages`, `methods` and
-//! `tables`, and either for `any_release`.
+//! `CORACLE_PREVIOUS` names its binary: 944e5cb for `features`, 0.2.0 for `messages` and `tables`, 0.3.0 for `depots`,
+//! 0.2.0 or later for `methods`, and any of them for `any_release`.
 
 mod any_release;
+mod depots;
 mod features;
 mod load;
 mod messages;

@@ -1,6 +1,7 @@
 //! The plugin of each SDK of 0.2.0 runs, takes its export back, and is upgraded. `bb35cae/make-plugins.sh` made them.
 
 use coracle_it::{Cluster, plugin};
+use coracle_releases::cli::ok;
 use coracle_releases::folder::extract;
 use coracle_releases::kept;
 
@@ -18,11 +19,7 @@ impl Restored {
     }
 
     fn ok(&self, line: &str) -> String {
-        let words: Vec<&str> = line.split(' ').chain(["--timeout", "10m"]).collect();
-        let mut command = self.0.command(&words);
-        let output = command.current_dir(self.0.folder()).output().unwrap();
-        assert!(output.status.success(), "{line}: {output:?}");
-        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+        ok(&self.0, line)
     }
 }
 

@@ -12,7 +12,7 @@ use coracle_releases::kept;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-const RELEASES: [&str; 3] = ["461fb13", "944e5cb", "bb35cae"];
+const RELEASES: [&str; 4] = ["461fb13", "944e5cb", "bb35cae", "642a4fd"];
 
 fn list(release: &str, name: &str) -> Vec<String> {
     let text = fs::read_to_string(kept(release).join(name)).unwrap();
@@ -86,7 +86,7 @@ fn every_route_and_every_field_of_a_body_is_still_there() {
     assert_eq!(gone("routes.txt", is_there), [""; 0]);
 
     // 461fb13 had no description of its bodies.
-    let mut fields = ["944e5cb", "bb35cae"]
+    let mut fields = ["944e5cb", "bb35cae", "642a4fd"]
         .map(|it| list(it, "fields.txt"))
         .concat();
     fields.retain(|line| {
@@ -171,7 +171,7 @@ fn every_metric_is_still_there_with_its_type_and_its_labels() {
 #[test]
 fn the_golden_files_of_a_release_never_change() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut changed = ["944e5cb", "bb35cae"]
+    let mut changed = ["944e5cb", "bb35cae", "642a4fd"]
         .map(|it| list(it, "golden.sha256"))
         .concat();
     changed.retain(|line| {
