@@ -1,5 +1,7 @@
-//! The kits for unit tests: each template comes with a test that passes, and the kits and a node agree on `kits/cases.json`.
+//! The kits for unit tests: each template comes with a test that passes, and the kits and a node agree on `kits/cases`.
 
+mod cases; // reads the cases and compares outcomes
+mod links; // the links of a case on a node
 mod node; // plays cases on a real node
 
 use std::fs;
@@ -10,6 +12,7 @@ use coracle_languages::{Project, succeed};
 use serde_json::Value;
 
 use crate::repository::read;
+use cases::{cases_of, check, steps};
 
 const TEMPLATES: [&str; 7] = ["Config", "Counter", "Kv", "Ledger", "Lock", "Queue", "Shop"];
 
@@ -21,36 +24,55 @@ fn source(file: &str) -> PathBuf {
     folder.join("kits").join(file)
 }
 
-fn cases_of(machine: &str) -> Vec<Value> {
-    let text = fs::read(source("cases.json")).expect("the cases");
-    let mut cases: Vec<Value> = serde_json::from_slice(&text).expect("JSON");
-    cases.retain(|case| case["machine"] == machine);
-    cases
-}
-
-/// Whether an outcome is as a case wants it. `...` stands for any value, or for the rest of a text.
-fn fits(seen: &Value, wanted: &Value) -> bool {
-    match (seen, wanted) {
-        (_, Value::String(text)) if text.ends_with("...") => {
-            let beginning = text.trim_end_matches('.');
-            seen.as_str().unwrap_or_default().starts_with(beginning)
-        }
-        (Value::Object(seen), Value::Object(wanted)) => {
-            let has = |key: &String| seen.get(key).is_some_and(|it| fits(it, &wanted[key]));
-            seen.len() == wanted.len() && wanted.keys().all(has)
-        }
-        _ => seen == wanted,
+/// The file that has a project's machine.
+fn main_file(language: &str) -> &'static str {
+    match language {
+        "python" => "main.py",
+        "go" => "main.go",
+        "rust" => "src/lib.rs",
+        "typescript" => "main.ts",
+        _ => "main.js",
     }
 }
 
-fn steps(case: &Value) -> &[Value] {
-    case["steps"].as_array().expect("a list")
+/// Drops the lines from `if version 1` to `else`, and uncomments those from there to `end`.
+fn second_version(language: &str, first: &str) -> String {
+    let comment = if language == "python" { "# " } else { "// " };
+    let (mut section, mut second) = ("end", String::new());
+    for line in first.split_inclusive('\n') {
+        match (line.trim().strip_prefix(comment), section) {
+            (Some(marker @ ("if version 1" | "else" | "end")), _) => section = marker,
+            (_, "end") => second += line,
+            (_, "else") => second += &line.replacen(comment, "", 1),
+            _ => {}
+        }
+    }
+    second
 }
 
-#[track_caller]
-fn check(who: &str, case: &Value, step: &Value, seen: &Value) {
-    let name = &case["name"];
-    assert!(fits(seen, &step["then"]), "{who}, {name}: {step}: {seen}");
+/// Adds the second version of the machine as the module `second`, which a template has unchanged.
+fn add_second_version(folder: &Path, language: &str, machine: &str) {
+    let main = folder.join(main_file(language));
+    let first = fs::read_to_string(&main).expect("the machine");
+    let mut second = second_version(language, &first);
+    let file = match language {
+        "go" => {
+            second = second.replace("package main", "package second");
+            second = second.replace("func main", "func Main");
+            fs::create_dir(folder.join("second")).expect("a folder");
+            "second/second.go".to_owned()
+        }
+        "rust" => {
+            let more = format!(
+                "#[cfg(test)] mod cases;\n#[cfg(test)] mod second;\n\
+                 #[cfg(test)] use {{{machine} as First, second::{machine} as Second}};\n"
+            );
+            fs::write(main, first + &more).expect("a file");
+            "src/second.rs".to_owned()
+        }
+        _ => main_file(language).replace("main", "second"),
+    };
+    fs::write(folder.join(file), second).expect("a file");
 }
 
 /// Runs the unit tests of a project, with one more that plays the cases of its machine.
@@ -66,12 +88,7 @@ fn passes_its_tests(project: &Project, language: &str, machine: &str) {
         fs::copy(source(from), folder.join(to)).expect("a copy");
         let text = Value::from(cases.clone()).to_string();
         fs::write(folder.join("cases.json"), text).expect("a file");
-        if language == "rust" {
-            let main = folder.join("src/lib.rs");
-            let text = fs::read_to_string(&main).expect("the machine");
-            let more = format!("#[cfg(test)] mod cases;\n#[cfg(test)] type Subject = {machine};\n");
-            fs::write(main, text + &more).expect("a file");
-        }
+        add_second_version(&folder, language, machine);
     }
     let Some(tested) = project.unit_tests(language) else {
         return;
@@ -103,21 +120,29 @@ fn templates_pass_their_tests(language: &str) {
     }
 }
 
-fn the_kit_and_a_node_agree(language: &str, main: &str, own_test: &str) {
+fn the_kit_and_a_node_agree(language: &str, own_test: &str) {
     let Some(project) = Project::new("bell", language, "counter") else {
         return;
     };
     let folder = project.folder();
     fs::remove_file(folder.join(own_test)).expect("the template's test");
+    let main = main_file(language);
     let machine = source(language).join(main.trim_start_matches("src/"));
-    fs::copy(machine, folder.join(main)).expect("a copy");
-    succeed(project.coracle(&["build"]));
-    node::play(&project.component(), &cases_of(BELL));
+    let first = fs::read_to_string(machine).expect("the machine");
+    let build = |text: &str| {
+        fs::write(folder.join(main), text).expect("a file");
+        succeed(project.coracle(&["build"]));
+    };
+    let second = folder.join("second.wasm");
+    build(&second_version(language, &first));
+    fs::copy(project.component(), &second).expect("a copy");
+    build(&first);
+    node::play(&[project.component(), second], &cases_of(BELL));
     passes_its_tests(&project, language, BELL);
 }
 
 macro_rules! for_each {
-    ($($language:ident $(: $main:literal, $own_test:literal)?;)+) => {$(
+    ($($language:ident $(: $own_test:literal)?;)+) => {$(
         mod $language {
             #[test]
             fn templates_pass_their_tests() {
@@ -126,7 +151,7 @@ macro_rules! for_each {
             $(
                 #[test]
                 fn the_kit_and_a_node_agree() {
-                    super::the_kit_and_a_node_agree(stringify!($language), $main, $own_test);
+                    super::the_kit_and_a_node_agree(stringify!($language), $own_test);
                 }
             )?
         }
@@ -134,18 +159,18 @@ macro_rules! for_each {
 }
 
 for_each! {
-    rust: "src/lib.rs", "src/lib.rs";
-    go: "main.go", "main_test.go";
-    javascript: "main.js", "test/main.test.js";
-    python: "main.py", "tests/test_main.py";
+    rust: "src/lib.rs";
+    go: "main_test.go";
+    javascript: "test/main.test.js";
+    python: "tests/test_main.py";
     typescript;
 }
 
 /// The scripts of the templates show that they answer alike in all languages, so those in Rust stand for all.
 #[test]
 fn a_node_agrees_on_the_templates() {
-    node::play(&plugin("queue"), &cases_of("Queue"));
-    node::play(&plugin("counter"), &cases_of("Counter"));
+    node::play(&[plugin("queue")], &cases_of("Queue"));
+    node::play(&[plugin("counter")], &cases_of("Counter"));
 }
 
 #[test]

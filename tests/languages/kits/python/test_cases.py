@@ -2,15 +2,34 @@
 
 import json
 from contextlib import suppress
+from importlib import import_module
 from pathlib import Path
 
 import main
 from coracle import Refused, Wait
 from coracle.messages import to_json
-from coracle.testing import BadCall, Harness, Trap
+from coracle.testing import BadCall, Harness, Network, Trap, respond, sent, upgraded
 
 
-def outcome(harness, step):
+def deliver(machines):
+    network = Network(**machines)
+    network.link("main", "peer", "peer")
+    # A failed callback interrupts the delivery.
+    while any(message.link == "peer" for message in sent(machines["main"])):
+        with suppress(Refused, Wait, Trap):
+            network.deliver()
+
+
+def outcome(machines, step):
+    name = step.get("on", "main")
+    harness = machines[name]
+    if "deliver" in step:
+        deliver(machines)
+        return {"backlog": len(sent(harness))}
+    if "respond" in step:
+        with suppress(Refused, Wait, Trap):
+            respond(harness, "hook", step["respond"], step.get("body", ""))
+        return {"backlog": len(sent(harness))}
     if "advance" in step:
         with suppress(Trap):
             harness.advance(step["advance"])
@@ -18,6 +37,9 @@ def outcome(harness, step):
         return {"events": harness.take_events(), "pending": dormant.count(False), "dormant": dormant.count(True)}
     harness.caller = step.get("as", "test")
     try:
+        if "upgrade" in step:
+            machines[name] = upgraded(harness, import_module("main" if step["upgrade"] == 1 else "second").Bell)
+            return "upgraded"
         for plain in step.keys() & {"apply", "query"}:
             return {"result": str(harness.call(plain, step[plain]))}
         return {"result": harness.call(step.get("call") or step["ask"], **step.get("with", {}))}
@@ -34,6 +56,7 @@ def outcome(harness, step):
 def test_cases():
     seen = []
     for case in json.loads(Path("cases.json").read_bytes()):
-        harness = Harness(getattr(main, case["machine"]), config=case.get("config"))
-        seen.append([outcome(harness, step) for step in case["steps"]])
+        machine = getattr(main, case["machine"])
+        machines = {name: Harness(machine, config=case.get("config")) for name in ("main", "peer")}
+        seen.append([outcome(machines, step) for step in case["steps"]])
     Path("seen.json").write_bytes(to_json(seen))

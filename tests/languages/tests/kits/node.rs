@@ -1,47 +1,110 @@
 //! Plays cases on a real node, where time passes by itself: `advance` waits for what the step expects.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use coracle_client::{Client, ClientError, Code, QueryOptions, Watch, WatchFrom, exact_code};
-use coracle_it::{Cluster, eventually};
+use coracle_client::{
+    Client, ClientError, Code, CreateFsm, DigestHex, QueryOptions, Watch, WatchFrom, exact_code,
+};
+use coracle_it::{Cluster, TOKEN, eventually};
 use serde_json::{Value, json};
 
-use super::{check, steps};
+use super::cases::{check, steps};
+use super::links::{self, Hook};
 
 /// How long an event or an answer may take.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(super) fn play(plugin: &Path, cases: &[Value]) {
+/// `versions` has the plugin of each version of the machine.
+pub(super) fn play(versions: &[PathBuf], cases: &[Value]) {
     assert!(!cases.is_empty());
     let cluster = Cluster::start(1);
-    let [test, ann] = ["test", "ann"].map(|name| {
-        let token = cluster.coracle_ok(&["token", "create", "access", name, "--role", "write"]);
+    let client_with = |token: &str| {
         let endpoint = cluster.http(1).parse().expect("an address");
         let client = Client::builder(vec![endpoint]).token(token.trim());
         client.timeout(TIMEOUT).build().expect("a client")
+    };
+    let [test, ann] = ["test", "ann"].map(|name| {
+        client_with(&cluster.coracle_ok(&["token", "create", "access", name, "--role", "write"]))
     });
-    let plugin = plugin.display().to_string();
-    for (number, case) in cases.iter().enumerate() {
-        let fsm = format!("case-{number}");
-        let mut create = cluster.command(&["fsm", "create", &fsm, &plugin]);
-        for (key, value) in case["config"].as_object().into_iter().flatten() {
-            let value = value.as_str().expect("a text");
-            create.arg("--config").arg(format!("{key}={value}"));
-        }
-        coracle_languages::succeed(create.output().expect("coracle runs"));
-        let mut watch = None;
+    let (admin, hook) = (client_with(TOKEN), Hook::start(&cluster));
+    let versions = Vec::from_iter(versions.iter().map(|path| {
+        let plugin = fs::read(path).expect("the plugin").into();
+        let uploaded = cluster.run(admin.put_plugin(plugin, drop));
+        uploaded.expect("an upload").digest
+    }));
+    for case in cases {
+        println!("on the node: {}", case["name"]);
+        let fsms = create(&cluster, case, versions[0], &hook);
+        let mut watches = BTreeMap::new();
         for (at, step) in steps(case).iter().enumerate() {
-            let client = if step["as"] == "ann" { &ann } else { &test };
-            let seen = match step.get("advance") {
-                Some(_) => awaited(&cluster, &fsm, &mut watch, &step["then"]),
-                None => {
-                    let called = cluster.run(call(client, &fsm, step, at));
-                    called.map_or_else(|error| outcome_of(&error), |it| json!({"result": it}))
-                }
+            let fsm = step["on"].as_str().unwrap_or("main");
+            let seen = if step.get("advance").is_some() {
+                awaited(
+                    &cluster,
+                    fsm,
+                    watches.entry(fsm).or_default(),
+                    &step["then"],
+                )
+            } else if let Some(version) = step.get("upgrade") {
+                cluster.run(upgrade(&admin, fsm, versions[usize::from(version == 2)]))
+            } else if step.get("respond").is_some() {
+                hook.respond(step);
+                links::backlog(&cluster, &step["then"])
+            } else if step.get("deliver").is_some() {
+                links::backlog(&cluster, &step["then"])
+            } else {
+                let client = if step["as"] == "ann" { &ann } else { &test };
+                let called = cluster.run(call(client, fsm, step, at));
+                called.map_or_else(
+                    |error| outcome_of(&error),
+                    |result| json!({"result": result}),
+                )
             };
             check("the node", case, step, &seen);
         }
+        for fsm in fsms {
+            cluster.run(admin.remove_fsm(fsm)).expect("a removal");
+        }
+    }
+}
+
+/// Creates the fsms and links of a case, and returns the names of the fsms.
+fn create(
+    cluster: &Cluster,
+    case: &Value,
+    plugin: DigestHex,
+    hook: &Hook,
+) -> &'static [&'static str] {
+    let config: Option<_> = serde_json::from_value(case["config"].clone()).expect("settings");
+    let spec = CreateFsm {
+        plugin,
+        config: config.unwrap_or_default(),
+        limits: BTreeMap::new(),
+    };
+    let has_links = case["links"] == true;
+    let fsms: &[_] = if has_links {
+        &["main", "peer"]
+    } else {
+        &["main"]
+    };
+    for fsm in fsms {
+        let created = cluster.run(cluster.client().create_fsm(fsm, &spec));
+        created.expect("an fsm");
+    }
+    if has_links {
+        links::open(cluster, hook);
+    }
+    fsms
+}
+
+async fn upgrade(admin: &Client, fsm: &str, plugin: DigestHex) -> Value {
+    match admin.upgrade(fsm, plugin).await {
+        Ok(_) => json!("upgraded"),
+        // The debug form includes what the plugin has logged about a bug.
+        Err(error) => json!({"refused": format!("{:?}", error.problem().expect("a reply"))}),
     }
 }
 
