@@ -23,8 +23,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
             )));
         }
     };
-    // For `.upgrade kv target/plugins/kv-v2.wasm`, and a cluster afterwards.
-    plugins::build_examples()?;
+    plugins::copy_examples()?;
     let mut demo = Command::new(build::node(profile)?);
     demo.arg("demo").args(passed);
     say("starting three nodes");

@@ -37,13 +37,14 @@ const USAGE: &str = "usage: cargo xtask VERB
   build                       the program as the demo uses it, and the plugins kv and kv-v2
   build --optimised           the program as trials and benchmarks use it during work, and all plugins
   test                        the quick tier of the tests
+  test --extended             the tests that every CI run adds to the quick tier
   test --long [SLICE ...]     the rest of them, or some slices of it; `test --list` names the slices
   test --stale [--minutes M]  the slices that have not passed on this code, the oldest first; or those that fit
   test --turn [--spent M]     the oldest slices that fit into the time that CI has left after M minutes
   verify                      format, lints, docs, repository checks, dependencies
   lint                        only the lints and type checks of the languages beside Rust
   fix                         format, and apply what clippy suggests
-  plugins                     build the components into plugins/NAME.wasm of cargo's target folder
+  plugins [NAME ...]          build the components into plugins/NAME.wasm of cargo's target folder
   examples                    build the plugins that `coracle demo` carries again, to be checked in
   reference [--libraries]     write docs/reference from the code; or all but the command line's, without a build
   clients                     build the packages for Python, TypeScript and Go into clients/ of that folder
@@ -112,7 +113,7 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
         "lint" => alone(verb, rest).and_then(|()| lint::run()),
         "verify" => alone(verb, rest).and_then(|()| verify::run()),
         "fix" => alone(verb, rest).and_then(|()| verify::fix()),
-        "plugins" => alone(verb, rest).and_then(|()| plugins::build().map(drop)),
+        "plugins" => plugins::run(rest),
         "examples" => alone(verb, rest).and_then(|()| plugins::carry_examples()),
         "clients" => alone(verb, rest).and_then(|()| clients::build().map(drop)),
         "help" | "--help" | "-h" => {

@@ -14,6 +14,22 @@ use crate::{
 const TARGET: &str = "wasm32-wasip2";
 const PROFILE: &str = "plugin";
 
+/// The plugins that `coracle demo` embeds, and the folder in which they are checked in.
+const EXAMPLES: [&str; 2] = ["kv", "kv-v2"];
+const EXAMPLES_FOLDER: &str = "host/crates/cli/src/demo";
+
+/// `plugins [NAME ...]`.
+pub(crate) fn run(wanted: &[String]) -> Result<(), Failure> {
+    let known = names()?;
+    if let Some(name) = wanted.iter().find(|name| !known.contains(name)) {
+        let known = known.join(", ");
+        return Err(Failure::Usage(format!(
+            "there is no plugin `{name}`; there are {known}"
+        )));
+    }
+    build_only(if wanted.is_empty() { &known } else { wanted }).map(drop)
+}
+
 /// Builds every plugin and answers the folder with `NAME.wasm` for each.
 pub(crate) fn build() -> Result<PathBuf, Failure> {
     build_only(&names()?)
@@ -21,7 +37,21 @@ pub(crate) fn build() -> Result<PathBuf, Failure> {
 
 /// Like [`build`], for those that the manual uses.
 pub(crate) fn build_examples() -> Result<PathBuf, Failure> {
-    build_only(&["kv".into(), "kv-v2".into()])
+    build_only(&EXAMPLES.map(String::from))
+}
+
+/// Copies the checked-in examples to `target/plugins` unless they are there, so the demo need not compile them.
+pub(crate) fn copy_examples() -> Result<(), Failure> {
+    let folder = target_folder()?.join("plugins");
+    let failed = |error| Failure::io(format_args!("fill {}", folder.display()), &error);
+    fs::create_dir_all(&folder).map_err(failed)?;
+    for file in EXAMPLES.map(|name| format!("{name}.wasm")) {
+        let copy = folder.join(&file);
+        if !copy.exists() {
+            place(&root().join(EXAMPLES_FOLDER).join(file), &copy).map_err(failed)?;
+        }
+    }
+    Ok(())
 }
 
 /// Builds the plugins that `coracle demo` carries, into the sources of the program.
@@ -46,9 +76,9 @@ pub(crate) fn carry_examples() -> Result<(), Failure> {
         flags.collect::<Vec<_>>().join("\x1f"),
     );
     step("building the examples of the demo", build.arg(&target))?;
-    ["kv", "kv-v2"]
+    EXAMPLES
         .iter()
-        .try_for_each(|name| collect(name, &target, &root().join("host/crates/cli/src/demo")))
+        .try_for_each(|name| collect(name, &target, &root().join(EXAMPLES_FOLDER)))
 }
 
 /// Copies a plugin from cargo's target folder to `folder`.
@@ -62,7 +92,8 @@ fn collect(name: &str, target: &Path, folder: &Path) -> Result<(), Failure> {
         .map_err(|error| Failure::io(format_args!("write {}", placed.display()), &error))
 }
 
-fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
+/// Builds the named plugins and returns their folder.
+pub(crate) fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
     ensure_target()?;
     let mut build = cargo(&format!("build --profile {PROFILE} --target {TARGET}"));
     for name in names {
@@ -113,7 +144,7 @@ pub(crate) fn install_target(target: &str) -> Result<(), Failure> {
 }
 
 /// The folders of `plugins/`, which are the names of the packages.
-fn names() -> Result<Vec<String>, Failure> {
+pub(crate) fn names() -> Result<Vec<String>, Failure> {
     let folder = root().join("plugins");
     let read = || -> io::Result<Vec<String>> {
         let mut names = Vec::new();

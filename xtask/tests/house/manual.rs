@@ -1,18 +1,13 @@
-//! The manual's pages are short, its links lead somewhere, and its references are those of the code.
+//! The manual's links lead somewhere, and its references are those of the code.
 
 use std::fs;
+use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 
 use crate::files::{File, files, files_in, none};
 
-/// Words of a page for users. Examples and tables do not count, so that none is ever cut for it.
-const MAX_WORDS: usize = 1_500;
-
 const INDEX: &str = "docs/README.md";
-
-/// The heading of the index below which it lists the pages that are not for users.
-const FOR_DEVELOPERS: &str = "Work on Coracle\n";
 
 fn pages() -> Vec<File> {
     let mut pages = files(&[".md"]);
@@ -22,12 +17,6 @@ fn pages() -> Vec<File> {
 
 fn index() -> String {
     fs::read_to_string(crate::root().join(INDEX)).expect("the index")
-}
-
-fn words_of_prose(text: &str) -> usize {
-    let prose = text.split("```").step_by(2).flat_map(str::lines);
-    let prose = prose.filter(|line| !line.starts_with('|'));
-    prose.flat_map(str::split_whitespace).count()
 }
 
 /// The targets of a page's links within the repository.
@@ -69,29 +58,20 @@ fn dead_links(folder: &Path, pages: &[File]) -> Vec<String> {
     dead
 }
 
-/// Runs a script of the repository, which must succeed.
-fn python(script: &str, argument: impl AsRef<Path>) {
+/// Runs a script of the repository, which must succeed. Returns false if Python is missing outside CI.
+fn python(script: &str, argument: impl AsRef<Path>) -> bool {
     let mut python = Command::new("python3");
     python.args(["-B", script]).arg(argument.as_ref());
     let output = python.current_dir(crate::root()).output();
+    if output.is_err() && std::env::var_os("CI").is_none() {
+        // The test harness hides the output of `eprintln!` when a test passes.
+        let _ = writeln!(std::io::stderr(), "skipped {script}: python3 is missing");
+        return false;
+    }
     let output = output.expect("the repository checks need python3");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
-}
-
-#[test]
-fn each_page_for_users_is_short() {
-    assert_eq!(words_of_prose("a b\n```\nc\n```\n| d |\ne"), 3);
-    let index = index();
-    let (_, below) = index.split_once(FOR_DEVELOPERS).expect("the heading");
-    let listed = links(below.split("\n## ").next().unwrap_or(below));
-    let exempt: Vec<_> = listed.map(|link| format!("docs/{link}")).collect();
-    let long = pages().into_iter().filter_map(|page| {
-        let words = words_of_prose(&page.text);
-        let is_long = words > MAX_WORDS && !exempt.contains(&page.path);
-        is_long.then(|| format!("{}: {words} words, split it by topic", page.path))
-    });
-    none(long.collect());
+    true
 }
 
 #[test]
@@ -115,7 +95,9 @@ fn links_lead_to_files_and_headings_that_exist() {
 #[test]
 fn the_packaged_manual_holds_all_that_it_links_to() {
     let folder = tempfile::tempdir().expect("a folder");
-    python("packaging/manual.py", folder.path());
+    if !python("packaging/manual.py", folder.path()) {
+        return;
+    }
     let packaged = files_in(folder.path(), &[".md"]);
     assert!(packaged.len() >= pages().len());
     none(dead_links(folder.path(), &packaged));

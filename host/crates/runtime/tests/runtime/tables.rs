@@ -18,14 +18,26 @@ const FLUSH_BYTES: u64 = 16 << 10;
 /// What each of those counts: its key, its value and the overhead.
 const ROW_BYTES: u64 = 10 + 100 + ROW_OVERHEAD;
 
+/// Returns `rows.wasm`, and builds it first if plain `cargo test` runs in a fresh clone.
 fn rows_file() -> Vec<u8> {
+    static FILE: OnceLock<Vec<u8>> = OnceLock::new();
+    let build = || {
+        let mut cargo = std::process::Command::new(env!("CARGO"));
+        let status = cargo.args(["xtask", "plugins", "rows"]).status().unwrap();
+        assert!(status.success(), "`cargo xtask plugins rows` failed");
+        read_rows_file().expect("the build has written rows.wasm")
+    };
+    FILE.get_or_init(|| read_rows_file().unwrap_or_else(build))
+        .clone()
+}
+
+fn read_rows_file() -> Option<Vec<u8>> {
     let test = env::current_exe().unwrap();
     let given = env::var_os("CORACLE_PLUGINS").map(PathBuf::from);
     let mut folders = given
         .into_iter()
-        .chain(test.ancestors().map(|it| it.join("plugins")));
-    let bytes = folders.find_map(|it| fs::read(it.join("rows.wasm")).ok());
-    bytes.expect("rows.wasm is missing: run `cargo xtask plugins` first")
+        .chain(test.ancestors().map(|folder| folder.join("plugins")));
+    folders.find_map(|folder| fs::read(folder.join("rows.wasm")).ok())
 }
 
 fn rows_plugin() -> &'static Plugin {
