@@ -52,9 +52,14 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Builds `coracle` and nothing that only tests need, and answers the file.
+/// Builds `coracle` and returns its path.
 pub(crate) fn node(profile: Profile) -> Result<PathBuf, Failure> {
-    build("coracle", "-p coracle", profile).map(|folder| folder.join("coracle"))
+    let folder = match profile {
+        // The quick tests reuse this build, which requires the same features.
+        Profile::Demo => build_programs(&["coracle"], profile)?,
+        _ => build("coracle", "-p coracle", profile)?,
+    };
+    Ok(folder.join("coracle"))
 }
 
 /// Builds programs for tests and answers the folder they are in. With `--workspace`, their

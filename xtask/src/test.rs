@@ -1,21 +1,21 @@
-//! `test`: the quick tier, or slices of the long one.
+//! `test`: the quick tier, the extended tier, or slices of the long tier.
 
 use std::{cmp::Reverse, env, os::unix::process::CommandExt as _, process::Command, time::Instant};
 
 use crate::{
     passed::{self, Age, Record},
     runs::{Failure, minutes, not_started, say},
-    tiers::{self, QUICK, SLICES, Tier, suite::Suite},
+    tiers::{self, EXTENDED, QUICK, SLICES, Tier, suite::Suite},
     workspace::{root, target_folder},
 };
 
-/// The most time that CI has for slices.
-const TURN_MINUTES: u64 = 20;
+/// The most time that CI has for slices, including their debug build.
+const TURN_MINUTES: u64 = 34;
 
 /// The time that a whole run of CI should take. On a slow machine, its builds leave less for slices.
 const CI_MINUTES: u64 = 60;
 
-/// `test [--long [SLICE ...] | --stale [--minutes M] | --turn [--spent M] | --list]`.
+/// `test [--extended | --long [SLICE ...] | --stale [--minutes M] | --turn [--spent M] | --list]`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let record = Record::of(root());
@@ -25,6 +25,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let stale = || oldest_first(|slice| record.age(slice), commit.is_some());
     let (queue, limit) = match words.as_slice() {
         [] => return quick(),
+        ["--extended"] => return extended(),
         ["--list"] => return list(&record),
         ["--long"] => (SLICES.iter().collect(), None),
         ["--long", names @ ..] => (slices(names)?, None),
@@ -65,10 +66,20 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
 }
 
 fn quick() -> Result<(), Failure> {
-    let suite = Suite::build_all()?;
+    let suite = Suite::build_quick()?;
+    let tests = QUICK.select(&suite.tests);
+    QUICK.check_rules(&tests)?;
+    reported(&QUICK, || (QUICK.run)(&suite, &tests))
+}
+
+/// Checks that every test belongs to a tier that builds it, and runs the extended tier.
+fn extended() -> Result<(), Failure> {
+    let (quick, suite) = (Suite::build_quick()?, Suite::build_all()?);
     tiers::check(&suite.tests)?;
+    tiers::check_quick_targets(&suite.tests, &quick.tests)?;
     say(&format!("each of {} tests has a tier", suite.tests.len()));
-    reported(&QUICK, || (QUICK.run)(&suite, &QUICK.select(&suite.tests)))
+    let tests = EXTENDED.select(&suite.tests);
+    reported(&EXTENDED, || (EXTENDED.run)(&suite, &tests))
 }
 
 /// Starts this program anew with `CI` set, unless it is. A slice that skips a test has not passed whole.
@@ -172,7 +183,7 @@ fn list(record: &Record) -> Result<(), Failure> {
             Age::Commits(count) => format!("{count} commits ago"),
         };
         let (name, minutes, about) = (slice.name, slice.estimate(&target), slice.about);
-        println!("{name:<16}{minutes:>3} min  {age:<23}{about}");
+        println!("{name:<22}{minutes:>3} min  {age:<23}{about}");
     }
     Ok(())
 }
@@ -222,6 +233,6 @@ mod tests {
 
     #[test]
     fn a_turn_has_what_the_steps_before_it_have_left() {
-        assert_eq!([30, 53, 70].map(turn_after), [20, 7, 0]);
+        assert_eq!([20, 53, 70].map(turn_after), [34, 7, 0]);
     }
 }

@@ -1,11 +1,13 @@
-//! Which test is in which tier. The quick tier is what everybody runs; the slices have the rest.
+//! Which test is in which tier. Every CI run includes the quick and extended tiers; the slices have the rest.
 
+mod always; // the quick and extended tiers
 mod slices; // the long tier
 pub(crate) mod suite; // the test programs that cargo has built
 
 use std::{collections::BTreeSet, path::Path};
 
 use crate::runs::Failure;
+pub(crate) use always::{EXTENDED, QUICK};
 use slices::FIRST_BUILDS;
 pub(crate) use slices::SLICES;
 use suite::{Program, Suite, Test};
@@ -19,75 +21,17 @@ type Rule = (&'static str, &'static str);
 pub(crate) struct Tier {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
-    /// Measured on two cores after the quick tier, and rounded up. [`FIRST_BUILDS`] are not in it.
+    /// Minutes on two cores, rounded up, without [`DEBUG_BUILD`] and [`FIRST_BUILDS`].
     minutes: u64,
-    /// What a slice builds. The quick tier builds everything.
+    /// The programs that a slice builds. Empty for the quick and extended tiers, which select their own.
     pub(crate) programs: &'static [Program],
     rules: &'static [Rule],
     /// Runs the tests of the rules, and what no test program of the workspace holds.
     pub(crate) run: fn(&Suite, &[&Test]) -> Result<(), Failure>,
 }
 
-/// A three-node cluster goes through a kill and an upgrade. The quick tier ends with it.
-pub(crate) const FINALE: Rule = ("tests/it", "whole_line::");
-
-pub(crate) const QUICK: Tier = Tier {
-    name: "quick",
-    about: "units, formats, earlier releases, and the main ways with real processes",
-    minutes: 10,
-    programs: &[],
-    rules: &[
-        ("guest-sdk/rust", ""),
-        ("host", ""),
-        ("host/crates/", ""),
-        ("plugins/", ""),
-        ("proto", ""),
-        ("tests/chaos", ""),
-        ("tests/conformance", ""),
-        ("tests/history", ""),
-        ("tests/fuzz", "allocation::"),
-        ("tests/fuzz", "seeded::"),
-        ("tests/matrix", ""),
-        ("tests/mutants", ""),
-        ("tests/sim", ""),
-        ("tests/sim", "seeds::a_few_seeds_with_methods"),
-        ("tests/sim", "seeds::a_few_seeds_with_replicas"),
-        ("tests/sim", "seeds::a_few_seeds_with_rows"),
-        ("tests/it", "access::"),
-        ("tests/it", "alerts::"),
-        ("tests/it", "answers::queries::"),
-        ("tests/it", "answers::removed::a_new_"),
-        ("tests/it", "answers::roles::"),
-        ("tests/it", "backups::"),
-        ("tests/it", "bootstrap::"),
-        ("tests/it", "command_line::"),
-        ("tests/it", "config::"),
-        ("tests/it", "console_sessions::"),
-        ("tests/it", "exactly_once::"),
-        ("tests/it", "failover::"),
-        ("tests/it", "golden_folder::"),
-        ("tests/it", "manual::"),
-        ("tests/it", "messages::hooks::a_charge_is_signed"),
-        ("tests/it", "messages::transfers::a_transfer_arrives"),
-        ("tests/it", "methods::"),
-        ("tests/it", "readme::"),
-        ("tests/it", "recipes::no_command_"),
-        ("tests/it", "requests::"),
-        ("tests/it", "upgrade::"),
-        ("tests/releases", ""),
-        ("tests/spec", ""),
-        ("xtask", ""),
-        FINALE,
-    ],
-    run: |suite, tests| {
-        let (finale, others): (Vec<_>, Vec<_>) = tests.iter().partition(|test| fits(FINALE, test));
-        all([
-            suite.run(&others, &[]),
-            Suite::run_doc_tests(),
-            suite.run(&finale, &[]),
-        ])
-    },
-};
+/// The build that all slices with programs share: its file in cargo's target folder, and its minutes.
+const DEBUG_BUILD: (&str, u64) = ("debug/coracle", 14);
 
 /// The first failure of steps that have all been taken.
 fn all<const N: usize>(steps: [Result<(), Failure>; N]) -> Result<(), Failure> {
@@ -100,7 +44,7 @@ fn fits((folder, beginning): Rule, test: &Test) -> bool {
 }
 
 fn tiers() -> impl Iterator<Item = &'static Tier> {
-    std::iter::once(&QUICK).chain(SLICES)
+    [&QUICK, &EXTENDED].into_iter().chain(SLICES)
 }
 
 /// The rule that counts for a test, and its tier.
@@ -117,7 +61,10 @@ impl Tier {
             .iter()
             .filter(|(slice, ..)| *slice == self.name);
         let missing = own.filter(|(_, path, _)| !target.join(path).exists());
-        self.minutes + missing.map(|(.., minutes)| minutes).sum::<u64>()
+        let (program, minutes) = DEBUG_BUILD;
+        let is_ready = self.programs.is_empty() || target.join(program).exists();
+        let shared = if is_ready { 0 } else { minutes };
+        self.minutes + shared + missing.map(|(.., minutes)| minutes).sum::<u64>()
     }
 
     /// Those of `tests` that it has.
@@ -139,7 +86,7 @@ impl Tier {
 
     fn builds(&self, test: &Test) -> bool {
         let is_its = |it: &Program| matches!(it, Program::Tests(target) if *target == test.target);
-        self.name == QUICK.name || self.programs.iter().any(is_its)
+        [QUICK.name, EXTENDED.name].contains(&self.name) || self.programs.iter().any(is_its)
     }
 }
 
@@ -162,11 +109,30 @@ pub(crate) fn check(tests: &[Test]) -> Result<(), Failure> {
     refuse(wrong)
 }
 
+/// Checks that every quick test among `all` is in one of the programs that the quick tier has `built`.
+///
+/// A program that was compiled with other features has another file name, so this also detects a second build.
+pub(crate) fn check_quick_targets(all: &[Test], built: &[Test]) -> Result<(), Failure> {
+    let built: BTreeSet<_> = built.iter().map(|test| &test.program).collect();
+    let missing: BTreeSet<_> = QUICK
+        .select(all)
+        .into_iter()
+        .filter(|test| !built.contains(&test.program))
+        .map(|test| {
+            format!(
+                "QUICK_TARGETS omits `{}`, or changes its features",
+                test.target
+            )
+        })
+        .collect();
+    refuse(missing.into_iter().collect())
+}
+
 fn refuse(wrong: Vec<String>) -> Result<(), Failure> {
     match wrong.is_empty() {
         true => Ok(()),
         false => Err(Failure::Other(format!(
-            "{}\nthe tiers are in xtask/src/tiers.rs and xtask/src/tiers/slices.rs",
+            "{}\nthe tiers are in xtask/src/tiers/always.rs and xtask/src/tiers/slices.rs",
             wrong.join("\n")
         ))),
     }
@@ -234,8 +200,16 @@ mod tests {
         assert!(complaint(&tests).contains("guest-sdk/rust it is ignored"));
 
         let mut tests = complete();
-        tests.retain(|test| !fits(FINALE, test));
+        tests.retain(|test| !fits(always::FINALE, test));
         assert!(complaint(&tests).contains("\"whole_line::\") has no test"));
+    }
+
+    #[test]
+    fn a_quick_test_whose_program_is_not_selected_is_named() {
+        let all = [test("proto", "a"), test("host", "b"), test("xtask", "c")];
+        check_quick_targets(&all, &all[..2]).expect("xtask is in the extended tier");
+        let error = check_quick_targets(&all, &all[..1]).expect_err("host is missing");
+        assert!(error.to_string().contains("omits `--lib it`"));
     }
 
     #[test]

@@ -575,8 +575,9 @@ impl Drop for Cluster {
 }
 
 fn signal(name: &str, process: u32) {
-    let status = Command::new("kill")
-        .args([format!("-{name}"), process.to_string()])
+    // Minimal systems have `kill` only as a shell builtin.
+    let status = Command::new("sh")
+        .args(["-c", &format!("kill -{name} {process}")])
         .status()
         .expect("kill runs");
     assert!(

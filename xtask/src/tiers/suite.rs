@@ -6,6 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use super::always::{PLUGINS_OF_OTHER_TIERS, QUICK_TARGETS};
 use crate::{
     build::{Profile, build_programs},
     plugins,
@@ -22,7 +23,7 @@ pub(crate) enum Program {
     /// The tests of one target, as cargo selects it: `--test NAME` or `--bin NAME`.
     ///
     /// Cargo selects the tests of one library only by its package, whose dependencies would then have other features
-    /// and be compiled again. So those tests are all in the quick tier.
+    /// and be compiled again. So those tests are all in the quick or extended tier.
     Tests(&'static str),
 }
 
@@ -52,11 +53,27 @@ pub(crate) struct Suite {
 }
 
 impl Suite {
-    /// Builds every test of the workspace, and the node.
+    /// Builds only what the quick tier runs, reusing the demo's build.
+    pub(crate) fn build_quick() -> Result<Self, Failure> {
+        let mut names = plugins::names()?;
+        let selection = format!("{QUICK_TARGETS} --exclude {}", names.join(" --exclude "));
+        names.retain(|name| {
+            !PLUGINS_OF_OTHER_TIERS
+                .iter()
+                .any(|prefix| name.starts_with(prefix))
+        });
+        build_programs(&["coracle"], Profile::Demo)?;
+        Ok(Self {
+            plugins: plugins::build_only(&names)?,
+            tests: Self::compile(&selection, Profile::Demo)?,
+        })
+    }
+
+    /// Builds every test of the workspace with the quick tier's profile.
     pub(crate) fn build_all() -> Result<Self, Failure> {
         Ok(Self {
-            plugins: Self::build(&[Program::Node])?.plugins,
-            tests: Self::compile(&[])?,
+            plugins: plugins::build()?,
+            tests: Self::compile("", Profile::Demo)?,
         })
     }
 
@@ -74,7 +91,7 @@ impl Suite {
         }
         let tests = match targets.is_empty() {
             true => Vec::new(),
-            false => Self::compile(&targets)?,
+            false => Self::compile(&targets.join(" "), Profile::Dev)?,
         };
         let plugins = target_folder()?.join("plugins");
         Ok(Self { tests, plugins })
@@ -82,8 +99,11 @@ impl Suite {
 
     /// Returns the tests of these targets, or of all. With `--workspace`, dependencies have the same features whichever
     /// are chosen, so that nothing is compiled twice.
-    fn compile(targets: &[&str]) -> Result<Vec<Test>, Failure> {
-        let build = format!("test --workspace --no-run {}", targets.join(" "));
+    fn compile(targets: &str, profile: Profile) -> Result<Vec<Test>, Failure> {
+        let build = format!(
+            "test --workspace --no-run --profile {} {targets}",
+            profile.name()
+        );
         step("building the tests", &mut cargo(&build))?;
         let messages = output(cargo(&build).args(["--message-format", "json"]))?;
         let mut tests = Vec::new();
@@ -147,7 +167,7 @@ impl Suite {
     pub(crate) fn run_doc_tests() -> Result<(), Failure> {
         step(
             "testing the examples in doc comments",
-            &mut cargo("test --workspace --doc --no-fail-fast --quiet"),
+            &mut cargo("test --workspace --profile demo --doc --no-fail-fast --quiet"),
         )
     }
 }

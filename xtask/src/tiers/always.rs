@@ -1,0 +1,91 @@
+//! The two tiers that every CI run includes. Both use the demo's build profile.
+
+use super::{Rule, Tier, all, fits, suite::Suite};
+
+/// A three-node cluster goes through a kill and an upgrade. The quick tier ends with this test.
+pub(super) const FINALE: Rule = ("tests/it", "whole_line::");
+
+/// The cargo arguments that select the quick tier's test programs from the workspace.
+///
+/// `coracle-fuzz` must stay selected: it enables features of dependencies, and without them cargo would compile
+/// the demo's crates a second time.
+pub(super) const QUICK_TARGETS: &str = "--lib \
+    --test conformance --test it --test json --test leaders --test library --test log --test members \
+    --test methods --test newer_nodes --test releases --test runtime --test store --test suite --test tables \
+    --test transport --test written \
+    --exclude coracle-chaos --exclude coracle-doubles --exclude coracle-golden --exclude coracle-history \
+    --exclude coracle-hostile --exclude coracle-languages --exclude coracle-mutants --exclude coracle-sim \
+    --exclude coracle-spec";
+
+/// Prefixes of the plugins that no quick test loads.
+pub(super) const PLUGINS_OF_OTHER_TIERS: &[&str] = &["bank", "scores", "teller-v2"];
+
+/// The README's test command. These tests may only use the tools that the README lists.
+pub(crate) const QUICK: Tier = Tier {
+    name: "quick",
+    about: "unit tests, formats, earlier releases, and the main paths with real processes",
+    minutes: 5,
+    programs: &[],
+    rules: &[
+        ("guest-sdk/rust", ""),
+        ("host", ""),
+        ("host/crates/", ""),
+        ("proto", ""),
+        ("tests/conformance", ""),
+        ("tests/fuzz", "allocation::"),
+        ("tests/fuzz", "seeded::"),
+        ("tests/it", "access::"),
+        ("tests/it", "alerts::"),
+        ("tests/it", "answers::queries::"),
+        ("tests/it", "answers::removed::a_new_"),
+        ("tests/it", "answers::roles::"),
+        ("tests/it", "backups::new_cluster::"),
+        ("tests/it", "backups::running::"),
+        ("tests/it", "bootstrap::"),
+        ("tests/it", "command_line::"),
+        ("tests/it", "config::"),
+        ("tests/it", "console_sessions::"),
+        ("tests/it", "exactly_once::"),
+        ("tests/it", "failover::"),
+        ("tests/it", "golden_folder::"),
+        ("tests/it", "messages::hooks::a_charge_is_signed"),
+        ("tests/it", "messages::transfers::a_transfer_arrives"),
+        ("tests/it", "methods::"),
+        ("tests/it", "readme::"),
+        ("tests/it", "recipes::no_command_"),
+        ("tests/it", "requests::"),
+        ("tests/it", "upgrade::"),
+        ("tests/releases", ""),
+        FINALE,
+    ],
+    run: |suite, tests| {
+        let (finale, others): (Vec<_>, Vec<_>) = tests.iter().partition(|test| fits(FINALE, test));
+        all([suite.run(&others, &[]), suite.run(&finale, &[])])
+    },
+};
+
+/// Tests that need more tools or more time than the quick tier allows.
+pub(crate) const EXTENDED: Tier = Tier {
+    name: "extended",
+    about: "the simulator and other test tools, example plugins, doc examples, and tests that need more tools",
+    minutes: 5,
+    programs: &[],
+    rules: &[
+        ("plugins/", ""),
+        ("tests/chaos", ""),
+        ("tests/history", ""),
+        ("tests/it", "backups::"),
+        ("tests/it", "command_line::people::a_terminal_"),
+        ("tests/it", "command_line::the_demo_works_on_a_terminal"),
+        ("tests/it", "manual::"),
+        ("tests/matrix", ""),
+        ("tests/mutants", ""),
+        ("tests/sim", ""),
+        ("tests/sim", "seeds::a_few_seeds_with_methods"),
+        ("tests/sim", "seeds::a_few_seeds_with_replicas"),
+        ("tests/sim", "seeds::a_few_seeds_with_rows"),
+        ("tests/spec", ""),
+        ("xtask", ""),
+    ],
+    run: |suite, tests| all([suite.run(tests, &[]), Suite::run_doc_tests()]),
+};
