@@ -31,6 +31,9 @@ func (s *selection) bound(t *table, values []any) string {
 	}
 	var list []byte
 	for at := 0; s.index != nil && at < len(s.index.fields) && len(values) > 0; at, values = at+1, values[1:] {
+		if text, isText := values[0].(string); isText && at >= len(s.prefix) {
+			s.index.checkTextBound(s.index.fields[at], text)
+		}
 		list = append(list, s.index.partFor(at, values[0])...)
 	}
 	parts := t.keys.parts
@@ -49,6 +52,38 @@ func (s *selection) bound(t *table, values []any) string {
 		}
 	}
 	return view(list)
+}
+
+// checkTextBound panics if a text would not sort chronologically among the dates or times of a field.
+func (x *tableIndex) checkTextBound(f *field, text string) {
+	switch p := planOf(pointee(f.plan.typ)); {
+	case p.typ.Kind() != reflect.Struct || isStartOfTime(text):
+		return
+	case holdsTime(f):
+		if _, wrong := new(reader).parseTime(text); wrong == nil {
+			return
+		}
+	case isStartOfTime(text[:min(len(text), len(time.DateOnly))]) || !readsOnlyDates(p):
+		return
+	}
+	panic(fmt.Sprintf("the index `%s` cannot have the bound %.80q for `%s`; give a %s, or a text such as 2026-01-31",
+		x.table, text, f.name, f.plan.name))
+}
+
+// readsOnlyDates is false for a wrapper around a string, which also reads and writes dates.
+func readsOnlyDates(p *plan) bool {
+	return isDate(p) && readCommand(p, p.fresh(), []byte(`"2031-99-99"`)) != nil
+}
+
+// isStartOfTime accepts a text such as "2026-01", which may end in characters that sort after every time, such as "~".
+func isStartOfTime(text string) bool {
+	pattern := strings.Map(func(char rune) rune {
+		if '0' <= char && char <= '9' {
+			return '0'
+		}
+		return char
+	}, strings.TrimRightFunc(text, func(char rune) bool { return char >= 'z' }))
+	return strings.HasPrefix("0000-00-00T00:00:00.000000000", pattern)
 }
 
 // asFieldValue converts a value that means the same as a value of an indexed field, but has another text.

@@ -193,6 +193,20 @@ func TestAnIndexFindsADateByMidnightAndAUUIDByItsText(t *testing.T) {
 	})
 }
 
+func TestAMalformedDateIsNotABound(t *testing.T) {
+	h := New(t, serving[invoiceBook]())
+	change(h, addInvoices)
+	for _, text := range []string{"2026-1-2", "01/02/2026", "20260102", "today"} {
+		failsWith(t, try(h, "do", func(s *invoiceBook) { s.Rows.By("Sent").From(text).First() }), "the bound")
+		err := try(h, "do", func(s *invoiceBook) { s.Rows.By("Status,Due", "paid").Below(text).First() })
+		failsWith(t, err, "the bound")
+	}
+	change(h, func(s *invoiceBook) {
+		same(t, keysOf(s.Rows.By("Sent").From("2026-01-02T01:00:00+01:00").Below("2026-01~")), []UUID{{2}})
+		same(t, keysOf(s.Rows.By("Status,Due", "paid").From("2026-01-01 10:00").Below("2027")), []UUID{{2}})
+	})
+}
+
 func TestTablesOfRelease030KeepTheirBytes(t *testing.T) {
 	h, lines := New(t, serving[invoiceBook]()), wordsByLine(t, "tables-0.3.0/go.txt")
 	unhex := func(words ...string) string {

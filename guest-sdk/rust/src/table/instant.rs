@@ -108,6 +108,16 @@ pub(super) fn normalize(part: &mut Value) {
     }
 }
 
+/// Whether a text sorts chronologically among dates or times in ISO 8601. The start of a time does, also if it ends in
+/// characters that sort after every time, as in `"2026-01~"`.
+pub(super) fn is_comparable(text: &str, is_date: bool) -> bool {
+    let start = text.trim_end_matches(|letter| letter >= 'z');
+    let pattern = start.replace(|letter: char| letter.is_ascii_digit(), "0");
+    "0000-00-00T00:00:00.000000000".starts_with(&pattern)
+        || (is_date && (pattern.starts_with("0000-00-00") || pattern.starts_with("-0000")))
+        || spelled(text).is_some()
+}
+
 fn two_digits(text: &str) -> Option<i64> {
     let number = text.parse::<u8>().ok()?;
     (text.len() == 2).then_some(number.into())

@@ -81,6 +81,12 @@ impl Wanted {
         }
     }
 
+    /// Whether a part is a text that does not sort chronologically, where a date or a time is expected.
+    pub(super) fn is_malformed(self, part: &Value) -> bool {
+        (self.is_date || self.kind == Some(Kind::Instant))
+            && matches!(part, Value::Text(text) if !instant::is_comparable(text, self.is_date))
+    }
+
     /// Converts a text that means the same as a stored value, but would not sort next to it.
     fn normalize(self, part: &mut Value) {
         let Value::Text(text) = part else { return };
@@ -302,7 +308,7 @@ pub(super) fn take(rest: &mut &[u8]) -> Option<Value> {
     })
 }
 
-fn decode(mut key: &[u8]) -> Vec<Value> {
+pub(super) fn decode(mut key: &[u8]) -> Vec<Value> {
     std::iter::from_fn(|| take(&mut key)).collect()
 }
 

@@ -243,6 +243,21 @@ fn ready(open: &Open, name: &str) -> Result<Index, String> {
     }
 }
 
+/// Panics if a bound would not sort chronologically among the dates or times at this position of the keys.
+fn check_bound(open: &Open, table: &str, position: usize, wanted: Wanted, part: &Value) {
+    if !wanted.is_malformed(part) {
+        return;
+    }
+    // A field may have a custom serde format, which only a stored value reveals.
+    let last = Pages::all(table, true).next(&open.store, 1);
+    let stored = last.and_then(|row| key::decode(&row.key).into_iter().nth(position));
+    assert!(
+        stored.is_none_or(|stored| stored == Value::Null || wanted.is_malformed(&stored)),
+        "`{table}` cannot have the bound {:.80}: give a date or time up to the year 9999, such as 2026-01-31",
+        key::json(part)
+    );
+}
+
 impl Range {
     fn pages(&self, open: &Open, index: Option<&Index>) -> Result<Pages, String> {
         let fields = index.iter().flat_map(|it| &it.fields);
@@ -264,10 +279,19 @@ impl Range {
             let mut key = all.split_off(index.fields.len().min(all.len()));
             Ok([index.encode(open, &all)?, open.keys.encode_parts(&mut key)?].concat())
         };
+        let table = index.map_or_else(|| open.name.to_owned(), |index| index.table(open.name));
         let base = encode(&[])?;
         let (mut start, mut end) = (base.clone(), key::above(&base));
         for (bound, value) in &self.bounds {
-            let at = encode(&parts(value, values.len()))?;
+            let rest = parts(value, values.len());
+            for (part, position) in rest.iter().zip(values.len()..) {
+                // A cursor comes from a stored row, whose year may be above 9999.
+                let is_cursor = matches!((bound, part), (Bound::After, Value::Text(text)) if text.starts_with('+'));
+                if !is_cursor && !matches!(bound, Bound::Prefix) {
+                    check_bound(open, &table, position, kinds[position], part);
+                }
+            }
+            let at = encode(&rest)?;
             match bound {
                 Bound::Start => start = start.max(at),
                 Bound::After if !self.is_reversed => start = start.max(key::above(&at)),
@@ -281,7 +305,6 @@ impl Range {
                 }
             }
         }
-        let table = index.map_or_else(|| open.name.to_owned(), |it| it.table(open.name));
         Ok(Pages {
             start,
             end,

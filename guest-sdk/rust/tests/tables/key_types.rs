@@ -1,5 +1,6 @@
 //! Text prefixes, cursors, and UUIDs, dates, times and enums as keys.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_guest::testing::{Harness, Value, json};
@@ -36,7 +37,7 @@ macro_rules! keyed_by {
 }
 
 keyed_by!(Names: String, Blobs: Vec<u8>, Pairs: (String, u8), Statuses: Status, Times: DateTime, Clocks: SystemTime);
-keyed_by!(Visits: (Uuid, NaiveDate));
+keyed_by!(Visits: (Uuid, NaiveDate), Days: NaiveDate);
 
 fn with_keys<M: coracle_guest::testing::Machine>(keys: impl Serialize) -> Harness<M> {
     let mut harness = Harness::<M>::new();
@@ -120,6 +121,28 @@ fn a_scan_finds_a_date_by_midnight_and_a_uuid_in_upper_case() {
         json!(keys(scan().end((id, "2026-01-02T00:00:00.5Z")))),
         json!(all)
     );
+}
+
+#[test]
+fn a_malformed_date_is_not_a_bound() {
+    let is_refused = |count: &dyn Fn() -> usize| {
+        let panic = catch_unwind(AssertUnwindSafe(count)).unwrap_err();
+        panic.downcast::<String>().unwrap().contains("the bound")
+    };
+    // The last text is that of chrono's `NaiveDate::MAX`, which sorts before all ordinary dates.
+    for text in ["2026-1-5", "01/05/2026", "20260105", "+262142-12-31"] {
+        let days = with_keys::<Days>(["2026-01-09"]);
+        assert!(is_refused(&|| days.state().rows.iter().end(text).count()));
+        let times = with_keys::<Times>(["2026-01-09T00:00:00Z"]);
+        assert!(is_refused(&|| times.state().rows.iter().end(text).count()));
+    }
+    for (stored, start, end) in [
+        ("2026-01-09", "-262143-01-01", "2026-01~"),
+        ("20260109", "20260105", "20260110"),
+    ] {
+        let days = with_keys::<Days>([stored]);
+        assert_eq!(days.state().rows.iter().start(start).end(end).count(), 1);
+    }
 }
 
 fn dump() -> Vec<String> {
