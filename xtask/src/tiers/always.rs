@@ -80,6 +80,7 @@ pub(crate) const EXTENDED: Tier = Tier {
         ("tests/it", "manual::"),
         ("tests/matrix", ""),
         ("tests/mutants", ""),
+        ("tests/releases", "folder_642a4fd::the_backup_"),
         ("tests/sim", ""),
         ("tests/sim", "seeds::a_few_seeds_with_methods"),
         ("tests/sim", "seeds::a_few_seeds_with_replicas"),

@@ -337,6 +337,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "old-json",
+        about: "the command line prints every JSON field that 0.2.0 and 0.3.0 printed",
+        minutes: 2,
+        programs: RELEASES,
+        rules: &[("tests/releases", "json_output::v0_")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "old-templates",
         about: "the released templates in Rust, Go, C, C++ and Zig, with today's SDKs",
         minutes: 15,
