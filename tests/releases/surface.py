@@ -35,7 +35,7 @@ OPTIONAL = {"tls.ca_key": '"ca.key"', "tls.names": '["db.example"]'}
 OPTIONAL_SINCE_0_2 = {"zone": '"a"', "allowed_origins": '["https://app.example"]'}
 LIMIT = "1048576"
 
-FLAG = re.compile(r"^  (?:(-\w), |    )(--[a-z-]+)( <\S+>)?(?:\.\.\.)?(?:  |$)", re.MULTILINE)
+FLAG = re.compile(r"^  (?:(-\w), |    )(--[a-z-]+)(?:\[=<\S+>\])?( <\S+>)?(?:\.\.\.)?(?:  |$)", re.MULTILINE)
 
 
 def git(*arguments: str) -> bytes:
