@@ -63,6 +63,8 @@ fn released_tests(release: &str, name: &str) -> PathBuf {
 fn released_package(language: Language, release: &str, work: &Path) -> PathBuf {
     let folder = work.join("libraries");
     export(release, "clients", &folder);
+    // Each library's license is a symbolic link to this place.
+    fs::copy(repository().join("LICENSE"), work.join("LICENSE")).expect("the license is copied");
     let script = match language {
         // pip builds the wheel itself.
         Language::Python => return folder.join("python"),
