@@ -10,7 +10,6 @@
 mod guest;
 
 use std::fs;
-use std::ops::Range;
 use std::path::Path;
 
 use coracle_languages::{Project, succeed};
@@ -84,24 +83,22 @@ fn check_large_values(subject: &Subject, language: &str) {
 
 fn check_small_values(subject: &Subject, language: &str) {
     let mut guest = subject.start(SMALL_BYTES);
-    let keys = WARM_UP_CALLS..WARM_UP_CALLS + SMALL_CALLS;
     for case in cases(language) {
-        guest.run(case, 0..WARM_UP_CALLS);
-        let bytes = growth(&mut guest, language, case, keys.clone());
+        let bytes = growth(&mut guest, language, case);
         assert!(
             bytes <= SMALL_SLACK_BYTES,
             "{case:?} leaked {bytes} bytes in {SMALL_CALLS} calls"
         );
     }
-    let bytes = growth(&mut guest, language, LEAK, keys);
+    let bytes = growth(&mut guest, language, LEAK);
     assert!(
         bytes > SMALL_SLACK_BYTES,
         "a deliberate leak was measured as only {bytes} bytes"
     );
 }
 
-/// Measures how much more memory is in use after the calls, to within a page.
-fn growth(guest: &mut Guest, language: &str, case: Case, keys: Range<u64>) -> u64 {
+/// Measures how much more memory is in use after [`SMALL_CALLS`] calls, to within a page.
+fn growth(guest: &mut Guest, language: &str, case: Case) -> u64 {
     // Go's collector always keeps megabytes free, but knows the exact size of the heap.
     let measure = if language == "go" {
         Guest::reported_heap_bytes
@@ -115,8 +112,10 @@ fn growth(guest: &mut Guest, language: &str, case: Case, keys: Range<u64>) -> u6
         assert!(has_grown, "the deliberate leak uses no memory");
         |guest: &mut Guest| guest.memory_bytes()
     };
+    // The first calls grow the memory for their temporary buffers.
+    guest.run(case, 0..WARM_UP_CALLS);
     let before = measure(guest);
-    guest.run(case, keys);
+    guest.run(case, WARM_UP_CALLS..WARM_UP_CALLS + SMALL_CALLS);
     measure(guest).saturating_sub(before)
 }
 
