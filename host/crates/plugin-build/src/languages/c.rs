@@ -66,8 +66,9 @@ fn build(folder: &Path, compiler: &str, arguments: &[&str]) -> Result<Vec<u8>, B
         CHECKED,
         "-Wl,-z,stack-size=1048576",
     ]);
-    // The checks would otherwise store the absolute paths of the compiler's headers.
+    // These checks and the assertions of libc++ would otherwise store the absolute paths of the compiler's headers.
     zig.arg("-fsanitize-undefined-strip-path-components=-1");
+    zig.args(["-D__FILE__=__FILE_NAME__", "-Wno-builtin-macro-redefined"]);
     // Errors in how a macro is used are not explained by what is in it.
     zig.arg("-fmacro-backtrace-limit=1");
     run(COMPILER.name, zig.args(arguments).arg("-o").arg(&module))?;
