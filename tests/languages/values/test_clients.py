@@ -11,6 +11,7 @@ A driver in clients/ answers each line of JSON with one line. The request's `ver
 import json
 import math
 import re
+from decimal import Decimal
 
 import pytest
 from cases import CASES, LANGUAGES, Case, meaning
@@ -53,7 +54,6 @@ NATIVE_TYPES = {
 GENERAL_TYPES = {
     **{(machine, field): NATIVE_TYPES["text"] for machine in ("go", "javascript") for field in ("day", "uuid")},
     **{(machine, "big"): NATIVE_TYPES["integer"] for machine in ("python", "rust")},
-    ("javascript", "colour"): ("str", "String", ".*Colour"),
     ("go", "pair"): ("list", "Array", r".*List\[int64\]"),
 }
 UNSENDABLE = {
@@ -102,6 +102,16 @@ def exceeds_go_type(machine, mode, case):
     return case.field == "real" and isinstance(json.loads(case.json), str)
 
 
+def is_refused_float(client, value):
+    if isinstance(value, list):
+        return any(is_refused_float(client, item) for item in value)
+    if not isinstance(value, float):
+        return False
+    # Go and JavaScript write these floats as integers with rounded digits, and machines refuse to round an integer.
+    is_rounded = client != "python" and 2**53 < abs(value) < 1e21 and Decimal(repr(value)) != Decimal(value)
+    return is_rounded or not math.isfinite(value)
+
+
 def check_unreadable(driver, machine, mode, case):
     node = prepare(machine, case)
     for verb in "result", "event":
@@ -121,7 +131,7 @@ def test_result_event_and_argument(driver, machine, mode, case):
         answer = driver.ask(verb, machine, mode, case.field, index=node.index - 1)
         assert meaning(case.field, json.loads(answer["json"])) == expected
         assert mode == "plain" or re.fullmatch(expected_type(driver.language, machine, case), answer["type"])
-    if isinstance(expected, float) and not math.isfinite(expected):
+    if is_refused_float(driver.language, expected):
         with pytest.raises(CallFailed, match=rf"value\W+{case.field}\b"):
             driver.ask("argument", machine, mode, case.field)
         return

@@ -8,7 +8,7 @@ const UNSENDABLE = { real: NaN, reals: [1, Infinity], time: new Date(NaN), count
 function printed(value) {
   if (typeof value === "bigint") return `${value}`;
   // An exponent makes the test read the number as the float that it is.
-  if (typeof value === "number") return value.toExponential();
+  if (typeof value === "number" && !Number.isSafeInteger(value)) return value.toExponential();
   if (Array.isArray(value)) return `[${value.map(printed)}]`;
   return JSON.stringify(value instanceof Uint8Array ? [...value] : value);
 }
