@@ -1,5 +1,7 @@
 //! The deployment script of the manual, with a toolchain whose output differs in every build.
 
+#![allow(clippy::unwrap_used, reason = "a panic in a helper fails its test")]
+
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,7 @@
 //! Two checkouts of a project give the same plugin, or the same source digest where the toolchain prevents that.
 
+#![allow(clippy::unwrap_used, reason = "a panic in a helper fails its test")]
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;

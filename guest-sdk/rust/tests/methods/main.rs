@@ -5,5 +5,5 @@ mod harness;
 mod messages;
 mod shapes; // the schema
 mod templates; // against the scripts of all languages
-mod values; // conversions and mistakes in timers and messages
 mod upgrades;
+mod values; // conversions and mistakes in timers and messages

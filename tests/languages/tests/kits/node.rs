@@ -36,7 +36,13 @@ pub(super) fn play(versions: &[PathBuf], cases: &[Value]) {
         uploaded.expect("an upload").digest
     }));
     for case in cases {
-        println!("on the node: {}", case["name"]);
+        #[expect(
+            clippy::print_stdout,
+            reason = "the output of a failed test names its last case"
+        )]
+        {
+            println!("on the node: {}", case["name"]);
+        }
         let fsms = create(&cluster, case, versions[0], &hook);
         let mut watches = BTreeMap::new();
         for (at, step) in steps(case).iter().enumerate() {

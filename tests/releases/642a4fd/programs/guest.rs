@@ -27,7 +27,7 @@ struct Shelf {
     label: String,
 }
 
-fn to_grams(_version: u32, row: OldRow) -> Result<Parcel, Error> {
+fn to_grams(_version: u32, row: OldRow<'_>) -> Result<Parcel, Error> {
     let old = row.read::<OldParcel>()?;
     Ok(Parcel {
         town: old.town,
