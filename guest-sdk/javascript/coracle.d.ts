@@ -1,5 +1,3 @@
-/// <reference lib="esnext.iterator" />
-
 // A machine is the class that main.js or main.ts exports by `export default`:
 //
 // - Its fields are the state: plain data, Date, BigInt, Uint8Array, Map, Set and instances of your classes, at any depth.
@@ -45,6 +43,8 @@
 // `Date.now()` is the time of the command, the same on all replicas, and so are random numbers. `console` writes into
 // the node's log. Who wants another form for the state adds `snapshot()`, which yields strings or bytes, and
 // `restore(chunks)`, which gets the bytes.
+
+/// <reference lib="esnext.iterator" />
 
 /** What `static commands`, `static queries` and `static timers` say of one method. */
 export interface Method {
