@@ -1,6 +1,13 @@
-//! The two tiers that every CI run includes. Both use the demo's build profile.
+//! The two tiers that every CI run includes. Both reuse the demo's build.
 
-use super::{Rule, Tier, all, fits, suite::Suite};
+use super::{
+    Rule, Tier, all, fits,
+    suite::{Suite, Test},
+};
+use crate::{
+    runs::{Failure, step},
+    workspace::cargo,
+};
 
 /// A three-node cluster goes through a kill and an upgrade. The quick tier ends with this test.
 pub(super) const FINALE: Rule = ("tests/it", "whole_line::");
@@ -88,5 +95,22 @@ pub(crate) const EXTENDED: Tier = Tier {
         ("tests/spec", ""),
         ("xtask", ""),
     ],
-    run: |suite, tests| all([suite.run(tests, &[]), Suite::run_doc_tests()]),
+    run: |suite, tests| {
+        let (simulator, others): (Vec<&Test>, Vec<_>) =
+            tests.iter().partition(|test| test.package == "tests/sim");
+        all([
+            suite.run(&others, &[]),
+            run_simulator_tests(&simulator),
+            Suite::run_doc_tests(),
+        ])
+    },
 };
+
+/// Simulations are so slow in the demo's profile that a second, optimised build of their few crates takes less time.
+fn run_simulator_tests(tests: &[&Test]) -> Result<(), Failure> {
+    let mut command = cargo("test -p coracle-sim --tests --no-fail-fast -- --exact");
+    step(
+        "testing tests/sim",
+        command.args(tests.iter().map(|test| &test.name)),
+    )
+}
