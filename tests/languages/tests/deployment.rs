@@ -35,12 +35,14 @@ fn run_script(cluster: &Cluster, folder: &Path, hook: &HookServer) -> Vec<String
     results.map(str::to_owned).collect()
 }
 
-/// Includes the log indexes, so that any entry in an fsm's log shows as a difference.
+/// Includes each fsm's log, except for the snapshots that a node takes on its own schedule.
 fn state(cluster: &Cluster) -> String {
     let fsms = ["shop/ledger", "shop/orders"].map(|fsm| {
         let shown = cluster.coracle_ok(&["fsm", "show", fsm]);
         let history = cluster.run(cluster.client().stale_history(fsm)).unwrap();
-        (shown, history.changes, cluster.converged_chain(fsm))
+        let log = cluster.coracle_ok(&["log", fsm]);
+        let entries = log.lines().filter(|line| !line.ends_with("(snapshot)"));
+        (shown, history.changes, Vec::from_iter(entries).join("\n"))
     });
     let lists = ["plugin", "tenant"].map(|kind| cluster.coracle_ok(&[kind, "list"]));
     format!("{fsms:?} {lists:?}")
