@@ -221,9 +221,21 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "deployments",
+        about: "reproducible builds, the manual's deployment script, and updates of a project's SDK",
+        minutes: 8,
+        programs: LANGUAGES,
+        rules: &[
+            ("tests/languages", "deployment::"),
+            ("tests/languages", "reproducible::"),
+            ("tests/languages", "sdk_update::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "kits",
         about: "the kits for unit tests agree with a node, and every template passes its unit test",
-        minutes: 4,
+        minutes: 7,
         programs: LANGUAGES,
         rules: &[("tests/languages", "kits::")],
         run: |suite, tests| suite.run(tests, &[]),
