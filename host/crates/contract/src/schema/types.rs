@@ -66,6 +66,15 @@ pub struct Type {
     /// What the keys of a map stand for. They are not checked.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "note")]
     pub property_names: Option<Box<Self>>,
+    /// The type of a map's keys, where `property_names` does not give it. Only clients with exact types use this
+    /// member and the next, so that rebuilding a plugin does not change the types of other generated clients.
+    #[serde(rename = "x-keys", deserialize_with = "note")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Box<Self>>,
+    /// Whether a list stands for a set.
+    #[serde(rename = "x-set", deserialize_with = "note")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub is_set: Option<bool>,
     /// Set if this is the type of a record's field.
     #[serde(skip)]
     pub(super) position: Position,
