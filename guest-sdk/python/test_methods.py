@@ -274,6 +274,10 @@ class Formats(unittest.TestCase):
         self.assertEqual(formats, ["date-time", "date", "seconds", "decimal", "uuid", "byte"])
         self.assertEqual(described(datetime)["x-fraction-digits"], 6)
         self.assertEqual(described(dict[UUID, int])["propertyNames"], described(UUID))
+        for key in int, float, bool, tuple[int, date]:
+            self.assertEqual(described(dict[key, int]), described(dict[str, int]) | {"x-keys": described(key)})
+        for kind in set, frozenset:
+            self.assertEqual(described(kind[int]), described(list[int]) | {"x-set": True})
 
 
 class Inexpressible(unittest.TestCase):

@@ -246,6 +246,14 @@ func TestTheSchemaSaysWhatValuesStandFor(t *testing.T) {
 	same(t, shaper{}.shape(planOf(reflect.TypeFor[map[UUID]int]()))["propertyNames"], any(formatted("string", "uuid")))
 }
 
+func TestTheSchemaHasIntegerKeysExceptInRows(t *testing.T) {
+	same(t, shaper{}.shape(planFor[map[int64]string]())["x-keys"], any(typed("integer")))
+	durations := shaper{isInput: true}.shape(planFor[map[time.Duration]string]())
+	same(t, durations["x-keys"], any(formatted("integer", "nanoseconds")))
+	same(t, shaper{}.shape(planFor[map[string]string]())["x-keys"], nil)
+	same(t, shaper{isRow: true}.shape(planFor[map[int64]string]())["x-keys"], nil)
+}
+
 type wrongDefault struct {
 	Nights int `default:"two"`
 }

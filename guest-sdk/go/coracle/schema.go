@@ -126,6 +126,11 @@ func (s shaper) shape(p *plan) record {
 			shape := record{"type": "object", "additionalProperties": s.shape(p.elem)}
 			if key := s.shape(p.key); key["type"] == "string" && key["format"] != nil {
 				shape["propertyNames"] = key
+			} else if !s.isRow && p.key.readsText == p.key.writesText {
+				// A key has the same type in arguments as in results.
+				if key = (shaper{around: s.around}).shape(p.key); key["type"] == "integer" || key["enum"] != nil {
+					shape["x-keys"] = key
+				}
 			}
 			return shape
 		}

@@ -9,7 +9,7 @@ import { Integer, OTHERS } from "./types.js";
 /** @import { Type } from "./types.js" */
 
 /**
- * @typedef {object} Described
+ * @typedef {object} Keywords
  * @property {string} [type]
  * @property {string} [title]
  * @property {string} [format]
@@ -23,6 +23,8 @@ import { Integer, OTHERS } from "./types.js";
  * @property {string[]} [required]
  * @property {Described} [additionalProperties]
  */
+
+/** @typedef {Keywords & { "x-keys"?: Described, "x-set"?: boolean }} Described */
 
 const PRIMITIVES = new Map(
   /** @type {[unknown, Described][]} */ ([
@@ -61,8 +63,9 @@ export function described(type, side, classes, outer = []) {
     case "check":
       return { title: type.values && titles.get(type.declared), enum: type.values };
     case "list":
-    case "set":
       return { type: "array", items: inner(type.item) };
+    case "set":
+      return { type: "array", items: inner(type.item), "x-set": true };
     case "tuple":
       return { type: "array", prefixItems: type.parts?.map(inner) };
     case "nullable":
@@ -70,7 +73,9 @@ export function described(type, side, classes, outer = []) {
     case "map": {
       // With other keys it is a list of pairs, unless it is empty.
       const isObject = type.key?.values || [String, Integer, Number, BigInt].includes(type.key?.declared);
-      return isObject ? { type: "object", additionalProperties: inner(type.item) } : {};
+      if (!isObject) return {};
+      const keys = type.key?.declared === String ? undefined : described(type.key, "output", classes);
+      return { type: "object", additionalProperties: inner(type.item), "x-keys": keys };
     }
     case "shape": {
       const others = type.isOpen ? inner(type.item) : undefined;

@@ -61,10 +61,13 @@ function ofZod(schema, side, inner) {
     case "bigint":
       return whole(side);
     case "set":
-      return { type: "array", items: inner(def.valueType) };
-    case "map":
+      return { type: "array", items: inner(def.valueType), "x-set": true };
+    case "map": {
+      const keys = inner(def.keyType);
       // With other keys it is a list of pairs, unless it is empty.
-      return inner(def.keyType).type === "string" && def.keyType._zod.def.type !== "date" ? { type: "object", additionalProperties: inner(def.valueType) } : {};
+      if (keys.type !== "string" || def.keyType._zod.def.type === "date") return {};
+      return { type: "object", additionalProperties: inner(def.valueType), "x-keys": keys };
+    }
     case "custom":
       return bag.Class === Uint8Array ? { type: "string", format: "byte" } : {};
     case "enum":
@@ -104,5 +107,7 @@ function reduced(schema, root, followed) {
     properties: properties && Object.fromEntries(Object.entries(properties).map(([name, it]) => [name, inner(it)])),
     required,
     additionalProperties: others && !schema.patternProperties ? inner(others) : undefined,
+    "x-keys": schema["x-keys"],
+    "x-set": schema["x-set"],
   };
 }

@@ -7,7 +7,7 @@ import { Refusal, Wait } from "../coracle/endings.js";
 import { hasMethods } from "../coracle/kind.js";
 import { Eventual, takeOver } from "../coracle/promise.js";
 import { docsOf } from "../coracle/rewrite.js";
-import { Integer, MapOf, nullable, oneOf, tuple } from "../coracle/types.js";
+import { Integer, MapOf, SetOf, nullable, oneOf, tuple } from "../coracle/types.js";
 import { NOW, hosted } from "./wire.js";
 
 takeOver();
@@ -178,6 +178,20 @@ test("the schema has the declared types, and calls are held to them", () => {
     [3, "order: note: want any value"],
   ]);
   assert.equal(query('all {"a":"b"}'), '"all"');
+});
+
+test("the schema marks sets and the types of keys", () => {
+  const { schema } = hosted(
+    class {
+      static queries = { tags: { gives: MapOf(Integer, SetOf(String)) } };
+      tags() {}
+    },
+  );
+  assert.deepEqual(schema.methods[0].result, {
+    type: "object",
+    "x-keys": { type: "integer" },
+    additionalProperties: { type: "array", items: { type: "string" }, "x-set": true },
+  });
 });
 
 test("a Standard Schema gives what the host knows of its JSON Schema", () => {

@@ -13,7 +13,7 @@ from .mappings import Mapping
 from .messages import bare, dumps
 from .records import Fields, Keyed, Named
 from .scalars import BOOL, FLOAT, INT, NONE, STR, Choice, Scalar, Spelled
-from .sequences import Items, Row
+from .sequences import Items, Row, Sets
 from .signatures import Method, Methods
 from .text import SURROGATE
 from .unions import Union
@@ -113,7 +113,7 @@ class Types:
         if isinstance(form, (Converted, Derived)):
             return self.of(form.inner)
         if isinstance(form, Items):
-            return {"type": "array", "items": self.of(form.item)}
+            return {"type": "array", "items": self.of(form.item)} | ({"x-set": True} if isinstance(form, Sets) else {})
         if isinstance(form, (Row, Named)):
             parts = form.parts if isinstance(form, Row) else form.fields.values()
             return {"type": "array", "prefixItems": [self.of(part) for part in parts]}
@@ -123,8 +123,13 @@ class Types:
 
     def keys(self, form: Form) -> Json:
         """Describes the keys of a dictionary, if they are more than text."""
-        key = Types(self, self.left).of(form) if isinstance(form, (Spelled, Member)) else {}
-        return {"propertyNames": key} if key.get("type") == "string" else {}
+        if isinstance(form, (Spelled, Member)) and (key := Types(self, self.left).of(form)).get("type") == "string":
+            return {"propertyNames": key}
+        types = Types(self, self.left)
+        # A key may be a record that contains this dictionary.
+        types.open = self.open
+        key = types.of(form)
+        return {} if key in ({}, {"type": "string"}) else {"x-keys": key}
 
     def record(self, form: Fields) -> Json:
         self.records.add(form)

@@ -19,18 +19,19 @@ pub fn shape<'de, T: Deserialize<'de>>() -> Shape {
     shape_of::<T>(false)
 }
 
-/// Like [`shape`], with the order of each record's fields. Tables store their shapes, and so must not use this form.
+/// Like [`shape`], with what generated clients need: the order of fields, the types of keys, and which lists are sets.
+/// Tables store their shapes, and so must not use this form.
 pub fn ordered_shape<'de, T: Deserialize<'de>>() -> Shape {
     shape_of::<T>(true)
 }
 
-fn shape_of<'de, T: Deserialize<'de>>(keeps_order: bool) -> Shape {
+fn shape_of<'de, T: Deserialize<'de>>(is_for_clients: bool) -> Shape {
     let mut walk = Walk {
         run: |tracer| T::deserialize(tracer).err(),
         path: Vec::new(),
         open: Vec::new(),
         parts: 0,
-        keeps_order,
+        is_for_clients,
     };
     walk.here()
 }
@@ -41,7 +42,7 @@ struct Walk {
     /// The named types that the path leads through, to notice recursion.
     open: Vec<&'static str>,
     parts: usize,
-    keeps_order: bool,
+    is_for_clients: bool,
 }
 
 impl Walk {
@@ -93,13 +94,13 @@ impl Walk {
                 some => json!({"anyOf": [some, {"type": "null"}]}),
             },
             Asked::Newtype => self.part(0),
-            Asked::List => match self.part(0) {
-                items if items["minimum"] == 0 && items["maximum"] == u8::MAX => {
-                    json!({"type": "array", "items": items, "format": "octets"})
-                }
-                items => json!({"type": "array", "items": items}),
-            },
-            Asked::Map => json!({"type": "object", "additionalProperties": self.part(0)}),
+            Asked::Set if self.is_for_clients => {
+                let mut shape = self.list();
+                shape["x-set"] = true.into();
+                shape
+            }
+            Asked::List | Asked::Set => self.list(),
+            Asked::Map => self.map(),
             Asked::Tuple(length) => {
                 let items: Shape = (0..length).map(|index| self.part(index)).collect();
                 json!({"type": "array", "prefixItems": items})
@@ -125,12 +126,32 @@ impl Walk {
         }
     }
 
+    fn list(&mut self) -> Shape {
+        match self.part(0) {
+            items if items["minimum"] == 0 && items["maximum"] == u8::MAX => {
+                json!({"type": "array", "items": items, "format": "octets"})
+            }
+            items => json!({"type": "array", "items": items}),
+        }
+    }
+
+    fn map(&mut self) -> Shape {
+        let mut shape = json!({"type": "object", "additionalProperties": self.part(0)});
+        if self.is_for_clients {
+            let keys = self.within(Step::Key, Self::here);
+            if keys != json!({}) && keys != json!({"type": "string"}) {
+                shape["x-keys"] = keys;
+            }
+        }
+        shape
+    }
+
     fn record(&mut self, fields: &'static [&'static str]) -> Shape {
         let property = |(index, name): (usize, &&str)| ((*name).to_owned(), self.part(index));
         let properties: Map<_, _> = fields.iter().enumerate().map(property).collect();
         let mut shape =
             json!({"type": "object", "properties": properties, "required": self.required()});
-        if self.keeps_order {
+        if self.is_for_clients {
             shape[FIELD_ORDER] = fields.into();
         }
         shape

@@ -20,6 +20,8 @@ pub(super) type Field = (&'static str, &'static str);
 pub(super) enum Step {
     /// Into the field, item or variant of this number.
     Part(usize),
+    /// Into the key of a map.
+    Key,
     /// Gives a record only these fields, to learn which one it misses. Each comes with the text to make it up from.
     Fields(Vec<Field>),
 }
@@ -36,6 +38,7 @@ pub(super) enum Asked {
     Option,
     Newtype,
     List,
+    Set,
     Map,
     Tuple(usize),
     Record(Names),
@@ -61,6 +64,13 @@ impl Asked {
 
 fn format_of<T>() -> Option<&'static str> {
     known::<T>()?.format
+}
+
+/// Serde reads a set as it reads a list, so only the name of the type tells them apart.
+fn is_set<T>() -> bool {
+    let path = type_name::<T>().split('<').next().unwrap_or_default();
+    let names = ["::HashSet", "::BTreeSet", "::IndexSet"];
+    names.iter().any(|name| path.ends_with(name))
 }
 
 impl fmt::Display for Asked {
@@ -174,7 +184,10 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
-        self.items(Asked::List, visitor)
+        match is_set::<V::Value>() {
+            true => self.items(Asked::Set, visitor),
+            false => self.items(Asked::List, visitor),
+        }
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, v: V) -> Result<V::Value, Asked> {
@@ -191,7 +204,10 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
-        visitor.visit_map(self.part(Asked::Map)?.1)
+        match self.0 {
+            [Step::Key, rest @ ..] => visitor.visit_map(Key(Tracer(rest))),
+            _ => visitor.visit_map(self.part(Asked::Map)?.1),
+        }
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -233,6 +249,21 @@ impl<'de> de::MapAccess<'de> for Tracer<'_> {
         seed: S,
     ) -> Result<Option<(K::Value, S::Value)>, Asked> {
         seed.deserialize(*self).and(Err(Asked::Unknown))
+    }
+}
+
+/// A map whose key the path leads into.
+struct Key<'p>(Tracer<'p>);
+
+impl<'de> de::MapAccess<'de> for Key<'_> {
+    type Error = Asked;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, s: S) -> Result<Option<S::Value>, Asked> {
+        s.deserialize(self.0).and(Err(Asked::Unknown))
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, Asked> {
+        Err(Asked::Unknown)
     }
 }
 

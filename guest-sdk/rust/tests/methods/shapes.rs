@@ -2,11 +2,11 @@
 
 #![allow(dead_code, reason = "only the types count")]
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 
 use coracle_guest::Value;
-use coracle_guest::methods::shape;
+use coracle_guest::methods::{ordered_shape, shape};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -18,6 +18,18 @@ fn containers_show_their_parts() {
     assert_eq!(shape::<HashMap<IpAddr, Box<(char, f32)>>>(), map);
     assert_eq!(shape::<Option<Value>>(), json!({}));
     assert_eq!(shape::<serde_json::Value>(), json!({}));
+}
+
+#[test]
+fn only_shapes_for_clients_show_sets_and_keys() {
+    let set = json!({"type": "array", "items": {"type": "string"}, "x-set": true});
+    let map = json!({"type": "object", "additionalProperties": set, "x-keys": {"type": "integer"}});
+    assert_eq!(ordered_shape::<BTreeMap<i64, HashSet<String>>>(), map);
+    assert_eq!(ordered_shape::<HashMap<i64, BTreeSet<String>>>(), map);
+    assert_eq!(
+        shape::<BTreeMap<i64, HashSet<String>>>(),
+        ordered_shape::<BTreeMap<String, Vec<String>>>()
+    );
 }
 
 #[test]
