@@ -14,7 +14,7 @@ from uuid import UUID
 from coracle import Table, after, at, cancel, command, emit, machine, table, timer
 from coracle.signatures import Method
 from coracle.storage import values
-from coracle.testing import Harness, Trap
+from coracle.testing import BadCall, Harness, Trap
 
 Either = float | int
 
@@ -102,6 +102,16 @@ class Values(unittest.TestCase):
         holds = method.arguments(b'{"holds":[-1500000001\t,1]}')["holds"]
         self.assertEqual(holds, [timedelta(seconds=-1.5), timedelta(seconds=1)])
 
+    def test_the_unmarked_nanoseconds_of_a_go_timer_or_message_are_refused(self):
+        self.books.take([10**9])
+        self.books.fire("take", [30 * 86400])
+        self.assertEqual(self.taken[0], [timedelta(days=30)])
+        with self.assertRaisesRegex(BadCall, "`holds`.*nanoseconds"):
+            self.books.fire("take", [10**9])
+        self.books.caller = "fsm:go"
+        with self.assertRaisesRegex(BadCall, "`holds`.*nanoseconds"):
+            self.books.take([10**9])
+
     def test_a_timer_is_named_by_the_declared_types(self):
         self.act(lambda books: after(9, books.remind, 5, "2027-01-05T00:00:00Z"))
         self.act(lambda books: after(9, books.remind, Decimal(5), datetime(2027, 1, 5, tzinfo=UTC)))
@@ -116,9 +126,9 @@ class Values(unittest.TestCase):
 
     def test_a_timer_keeps_zones_and_trailing_zeros(self):
         due = datetime(2027, 1, 5, 9, tzinfo=timezone(timedelta(hours=2)))
-        with self.assertLogs() as logs:
-            self.act(lambda books: after(0, books.remind, Decimal("1.50"), due))
-        self.assertIn("outside UTC", logs.output[0])
+        self.act(lambda books: after(9, books.remind, Decimal("1.5"), due.astimezone(UTC)))
+        self.act(lambda books: after(0, books.remind, Decimal("1.50"), due))
+        self.assertEqual(len(self.books.timers), 1)
         self.books.advance(0)
         self.assertEqual(self.taken, ("1.50", 9))
 

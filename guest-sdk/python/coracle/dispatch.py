@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import host
 from .host import running
-from .messages import to_json
+from .messages import result_json, to_json
 from .methods import HEAD, LENGTH, Wait
 from .plugin import Plugin, Refused, TableRefused, refusing, text_of
 from .schema import schema_of
@@ -79,7 +79,7 @@ class Dispatcher(Plugin):
                 status, answer = NOT_YET, topic_of(wait.topic)
             else:
                 if not database:
-                    answer = b"null" if result is None or method.kind == TIMER else to_json(result)
+                    answer = b"null" if result is None or method.kind == TIMER else result_json(result)
                 parts += HEAD(OK, len(answer)), answer, LENGTH(len(effects)), *effects
                 effects.clear()
                 continue
@@ -112,7 +112,7 @@ class Dispatcher(Plugin):
 def answer_of(method: Method, state: Any, data: bytes) -> bytes:
     """The result is JSON before the tables are written, so that it refers to no row by then."""
     result = method.function(state, **method.arguments(data))
-    return b"null" if method.kind == TIMER else to_json(result)
+    return b"null" if method.kind == TIMER else result_json(result)
 
 
 def unknown(name: bytes, methods: dict[bytes, Method], kind: str) -> str:

@@ -44,6 +44,8 @@ class Running:
         self.position: int | None = None
         # The arguments of the call, as JSON.
         self.arguments = b""
+        # "message" or "result" while either is being converted to JSON.
+        self.writing = ""
         # A test harness sets this to a function that checks the topic and data of an event.
         self.check_event: Any = None
         # What timers may call, by function.
@@ -72,6 +74,11 @@ def caller() -> str | None:
         return None
     name = callers.client() if running.position is None else methods.client(running.position)
     return None if name is None else name.decode()
+
+
+def is_message() -> bool:
+    """True if another fsm has sent the running command."""
+    return running.effects is not None and (caller() or "").startswith("fsm:")
 
 
 class Log(logging.Handler):

@@ -3,6 +3,7 @@
 import json
 from collections import deque
 from collections.abc import Callable
+from datetime import timedelta
 from itertools import accumulate
 from json.encoder import encode_basestring
 from math import isfinite
@@ -11,6 +12,7 @@ from typing import Any
 from .base import SCALARS, TEXT, Ambiguous, Form, Inexact, Unfit
 from .catalog import catalog
 from .classes import Converted, Derived, Member
+from .host import is_message, running
 from .layouts import attributes_of, has_fields
 from .records import Record
 from .scalars import STR, Spelled
@@ -96,6 +98,24 @@ def to_json(value: Any) -> bytes:
     return text.encode("utf-8", "backslashreplace")
 
 
+def result_json(value: Any) -> bytes:
+    """Like `to_json`, for a result, which goes to another machine if the command is a message."""
+    running.writing = "result"
+    try:
+        return to_json(value)
+    finally:
+        running.writing = ""
+
+
+def bare_message(arguments: Any) -> Any:
+    """Like `bare`, for the arguments of a message."""
+    running.writing = "message"
+    try:
+        return bare(arguments)
+    finally:
+        running.writing = ""
+
+
 def unusual(answer: Any) -> str:
     """For one with a key, a float or a very long number that the encoder does not write by itself."""
     with unlimited("the answer", frames=None):
@@ -138,4 +158,7 @@ def bare(value: Any) -> Any:
 
 def spelled(key: Any) -> str:
     json = bare(key)
+    if type(key) is timedelta and (running.writing == "message" or running.writing == "result" and is_message()):
+        # Go would read a key without a point as nanoseconds.
+        json += "" if "." in json else ".0"
     return json if type(json) is str else strict(json)

@@ -61,7 +61,7 @@ def described(methods: Methods, parts: int) -> Json:
             entry["checks_first"] = True
         entries.append(entry)
     events = [{"topic": topic, "type": given.of(form)} for topic, form in methods.events.items()]
-    return {"methods": entries, "events": events}
+    return {"methods": entries, "events": events, "timers_by_value": True}
 
 
 def parameters_of(method: Method, types: "Types") -> list[Json]:

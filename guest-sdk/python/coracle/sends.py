@@ -7,7 +7,7 @@ from reprlib import repr as short
 from typing import Any
 
 from .host import running
-from .messages import bare, to_json
+from .messages import bare_message, to_json
 from .methods import HEAD, LENGTH, outside_of_commands
 from .signatures import NAME, WRONG_NAME, canonical
 
@@ -33,7 +33,7 @@ def send(link: str, method: str, arguments: object = None, *, then: Callback | N
         raise ValueError(f"a message cannot call {short(method)}: {WRONG_NAME}")
     if then is not None and bounced is not None:
         raise TypeError("a message has one callback: leave out `bounced`, since `then` takes every answer")
-    json = {} if arguments is None else canonical(bare(arguments))
+    json = {} if arguments is None else canonical(bare_message(arguments))
     if type(json) is not dict:
         raise TypeError(f"the arguments of {method} are {short(arguments)}: want a dictionary or a dataclass")
     when, callback = (ALWAYS, then) if then is not None else (NEVER, None) if bounced is None else (BOUNCED, bounced)

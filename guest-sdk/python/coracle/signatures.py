@@ -196,8 +196,6 @@ class Method:
             return [verbatim]
         json, usual = bare(given), Normaliser()
         spellings = [usual.members(self.parameters, json)]
-        if usual.has_local_times:
-            warn_once(f"a timer for {self.name} has a time outside UTC: only the same zone moves or cancels it")
         if to_cancel and usual.has_decimals:
             spellings += [Normaliser(places).members(self.parameters, json) for places in range(MAX_DECIMAL_PLACES + 1)]
         commands = [b"%b %b" % (self.name.encode(), to_json(canonical(each))) for each in spellings]

@@ -1,4 +1,4 @@
-"""Normalises the arguments of timers. The host compares timers as bytes, but equal values can have different JSON."""
+"""Normalises the arguments of timers, for hosts that compare timers as bytes and types that a schema omits."""
 
 from decimal import Decimal
 from typing import Any
@@ -20,7 +20,6 @@ class Normaliser:
     def __init__(self, places: int | None = None) -> None:
         self.places = places
         self.has_decimals = False
-        self.has_local_times = False
 
     def value(self, form: Form | None, json: Any) -> Any:
         match form, json:
@@ -48,7 +47,6 @@ class Normaliser:
         return {name: self.value(forms.get(name), item) for name, item in json.items()}
 
     def text(self, form: Spelled, value: Any) -> str:
-        self.has_local_times |= form.word == "time" and bool(value.utcoffset())
         self.has_decimals |= form is DECIMAL
         return with_places(value, self.places) if form is DECIMAL and self.places is not None else form.spell(value)
 

@@ -9,7 +9,7 @@ from reprlib import repr as short
 from typing import Any
 
 from .base import NUMBERS, Mismatch, Unfit
-from .host import running
+from .host import is_message, running
 from .scalars import Spelled
 from .walks import Reader, Writer
 
@@ -18,7 +18,9 @@ TOO_FINE = re.compile(r"[.,][0-9]{6}0*[1-9]")
 SECONDS = re.compile(r"(-?)([0-9]+)(?:\.([0-9]+))?")
 BEYOND_MICROSECONDS = re.compile(r"(?<=[.,][0-9]{6})[0-9]+")
 # Go writes a duration as a number of nanoseconds, and marks it with a tab (docs/contract-messages.md).
-NANOSECONDS = re.compile(rb"(?<![0-9])(-?[0-9]+)\t")
+NANOSECONDS = re.compile(rb'(?<![0-9])(-?[0-9]+)"?\t')
+# A number of this size is either a second in nanoseconds, or more than 31 years in seconds.
+MIN_AMBIGUOUS = 10**9
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MICROSECOND = timedelta(microseconds=1)
 # A `timedelta` has 14 digits before the point, and 6 behind it.
@@ -150,6 +152,8 @@ class Durations(Spelled):
         if type(json) not in NUMBERS:
             return super().take(truncated(json))
         is_from_go = type(json) is int and b"%d" % json in nanosecond_counts(running.arguments)
+        if type(json) is int and not is_from_go and abs(json) >= MIN_AMBIGUOUS and (running.due or is_message()):
+            raise Unfit(f"{json} may be the nanoseconds of a Go machine: declare an int, or pass seconds as a string")
         seconds = Decimal(f"{json}e-9" if is_from_go else str(json))
         if abs(seconds.adjusted()) > MAX_EXPONENT:
             raise Mismatch(json, self)

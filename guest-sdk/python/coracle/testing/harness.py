@@ -17,7 +17,7 @@ from ..definition import Definition, definitions
 from ..dispatch import unknown
 from ..faults import Faults
 from ..host import running
-from ..messages import to_json
+from ..messages import result_json, to_json
 from ..methods import CANCEL, EMIT, LAST, Wait, nanoseconds
 from ..plugin import Refused, TableRefused, handler
 from ..sends import SEND
@@ -232,7 +232,7 @@ class Harness(Generic[M]):
             if method.kind == TIMER:
                 return b"null"
             check_output(method.result, result, "result")
-            return to_json(result)
+            return result_json(result)
 
         result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY, checks_first=method.checks_first)
         for effect in effects:
@@ -314,8 +314,9 @@ class Harness(Generic[M]):
         elif effect[0] == SEND:
             self._outbox.add(effect)
         elif effect[0] == CANCEL:
-            self._timers.cancel(effect[5:])
+            self._timers.cancel_equal(effect[5:], self._methods.get(method_of(effect[5:])))
         else:
+            self._timers.cancel_equal(effect[13:], self._methods.get(method_of(effect[13:])))
             self._timers.set(effect[13:], int.from_bytes(effect[1:9], "little"), self._time, by)
 
 

@@ -3,7 +3,9 @@
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from ..signatures import Method
 from ..text import FLOATS, parse
+from .timer_keys import equal_timers
 
 SECOND = 10**9
 # So many timers may set each other for at once before a second passes. On a node, time passes by itself.
@@ -53,6 +55,12 @@ class Timers:
 
     def cancel(self, command: bytes) -> None:
         self.by_command.pop(command, None)
+
+    def cancel_equal(self, command: bytes, method: Method | None) -> None:
+        """Cancels the timer, and those whose arguments are equal but written differently."""
+        self.cancel(command)
+        for other in equal_timers(method, command, self.by_command) if method else []:
+            self.cancel(other)
 
     def cancel_method(self, name: str) -> None:
         self.by_command = {command: each for command, each in self.by_command.items() if method_of(command) != name}

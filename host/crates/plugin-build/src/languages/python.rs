@@ -86,6 +86,7 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/testing/network.py" = "python/coracle/testing/network.py"
         "coracle/testing/outbox.py" = "python/coracle/testing/outbox.py"
         "coracle/testing/store.py" = "python/coracle/testing/store.py"
+        "coracle/testing/timer_keys.py" = "python/coracle/testing/timer_keys.py"
         "coracle/testing/timers.py" = "python/coracle/testing/timers.py"
         "coracle/testing/undo.py" = "python/coracle/testing/undo.py"
         "coracle/testing/versions.py" = "python/coracle/testing/versions.py"
