@@ -242,7 +242,11 @@ func appendCanonical(use use, out []byte, s *scanner) []byte {
 		var members [][2][]byte
 		for s.enter('{'); s.more('}', len(members)); {
 			name := s.name()
-			members = append(members, [2][]byte{name, appendCanonical(use, nil, s)})
+			colon := []byte{':'}
+			if use == forMessage && bytes.HasSuffix(s.text[:s.pos], []byte{durationMark, ':'}) {
+				colon = []byte{durationMark, ':'}
+			}
+			members = append(members, [2][]byte{name, appendCanonical(use, colon, s)})
 		}
 		slices.SortStableFunc(members, func(a, b [2][]byte) int { return bytes.Compare(a[0], b[0]) })
 		out = append(out, '{')
@@ -250,7 +254,7 @@ func appendCanonical(use use, out []byte, s *scanner) []byte {
 			if n > 0 {
 				out = append(out, ',')
 			}
-			out = append(append(appendUnescaped(out, member[0]), ':'), member[1]...)
+			out = append(appendUnescaped(out, member[0]), member[1]...)
 		}
 		return append(out, '}')
 	}

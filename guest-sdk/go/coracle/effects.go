@@ -9,6 +9,7 @@ import (
 	"log"
 	"math"
 	"reflect"
+	"slices"
 	"time"
 	"unicode/utf8"
 	_ "unsafe" // for go:linkname
@@ -178,14 +179,15 @@ func appendCall(list []byte, effect byte, method, arguments any) []byte {
 	return setSize(list, begin)
 }
 
-// cancelOldName adds an effect that removes the same timer if an SDK up to 0.3.0 has set it under another name.
+// cancelOldName adds an effect that removes the same timer if an SDK up to 0.3.0 has set it under another name. That
+// effect goes before the current one, because a host that compares values would cancel a new timer too.
 func (m *Method) cancelOldName(list, spelled []byte) []byte {
 	old := m.arguments.appendGivenFor(forOldTimer, nil)
 	if bytes.Equal(old, spelled) {
 		return list
 	}
 	running.count++
-	return appendSized(append(list, cancelEffect), m.name+" "+string(old))
+	return slices.Insert(list, len(running.effects), appendSized([]byte{cancelEffect}, m.name+" "+string(old))...)
 }
 
 // now is the time of the command. time.Now would ask the host twice.

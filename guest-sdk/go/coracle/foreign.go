@@ -22,6 +22,21 @@ func (w *writer) markDuration() {
 	}
 }
 
+// markDurationKey puts the mark before the colon that was just written.
+func (w *writer) markDurationKey() {
+	w.out = w.out[:len(w.out)-1]
+	w.markDuration()
+	w.out = append(w.out, ':')
+}
+
+// foreignDurationKey reads Python's seconds or Rust's object from the key of a map.
+func (r *reader) foreignDurationKey(p *plan, at unsafe.Pointer, name []byte) {
+	if !strings.HasPrefix(view(name), "{") {
+		name = appendQuoted(nil, string(name))
+	}
+	r.readFrom(name, func() { r.value(p, at) })
+}
+
 // fromRust reads the object that Rust writes for a Duration or a SystemTime.
 func (r *reader) fromRust(p *plan, at unsafe.Pointer) {
 	var parts map[string]int64

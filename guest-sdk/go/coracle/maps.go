@@ -49,7 +49,9 @@ func (w *writer) entries(p *plan, at unsafe.Pointer) {
 	}
 	for written, entry := range entries {
 		w.separate(written)
-		w.name(entry.name)
+		if w.name(entry.name); p.key.typ == durationType {
+			w.markDurationKey()
+		}
 		if w.value(p.elem, p.elem.item(firstValue, entry.index)); w.err != nil {
 			w.err.inEntry(entry.name)
 			return
@@ -209,6 +211,8 @@ func (r *reader) key(p *plan, at unsafe.Pointer, name []byte) {
 		})
 	case r.marked && bytes.HasPrefix(name, []byte(tagPrefix)):
 		r.fail("a tag stands among keys")
+	case p.typ == durationType && r.state == nil && !isWhole(name):
+		r.foreignDurationKey(p, at, name)
 	case isInteger && (!p.readsText || r.state != nil && !p.writesText && isNumber(name)):
 		r.setNumber(p, at, name)
 	default:

@@ -11,6 +11,7 @@ import (
 	"io"
 	"machine/coracle/internal/native"
 	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -121,6 +122,23 @@ func (i *instance) Spell(method string, given any) string {
 		return string(a.appendGiven(nil))
 	}
 	return string(appendAny(nil, given))
+}
+
+func (i *instance) TimerKey(command string) string {
+	name, text, _ := strings.Cut(command, " ")
+	m := i.served.byName[name]
+	if m == nil || m.arguments == nil || m.arguments.trial == nil || m.arguments.called.plan.open {
+		return command
+	}
+	a := m.arguments
+	if a.read([]byte(text), false) != nil {
+		return command
+	}
+	a.given.value.Set(a.called.value)
+	// Reading fills in omitted arguments, which a node does not do.
+	given := *a
+	given.sorted = slices.DeleteFunc(slices.Clone(a.sorted), func(p *parameter) bool { return !p.isSeen })
+	return name + " " + string(given.appendGivenFor(forTimerKey, nil))
 }
 
 func (i *instance) Apply(world native.World, command string) native.Outcome {

@@ -21,7 +21,7 @@ func (s *service) schema() []byte {
 	for _, e := range s.events {
 		events = append(events, record{"topic": e.topic, "type": shaper{}.shape(planOf(e.typ))})
 	}
-	return appendAny(nil, record{"methods": methods, "events": events})
+	return appendAny(nil, record{"methods": methods, "events": events, "timers_by_value": true})
 }
 
 func (m *Method) describe() record {

@@ -123,7 +123,8 @@ func (c Callback) appendTo(list []byte) []byte {
 	}
 	list = append(list, c.when)
 	head := beginMessage(list, m.name)
-	whole := a.appendGiven(head)
+	// A plugin in another language may have taken over when the answer arrives.
+	whole := a.appendGivenFor(forMessage, head)
 	// Not every value of a type can be read again, and by the time of the answer that would strand it.
 	if wrong := a.read(whole[len(head):], false); wrong != nil {
 		panic(fmt.Sprintf("an answer cannot call %s: %v", m.name, wrong))

@@ -29,6 +29,9 @@ func (w *writer) time(t time.Time, tagged bool) {
 //
 // Of the two zones without an offset, UTC is "Z" and time.Local "+00:00". They differ for ==, and so as keys of a map.
 func (w *writer) spellTime(t time.Time) (text string, fixedZone bool) {
+	if w.use == forTimerKey {
+		t = t.UTC()
+	}
 	zone := t.Location()
 	_, offset := t.Zone()
 	layout := "2006-01-02T15:04:05.999999999-07:00"

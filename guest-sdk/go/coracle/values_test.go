@@ -29,13 +29,20 @@ func (s *scales) Act() { onScales(s) }
 
 func (s *scales) Weigh(weight) {}
 
+type weighed struct {
+	Took   time.Duration
+	Answer Answer
+}
+
+func (s *scales) Weighed(weighed) {}
+
 // traceOf returns the effects, the log and the panic of an action.
 func traceOf(t *testing.T, action func(*scales)) (trace string) {
 	world := native.World{Time: 1, Store: native.NewStore()}
 	machine, err := native.Start(world, func() {
 		s := &scales{}
 		Enum[metal]("gold")
-		Serve(s, Command(s.Act), Timer(s.Weigh))
+		Serve(s, Command(s.Act), Timer(s.Weigh), Timer(s.Weighed))
 	}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -53,12 +60,14 @@ func TestEffectsKeepTheirValuesOrReportTheMistake(t *testing.T) {
 	large := weight{Mass: 1.2345678901234567e19}
 	set := func(given weight) func(*scales) { return func(s *scales) { After(time.Second, s.Weigh, given) } }
 	const cancelsOldName = "\x02\x23\x00\x00\x00" + `weigh {"mass":12345678901234567000}`
+	const newName = "\x23\x00\x00\x00" + `weigh {"mass":12345678901234567168}`
+	const setsInASecond = "\x01\x01\xca\x9a\x3b\x00\x00\x00\x00"
 	for _, each := range []struct {
 		action func(*scales)
 		want   string
 	}{
-		{set(large), `{"mass":12345678901234567168}` + cancelsOldName},
-		{func(s *scales) { Cancel(s.Weigh, large) }, `{"mass":12345678901234567168}` + cancelsOldName},
+		{set(large), cancelsOldName + setsInASecond + newName},
+		{func(s *scales) { Cancel(s.Weigh, large) }, cancelsOldName + "\x02" + newName},
 		{set(weight{Rough: 123456792}), `{"rough":123456792}`},
 		{set(weight{Exact: "0.12345678901234567890123"}), `{"exact":0.12345678901234567890123}`},
 		{set(weight{Metal: "tin"}), `a timer cannot call weigh: metal: want "gold"`},
@@ -66,6 +75,8 @@ func TestEffectsKeepTheirValuesOrReportTheMistake(t *testing.T) {
 		{func(*scales) { Emit("a", struct{ id int }{1}) }, "export its fields"},
 		{func(*scales) { Send("a", "b", struct{ Hold time.Duration }{5}) }, "{\"hold\":5\t}"},
 		{func(*scales) { Send("a", "b", map[string]any{"hold": time.Duration(5), "n": 5}) }, "{\"hold\":5\t,\"n\":5}"},
+		{func(*scales) { Send("a", "b", map[string]any{"by": map[time.Duration]int{5: 1}}) }, "{\"5\"\t:1}"},
+		{func(s *scales) { Send("a", "b", nil, Then(s.Weighed, weighed{Took: 5})) }, "weighed {\"took\":5\t}"},
 	} {
 		if trace := traceOf(t, each.action); !strings.Contains(trace, each.want) {
 			t.Errorf("%q lacks %q", trace, each.want)

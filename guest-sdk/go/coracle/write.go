@@ -49,6 +49,8 @@ const (
 	forTimer
 	// forOldTimer gives the name that SDKs up to 0.3.0 gave a timer. They altered some numbers.
 	forOldTimer
+	// forTimerKey writes times in UTC, so that a harness can compare timers by value.
+	forTimerKey
 )
 
 // A writer makes JSON of values. After its first fault, what it has written is of no use.

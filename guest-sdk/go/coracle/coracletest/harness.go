@@ -285,7 +285,9 @@ func (h *Harness) keep(effects []byte, by *pending) {
 			h.events = append(h.events, Event{text(), text()})
 		case set:
 			due := int64(binary.LittleEndian.Uint64(take(8)))
-			h.timers.set(text(), due, h.world.Time, by)
+			command := text()
+			h.timers.cancelEqual(command, h.machine)
+			h.timers.set(command, due, h.world.Time, by)
 		case send:
 			h.sends++
 			message := queued{number: h.sends, link: text(), command: text()}
@@ -294,7 +296,7 @@ func (h *Harness) keep(effects []byte, by *pending) {
 			}
 			h.outbox = append(h.outbox, message)
 		default:
-			h.timers.cancel(text())
+			h.timers.cancelEqual(text(), h.machine)
 		}
 	}
 }

@@ -4,6 +4,7 @@ package coracletest
 
 import (
 	"cmp"
+	"machine/coracle/internal/native"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +30,9 @@ type pending struct {
 	// chainLength counts the timers that have set each other with no delay, up to this one.
 	chainLength int
 	isDormant   bool
+	// key caches what the machine keyedBy has returned from TimerKey.
+	key     string
+	keyedBy native.Machine
 }
 
 // timers are sorted by their times, and then in the order in which they were set.
@@ -60,6 +64,17 @@ func (all *timers) insert(timer *pending) {
 
 func (all *timers) cancel(command string) {
 	*all = slices.DeleteFunc(*all, func(timer *pending) bool { return timer.command == command })
+}
+
+// cancelEqual also removes the timers whose arguments are equal but written differently.
+func (all *timers) cancelEqual(command string, machine native.Machine) {
+	key := machine.TimerKey(command)
+	*all = slices.DeleteFunc(*all, func(timer *pending) bool {
+		if timer.keyedBy != machine {
+			timer.key, timer.keyedBy = machine.TimerKey(timer.command), machine
+		}
+		return timer.key == key
+	})
 }
 
 func (all *timers) cancelMethod(method string) {

@@ -44,6 +44,8 @@ type Machine interface {
 	Methods(kinds ...string) string
 	// Spell writes arguments as JSON. It panics if it cannot.
 	Spell(method string, arguments any) string
+	// TimerKey is equal for two commands if a node takes them for the same timer.
+	TimerKey(command string) string
 	Apply(world World, command string) Outcome
 	Query(world World, question string) Outcome
 	Snapshot(world World) ([]byte, error)
