@@ -134,13 +134,15 @@ function add(verb, head, name, args = {}) {
     throw error instanceof Misfit ? new TypeError(`${verb}() cannot call ${name}: ${error.reason}`) : error;
   }
   const normal = hasOneSpelling(received) ? json : normalArguments(method, json, received);
+  if (normal !== json) {
+    // SDKs up to 0.3.0 named the same timer by its arguments as they were given. That name is cancelled first,
+    // because a host that compares values would cancel the new timer too.
+    const verbatim = `${method.name} ${json}`;
+    reply.push(CANCEL, number(verbatim.length), verbatim);
+    running.effects++;
+  }
   const command = `${method.name} ${normal}`;
   reply.push(head, SHORT[command.length] ?? number(command.length), command);
-  running.effects++;
-  if (normal === json) return;
-  // SDKs up to 0.3.0 named the same timer by its arguments as they were given.
-  const verbatim = `${method.name} ${json}`;
-  reply.push(CANCEL, number(verbatim.length), verbatim);
   running.effects++;
 }
 

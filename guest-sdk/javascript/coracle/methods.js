@@ -78,7 +78,7 @@ export function declared(Machine, classes, docs, own) {
   const listed = Array.from(methods.values(), ({ name, kind, doc, params, result, checksFirst }) => {
     return { name, kind, doc: doc || undefined, params, result, checks_first: checksFirst || undefined };
   });
-  return { methods, schema: JSON.stringify({ methods: listed, events }) };
+  return { methods, events, schema: JSON.stringify({ methods: listed, events, timers_by_value: true }) };
 }
 
 /** @type {(Machine: MachineClass, name: string, kind: string, declaration: Declaration) => string | undefined} */

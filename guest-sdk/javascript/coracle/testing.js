@@ -259,11 +259,15 @@ export class Harness {
     try {
       const result = answer(yield code.call(this.state, read(given)));
       this.#tables.commit();
-      for (const effect of effectsOf()) {
+      const effects = [...effectsOf()];
+      for (const effect of effects) if ("topic" in effect) this.#definition.checkEvent?.(effect.topic, effect.json);
+      for (const effect of effects) {
         if ("topic" in effect) this.#events.push({ topic: effect.topic, data: parseExact(effect.json) });
         else if ("send" in effect) this.#outbox.queue.push({ ...effect.send, number: ++this.#outbox.count });
-        else if (effect.due === undefined) this.#timers.cancel(effect.command);
-        else this.#timers.set(effect.command, effect.due, this.#time, timer);
+        else {
+          this.#timers.cancelEqual(effect.command, this.#definition.method(partsOf(effect.command)[0]));
+          if (effect.due !== undefined) this.#timers.set(effect.command, effect.due, this.#time, timer);
+        }
       }
       isKept = true;
       return result;

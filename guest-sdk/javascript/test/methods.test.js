@@ -169,6 +169,7 @@ test("the schema has the declared types, and calls are held to them", () => {
       { name: "all", kind: "query", result: {} },
     ],
     events: [{ topic: "sold/", type: { type: "object", additionalProperties: { type: "array", items: { type: "number" } } } }],
+    timers_by_value: true,
   });
   const orders = ['"s","at":["1970-01-01T00:00:01Z",null],"note":1', '"x","note":1', '"s","at":[],"note":1', '"s"'];
   assert.deepEqual(apply(...orders.map((it) => `order {"size":${it}}`)), [

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { Integer, MapOf, Refusal, SetOf, Wait, after, at, cancel, emit } from "../coracle.js";
 import { callAgain } from "../coracle/effects.js";
 import { Harness } from "../coracle/testing.js";
+import { timerKey } from "../coracle/testing/timer_keys.js";
 
 function started() {
   let action;
@@ -63,4 +64,36 @@ test("a timer of an earlier SDK is moved and cancelled", () => {
 
 test("at() rejects seconds", () => {
   assert.throws(() => started().act(() => at(Date.now() / 1000 + 60, "ring")), /looks like seconds/);
+});
+
+test("a mistyped field of a result or event is named", () => {
+  const Order = { lines: [{ count: Integer }] };
+  class Shop {
+    static commands = { give: { takes: { json: String }, gives: Order }, tell: { takes: { json: String } } };
+    static events = { "order/": Order };
+
+    give({ json }) {
+      return JSON.parse(json);
+    }
+
+    tell({ json }) {
+      emit("other");
+      emit("order/1", JSON.parse(json));
+    }
+  }
+  const shop = new Harness(Shop);
+  for (const line of [{ count: "1" }, { count: 1.5 }, { count: null }, {}]) {
+    const json = JSON.stringify({ lines: [line] });
+    assert.throws(() => shop.give({ json }), /result\.lines\[0\]\.count is/);
+    assert.throws(() => shop.tell({ json }), /event order\/1\.lines\[0\]\.count is/);
+  }
+  assert.deepEqual(shop.takeEvents(), []);
+});
+
+test("only a string that is declared as a time names a timer by its instant", () => {
+  for (const [format, count] of [["date-time", 1], [undefined, 2]]) {
+    const method = { params: [{ name: "due", type: { type: "string", format } }] };
+    const times = ["2027-01-05T08:30:00.5Z", "2027-01-05T09:30:00.50+01:00"];
+    assert.equal(new Set(times.map((due) => timerKey(method, JSON.stringify({ due })))).size, count);
+  }
 });

@@ -10,6 +10,7 @@ import { Refusal } from "../endings.js";
 import { hasMethods } from "../kind.js";
 import { declared, wireName } from "../methods.js";
 import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
+import { checkedOutput } from "./outputs.js";
 
 /** @import { MachineClass } from "../kind.js" */
 /** @import { Method } from "../methods.js" */
@@ -31,6 +32,7 @@ import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
  * @property {Map<string, Callable>} callables By their names in the class.
  * @property {(name: string) => Method | undefined} method
  * @property {(value: unknown, hasFloats?: boolean) => string} toJson
+ * @property {(topic: string, json: string) => void} [checkEvent] Throws if the data does not have the declared type.
  */
 
 /** @type {(Machine: MachineClass) => Definition & { classes: Classes }} */
@@ -52,14 +54,23 @@ export function definitionOf(Machine) {
 
 /** @type {(Machine: MachineClass, classes: Classes, toJson: Definition["toJson"]) => Definition} */
 function withMethods(Machine, classes, toJson) {
-  const { methods } = declared(Machine, classes, {});
+  const { methods, events } = declared(Machine, classes, {});
   const callables = new Map();
   for (const method of methods.values()) {
     const name = ["onStart", "onMembers"].find((it) => wireName(it) === method.name && it in Machine.prototype) ?? method.name;
-    const answer = (/** @type {unknown} */ outcome) => parseExact(toJson(outcome, method.givesFloats));
+    // A result of null may be a guess from the method's source, which a test can replace.
+    const type = method.kind === "timer" || method.result.type === "null" ? {} : method.result;
+    /** @type {Callable["answer"]} */
+    const answer = (outcome) => checkedOutput(type, parseExact(toJson(outcome, method.givesFloats)), "result");
     callables.set(name, { ...method, spell: (args = {}) => toJson(args, true), answer });
   }
-  return { hasMethods: true, callables, method: (name) => methods.get(wireName(name)), toJson };
+  const longestFirst = [...events].sort((a, b) => b.topic.length - a.topic.length);
+  /** @type {Definition["checkEvent"]} */
+  const checkEvent = (topic, json) => {
+    const type = longestFirst.find(({ topic: name }) => covers(name, topic))?.type;
+    if (type) checkedOutput(type, parseExact(json), `event ${topic}`);
+  };
+  return { hasMethods: true, callables, method: (name) => methods.get(wireName(name)), toJson, checkEvent };
 }
 
 /** @type {(Machine: MachineClass, classes: Classes, toJson: Definition["toJson"]) => Definition} */
@@ -88,6 +99,9 @@ function withApply(Machine, classes, toJson) {
   const callables = new Map([callable("apply", "command"), callable("query", "query")]);
   return { hasMethods: false, callables, method: () => undefined, toJson };
 }
+
+/** @type {(name: string, topic: string) => boolean} A declared topic is a prefix if it ends with a slash. */
+const covers = (name, topic) => (name.endsWith("/") ? topic.startsWith(name) : topic === name);
 
 /** @param {string | Uint8Array} given */
 function textOf(given) {

@@ -1,5 +1,9 @@
 // The timers of a machine, in the order in which a node fires them.
 
+import { timerKey } from "./timer_keys.js";
+
+/** @import { Method } from "../methods.js" */
+
 /**
  * @typedef {object} Firing
  * @property {bigint} due In nanoseconds.
@@ -19,6 +23,8 @@ const byTime = (a, b) => Number(a.ready - b.ready || a.due - b.due);
 export class Timers {
   /** @type {Map<string, Pending>} In the order in which they were set. */
   #byCommand = new Map();
+  /** @type {WeakMap<Pending, string>} */
+  #keys = new WeakMap();
 
   /** @param {string} command @param {bigint} due @param {bigint} now @param {Firing} [by] */
   set(command, due, now, by) {
@@ -32,6 +38,23 @@ export class Timers {
   /** @param {string} command */
   cancel(command) {
     this.#byCommand.delete(command);
+  }
+
+  /**
+   * Cancels the timer, and those whose arguments are equal but written differently.
+   * @param {string} command
+   * @param {Method | undefined} method
+   */
+  cancelEqual(command, method) {
+    this.cancel(command);
+    if (!method?.params || !/"(date-time|x-set)"/.test(JSON.stringify(method.params))) return;
+    const key = timerKey(method, partsOf(command)[1]);
+    for (const timer of this.#byCommand.values()) {
+      const [name, json] = partsOf(timer.command);
+      if (name !== method.name) continue;
+      if (!this.#keys.has(timer)) this.#keys.set(timer, timerKey(method, json));
+      if (this.#keys.get(timer) === key) this.cancel(timer.command);
+    }
   }
 
   /** @param {string} method */
