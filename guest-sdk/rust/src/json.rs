@@ -18,6 +18,8 @@ mod write; // the serializer
 
 pub(crate) use arguments::{Arguments, Spans};
 pub(crate) use error::{Error, Result};
+#[cfg(not(target_family = "wasm"))]
+pub(crate) use foreign::instant;
 pub(crate) use read::{Dialect, Reader};
 pub(crate) use scan::{Scanner, path, step};
 pub(crate) use write::Writer;

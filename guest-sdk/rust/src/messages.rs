@@ -88,7 +88,7 @@ impl Answer {
     /// # Errors
     /// It is of another type. Fields that the type lacks are passed over.
     pub fn parse_result<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
-        parse("result", &self.result)
+        parse("result", &self.result, Reader::of_result(&self.result))
     }
 
     /// The JSON in a hook's body.
@@ -96,7 +96,11 @@ impl Answer {
     /// # Errors
     /// As [`parse_result`](Self::parse_result).
     pub fn parse_body<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Error> {
-        parse("body", &self.body)
+        parse(
+            "body",
+            &self.body,
+            Reader::new(&self.body, Dialect::Command),
+        )
     }
 
     /// The result stays a text, so that nothing that a receiver returns keeps the method from running.
@@ -121,8 +125,12 @@ impl Answer {
 }
 
 /// The SDK's reader knows how other languages write times and numbers, but refuses a field that the receiver has added.
-fn parse<'a, T: Deserialize<'a>>(part: &str, text: &'a str) -> Result<T, Error> {
-    let read = Reader::new(text, Dialect::Command).all();
+fn parse<'a, T: Deserialize<'a>>(
+    part: &str,
+    text: &'a str,
+    mut reader: Reader<'a, 'a>,
+) -> Result<T, Error> {
+    let read = reader.all();
     read.or_else(|error| {
         serde_json::from_str(text).map_err(|other| match error.way_to_unknown(text).is_empty() {
             true => error.within(text).to_string(),

@@ -27,9 +27,11 @@
 //! # Ok::<(), Failure>(())
 //! ```
 
+mod exact; // JSON without rounded integers
 mod exports; // what can be called of either kind of machine
 pub(crate) mod network; // joins machines
 pub(crate) mod queues; // messages and their answers
+pub(crate) mod timer_keys; // timers with equal arguments
 mod timers; // the table of timers
 mod upgrade; // hands a machine's data to another machine
 
@@ -48,7 +50,9 @@ use crate::methods::native::{Effect, Outcome, spell};
 use crate::store::Store;
 use crate::table::fields::Opening;
 use crate::{Delay, Environment};
+use exact::parsed;
 use queues::Queues;
+use timer_keys::equal_timers;
 use timers::{Firing, Timers, method_of};
 
 /// Where `coracle test` begins too, in nanoseconds.
@@ -211,6 +215,8 @@ impl<M: Machine> Harness<M> {
     /// Calls a command or query as a client does. The arguments are `json!({..})` or a struct with their names, a tuple or an
     /// array in the order of the parameters, or `()`.
     ///
+    /// An integer that a [`Value`] would round is given as a string of its digits, also in events and timers.
+    ///
     /// # Errors
     /// As a client would get.
     pub fn call(&mut self, method: &str, arguments: impl Serialize) -> Result<Value, Failure> {
@@ -339,6 +345,9 @@ impl<M: Machine> Harness<M> {
         self.store.keep();
         let mut outcome = outcome?;
         for effect in outcome.effects.drain(..) {
+            for equal in equal_timers(&(M::EXPORTS.signatures)(), &effect, self.timers.commands()) {
+                self.timers.cancel(&equal);
+            }
             match effect {
                 Effect::Emit { topic, data } => self.events.push((topic, parsed(&data))),
                 Effect::Set { due, command } => {
@@ -362,8 +371,4 @@ fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
         let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
         Failure::Trap(message.unwrap_or("a panic").to_owned())
     })
-}
-
-fn parsed(json: &str) -> Value {
-    serde_json::from_str(json).expect("the SDK writes JSON")
 }

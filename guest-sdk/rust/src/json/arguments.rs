@@ -29,6 +29,11 @@ impl<'a> Arguments<'a> {
         }
     }
 
+    #[inline]
+    pub(crate) fn set_origin(&mut self, is_from_machine: &'a dyn Fn() -> bool) {
+        self.reader.is_from_machine = is_from_machine;
+    }
+
     /// While this is `Some`, the reader records spans in it.
     pub(crate) fn spans(&mut self) -> &mut Option<Box<Spans>> {
         &mut self.reader.spans

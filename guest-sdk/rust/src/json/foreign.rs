@@ -117,7 +117,7 @@ fn nanoseconds(text: &str) -> Option<i128> {
 }
 
 /// Nanoseconds since 1970, of a time such as `2026-12-27T10:00:00.5+01:00`.
-fn instant(text: &str) -> Option<i128> {
+pub(crate) fn instant(text: &str) -> Option<i128> {
     let (date, time) = text.split_once('T')?;
     let (time, offset) = time.split_at(time.find(['Z', '+', '-'])?);
     let part =

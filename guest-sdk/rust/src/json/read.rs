@@ -45,6 +45,9 @@ pub(crate) struct Reader<'de, 't> {
     pub(super) is_probe: bool,
     pub(super) findings: Findings,
     pub(super) spans: Option<Box<Spans>>,
+    /// Whether another machine has written the text. It is seldom needed, and may have to ask the host.
+    pub(super) is_from_machine: &'de dyn Fn() -> bool,
+    skips_unknown_fields: bool,
 }
 
 impl<'de> Reader<'de, 'de> {
@@ -54,6 +57,15 @@ impl<'de> Reader<'de, 'de> {
             _ => usize::MAX,
         };
         Self::of(text, text, &[(0, 0)], dialect, room)
+    }
+
+    /// Reads the result of another machine, which may have gained fields.
+    pub(crate) fn of_result(text: &'de str) -> Self {
+        Self {
+            is_from_machine: &|| true,
+            skips_unknown_fields: true,
+            ..Self::new(text, Dialect::Command)
+        }
     }
 
     /// Refuses a state that is deeper than a command may be.
@@ -87,6 +99,8 @@ impl<'de, 't> Reader<'de, 't> {
             is_probe: false,
             findings: Findings::default(),
             spans: None,
+            is_from_machine: &|| false,
+            skips_unknown_fields: false,
         }
     }
 
@@ -113,6 +127,7 @@ impl<'de, 't> Reader<'de, 't> {
     pub(super) fn beside<'s>(&self, text: &'s str) -> Box<Reader<'de, 's>> {
         let mut reader = Reader::of(text, self.source, &[], self.dialect, self.room);
         (reader.is_probe, reader.spells_keys) = (self.is_probe, self.spells_keys);
+        reader.is_from_machine = self.is_from_machine;
         Box::new(reader)
     }
 
@@ -551,7 +566,9 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.ignored_at = self.scanner.at;
+        if !self.skips_unknown_fields {
+            self.ignored_at = self.scanner.at;
+        }
         if self.is_probe {
             self.ignored_at = usize::MAX;
             while self.scanner.take(probe::POISON) {}

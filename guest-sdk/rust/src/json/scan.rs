@@ -31,7 +31,7 @@ impl<'t> Scanner<'t> {
 
     /// Passes blanks, and answers the next byte, or zero.
     #[inline]
-    pub(super) fn peek(&mut self) -> u8 {
+    pub(crate) fn peek(&mut self) -> u8 {
         loop {
             let byte = self.byte();
             if byte > b' ' || !matches!(byte, b' ' | b'\n' | b'\r' | b'\t') {

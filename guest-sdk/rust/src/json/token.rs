@@ -222,7 +222,8 @@ impl<'t> Reader<'_, 't> {
         }
         let is_foreign = match asker.want {
             Want::List | Want::Struct => true,
-            Want::Bytes => self.dialect != Dialect::Command,
+            // Other SDKs write bytes in base64. From a client, `serde_bytes` takes the text itself, as in `serde_json`.
+            Want::Bytes => self.dialect != Dialect::Command || (self.is_from_machine)(),
             Want::Any | Want::Text => foreign::misreads_text(asker.target),
             // A `BigInt`, in its bare form.
             Want::Whole if self.dialect != Dialect::Command => {
@@ -244,6 +245,7 @@ impl<'t> Reader<'_, 't> {
             Want::List | Want::Map | Want::Struct if text.starts_with(['[', '{']) => {
                 Some(Token::Instead(text.into()))
             }
+            Want::Struct if self.is_go_duration(asker) => self.spelled_number(text, asker)?,
             Want::Any | Want::Whole | Want::F32 | Want::F64 => self.spelled_number(text, asker)?,
             _ => None,
         })

@@ -132,8 +132,9 @@ impl Context {
     #[track_caller]
     fn schedule(&self, time: u64, method: &str, arguments: &impl Serialize) {
         let names = self.names(method, arguments, false);
-        self.set_timer(time, &names.command);
+        // The other names come first, because a host that compares values would cancel the new timer too.
         self.cancel_timers(names.others);
+        self.set_timer(time, &names.command);
     }
 
     #[track_caller]

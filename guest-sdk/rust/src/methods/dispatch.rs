@@ -67,7 +67,13 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
         if method.signature.checks_first {
             undo = 0;
         }
+        let is_message = || {
+            context
+                .caller()
+                .is_some_and(|name| name.starts_with("fsm:"))
+        };
         let mut call = Call::new(&method.signature, arguments);
+        call.arguments.set_origin(&is_message);
         let start = out.len();
         let ran = (method.run)(Target::Change(machine, context), &mut call, out);
         let finished = finish(machine, ran.is_ok());

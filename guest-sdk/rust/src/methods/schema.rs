@@ -10,7 +10,7 @@ pub fn schema<M: Methods>() -> String {
     let methods: Shape = all::<M>().map(|it| method(&it.signature)).collect();
     let event = |(topic, shape)| json!({"topic": topic, "type": shape});
     let events: Shape = M::events().into_iter().map(event).collect();
-    to_json(&json!({"methods": methods, "events": events}))
+    to_json(&json!({"methods": methods, "events": events, "timers_by_value": true}))
 }
 
 /// Writes the properties of each record in their declared order, which generated clients compare with their own.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::native::{Effect, Outcome};
+use super::native::{Effect, Outcome, signatures};
 use super::{Context, Delay, Kind, Methods, ON_START, apply_frame, find, query};
 use crate::store::Store;
 use crate::table::fields::{Opening, opened};
 use crate::test_host::frame;
 use crate::testing::Failure;
+use crate::testing::timer_keys::equal_timers;
 use crate::{Environment, Error, state};
 
 /// Timers that one `wait` fires. One may set itself again at once, for ever.
@@ -205,6 +206,9 @@ impl<M: Methods> MethodHost<M> {
     }
 
     fn keep(&mut self, effect: Effect) {
+        for equal in equal_timers(&signatures::<M>(), &effect, self.timers.keys()) {
+            self.timers.remove(&equal);
+        }
         match effect {
             Effect::Emit { topic, data } => self.events.push((topic, data)),
             Effect::Set { due, command } => {

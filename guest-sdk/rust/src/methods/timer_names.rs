@@ -1,4 +1,4 @@
-//! Normalises the arguments of timers. The host compares timers as bytes, but equal values can have different JSON.
+//! Normalises the arguments of timers, for hosts that compare timers as bytes and types that a schema omits.
 
 use crate::json::{Scanner, Spans};
 

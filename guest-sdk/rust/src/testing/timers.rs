@@ -90,6 +90,10 @@ impl Timers {
         self.0.retain(|(command, _)| method_of(command) != method);
     }
 
+    pub(super) fn commands(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().map(|(command, _)| command)
+    }
+
     /// The commands of the timers that are not dormant.
     pub(super) fn pending(&self) -> impl Iterator<Item = &str> {
         let pending = self.0.iter().filter(|(_, timer)| !timer.is_dormant);

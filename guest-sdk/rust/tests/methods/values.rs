@@ -88,3 +88,13 @@ fn a_result_of_the_wrong_type_names_its_field() {
     let parsed = Answer::ok(json!({"count": "x"})).parse_result::<BTreeMap<String, u8>>();
     assert!(parsed.is_err_and(|error| error.to_string().contains("`count`")));
 }
+
+#[test]
+fn a_result_with_an_added_field_may_have_the_forms_of_other_languages() {
+    #[derive(serde::Deserialize)]
+    struct Reply {
+        blob: Vec<u8>,
+    }
+    let answer = Answer::ok(json!({"added": 1, "blob": "AP8="}));
+    assert_eq!(answer.parse_result::<Reply>().unwrap().blob, [0, 255]);
+}
