@@ -34,7 +34,12 @@ class Case(NamedTuple):
         return value
 
 
-CASES = [Case(**case) for case in json.loads(Path(__file__).with_name("cases.json").read_bytes())]
+def read_cases(name: str) -> list[Case]:
+    return [Case(**case) for case in json.loads(Path(__file__).with_name(name).read_bytes())]
+
+
+CASES = read_cases("cases.json")
+MACHINE_CASES = CASES + read_cases("machine_cases.json")
 
 
 def meaning(field: str, value: Any) -> Any:
@@ -50,7 +55,10 @@ def meaning(field: str, value: Any) -> Any:
             return value["secs"] * SECOND + value["nanos"]
         case "duration", str():
             return int(Decimal(value) * SECOND)
-        case "blob", _:
+        case "waits", _:
+            pairs = value.items() if isinstance(value, dict) else value
+            return {meaning("duration", json.loads(key) if "{" in key else key): item for key, item in pairs}
+        case "blob" | "buffer", _:
             return b64decode(value) if isinstance(value, str) else bytes(value)
         case "amount", str():
             return Decimal(value)

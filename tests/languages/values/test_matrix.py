@@ -3,12 +3,12 @@
 import json
 
 import pytest
-from cases import CASES, LANGUAGES, meaning
+from cases import LANGUAGES, MACHINE_CASES, Case, meaning
 from hosts import CallFailed, Kit, Node
 
 HOUR = 3600
-VALID = [(language, case) for language in LANGUAGES for case in CASES if case.fits(language)]
-INVALID = [(language, case) for language in LANGUAGES for case in CASES if not case.fits(language)]
+VALID = [(language, case) for language in LANGUAGES for case in MACHINE_CASES if case.fits(language)]
+INVALID = [(language, case) for language in LANGUAGES for case in MACHINE_CASES if not case.fits(language)]
 each_value = pytest.mark.parametrize(("language", "case"), VALID, ids=str)
 
 
@@ -37,8 +37,11 @@ def call(host, method, case, **others):
 
 def check(host, case, sample, *other_languages):
     assert isinstance(sample, dict), sample
-    if isinstance(host, Kit) and host.language == "rust" and case.field == "big" and type(sample["big"]) is float:
-        pytest.xfail("the Rust kit returns a serde_json::Value, whose integers have 64 bits")
+    if isinstance(host, Kit) and host.language == "rust" and isinstance(sample.get("big"), str):
+        # A serde_json::Value has no integers beyond 64 bits, so the kit gives their digits.
+        sample = sample | {"big": int(sample["big"])}
+    if host.language == "go" and "waits" in sample:
+        sample = sample | {"waits": {f"{key}e-9": item for key, item in sample["waits"].items()}}
     arrived = {field: meaning(field, value) for field, value in sample.items() if value is not None}
     assert arrived == {case.field: case.expected(host.language, *other_languages)}
 
@@ -69,16 +72,32 @@ def test_timer_argument(host, case):
 
 
 @each_value
-def test_an_equal_value_cancels_a_timer(host, case):
+def test_an_equal_value_moves_and_cancels_a_timer(host, case):
     call(host, "unschedule", case)
     before = host.timers()
     equal = case._replace(json=case.equal or case.json)
     for first, second in (case, equal), (equal, case):
+        call(host, "schedule", second, seconds=HOUR)
         call(host, "schedule", first, seconds=HOUR)
         call(host, "schedule", first, seconds=2 * HOUR)
         assert host.timers() == before + 1
         call(host, "unschedule", second)
         assert host.timers() == before
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_different_values_name_different_timers(host):
+    lookalikes = ['"1.5"', '"1.50"', '"2027-01-05T08:30:00Z"', '"2027-01-05T09:30:00+01:00"']
+    cases = [case for case in MACHINE_CASES if case.fits(host.language)]
+    cases += [Case("text", text) for text in lookalikes]
+    call(host, "unschedule", cases[0])
+    before = host.timers()
+    for case in cases:
+        call(host, "schedule", case, seconds=HOUR)
+    added = host.timers() - before
+    for case in cases:
+        call(host, "unschedule", case)
+    assert added == len({(case.field, repr(case.expected(host.language))) for case in cases})
 
 
 def check_message(host, case, receiver):

@@ -34,6 +34,9 @@ type Sample struct {
 	Counts   map[string]int `json:"counts,omitzero"`
 	Names    map[int]string `json:"names,omitzero"`
 	Line     *Line          `json:"line,omitzero"`
+
+	Buffer []byte                `json:"buffer,omitzero"`
+	Waits  map[time.Duration]int `json:"waits,omitzero"`
 }
 
 type Values struct {

@@ -24,6 +24,7 @@ const Sample = {
   "counts?": MapOf(String, Integer),
   "names?": MapOf(Integer, String),
   "line?": Line,
+  "buffer?": Uint8Array,
 };
 
 /** @typedef {{ value: Record<string, unknown> }} Args */

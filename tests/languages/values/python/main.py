@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, IntEnum
 from typing import get_args, get_origin
 from uuid import UUID
 
@@ -53,6 +53,38 @@ class Sample:
     counts: dict[str, int] | None = None
     names: dict[int, str] | None = None
     line: Line | None = None
+    buffer: bytes | None = None
+    waits: dict[timedelta, int] | None = None
+
+
+class Rank(IntEnum):
+    HIGH = 2
+
+
+@dataclass
+class Collections:
+    """Types that only generated clients share with this machine. See ../test_clients.py."""
+
+    by_integer: dict[int, set[int]]
+    by_float: dict[float, float]
+    by_flag: dict[bool, bytes]
+    by_rank: dict[Rank, frozenset[date]]
+    by_duration: dict[timedelta, float | str]
+    by_pair: dict[tuple[int, date], tuple[int, float]]
+    by_bytes: dict[bytes, set[frozenset[str]]]
+
+
+LARGE = 1.2345678901234567e18
+COLLECTIONS = Collections(
+    by_integer={-2: {7}, 2**53 + 1: {10**18}},
+    by_float={0.5: 2.0, LARGE: LARGE},
+    by_flag={True: b"\xff"},
+    by_rank={Rank.HIGH: frozenset([date(2028, 2, 29)])},
+    by_duration={timedelta(seconds=90): LARGE},
+    # The integer has the digits that Go and JavaScript print for the float.
+    by_pair={(1, date(2028, 2, 29)): (1234567890123456800, LARGE)},
+    by_bytes={b"\xff": {frozenset("a")}},
+)
 
 
 def checked(value: Sample) -> Sample:
@@ -78,6 +110,11 @@ class Values:
     def echo(self, value: Sample) -> Sample:
         emit("value/echo", checked(value))
         return value
+
+    @command
+    def collections(self, value: Collections) -> Collections:
+        assert value == COLLECTIONS, value
+        return COLLECTIONS
 
     @command
     def store(self, value: Sample) -> None:

@@ -1,7 +1,7 @@
 //! Runs the machine in the test kit for hosts.py.
 
 use coracle_guest::messages::Network;
-use coracle_guest::testing::{Harness, Value, json};
+use coracle_guest::testing::{Harness, json};
 use values::Values;
 
 fn main() {
@@ -14,12 +14,11 @@ fn main() {
                 .deliver()?;
             sender.advance(0).map(|()| result)
         });
-        let mut outcome = match called {
-            Ok(result) => json!({"result": result.parse::<Value>().expect("JSON")}),
-            Err(failure) => json!({"error": failure.to_string()}),
+        let outcome = match called {
+            Ok(result) => format!(r#""result":{result}"#),
+            Err(failure) => format!(r#""error":{}"#, json!(failure.to_string())),
         };
-        outcome["events"] = json!(sender.take_events());
-        outcome["timers"] = json!(sender.timers().len());
-        println!("{outcome}");
+        let (events, timers) = (json!(sender.take_events()), sender.timers().len());
+        println!(r#"{{{outcome},"events":{events},"timers":{timers}}}"#);
     }
 }

@@ -49,6 +49,8 @@ sample! {
     counts: HashMap<String, i64>,
     names: BTreeMap<i64, String>,
     line: Line,
+    buffer: serde_bytes::ByteBuf,
+    waits: BTreeMap<Duration, i64>,
 }
 
 methods! {
