@@ -80,6 +80,11 @@ func (s *service) applyAll(commands []byte, due uint64) {
 
 // command adds the result, the reason or the topic of a command, and returns its status.
 func (s *service) command(list, text []byte) ([]byte, byte) {
+	if running.due != 0 && s.hasTables() {
+		if request, found := bytes.CutPrefix(text, []byte(convertMethod+" ")); found {
+			return s.tables.convert(list, request)
+		}
+	}
 	m, err := s.prepare(text, commandMethod)
 	if err != nil {
 		return append(list, err.Error()...), statusBadCall

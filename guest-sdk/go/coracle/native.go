@@ -28,6 +28,26 @@ type instance struct {
 
 func startInstance(world native.World, main func(), saved []byte) (native.Machine, error) {
 	defer new(instance).enter(world)()
+	i, err := runMain(main)
+	if err != nil {
+		return nil, err
+	}
+	isUsed := false
+	if served.hasTables() {
+		isUsed, err = databaseOf(served).prepare(i, saved)
+	} else {
+		err = world.Store.Abandon()
+	}
+	if err == nil && isUsed {
+		i, err = runMain(main)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return i, served.open(func() error { return i.load(saved) })
+}
+
+func runMain(main func()) (*instance, error) {
 	main()
 	if dispatch == nil {
 		return nil, errors.New("main has made no machine; let it call coracle.Serve or coracle.Run of this " +
@@ -36,12 +56,6 @@ func startInstance(world native.World, main func(), saved []byte) (native.Machin
 	i, err := &instance{state: state, dispatch: dispatch, served: served}, served.err()
 	if _, hasOwnForm := state.(snapshotter); err == nil && !hasOwnForm {
 		i.kept, err = keep(state)
-	}
-	if err == nil && !served.hasTables() {
-		err = world.Store.Abandon()
-	}
-	if err == nil {
-		err = served.open(func() error { return i.load(saved) })
 	}
 	return i, err
 }
@@ -63,6 +77,10 @@ func (i *instance) load(saved []byte) error {
 
 func (i *instance) Snapshot(world native.World) ([]byte, error) {
 	defer i.enter(world)()
+	return i.save()
+}
+
+func (i *instance) save() ([]byte, error) {
 	if i.kept != nil {
 		chunks, err := i.kept.save()
 		return bytes.Join(chunks, nil), err

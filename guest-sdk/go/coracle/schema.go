@@ -21,7 +21,13 @@ func (s *service) schema() []byte {
 	for _, e := range s.events {
 		events = append(events, record{"topic": e.topic, "type": shaper{}.shape(planOf(e.typ))})
 	}
-	return appendAny(nil, record{"methods": methods, "events": events, "timers_by_value": true})
+	schema := record{"methods": methods, "events": events, "timers_by_value": true}
+	// After an error the list of tables is incomplete, and the host would report that instead of the error.
+	if s.hasTables() && s.err() == nil {
+		schema["methods"] = append(methods, record{"name": convertMethod, "kind": "table_conversion"})
+		schema["tables"] = s.tables.describe()
+	}
+	return appendAny(nil, schema)
 }
 
 func (m *Method) describe() record {

@@ -31,6 +31,8 @@ type keeper struct {
 	isRow bool
 	// rowVersion is that of the rows that are being migrated, or 0.
 	rowVersion int
+	// dropsUnknown skips the fields that a row type lacks, for a rollback.
+	dropsUnknown bool
 	// parts are the pointers, maps and slices that reading a row has made.
 	parts []reference
 }

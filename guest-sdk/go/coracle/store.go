@@ -4,7 +4,6 @@ package coracle
 
 import (
 	"encoding/binary"
-	"iter"
 )
 
 // The limits of the host.
@@ -14,7 +13,6 @@ const (
 	maxRowBytes       = 1 << 20
 	maxScanBytes      = 1 << 20
 	maxTables         = 256
-	maxLayouts        = 64
 )
 
 // A storedRow is a row as the host has it.
@@ -75,33 +73,4 @@ func (s *keySpan) page(table string, most int) (rows []storedRow, more bool) {
 		rows = append(rows, storedRow{string(list.sized()), list.number(), list.sized()})
 	}
 	return rows, more || len(rows) == most
-}
-
-// firstStored yields the rows at one end of a table, however many pages they take.
-func firstStored(table string, most int, reverse bool) iter.Seq[storedRow] {
-	return func(yield func(storedRow) bool) {
-		span := keySpan{end: beyondParts, reverse: reverse}
-		var rows []storedRow
-		for left, more := most, true; left > 0 && more; left -= len(rows) {
-			rows, more = span.page(table, left)
-			for _, stored := range rows {
-				if span.pass(stored.key); !yield(stored) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// storedLayouts returns the tables that have rows, with the layouts of those.
-func storedLayouts() map[string][]uint32 {
-	found := map[string][]uint32{}
-	for list := packed(hostStore.Tables()); len(list) > 0; {
-		name := string(list.sized())
-		for range list.number() {
-			found[name] = append(found[name], list.number())
-			list.take(8)
-		}
-	}
-	return found
 }

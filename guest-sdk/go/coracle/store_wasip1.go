@@ -30,11 +30,6 @@ func (importedStore) Count(table string) uint64 { return storeCount(table) }
 
 func (importedStore) Clear(table string) { storeClear(table) }
 
-func (importedStore) Tables() []byte {
-	storeTables(&storeAnswer)
-	return lent[:storeAnswer[1]]
-}
-
 //go:wasmimport coracle:fsm/store@0.1.0 get
 func storeGet(table, key string, list *[2]uint32)
 
@@ -52,6 +47,3 @@ func storeCount(table string) uint64
 
 //go:wasmimport coracle:fsm/store@0.1.0 clear
 func storeClear(table string)
-
-//go:wasmimport coracle:fsm/store@0.1.0 tables
-func storeTables(list *[2]uint32)

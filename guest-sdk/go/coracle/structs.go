@@ -17,7 +17,7 @@ import (
 //	Migrate(old *coracle.Old) error
 //
 // It is called whenever the struct has been restored. A field that it neither takes nor drops refuses the upgrade.
-// In a [Table], it is called only for a row of an earlier version.
+// In a [Table], it is called only for a row of an earlier version, during the upgrade.
 type Old struct {
 	reader *reader
 	plan   *plan
@@ -115,6 +115,8 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 			r.fail("no such field; there are %s", p.publicNames())
 		case migrates && (f == nil || seen[f.index]):
 			left = append(left, leftover{string(name), r.skip(), goneFault(p)})
+		case f == nil && r.state.dropsUnknown:
+			r.skip()
 		case f == nil:
 			r.err, r.pos = goneFault(p), len(r.text)
 		case seen[f.index]:

@@ -15,10 +15,10 @@ import (
 //
 // A key is a string, an integer, a bool, bytes, a time.Time, a date, a UUID, or a struct of these. An index names
 // fields of the row as JSON does. Rows of an earlier version, which is 1 without the tag, go through their method
-// Migrate when they are read; see [Old].
+// Migrate during the upgrade; see [Old].
 //
-// Within a command, a key always gives the same pointer, and what is changed behind it is stored if the command succeeds. What
-// a table cannot do, such as hold a duplicate in a unique index, refuses the command.
+// Within a command, a key gives the same pointer until its row is replaced or deleted. Changes through that pointer are
+// stored if the command succeeds. An invalid write, such as a duplicate in a unique index, refuses the command.
 type Table[K, V any] struct{ id tableID }
 
 // Get returns the row, or nil. The pointer is good until the command ends.
@@ -33,11 +33,28 @@ func (t *Table[K, V]) Has(key K) bool {
 	return rows.has(rows.keys.encode(reflect.ValueOf(key)))
 }
 
-// Put adds or replaces a row with a copy of the value, and returns it as Get would. A pointer from an earlier Get
-// then points to the new value. To keep the old value, copy it first: old := *t.Get(key).
+// Set adds or replaces a row with a copy of the value, and returns the new row. As with a map, the result of an earlier
+// Get keeps the old value. Assigning to that old value fails the command, because no row would change.
+func (t *Table[K, V]) Set(key K, row V) *V {
+	rows := t.id.writing()
+	encoded := rows.keys.encode(reflect.ValueOf(key))
+	rows.detach(encoded)
+	at := (*V)(rows.insert(encoded).at)
+	*at = row
+	return at
+}
+
+// Put is like [Table.Set], but overwrites the value behind the pointer from an earlier Get, and logs a warning then.
+//
+// Deprecated: Use [Table.Set].
 func (t *Table[K, V]) Put(key K, row V) *V {
 	rows := t.id.writing()
-	at := (*V)(rows.insert(rows.keys.encode(reflect.ValueOf(key))).at)
+	encoded := rows.keys.encode(reflect.ValueOf(key))
+	if held := rows.heldValue(encoded); held != nil && !rows.haveSameMemory(held, unsafe.Pointer(&row)) {
+		warnOnce("Put has overwritten a fetched row of the table `" + rows.name + "`, so earlier pointers to " +
+			"the row show the new value; use Set, which leaves the old value intact")
+	}
+	at := (*V)(rows.insert(encoded).at)
 	*at = row
 	return at
 }
@@ -114,7 +131,7 @@ func (r Range[K, V]) All() iter.Seq2[K, *V] {
 		t := r.selected.id.reading()
 		r.selected.each(t, func(row *heldRow) bool {
 			var key K
-			t.db.must(t.readKey(row.key, reflect.ValueOf(&key).Elem()))
+			t.db.must(t.readKey(t.keys, row.key, reflect.ValueOf(&key).Elem()))
 			return yield(key, (*V)(row.at))
 		})
 	}

@@ -3,12 +3,8 @@ package coracle
 // What happens to tables at the beginning and the end of a call.
 
 import (
-	"bytes"
 	"fmt"
 	"reflect"
-	"slices"
-	"time"
-	"unsafe"
 )
 
 // A tableID is the place of a table in its database, from 1 on. A pointer would make the SDK's own data a part of the state.
@@ -37,6 +33,8 @@ type database struct {
 	refusal *fault
 	// kept are the parts of rows that the machine has kept from earlier commands.
 	kept []keptPart
+	// keepingTypes caches the results of mayKeepPart.
+	keepingTypes map[reflect.Type]bool
 }
 
 func (id tableID) reading() *table {
@@ -103,7 +101,8 @@ func (db *database) transact(allowed access, run func() error) (err error) {
 	}
 	for at, t := range db.tables {
 		if *t.field != tableID(at+1) {
-			panic(fmt.Sprintf("the table `%s` was replaced by an assignment, which changes no row; use Clear and Put", t.name))
+			panic(fmt.Sprintf("the table `%s` was replaced by an assignment, which changes no row; "+
+				"use Clear and Set", t.name))
 		}
 		t.commit()
 	}
@@ -126,170 +125,4 @@ func (db *database) remove(table, key string) bool {
 func (db *database) clear(table string) {
 	db.hasWritten = true
 	hostStore.Clear(table)
-}
-
-// A keptPart is a pointer, a map or a slice of the machine that leads into a row. Go does not tell of writes, so each command ends
-// by comparing it with its JSON.
-type keptPart struct {
-	reference
-	table *table
-	key   string
-	saved []byte
-}
-
-// watchLimits returns how many references of the machine a command looks at, and how many bytes of kept parts it compares. Every
-// command pays for these, so only a unit test can afford many.
-func watchLimits() (references, size int) {
-	if hosted {
-		return 32, 512
-	}
-	return 4096, 1 << 20
-}
-
-// keptPartOverhead is what comparing a part costs beside its JSON, in bytes.
-const keptPartOverhead = 128
-
-func (p keptPart) encode() []byte {
-	k := keeper{plan: p.plan, root: unsafe.Pointer(&p.sliceHeader), first: p.plan.fresh(), isRow: true}
-	return bytes.Join(k.write(hidden).chunks, nil)
-}
-
-// watchKeptParts panics if the command has changed a part of a row of an earlier one, and notes the parts that the machine has now.
-func (db *database) watchKeptParts() {
-	if len(db.kept) == 0 && !slices.ContainsFunc(db.tables, func(t *table) bool { return len(t.held) > 0 }) {
-		return
-	}
-	former := db.checkKeptParts()
-	references, room := watchLimits()
-	var old, added []keptPart
-	visitReferences(reflect.ValueOf(state).Elem(), references, func(v reflect.Value, begin, end uintptr) (isPart bool) {
-		if at := slices.IndexFunc(former, func(p keptPart) bool { return p.covers(begin, end) }); at >= 0 {
-			old = append(old, former[at])
-			return true
-		}
-		for _, t := range db.tables {
-			if row := t.rowCovering(begin, end); row != nil {
-				p := keptPart{reference: referenceOf(v), table: t, key: row.key}
-				p.saved = p.encode()
-				added = append(added, p)
-				return true
-			}
-		}
-		return false
-	})
-	// Parts count all together or not at all, since the order of a map must not decide which are watched.
-	db.kept = nil
-	for _, parts := range [][]keptPart{old, added} {
-		for _, p := range parts {
-			room -= len(p.saved) + keptPartOverhead
-		}
-		if room >= 0 {
-			db.kept = append(db.kept, parts...)
-		}
-	}
-}
-
-// checkKeptParts returns the parts that are still to be watched. One may change if its row is gone, or was given the same change.
-func (db *database) checkKeptParts() (parts []keptPart) {
-	for _, p := range db.kept {
-		if now := p.encode(); !bytes.Equal(now, p.saved) {
-			if !p.table.has(p.key) {
-				continue
-			}
-			if row := p.table.byKey[p.key]; row == nil || !row.isWritten || !bytes.Contains(row.saved, now) {
-				panic(fmt.Sprintf("the machine has kept a %v that is part of the row %s of the table `%s`, and has changed it in a later "+
-					"command, which changes no row; Get the row again, or keep a clone", p.plan.typ, showKey(p.key), p.table.name))
-			}
-			p.saved = now
-		}
-		parts = append(parts, p)
-	}
-	return parts
-}
-
-// rowCovering finds the held row that a piece of memory is part of. What the author has put into a row remains the author's.
-func (t *table) rowCovering(begin, end uintptr) *heldRow {
-	for _, row := range t.held {
-		if row.at == nil {
-			continue
-		}
-		if uintptr(row.at) <= begin && end <= uintptr(row.at)+t.row.size {
-			return row
-		}
-		wasRead := slices.ContainsFunc(row.parts, func(part reference) bool { return part.covers(begin, end) })
-		// The command may have moved the part out of the row.
-		if wasRead && t.keeperOf(row.at).write(hidden).claims.touches(begin, end) {
-			return row
-		}
-	}
-	return nil
-}
-
-func (ref reference) covers(begin, end uintptr) bool { return ref.begin() <= begin && end <= ref.end() }
-
-func referenceOf(v reflect.Value) reference {
-	header := sliceHeader{first: v.UnsafePointer()}
-	if v.Kind() == reflect.Slice {
-		header.length = v.Len()
-	}
-	return referenceAt(planOf(v.Type()), unsafe.Pointer(&header))
-}
-
-// visitReferences shows the pointers, maps and slices of a value with their memory, and looks into those for which visit is false.
-// The items of a value share its budget evenly, so that what is visited does not depend on their order.
-func visitReferences(v reflect.Value, budget int, visit func(v reflect.Value, begin, end uintptr) bool) {
-	enters := func(size uintptr) bool { return size > 0 && !v.IsNil() && !visit(v, v.Pointer(), v.Pointer()+size) }
-	switch kind := v.Kind(); {
-	case budget == 0:
-	case kind == reflect.Interface:
-		visitReferences(v.Elem(), budget, visit)
-	case kind == reflect.Pointer && enters(v.Type().Elem().Size()):
-		visitReferences(v.Elem(), budget-1, visit)
-	case kind == reflect.Struct:
-		fields := referringFields(v.Type())
-		for _, at := range fields {
-			// Each field of the machine is looked at, however many it has.
-			visitReferences(v.Field(at), max(budget/len(fields), 1), visit)
-		}
-	case kind == reflect.Array, kind == reflect.Slice && enters(uintptr(v.Len())*v.Type().Elem().Size()):
-		if count := v.Len(); count < budget && mayRefer(v.Type().Elem()) {
-			for at := range count {
-				visitReferences(v.Index(at), (budget-1)/count, visit)
-			}
-		}
-	case kind == reflect.Map && enters(1):
-		if count := v.Len(); count < budget && mayRefer(v.Type().Elem()) {
-			for entries := v.MapRange(); entries.Next(); {
-				visitReferences(entries.Value(), (budget-1)/count, visit)
-			}
-		}
-	}
-}
-
-func mayRefer(t reflect.Type) bool {
-	switch t.Kind() {
-	case reflect.Array:
-		return mayRefer(t.Elem())
-	case reflect.Struct:
-		return len(referringFields(t)) > 0
-	case reflect.Pointer:
-		return t != reflect.TypeFor[*time.Location]()
-	}
-	return t.Kind() == reflect.Map || t.Kind() == reflect.Slice || t.Kind() == reflect.Interface
-}
-
-var knownReferringFields = map[reflect.Type][]int{}
-
-// referringFields lists the fields of a struct that may have a pointer, a map or a slice.
-func referringFields(t reflect.Type) []int {
-	fields, isKnown := knownReferringFields[t]
-	if !isKnown {
-		for at := range t.NumField() {
-			if mayRefer(t.Field(at).Type) {
-				fields = append(fields, at)
-			}
-		}
-		knownReferringFields[t] = fields
-	}
-	return fields
 }

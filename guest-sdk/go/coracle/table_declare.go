@@ -16,6 +16,8 @@ import (
 // A tableSet is all that the rest of the SDK knows of tables. Only Table and DropTable make one, so without them the linker drops
 // its code and the imports of `store`.
 type tableSet interface {
+	describe() record
+	convert(list, request []byte) (_ []byte, status byte)
 	open(load func() error) error
 	adopt(r *reader, id tableID)
 	call(m *Method, list []byte) (_ []byte, mustUndo bool, err error)
@@ -23,7 +25,7 @@ type tableSet interface {
 
 func (s *service) hasTables() bool { return s != nil && s.tables != nil }
 
-// open takes over the tables, if there are any, and loads the state.
+// open opens the tables, if there are any, and loads the state.
 func (s *service) open(load func() error) error {
 	if s.hasTables() {
 		return s.tables.open(load)
@@ -57,7 +59,7 @@ func (s *service) findTables(root unsafe.Pointer) {
 
 func databaseOf(s *service) *database {
 	if s.tables == nil {
-		s.tables = &database{}
+		s.tables = &database{keepingTypes: map[reflect.Type]bool{}}
 	}
 	return s.tables.(*database)
 }
@@ -97,10 +99,7 @@ func (db *database) declare(s *service, f *field, at unsafe.Pointer, key reflect
 			}
 		}
 	}
-	if len(t.indexes) > 0 && s.byName[fillIndexes] == nil {
-		m := &Method{kind: timerMethod, name: fillIndexes, function: reflect.ValueOf(db.fill)}
-		s.methods, s.byName[m.name] = append(s.methods, m), m
-	}
+	t.traits = traitsOf(t.keys, row)
 	// The catalog is a table too.
 	if db.names += 1 + len(t.indexes); db.names >= maxTables {
 		return fmt.Errorf("there may be %d tables and indexes; remove some", maxTables-1)
@@ -153,7 +152,7 @@ func (t *table) declareIndex(name string, unique bool) error {
 		if kind == "number" || kind == "array" || kind == "object" {
 			return fmt.Errorf("%s is a %s; want a string, an integer, a bool, or a pointer to one", f.selector, f.plan.name)
 		}
-		x.fields, x.kinds = append(x.fields, f), append(x.kinds, kind)
+		x.fields = append(x.fields, indexedFieldOf(f, kind))
 	}
 	t.indexes = append(t.indexes, x)
 	return nil

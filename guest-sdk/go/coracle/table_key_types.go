@@ -47,6 +47,8 @@ func keyPartOf(t reflect.Type) keyPart {
 
 // isDate tells whether a type reads and writes ISO 8601 dates. Go has no standard date type.
 func isDate(p *plan) bool {
+	// The methods of another type may panic on the sample.
+	defer func() { _ = recover() }()
 	const sample = `"2031-12-25"`
 	at := p.fresh()
 	return p.paired && readCommand(p, at, []byte(sample)) == nil && string(appendValue(nil, p, at)) == sample
@@ -148,16 +150,15 @@ func keyTypeOf(t reflect.Type) keyType {
 	return tuple
 }
 
-// storedAs returns the key type for an existing table, given the kinds in its catalog entry. Release 0.3.0 stored a
-// UUID as bytes, and its tables keep that encoding.
-func (k keyType) storedAs(kinds []string) keyType {
-	earlier := keyType{slices.Clone(k.parts), k.isTuple}
+// former returns the encoding of release 0.3.0, which stored a UUID as bytes.
+func (k keyType) former() (earlier keyType, differs bool) {
+	earlier = keyType{slices.Clone(k.parts), k.isTuple}
 	for at, part := range k.parts {
-		if part.encoding == asUUIDText && at < len(kinds) && kinds[at] == "bytes" {
-			earlier.parts[at] = keyPart{part.typ, asPrimitive, "bytes"}
+		if part.encoding == asUUIDText {
+			earlier.parts[at], differs = keyPart{part.typ, asPrimitive, "bytes"}, true
 		}
 	}
-	return earlier
+	return earlier, differs
 }
 
 func (k keyType) kinds() (kinds []string) {

@@ -54,12 +54,17 @@ func (s *selection) bound(t *table, values []any) string {
 	return view(list)
 }
 
-// checkTextBound panics if a text would not sort chronologically among the dates or times of a field.
-func (x *tableIndex) checkTextBound(f *field, text string) {
-	switch p := planOf(pointee(f.plan.typ)); {
+// checkTextBound panics if a text has no place in the order of a field's dates, times or enum values.
+func (x *tableIndex) checkTextBound(f indexedField, text string) {
+	switch p := f.base; {
+	case f.order == byUnderlyingValue && f.underlyingPart(appendQuoted(nil, text)) != nil:
+		return
+	case f.order == byUnderlyingValue && isInteger(p):
+		panic(fmt.Sprintf("the index `%s` cannot have the bound %.80q for `%s`; give a %s",
+			x.table, text, f.name, p.name))
 	case p.typ.Kind() != reflect.Struct || isStartOfTime(text):
 		return
-	case holdsTime(f):
+	case f.order != byJSON:
 		if _, wrong := new(reader).parseTime(text); wrong == nil {
 			return
 		}
@@ -109,12 +114,13 @@ func (x *tableIndex) partFor(at int, value any) []byte {
 	if value == nil {
 		return []byte{nullPart}
 	}
-	value = asFieldValue(planOf(pointee(x.fields[at].plan.typ)), value)
+	f := x.fields[at]
+	value = asFieldValue(f.base, value)
 	given := newVariable(reflect.TypeOf(value))
 	given.value.Set(reflect.ValueOf(value))
-	part := x.appendPart(nil, x.fields[at], given.plan, given.at)
-	if read, _ := cutPart(view(part)); part == nil || read != nil && x.kinds[at] != "" && x.kinds[at] != partKind(reflect.TypeOf(read)) {
-		panic(fmt.Sprintf("the index `%s` has no %T for `%s`; give a %s", x.table, value, x.fields[at].name, x.fields[at].plan.name))
+	part := f.appendPart(nil, given.plan, given.at)
+	if read, _ := cutPart(view(part)); part == nil || read != nil && !f.accepts(partKind(reflect.TypeOf(read))) {
+		panic(fmt.Sprintf("the index `%s` has no %T for `%s`; give a %s", x.table, value, f.name, f.plan.name))
 	}
 	return part
 }
@@ -155,7 +161,10 @@ func (s *selection) page(t *table, span keySpan, most int) ([]storedRow, bool) {
 		t.saveAdded()
 		return span.page(t.name, most)
 	}
-	if t.mustBeReady(s.index); t.db.access == writeAccess {
+	if !s.index.isReady {
+		t.db.must(faultf("the index `%s` is still filling; read the index in OnStart, not in Migrate", s.index.table))
+	}
+	if t.db.access == writeAccess {
 		t.reindexAll()
 	}
 	return span.page(s.index.table, most)
@@ -184,7 +193,7 @@ func (s *selection) each(t *table, yield func(*heldRow) bool) {
 				continue
 			}
 			if entry, _ := s.index.entry(key, row.at); entry != next.key {
-				if row.at != nil && row.entries[s.index.position] != next.key && !t.lacksEntry(s.index, key, next.key) {
+				if row.at != nil && row.entries[s.index.position] != next.key && s.index.has(next.key) {
 					// The call has not moved the row, so it is read otherwise than when it got the entry.
 					t.db.must(t.wrongEntry(s.index, key))
 				}

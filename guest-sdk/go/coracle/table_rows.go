@@ -4,6 +4,7 @@ package coracle
 
 import (
 	"bytes"
+	"fmt"
 	"reflect"
 	"unicode/utf8"
 	"unsafe"
@@ -20,12 +21,11 @@ type table struct {
 	zero    unsafe.Pointer
 	version int
 	indexes []*tableIndex
+	traits  rowTraits
 
 	// layout is that of the rows which this build writes, and versions has the author's version of each.
 	layout   uint32
 	versions map[uint32]int
-	// isIndexed spares a look at the catalog: an index that is ready stays so until the next restore.
-	isIndexed bool
 
 	workingSet
 }
@@ -39,7 +39,8 @@ type workingSet struct {
 	added []*heldRow
 	// claimed are the new values in unique indexes. They are checked at the end, so that two rows can swap theirs.
 	claimed []uniqueValue
-	catalog *catalogEntry
+	// replaced has the values that Set has taken out of the table.
+	replaced []replacedValue
 	// clears tells a scan that its page is gone.
 	clears int
 }
@@ -53,10 +54,6 @@ type heldRow struct {
 	saved []byte
 	// isOwn: this build has spelled saved. Another SDK may spell the same row differently.
 	isOwn bool
-	// isInherited: the host had the row before this call.
-	isInherited bool
-	// isConverted: the host has the row in another layout, so a migration or a default may have made its indexed fields.
-	isConverted bool
 	// isWritten: this call has stored the row.
 	isWritten bool
 	// parts are the pointers, maps and slices that were made when the row was read.
@@ -91,14 +88,12 @@ func (t *table) holdStored(stored storedRow) *heldRow {
 	if row := t.byKey[stored.key]; row != nil {
 		return row
 	}
-	at, parts, wrong := t.decode(stored)
-	t.db.must(wrong)
-	row := t.hold(&heldRow{key: stored.key, at: at, saved: stored.value, isInherited: true, parts: parts})
-	if row.isConverted = stored.layout != t.layout; row.isConverted {
+	at, parts := t.decode(stored)
+	row := t.hold(&heldRow{key: stored.key, at: at, saved: stored.value, parts: parts})
+	if stored.layout != t.layout {
 		row.saved, row.isOwn = t.encode(row.key, at), true
 	}
 	for _, x := range t.indexes {
-		// A row that an index cannot have must stay readable, so that it can be repaired.
 		row.entries[x.position], _ = x.entry(row.key, at)
 	}
 	t.watch(row)
@@ -115,14 +110,46 @@ func (t *table) has(key string) bool {
 
 // replacing reads the former row only if an index needs its fields.
 func (t *table) replacing(key string) *heldRow {
-	needsRow := t.byKey[key] != nil
-	for _, x := range t.indexes {
-		needsRow = needsRow || t.stateOf(x) != indexFailed
-	}
-	if needsRow {
+	if t.byKey[key] != nil || len(t.indexes) > 0 {
 		return t.fetch(key)
 	}
 	return t.hold(&heldRow{key: key})
+}
+
+// A replacedValue is a former row to which the command may still have a pointer.
+type replacedValue struct {
+	key string
+	// before is a shallow copy, because the new row may share maps and slices with the former row.
+	at, before unsafe.Pointer
+}
+
+// heldValue returns the pointer that the call already has for a key, or nil.
+func (t *table) heldValue(key string) unsafe.Pointer {
+	if row := t.byKey[key]; row != nil {
+		return row.at
+	}
+	return nil
+}
+
+// detach gives a row new memory, so that earlier pointers keep their value.
+func (t *table) detach(key string) {
+	if at := t.heldValue(key); at != nil {
+		t.replaced = append(t.replaced, replacedValue{key, at, t.row.clone(at)})
+		t.byKey[key].at, t.byKey[key].probes = t.row.fresh(), nil
+	}
+}
+
+func (t *table) checkReplaced() {
+	for _, value := range t.replaced {
+		if !t.haveSameMemory(value.at, value.before) {
+			panic(fmt.Sprintf("the row %s of the table `%s` was changed through a pointer from before Set, which "+
+				"changes no row; use the pointer that Set returns, or a copy", showKey(value.key), t.name))
+		}
+	}
+}
+
+func (t *table) haveSameMemory(a, b unsafe.Pointer) bool {
+	return unsafe.String((*byte)(a), t.row.size) == unsafe.String((*byte)(b), t.row.size)
 }
 
 // insert returns a row for the caller to fill.
@@ -151,7 +178,7 @@ func (t *table) remove(key string) bool {
 	row := t.replacing(key)
 	wasHeld := row.at != nil
 	row.at, row.saved, row.probes = nil, nil, nil
-	t.reindex(row)
+	t.reindex(row, nil)
 	return t.db.remove(t.name, key) || wasHeld
 }
 
@@ -163,11 +190,9 @@ func (t *table) count() int {
 func (t *table) clear() {
 	t.db.clear(t.name)
 	for _, x := range t.indexes {
-		if t.db.clear(x.table); t.stateOf(x) != indexReady {
-			t.setState(x, indexRecord{State: indexReady})
-		}
+		t.db.clear(x.table)
 	}
-	t.workingSet = workingSet{catalog: t.catalog, clears: t.clears + 1}
+	t.workingSet = workingSet{clears: t.clears + 1}
 }
 
 // saveAdded gives the host all keys. A scan or a count needs no more, since held rows stand in for the host's.
@@ -179,10 +204,18 @@ func (t *table) saveAdded() {
 }
 
 func (t *table) commit() {
+	t.checkReplaced()
 	for _, row := range t.held {
 		t.save(row)
 	}
 	t.reindexAll()
+	for _, row := range t.held {
+		// The author's code may reject or alter what it has written. Such a row could not be read or deleted later.
+		if t.traits.hasCustomReader && row.isWritten && row.at != nil {
+			stored, _ := t.decode(storedRow{row.key, t.layout, row.saved})
+			t.reindex(row, stored)
+		}
+	}
 	for _, value := range t.claimed {
 		t.db.must(value.check())
 	}
@@ -195,23 +228,23 @@ func (t *table) save(row *heldRow) {
 	}
 	text := t.encode(row.key, row.at)
 	if row.saved != nil && !row.isOwn && !bytes.Equal(text, row.saved) {
-		before, _, wrong := t.decode(storedRow{row.key, t.layout, row.saved})
-		t.db.must(wrong)
+		before, _ := t.decode(storedRow{row.key, t.layout, row.saved})
 		row.saved = t.encode(row.key, before)
 	}
 	if row.isOwn = true; bytes.Equal(text, row.saved) {
 		return
 	}
-	if t.mustBeWritable(); len(text) > maxRowBytes {
-		t.db.must(faultf("the row %s of the table `%s` has %d bytes; want at most %d", showKey(row.key), t.name, len(text), maxRowBytes))
-	}
-	for _, x := range t.indexes {
-		if entry := row.entries[x.position]; row.isConverted && entry != "" && t.lacksEntry(x, row.key, entry) {
-			t.handleMissingEntry(x, row.key)
-		}
-	}
+	t.mustBeWritable()
+	t.checkSize(row.key, text)
 	t.db.put(t.name, row.key, t.layout, text)
-	row.saved, row.isConverted, row.isWritten = text, false, true
+	row.saved, row.isWritten = text, true
+}
+
+func (t *table) checkSize(key string, value []byte) {
+	if len(value) > maxRowBytes {
+		t.db.must(faultf("the row %s of the table `%s` has %d bytes; want at most %d",
+			showKey(key), t.name, len(value), maxRowBytes))
+	}
 }
 
 func (t *table) keeperOf(row unsafe.Pointer) *keeper {
@@ -226,22 +259,35 @@ func (t *table) encode(key string, at unsafe.Pointer) []byte {
 	return bytes.Join(chunks, nil)
 }
 
-// decode reads a row, and migrates it if it has an earlier version.
-func (t *table) decode(stored storedRow) (row unsafe.Pointer, parts []reference, wrong *fault) {
+func (t *table) decode(stored storedRow) (row unsafe.Pointer, parts []reference) {
+	k, wrong := t.readRow(stored.value, t.versions[stored.layout], 0)
+	t.mustBeReadable(stored.key, wrong)
+	return k.root, k.parts
+}
+
+func (t *table) mustBeReadable(key string, wrong *fault) {
+	if wrong != nil {
+		t.db.must(faultf("the row %s of the table `%s` cannot be read: %v", showKey(key), t.name, wrong))
+	}
+}
+
+// readRow migrates a value of an earlier version. The flags are those of a conversion.
+func (t *table) readRow(value []byte, version int, flags byte) (*keeper, *fault) {
 	k := t.keeperOf(t.row.fresh())
-	if version := t.versions[stored.layout]; version < t.version {
-		// A migration that looked at tables would give another row each time, and leave the indexes behind.
+	k.dropsUnknown = flags&dropUnknownFields != 0
+	if version < t.version {
+		// Other rows may or may not have been converted yet, so a migration must not depend on tables.
 		defer func(before access) { t.db.access = before }(t.db.access)
 		k.rowVersion, t.db.access = version, noAccess
 	}
-	if err := k.read(stored.value); err != nil {
-		return nil, nil, faultf("the row %s of the table `%s` cannot be read: %v; correct %s or its Migrate", showKey(stored.key), t.name, err, t.row.name)
+	if err := k.read(value); err != nil {
+		return nil, faultf("%v; correct %s or its Migrate", err, t.row.name)
 	}
-	return k.root, k.parts, nil
+	return k, nil
 }
 
-func (t *table) readKey(key string, into reflect.Value) *fault {
-	if t.keys.decode(key, into) {
+func (t *table) readKey(keys keyType, key string, into reflect.Value) *fault {
+	if keys.decode(key, into) {
 		return nil
 	}
 	return faultf("the key %s of the table `%s` does not fit in %v; give the keys their former type", showKey(key), t.name, t.key)

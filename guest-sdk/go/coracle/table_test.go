@@ -1,3 +1,5 @@
+//go:build !wasm
+
 package coracle
 
 // The formats that all SDKs share for tables.
@@ -68,7 +70,7 @@ func TestATypeFitsIfItTakesAllFormerValues(t *testing.T) {
 		{`{"type":"array","prefixItems":[` + text + `]}`, `{"type":"array","items":` + text + `}`, false},
 		{`{"type":"object","properties":{"a":` + text + `}}`, `{"type":"object","additionalProperties":` + text + `}`, false},
 	} {
-		narrow, wide := layoutRecord{1, []byte(c.narrow)}, layoutRecord{1, []byte(c.wide)}
+		narrow, wide := layoutRecord{Type: []byte(c.narrow)}, layoutRecord{Type: []byte(c.wide)}
 		if wrong := misfit(narrow.shape(), wide.shape()); wrong != nil || (misfit(wide.shape(), narrow.shape()) == nil) != c.isSame {
 			t.Errorf("%+v: %v", c, wrong)
 		}
@@ -76,12 +78,12 @@ func TestATypeFitsIfItTakesAllFormerValues(t *testing.T) {
 }
 
 func TestLayoutsAreEqualOnlyIfTheirRowsAreSpelledAlike(t *testing.T) {
-	own := layoutRecord{1, []byte(`{"type":"string","format":"byte"}`)}
+	own := layoutRecord{Type: []byte(`{"type":"string","format":"byte"}`)}
 	for text, isEqual := range map[string]bool{
 		`{"format":"byte","type":"string","title":"Hash"}`: true,
 		`{"type":"array","format":"octets"}`:               false,
 	} {
-		if own.equals(layoutRecord{1, []byte(text)}) != isEqual {
+		if own.equals(layoutRecord{Type: []byte(text)}) != isEqual {
 			t.Errorf("%s: want %v", text, isEqual)
 		}
 	}

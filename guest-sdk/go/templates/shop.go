@@ -79,7 +79,7 @@ func (s *Shop) Restock(d Delivery) (int, error) {
 	}
 	stock := s.Stock.Get(d.Item)
 	if stock == nil {
-		stock = s.Stock.Put(d.Item, Stock{})
+		stock = s.Stock.Set(d.Item, Stock{})
 	}
 	if d.Count > math.MaxInt32-stock.Count {
 		return 0, errors.New("too much in stock")
@@ -98,7 +98,7 @@ func (s *Shop) Reserve(r Reservation) (int, error) {
 	}
 	stock.Count -= r.Count
 	s.Last++
-	s.Orders.Put(s.Last, Order{ID: s.Last, Customer: r.Customer, Item: r.Item, Count: r.Count})
+	s.Orders.Set(s.Last, Order{ID: s.Last, Customer: r.Customer, Item: r.Item, Count: r.Count})
 	coracle.After(coracle.Seconds(r.Seconds), s.Expire, OrderID{s.Last})
 	return s.Last, nil
 }

@@ -44,7 +44,7 @@ func withKeys[K any](t *testing.T, keys []K, check func(*coracle.Table[K, int]))
 	h := New(t, serving[plain[K, int]]())
 	change(h, func(s *plain[K, int]) {
 		for _, key := range slices.Backward(keys) {
-			s.Rows.Put(key, 0)
+			s.Rows.Set(key, 0)
 		}
 	})
 	h.Restore()
@@ -122,7 +122,7 @@ func checkTypedKeys[K any](t *testing.T, name, kind string, equal func(K, K) boo
 	})
 	change(New(t, serving[indexed[valueRow[K]]]()), func(s *indexed[valueRow[K]]) {
 		for at, key := range keys {
-			s.Rows.Put(-at, valueRow[K]{key})
+			s.Rows.Set(-at, valueRow[K]{key})
 		}
 		same(t, keysOf(s.Rows.By("N").From(keys[1]).Limit(2)), []int{-1, -2})
 	})
@@ -154,7 +154,7 @@ func TestAMapWithTimeKeysBecomesATable(t *testing.T) {
 	change(h, func(s *plain[time.Time, int]) { same(t, *s.Rows.Get(noon.UTC()), 7) })
 }
 
-// A row has one pointer for the whole command, and correct programs depend on that.
+// Put keeps the pointer of a row, and programs written for 0.3.0 depend on that.
 func TestATransferToTheSameAccountKeepsItsBalance(t *testing.T) {
 	withKeys(t, []string{"ann"}, func(balances *coracle.Table[string, int]) {
 		from, to := balances.Get("ann"), balances.Get("ann")
@@ -178,7 +178,7 @@ type invoiceBook struct {
 func addInvoices(s *invoiceBook) {
 	for _, number := range []byte{1, 2} {
 		sent := time.Date(2026, 1, int(number), 0, 0, 0, 0, time.UTC)
-		s.Rows.Put(UUID{number}, invoiceRow{UUID{number}, calendarDate{sent}, &sent, "paid"})
+		s.Rows.Set(UUID{number}, invoiceRow{UUID{number}, calendarDate{sent}, &sent, "paid"})
 	}
 }
 
@@ -207,7 +207,7 @@ func TestAMalformedDateIsNotABound(t *testing.T) {
 	})
 }
 
-func TestTablesOfRelease030KeepTheirBytes(t *testing.T) {
+func TestTheUUIDKeysOfRelease030AreConverted(t *testing.T) {
 	h, lines := New(t, serving[invoiceBook]()), wordsByLine(t, "tables-0.3.0/go.txt")
 	unhex := func(words ...string) string {
 		data, _ := hex.DecodeString(strings.Join(words, ""))
@@ -219,15 +219,17 @@ func TestTablesOfRelease030KeepTheirBytes(t *testing.T) {
 		h.world.Store.Put(words[0], unhex(words[1]), uint32(layout), []byte(unhex(words[3:]...)))
 	}
 	h.Restore()
-	same(t, h.world.Store.Writes, 0)
 	change(h, func(s *invoiceBook) {
 		same(t, keysOf(s.Rows.By("Sent", s.Rows.Get(UUID{2}).Sent)), []UUID{{2}})
 		same(t, keysOf(s.Rows.Scan().After(UUID{1})), []UUID{{2}})
-		s.Rows.Clear()
 	})
-	h.Restore()
-	change(h, addInvoices)
+	fresh := New(t, serving[invoiceBook]())
+	change(fresh, addInvoices)
+	for _, index := range []string{"Rows.Status,Due", "Rows.Sent", "Rows.ID"} {
+		same(t, h.world.Store.Scan(index, "", "", false, 9), fresh.world.Store.Scan(index, "", "", false, 9))
+	}
+	rows := string(h.world.Store.Scan("Rows", "", "", false, 9))
 	for _, words := range lines {
-		same(t, string(h.world.Store.Get(words[0], unhex(words[1]))[4:]), unhex(words[3:]...))
+		same(t, words[0] != "Rows" || strings.Contains(rows, unhex(words[3:]...)), true)
 	}
 }

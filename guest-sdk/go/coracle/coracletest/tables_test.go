@@ -68,7 +68,7 @@ func newFleet(t *testing.T, boats int) *Harness {
 	h := New(t, serving[fleet]())
 	change(h, func(f *fleet) {
 		for id := range boats {
-			f.Boats.Put(id, boat{Size: id, Sign: &id})
+			f.Boats.Set(id, boat{Size: id, Sign: &id})
 		}
 	})
 	return h
@@ -124,7 +124,7 @@ func takeStep(t *testing.T, random *rand.Rand, boats *coracle.Table[int, boat], 
 		clear(model)
 		clear(held)
 	case kind < 90:
-		held[id], model[id] = boats.Put(id, made), made
+		held[id], model[id] = boats.Set(id, made), made
 	case kind < 120:
 		same(t, boats.Delete(id), has)
 		delete(model, id)
@@ -240,14 +240,14 @@ func TestAKeyMayHaveSeveralParts(t *testing.T) {
 	long := seat{Hall: strings.Repeat("x", 2000)}
 	change(h, func(s *seats) {
 		for _, key := range all {
-			s.Rows.Put(key, struct{}{})
+			s.Rows.Set(key, struct{}{})
 		}
 		same(t, keysOf(s.Rows.Scan("a")), all[:2])
 		same(t, keysOf(s.Rows.Scan("a").After(all[0])), all[1:2])
 		same(t, keysOf(s.Rows.Scan().After("a")), all[2:])
 		same(t, s.Rows.Has(long) || s.Rows.Delete(long), false)
 	})
-	failsWith(t, try(h, "do", func(s *seats) { s.Rows.Put(long, struct{}{}) }), "want at most 1024")
+	failsWith(t, try(h, "do", func(s *seats) { s.Rows.Set(long, struct{}{}) }), "want at most 1024")
 }
 
 func TestARowHoldsWhatAStateHolds(t *testing.T) {
@@ -258,7 +258,7 @@ func TestARowHoldsWhatAStateHolds(t *testing.T) {
 		C, D map[string]int
 	}
 	h, shared := New(t, serving[indexed[rich]]()), 1
-	change(h, func(s *indexed[rich]) { s.Rows.Put(1, rich{Mean: math.Inf(1), A: &shared, B: &shared}) })
+	change(h, func(s *indexed[rich]) { s.Rows.Set(1, rich{Mean: math.Inf(1), A: &shared, B: &shared}) })
 	change(h, func(s *indexed[rich]) {
 		s.Rows.Get(1).N = h.Now()
 		_, row := s.Rows.By("N", h.Now()).First()
@@ -284,7 +284,7 @@ type yard struct {
 
 func newYard(t *testing.T) *Harness {
 	h, owner := New(t, serving[yard]()), "ann"
-	change(h, func(y *yard) { y.Crates.Put(1, crate{1, []string{"a", "b"}, map[string]int{"a": 1}, &owner}) })
+	change(h, func(y *yard) { y.Crates.Set(1, crate{1, []string{"a", "b"}, map[string]int{"a": 1}, &owner}) })
 	return h
 }
 
@@ -295,7 +295,7 @@ func TestChangingAKeptPartOfARowIsABug(t *testing.T) {
 		{copyCrate, func(y *yard) { y.Copy.Items[0] = "x" }},
 		{copyCrate, func(y *yard) { y.Copy.Prices["x"] = 2 }},
 		{copyCrate, func(y *yard) { *y.Copy.Owner = "bob"; y.Crates.Get(1).Count++ }},
-		{func(y *yard) { y.Count = &y.Crates.Put(2, crate{}).Count }, func(y *yard) { *y.Count++ }},
+		{func(y *yard) { y.Count = &y.Crates.Set(2, crate{}).Count }, func(y *yard) { *y.Count++ }},
 		{func(y *yard) { y.Any = y.Crates.Get(1) }, func(y *yard) { y.Any.(*crate).Count++ }},
 		{
 			func(y *yard) { y.Lists = map[string][]string{"rest": y.Crates.Get(1).Items[1:]} },
@@ -313,7 +313,7 @@ func TestChangingAKeptPartOfARowIsABug(t *testing.T) {
 func TestAChangeThatNoRowMissesIsNoBug(t *testing.T) {
 	sell := func(y *yard) { y.Copy.Prices["a"]++ }
 	for _, steps := range [][]func(*yard){
-		{copyCrate, func(y *yard) { sell(y); y.Crates.Put(1, y.Copy) }},
+		{copyCrate, func(y *yard) { sell(y); y.Crates.Set(1, y.Copy) }},
 		{copyCrate, func(y *yard) { sell(y); y.Crates.Get(1).Prices["a"]++ }},
 		{copyCrate, func(y *yard) { y.Crates.Delete(1) }, sell, sell},
 		{copyCrate, func(y *yard) { y.Copy.Prices = maps.Clone(y.Copy.Prices) }, sell},
@@ -325,4 +325,30 @@ func TestAChangeThatNoRowMissesIsNoBug(t *testing.T) {
 			change(h, step)
 		}
 	}
+}
+
+func TestAKeptPartIsFoundInALargeCyclicState(t *testing.T) {
+	h := newYard(t)
+	change(h, func(y *yard) {
+		y.Any, y.Lists = y, map[string][]string{"kept": y.Crates.Get(1).Items}
+		for number := range 5000 {
+			y.Lists[fmt.Sprint(number)] = nil
+		}
+	})
+	failsWith(t, try(h, "do", func(y *yard) { y.Lists["kept"][0] = "x" }), "and has changed it")
+}
+
+func TestSetLeavesTheOldValueIntact(t *testing.T) {
+	h := newFleet(t, 1)
+	change(h, func(f *fleet) {
+		old := f.Boats.Get(0)
+		f.Boats.Set(0, boat{Size: 7}).Size++
+		same(t, []int{old.Size, f.Boats.Get(0).Size}, []int{0, 8})
+		same(t, keysOf(f.Boats.By("Port,Size", "", 8)), []int{0})
+	})
+	failsWith(t, try(h, "do", func(f *fleet) {
+		old := f.Boats.Get(0)
+		f.Boats.Set(0, *old)
+		old.Size++
+	}), "a pointer from before Set")
 }

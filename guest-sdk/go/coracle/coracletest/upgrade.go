@@ -9,17 +9,11 @@ import (
 	"slices"
 )
 
-// hostTimers are the timers that a node sets after an upgrade, if the machine has their methods.
-var hostTimers = slices.Concat(startCalls, []string{fillIndexes})
-
-// fillIndexes is the timer of a machine that has indexes.
-const fillIndexes = "coracle_fill_indexes"
-
 // Upgrade hands the state, the tables, timers and messages to the machine of another main, and calls its OnStart and
-// OnMembers. If the upgrade is refused, nothing changes.
+// OnMembers. All rows are converted and all indexes built first. If the upgrade is refused, nothing changes.
 //
 // Dormant timers and answers fire again: before OnStart and OnMembers if the machine has either, and otherwise in
-// Advance. The next Advance reports a bug in any of these, and fills new indexes.
+// Advance. The next Advance reports a bug in any of these.
 func (h *Harness) Upgrade(main func()) (err error) {
 	h.t.Helper()
 	var saved []byte
@@ -33,7 +27,7 @@ func (h *Harness) Upgrade(main func()) (err error) {
 	for _, timer := range h.timers {
 		timer.isDormant = false
 	}
-	for _, call := range hostTimers {
+	for _, call := range startCalls {
 		if method := methodOf(call); h.machine.Kind(method) == "" {
 			h.timers.cancelMethod(method)
 		} else {
@@ -78,7 +72,7 @@ func (h *Harness) checkMethods(next native.Machine) error {
 	}
 	for _, timer := range h.timers {
 		method := methodOf(timer.command)
-		if !slices.ContainsFunc(hostTimers, func(call string) bool { return methodOf(call) == method }) {
+		if !slices.ContainsFunc(startCalls, func(call string) bool { return methodOf(call) == method }) {
 			return &Refused{noMethods + "the timer " + method + " is set; cancel the timer first"}
 		}
 	}

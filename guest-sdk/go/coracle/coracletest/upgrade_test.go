@@ -48,7 +48,7 @@ func withRows[V any](t *testing.T, count int, row func(int) V) *Harness {
 	h := New(t, serving[plain[int, V]]())
 	change(h, func(s *plain[int, V]) {
 		for id := range count {
-			s.Rows.Put(id, row(id))
+			s.Rows.Set(id, row(id))
 		}
 	})
 	return h
@@ -62,7 +62,7 @@ func TestAnUpgradeThatWouldLoseRowsIsRefused(t *testing.T) {
 		"has no tables":                             serving[struct{}](),
 		"is not declared":                           serving[fleet](),
 		"have the parts [integer]":                  serving[plain[string, dollars]](),
-		"299 of the table `Rows` does not fit":      serving[plain[uint8, dollars]](),
+		"256 of the table `Rows` does not fit":      serving[plain[uint8, dollars]](),
 		"give coracletest.dollars a method Migrate": serving[second[dollars]](),
 		"`N` is gone":                               serving[plain[int, struct{}]](),
 		"`M` is new":                                serving[plain[int, struct{ N, M int }]](),
@@ -74,18 +74,21 @@ func TestAnUpgradeThatWouldLoseRowsIsRefused(t *testing.T) {
 	failsWith(t, h.Upgrade(serving[struct{}]()), "deletes its rows")
 	failsWith(t, h.Upgrade(serving[fleet]()), "deletes its rows")
 	h.must(h.Upgrade(serving[indexed[dollars]]()))
-	h.Advance(0)
 	h.must(h.Upgrade(serving[struct{}](coracle.DropTable("Rows"))))
 	same(t, len(h.world.Store.Tables()), 0)
 	h.world.Store.Put("Rows", "raw", 1, nil)
 	failsWith(t, h.Upgrade(serving[unique]()), "the catalog does not describe")
 }
 
-func TestARowMigratesOnceAndIsStoredOnlyWhenChanged(t *testing.T) {
+func TestARowMigratesOnce(t *testing.T) {
 	for _, h := range []*Harness{withRows(t, 3, inDollars), withRows(t, 3, func(n int) int { return n })} {
 		former := h.main
+		// The previous machine can return until a command writes to the table.
 		h.must(h.Upgrade(serving[second[cents]]()))
-		h.Advance(0)
+		h.Restore()
+		failsWith(t, h.Upgrade(serving[fleet]()), "is not declared")
+		h.must(h.Upgrade(former))
+		h.must(h.Upgrade(serving[second[cents]]()))
 		change(h, func(s *second[cents]) { s.Rows.Get(1).N += 500 })
 		h.Restore()
 		same(t, h.world.Store.Writes, 0)
@@ -95,25 +98,61 @@ func TestARowMigratesOnceAndIsStoredOnlyWhenChanged(t *testing.T) {
 	}
 }
 
-// A reported row notes in migrated that it was read.
-type reported struct {
-	N    int
-	Text string
+// A converted row uses the exchange rate in the state of its machine.
+type converted struct{ N int }
+
+type exchange struct {
+	Rate int
+	Rows coracle.Table[int, converted] `version:"2"`
 }
 
-var migrated []int
+var currentExchange *exchange
 
-func (r *reported) Migrate(*coracle.Old) error {
-	migrated = append(migrated, r.N)
+func (c *converted) Migrate(*coracle.Old) error {
+	if c.N *= currentExchange.Rate; c.N == 0 {
+		currentExchange.Rate++
+	}
 	return nil
 }
 
-func TestFewLargeRowsAreTried(t *testing.T) {
-	sizes := []int{70_000, 1, 1, 40_000, 40_000}
-	h := withRows(t, len(sizes), func(n int) reported { return reported{n, strings.Repeat("x", sizes[n])} })
-	migrated = nil
-	h.must(h.Upgrade(serving[second[reported]]()))
-	same(t, migrated, []int{0, 4, 3})
+func TestAMigrationCanReadTheStateButNotChangeIt(t *testing.T) {
+	type former struct {
+		Rate int
+		Rows coracle.Table[int, dollars]
+	}
+	h := New(t, serving[former]())
+	main := func() {
+		currentExchange = new(exchange)
+		coracle.Serve(currentExchange, coracle.Command(do))
+	}
+	change(h, func(s *former) { s.Rows.Set(1, dollars{3}) })
+	failsWith(t, h.Upgrade(main), "changes the machine's state")
+	change(h, func(s *former) { s.Rate = 3 })
+	h.must(h.Upgrade(main))
+	change(h, func(s *exchange) {
+		s.Rate = 0
+		same(t, s.Rows.Get(1).N, 9)
+	})
+}
+
+// checkNarrowing hides a value that the new type cannot hold in the middle of a table.
+func checkNarrowing[Narrow, Wide any](t *testing.T, fitting, unfit Wide) {
+	t.Helper()
+	h := withRows(t, 301, func(int) Wide { return fitting })
+	change(h, func(s *plain[int, Wide]) { s.Rows.Set(150, unfit) })
+	failsWith(t, h.Upgrade(serving[plain[int, Narrow]]()), "the row 150 of the table `Rows`")
+	change(h, func(s *plain[int, Wide]) { s.Rows.Delete(150) })
+	h.must(h.Upgrade(serving[plain[int, Narrow]]()))
+}
+
+func TestAnUpgradeValidatesWhatTheSchemaCannotDescribe(t *testing.T) {
+	checkNarrowing[float32](t, 1.0, 1e300)
+	checkNarrowing[[1]int](t, []int{1}, []int{1, 2})
+	checkNarrowing[map[int]int](t, map[string]int{"1": 1}, map[string]int{"one": 1})
+	checkNarrowing[severity](t, "low", "urgent")
+	checkNarrowing[struct {
+		N int `json:",string"`
+	}](t, valueRow[string]{"1"}, valueRow[string]{"one"})
 }
 
 func TestAMapMovesIntoATable(t *testing.T) {
@@ -127,20 +166,18 @@ func TestAMapMovesIntoATable(t *testing.T) {
 	change(h, func(s *indexed[dollars]) { same(t, keysOf(s.Rows.By("N", 7)), []int{1, 3}) })
 }
 
-func TestAnIndexFillsWhileCommandsWrite(t *testing.T) {
+func TestANewIndexIsReadyAtOnce(t *testing.T) {
 	h := withRows(t, 500, inDollars)
 	h.must(h.Upgrade(serving[unique]()))
-	h.must(h.Fire(fillIndexes, nil))
-	failsWith(t, try(h, "ask", func(s *unique) { s.Rows.By("N").First() }), "still filling")
+	failsWith(t, try(h, "do", func(s *unique) { s.Rows.Set(-1, dollars{499}) }), "is unique")
 	change(h, func(s *unique) {
 		s.Rows.Get(5).N, s.Rows.Get(400).N = -1, -2
-		s.Rows.Put(-1, dollars{-3})
+		s.Rows.Set(-1, dollars{-3})
 		s.Rows.Delete(0)
 		s.Rows.Delete(300)
 	})
 	h.Restore()
 	same(t, h.world.Store.Writes, 0)
-	h.Advance(0)
 	change(h, func(s *unique) { same(t, keysOf(s.Rows.By("N").Below(2)), []int{-1, 400, 5, 1}) })
 	same(t, []int{int(h.world.Store.Count("Rows.N")), len(h.Timers())}, []int{499, 0})
 	h.must(h.Upgrade(serving[plain[int, dollars]]()))
@@ -148,8 +185,6 @@ func TestAnIndexFillsWhileCommandsWrite(t *testing.T) {
 }
 
 type timed struct{ N *time.Time }
-
-func (*timed) Migrate(*coracle.Old) error { return nil }
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
@@ -164,22 +199,21 @@ func TestAnIndexOrdersTimesAsInstants(t *testing.T) {
 	}
 	h := withRows(t, len(times), func(n int) timed { return timed{&times[n]} })
 	h.must(h.Upgrade(serving[once]()))
-	h.Advance(0)
 	h.Restore()
 	same(t, h.world.Store.Writes, 0)
 	elsewhere := noon.In(east)
 	change(h, func(s *once) {
-		s.Rows.Put(7, timed{})
+		s.Rows.Set(7, timed{})
 		same(t, keysOf(s.Rows.By("N")), []int{7, 0, 1, 2, 3, 4, 5, 6})
 		same(t, keysOf(s.Rows.By("N").From(elsewhere).Below("2027")), []int{3, 4, 5})
 		same(t, keysOf(s.Rows.By("N", "2026-01-01T13:00:00+01:00")), []int{3})
 	})
-	failsWith(t, try(h, "do", func(s *once) { s.Rows.Put(8, timed{&elsewhere}) }), "is unique")
+	failsWith(t, try(h, "do", func(s *once) { s.Rows.Set(8, timed{&elsewhere}) }), "is unique")
 }
 
-func TestAnIndexOfTimesAsTextsStaysUntilItIsFilledAnew(t *testing.T) {
+func TestAnIndexOfTimesAsTextsIsRebuilt(t *testing.T) {
 	h, later := New(t, serving[indexed[timed]]()), noon.Add(time.Second/2)
-	change(h, func(s *indexed[timed]) { s.Rows.Put(1, timed{&noon}) })
+	change(h, func(s *indexed[timed]) { s.Rows.Set(1, timed{&noon}) })
 	// This is what an earlier SDK has left.
 	store := h.world.Store
 	store.Begin(true)
@@ -187,15 +221,11 @@ func TestAnIndexOfTimesAsTextsStaysUntilItIsFilledAnew(t *testing.T) {
 	store.Clear("Rows.N")
 	store.Put("Rows.N", "\x072026-01-01T12:00:00Z\x00\x01\x05\x00\x00\x00\x00\x00\x00\x00\x01", 0, nil)
 	h.Restore()
-	same(t, h.world.Store.Writes, 0)
 	change(h, func(s *indexed[timed]) {
-		s.Rows.Put(2, timed{&later})
+		s.Rows.Set(2, timed{&later})
 		same(t, keysOf(s.Rows.By("N", noon)), []int{1})
-		same(t, keysOf(s.Rows.By("N")), []int{2, 1})
+		same(t, keysOf(s.Rows.By("N")), []int{1, 2})
 	})
-	h.must(h.Upgrade(serving[second[timed]]()))
-	h.Advance(0)
-	change(h, func(s *second[timed]) { same(t, keysOf(s.Rows.By("N")), []int{1, 2}) })
 }
 
 // day is saved without its hours.
@@ -212,7 +242,7 @@ func (d *day) UnmarshalText(text []byte) error {
 func TestAnIndexHasWhatATimeWithItsOwnMethodsWrites(t *testing.T) {
 	type dated struct{ N day }
 	h := New(t, serving[indexed[dated]]())
-	change(h, func(s *indexed[dated]) { s.Rows.Put(1, dated{day(noon)}) })
+	change(h, func(s *indexed[dated]) { s.Rows.Set(1, dated{day(noon)}) })
 	change(h, func(s *indexed[dated]) { same(t, keysOf(s.Rows.By("N", "2026-01-01")), []int{1}) })
 	change(h, func(s *indexed[dated]) { s.Rows.Delete(1) })
 }
@@ -221,8 +251,8 @@ func TestABoundMayBeWhateverIsWrittenAsATime(t *testing.T) {
 	far := noon.AddDate(8000, 0, 0)
 	h := New(t, serving[indexed[timed]]())
 	change(h, func(s *indexed[timed]) {
-		s.Rows.Put(1, timed{&noon})
-		s.Rows.Put(2, timed{&far})
+		s.Rows.Set(1, timed{&noon})
+		s.Rows.Set(2, timed{&far})
 		same(t, keysOf(s.Rows.By("N", json.RawMessage(`"2026-01-01T12:00:00Z"`))), []int{1})
 		same(t, keysOf(s.Rows.By("N", "10026-01-01T12:00:00Z")), []int{2})
 	})
@@ -232,52 +262,47 @@ func TestAnIndexOfAnEmptyTableFollowsAFieldThatBecomesATime(t *testing.T) {
 	h, later := New(t, serving[indexed[struct{ N string }]]()), noon.Add(time.Second/2)
 	h.must(h.Upgrade(serving[indexed[timed]]()))
 	change(h, func(s *indexed[timed]) {
-		s.Rows.Put(1, timed{&noon})
-		s.Rows.Put(2, timed{&later})
+		s.Rows.Set(1, timed{&noon})
+		s.Rows.Set(2, timed{&later})
 		same(t, keysOf(s.Rows.By("N")), []int{1, 2})
 	})
 }
 
-func TestLargeRowsComeInSmallSlices(t *testing.T) {
+func TestLargeRowsSpanSeveralPages(t *testing.T) {
 	type large struct {
 		N    int
 		Text string
 	}
 	h := withRows(t, 5, func(n int) large { return large{n, strings.Repeat("x", 600_000)} })
 	h.must(h.Upgrade(serving[indexed[large]]()))
-	h.must(h.Fire(fillIndexes, nil))
-	same(t, int(h.world.Store.Count("Rows.N")), 1)
-	h.Advance(0)
 	change(h, func(s *indexed[large]) {
 		same(t, []int{len(s.Rows.Scan().Rows()), len(s.Rows.By("N").Rows())}, []int{5, 5})
 	})
 }
 
-func TestADuplicateFailsAnIndexUntilTheNextRestore(t *testing.T) {
+func TestADuplicateRefusesTheUpgradeAndChangesNothing(t *testing.T) {
 	h := withRows(t, 3, func(n int) dollars { return dollars{n % 2} })
-	h.must(h.Upgrade(serving[unique]()))
-	trap := h.TryAdvance(0)
-	for _, words := range []string{"`Rows.N` has failed", "two rows have 0", "upgrade again"} {
-		failsWith(t, trap, words)
+	before := h.world.Store.Tables()
+	failsWith(t, h.Upgrade(serving[struct {
+		Rows coracle.Table[int, cents] `unique:"N" version:"2"`
+	}]()), "`Rows.N` is unique, and two rows have 0")
+	if same(t, h.world.Store.Tables(), before); t.Failed() {
+		return
 	}
-	same(t, len(h.Timers()) == 1 && h.Timers()[0].Dormant, true)
-	failsWith(t, try(h, "ask", func(s *unique) { s.Rows.By("N").First() }), "has failed")
-	change(h, func(s *unique) { s.Rows.Get(0).N = 9 })
-	h.Restore()
-	h.Advance(0)
+	change(h, func(s *plain[int, dollars]) { s.Rows.Get(0).N = 9 })
+	h.must(h.Upgrade(serving[unique]()))
 	change(h, func(s *unique) { same(t, keysOf(s.Rows.By("N")), []int{2, 1, 0}) })
 	same(t, len(h.Timers()), 0)
 }
 
-func TestAnIndexFollowsTheDefaultOfAFieldThatRowsLack(t *testing.T) {
+func TestTheDefaultOfANewFieldIsStored(t *testing.T) {
 	type zero = indexed[struct {
 		N int `json:",omitzero"`
 	}]
 	type null = indexed[struct{ N *int }]
 	h := withRows(t, 201, func(int) struct{} { return struct{}{} })
 	h.must(h.Upgrade(serving[zero]()))
-	h.Advance(0)
-	// Only a row that no upgrade tries goes on lacking the field.
+	// The command leaves row 100 unchanged.
 	change(h, func(s *zero) {
 		for id, row := range s.Rows.All() {
 			row.N = id - 100
@@ -286,30 +311,16 @@ func TestAnIndexFollowsTheDefaultOfAFieldThatRowsLack(t *testing.T) {
 	h.Restore()
 	change(h, func(s *zero) { same(t, keysOf(s.Rows.By("N", 0)), []int{100}) })
 	h.must(h.Upgrade(serving[null]()))
-	h.Advance(0)
-	change(h, func(s *null) { same(t, keysOf(s.Rows.By("N", nil)), []int{100}) })
+	change(h, func(s *null) { same(t, keysOf(s.Rows.By("N", 0)), []int{100}) })
 }
 
-type unconverted struct{ N int }
-
-func (*unconverted) Migrate(*coracle.Old) error { return nil }
-
-func TestAnIndexFollowsAMendedMigration(t *testing.T) {
-	h := withRows(t, 2, inDollars)
-	for _, main := range []func(){serving[second[unconverted]](), serving[second[cents]]()} {
-		h.must(h.Upgrade(main))
-		h.Advance(0)
-	}
-	change(h, func(s *second[cents]) { same(t, keysOf(s.Rows.By("N", 100)), []int{1}) })
-}
-
-func TestOfAnotherSDKsIndexesOnlyThePlainOnesStay(t *testing.T) {
+func TestTheIndexesOfAnotherSDKAreRebuilt(t *testing.T) {
 	h := newFleet(t, 1)
 	entry := h.world.Store.Get(".catalog", "Boats")[4:]
 	h.world.Store.Put(".catalog", "Boats", 0, bytes.ReplaceAll(entry, []byte(`"go"`), []byte(`"rust"`)))
+	h.world.Store.Clear("Boats.Sign")
 	h.Restore()
-	change(h, func(f *fleet) { same(t, keysOf(f.Boats.By("Port,Size")), []int{0}) })
-	failsWith(t, try(h, "ask", func(f *fleet) { f.Boats.By("Sign").First() }), "still filling")
+	change(h, func(f *fleet) { same(t, keysOf(f.Boats.By("Sign")), []int{0}) })
 }
 
 func TestAFieldThatRowsMayLackStaysOptional(t *testing.T) {
@@ -323,10 +334,10 @@ func TestAFieldThatRowsMayLackStaysOptional(t *testing.T) {
 func TestOtherSDKsCanReadWhatIsStored(t *testing.T) {
 	type state = plain[string, map[string]string]
 	h, odd := New(t, serving[state]()), map[string]string{"~#int": "1"}
-	change(h, func(s *state) { s.Rows.Put("", odd) })
+	change(h, func(s *state) { s.Rows.Set("", odd) })
 	same(t, string(h.world.Store.Get("Rows", "\x07\x00\x01")[4:]), `{"~#state":1}`+"\n"+`{"~#:\"~#int\"":"1"}`)
 	change(h, func(s *state) { same(t, *s.Rows.Get(""), odd) })
-	failsWith(t, try(h, "do", func(s *state) { s.Rows.Put("\xff", odd) }), "UTF-8")
+	failsWith(t, try(h, "do", func(s *state) { s.Rows.Set("\xff", odd) }), "UTF-8")
 }
 
 func TestAClientsJSONThatLooksLikeATagStaysAsItIs(t *testing.T) {
@@ -349,48 +360,49 @@ func (d *drawn) Migrate(*coracle.Old) error {
 	return nil
 }
 
-func TestARandomMigrationFailsItsIndex(t *testing.T) {
+func TestARandomMigrationRunsOnceAndCanThenBeDeleted(t *testing.T) {
 	h := withRows(t, 2, inDollars)
 	h.must(h.Upgrade(serving[second[drawn]]()))
-	failsWith(t, h.TryAdvance(0), "gives another value each time")
+	var rows []drawn
+	change(h, func(s *second[drawn]) { rows = s.Rows.Scan().Rows() })
+	h.must(h.Upgrade(serving[second[dollars]]()))
+	change(h, func(s *second[dollars]) {
+		for id, row := range rows {
+			same(t, keysOf(s.Rows.By("N", row.N)), []int{id})
+		}
+	})
 }
 
 // A dated row gets its N from today, which stands for a clock.
-type dated struct {
-	N    int
-	Note string
-}
+type dated struct{ N int }
 
 var today int
 
-func (d *dated) Migrate(*coracle.Old) error {
+func (d *dated) UnmarshalJSON([]byte) error {
 	d.N = today
 	return nil
 }
 
 func TestARowThatHasLeftItsEntryIsAnError(t *testing.T) {
-	type state = second[dated]
+	type state = indexed[dated]
 	h := withRows(t, 2, inDollars)
 	h.must(h.Upgrade(serving[state]()))
-	h.Advance(0)
 	today++
 	for _, run := range []func(*state){
 		func(s *state) { s.Rows.By("N").First() },
 		func(s *state) { s.Rows.Get(0); s.Rows.By("N").First() },
 		func(s *state) { s.Rows.Get(0).N = -1 },
-		func(s *state) { s.Rows.Get(0).Note = "x" },
 		func(s *state) { s.Rows.Delete(0) },
 	} {
 		failsWith(t, try(h, "do", run), "the index `Rows.N` has the row 0 under another value")
 	}
-	h.must(h.Upgrade(serving[second[cents]]()))
-	h.Advance(0)
-	change(h, func(s *second[cents]) { same(t, keysOf(s.Rows.By("N")), []int{0, 1}) })
+	h.must(h.Upgrade(serving[indexed[dollars]]()))
+	change(h, func(s *indexed[dollars]) { same(t, keysOf(s.Rows.By("N")), []int{0, 1}) })
 }
 
 // A repricing changes its first row during each upgrade.
 type repricing struct {
-	Rows coracle.Table[int, cents] `index:"N" version:"2"`
+	Rows coracle.Table[int, cents] `unique:"N" version:"2"`
 }
 
 func (r *repricing) Migrate(*coracle.Old) error {
@@ -398,12 +410,9 @@ func (r *repricing) Migrate(*coracle.Old) error {
 	return nil
 }
 
-func TestAnUpgradeThatMendsAMigrationMayChangeItsRows(t *testing.T) {
+func TestTheMigrationOfTheStateChangesConvertedRowsOnce(t *testing.T) {
 	h := withRows(t, 2, inDollars)
-	for _, main := range []func(){serving[second[unconverted]](), serving[repricing]()} {
-		h.must(h.Upgrade(main))
-		h.Advance(0)
-	}
+	h.must(h.Upgrade(serving[repricing]()))
 	change(h, func(s *repricing) { same(t, s.Rows.By("N").Rows(), []cents{{0}, {101}}) })
 	same(t, int(h.world.Store.Count("Rows.N")), 2)
 }

@@ -1,6 +1,4 @@
-//! Warnings about a project's SDK, toolchain and sources, which are shown before a build.
-
-mod overwritten_rows; // Go pointers that are used after `Put`
+//! Warnings about a project's SDK and toolchain, which are shown before a build.
 
 use crate::languages::{go::GO, python::PYTHON};
 use crate::tool::release;
@@ -10,18 +8,13 @@ use crate::{Project, SdkError, interpreter};
 const NEWEST_GO: [u32; 2] = [1, 26];
 
 impl Project {
-    /// Returns warnings about an outdated copy of the SDK, a compiler that the SDK's patches do not support, and likely
-    /// mistakes with Go tables.
+    /// Returns warnings about an outdated copy of the SDK, and a compiler that the SDK's patches do not support.
     ///
     /// # Errors
     /// [`SdkError::Interrupted`] if the copy may mix the files of two versions, and must not be built.
     pub fn build_warnings(&self) -> Result<Vec<String>, SdkError> {
         let warnings = [self.sdk_warning()?, self.compiler_warning()];
-        let mut warnings = Vec::from_iter(warnings.into_iter().flatten());
-        if self.language.name == GO.name {
-            warnings.extend(overwritten_rows::warnings(&self.folder));
-        }
-        Ok(warnings)
+        Ok(warnings.into_iter().flatten().collect())
     }
 
     fn compiler_warning(&self) -> Option<String> {

@@ -230,10 +230,10 @@ func (b *Bell) Write(write Write) (int, error) {
 		item := Item{change.Owner, change.Rank, change.Code, strings.Repeat("x", change.Size)}
 		switch change.Op {
 		case "put":
-			b.Items.Put(change.Key, item)
+			b.Items.Set(change.Key, item)
 		case "fill":
 			for item.Rank = range change.Rank {
-				b.Items.Put(fmt.Sprintf("%03d", item.Rank), item)
+				b.Items.Set(fmt.Sprintf("%03d", item.Rank), item)
 			}
 		case "edit":
 			row := b.Items.Get(change.Key)
@@ -290,7 +290,7 @@ func (b *Bell) Coded(args struct{ Code string }) []string {
 
 func (b *Bell) Book(booking Booking) (numbers []int) {
 	for _, number := range booking.Numbers {
-		b.Seats.Put(Seat{booking.Hall, number}, number)
+		b.Seats.Set(Seat{booking.Hall, number}, number)
 	}
 	for seat := range b.Seats.Scan(booking.Hall).All() {
 		numbers = append(numbers, seat.Number)
@@ -301,7 +301,7 @@ func (b *Bell) Book(booking Booking) (numbers []int) {
 func (b *Bell) Visit(args NewVisit) int {
 	at := time.UnixMilli(int64(args.Millis)).In(time.FixedZone("", args.Zone*3600))
 	key := VisitKey{args.Level, args.Day, at, args.ID}
-	b.Visits.Put(key, Visit{args.Name, key})
+	b.Visits.Set(key, Visit{args.Name, key})
 	return b.Visits.Len()
 }
 
@@ -359,7 +359,7 @@ func (b *Bell) Nest(args struct{ Depth int }) any {
 
 func (b *Bell) SetMode(args struct{ Mode string }) { b.Mode = args.Mode }
 
-func (b *Bell) SetPrice(args struct{ Key, Amount int }) { b.Prices.Put(args.Key, Price{args.Amount}) }
+func (b *Bell) SetPrice(args struct{ Key, Amount int }) { b.Prices.Set(args.Key, Price{args.Amount}) }
 
 func (b *Bell) AllPrices() []Price { return b.Prices.Scan().Rows() }
 
@@ -391,7 +391,7 @@ func (b *Bell) Prepare(args struct{ What string }) int {
 	rows := map[string]*coracle.Table[int, int]{
 		"rekeyed": &b.Rekeyed, "retyped": &b.Retyped, "dropped": &b.Dropped, "forgotten": &b.Forgotten,
 	}[args.What]
-	rows.Put(rows.Len(), 7)
+	rows.Set(rows.Len(), 7)
 	return rows.Len()
 }
 

@@ -41,7 +41,7 @@ func (p *Pipe) Perform(step Step) (int, error) {
 	text := strings.Repeat("x", step.Size)
 	switch step.Operation {
 	case "put":
-		p.Rows.Put(step.Key, Row{step.Key, text})
+		p.Rows.Set(step.Key, Row{step.Key, text})
 	case "remove":
 		p.Rows.Delete(step.Key)
 	case "clear":

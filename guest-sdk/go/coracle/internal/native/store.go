@@ -31,20 +31,33 @@ type Store struct {
 	tables   map[string][]row
 	mayWrite bool
 	undos    []func()
+
+	machine, previousMachine string
+	retained                 map[string]*retainedTable
 }
 
 // NewStore makes an empty one.
-func NewStore() *Store { return &Store{tables: map[string][]row{}} }
+func NewStore() *Store {
+	return &Store{tables: map[string][]row{}, retained: map[string]*retainedTable{}}
+}
 
 // Begin starts a call of the machine.
 func (s *Store) Begin(mayWrite bool) { s.Reads, s.Writes, s.mayWrite, s.undos = 0, 0, mayWrite, nil }
 
 // Undo takes back all writes since Begin.
-func (s *Store) Undo() {
-	for _, undo := range slices.Backward(s.undos) {
+func (s *Store) Undo() { s.undoTo(0) }
+
+// Savepoint returns a function that takes back all later writes.
+func (s *Store) Savepoint() (undo func()) {
+	count := len(s.undos)
+	return func() { s.undoTo(count) }
+}
+
+func (s *Store) undoTo(count int) {
+	for _, undo := range slices.Backward(s.undos[count:]) {
 		undo()
 	}
-	s.undos = nil
+	s.undos = s.undos[:count]
 }
 
 // Abandon hands the store to a machine without tables, which cannot take over rows.
@@ -71,6 +84,7 @@ func (s *Store) write(table string, from, to int, rows ...row) {
 	if s.Writes++; !s.mayWrite {
 		panic("a query has written to the table " + table)
 	}
+	s.setRetained(table, nil)
 	replace := func(to int, rows []row) {
 		if s.tables[table] = slices.Replace(s.tables[table], from, to, rows...); len(s.tables[table]) == 0 {
 			delete(s.tables, table)

@@ -1,6 +1,8 @@
+//go:build !wasm
+
 package coracle
 
-// Whether rows of one type can be read as another. Any SDK may have written the former.
+// Compares row types in unit tests, as a node does before an upgrade.
 
 import (
 	"cmp"
@@ -12,9 +14,6 @@ import (
 	"slices"
 )
 
-// optionalMark is on a field that a row may lack. One that merely has a default is always written.
-const optionalMark = "x-optional"
-
 // shape is empty, which means anything, for a type that is no object.
 func (l layoutRecord) shape() (shape record) {
 	_ = json.Unmarshal(l.Type, &shape)
@@ -22,7 +21,8 @@ func (l layoutRecord) shape() (shape record) {
 }
 
 func (l layoutRecord) equals(other layoutRecord) bool {
-	return l.Version == other.Version && reflect.DeepEqual(essence(l.shape()), essence(other.shape()))
+	return l.Version == other.Version && l.Plugin == other.Plugin &&
+		reflect.DeepEqual(essence(l.shape()), essence(other.shape()))
 }
 
 // essence strips a type of its titles, and of the order of its required fields.
@@ -52,12 +52,6 @@ func fieldIn(shape record, name string) record {
 
 func mayLack(shape record, name string) bool {
 	return fieldIn(shape, name) == nil || fieldIn(shape, name)[optionalMark] == true
-}
-
-// hasPlainField tells whether all SDKs make the same part of an index of it.
-func hasPlainField(shape record, name string) bool {
-	found := fieldIn(shape, name)
-	return slices.Contains(listIn(shape, "required"), any(name)) && found["type"] != nil && found["format"] == nil
 }
 
 func listIn(shape record, name string) []any {

@@ -1,0 +1,109 @@
+package coracletest
+
+// The order of indexed fields whose types marshal themselves.
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"machine/coracle"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+)
+
+type severity int
+
+var severityNames = []string{"unset", "low", "medium", "high"}
+
+func (s severity) MarshalText() ([]byte, error) { return []byte(severityNames[s]), nil }
+
+func (s *severity) UnmarshalText(text []byte) error {
+	if *s = severity(slices.Index(severityNames, string(text))); *s < 1 {
+		return fmt.Errorf("unknown severity %q", text)
+	}
+	return nil
+}
+
+// checkIndexOrder stores ascending values under descending keys.
+func checkIndexOrder[V any](t *testing.T, first, second, third V) *Harness {
+	t.Helper()
+	h := New(t, serving[indexed[valueRow[V]]]())
+	change(h, func(s *indexed[valueRow[V]]) {
+		for at, value := range []V{third, second, first} {
+			s.Rows.Set(at, valueRow[V]{value})
+		}
+	})
+	change(h, func(s *indexed[valueRow[V]]) {
+		same(t, keysOf(s.Rows.By("N")), []int{2, 1, 0})
+		same(t, keysOf(s.Rows.By("N").From(second)), []int{1, 0})
+		same(t, keysOf(s.Rows.By("N", &second)), []int{1})
+	})
+	return h
+}
+
+func TestAnIntegerEnumHasTheSameOrderInKeysAndIndexes(t *testing.T) {
+	type state = indexed[valueRow[severity]]
+	all := []severity{1, 2, 3}
+	withKeys(t, all, func(rows *coracle.Table[severity, int]) { same(t, keysOf(rows.Scan()), all) })
+	checkIndexOrder(t, nil, &all[1], &all[2])
+	h := checkIndexOrder[severity](t, 1, 2, 3)
+	change(h, func(s *state) {
+		same(t, keysOf(s.Rows.By("N", "high")), []int{0})
+		same(t, keysOf(s.Rows.By("N").From("medium").Below(3)), []int{1})
+		same(t, len(keysOf(s.Rows.By("N", "urgent"))), 0)
+	})
+	failsWith(t, try(h, "ask", func(s *state) { s.Rows.By("N").From("urgent").First() }), "the bound")
+}
+
+type mailTime struct{ time.Time }
+
+func (m mailTime) MarshalJSON() ([]byte, error) { return json.Marshal(m.Format(time.RFC1123Z)) }
+
+func (m *mailTime) UnmarshalJSON(text []byte) (err error) {
+	m.Time, err = time.Parse(strconv.Quote(time.RFC1123Z), string(text))
+	return err
+}
+
+func TestAnIndexOrdersWrappedTimesAsInstants(t *testing.T) {
+	type wrapped struct{ time.Time }
+	early, late := noon.Add(-time.Hour).In(time.FixedZone("", 5*3600)), noon.AddDate(0, 0, 1)
+	checkIndexOrder(t, wrapped{early}, wrapped{noon}, wrapped{late})
+	checkIndexOrder[any](t, early, noon, late)
+	h := checkIndexOrder(t, mailTime{early}, mailTime{noon}, mailTime{late.Add(1)})
+	change(h, func(s *indexed[valueRow[mailTime]]) {
+		for _, value := range []any{noon, noon.Format(time.RFC1123Z)} {
+			same(t, keysOf(s.Rows.By("N", value)), []int{1})
+		}
+	})
+}
+
+func TestARowThatCannotBeReadIsNotStored(t *testing.T) {
+	type state = indexed[valueRow[severity]]
+	h := New(t, serving[state]())
+	failsWith(t, try(h, "do", func(s *state) { s.Rows.Set(1, valueRow[severity]{}) }), "N: unknown severity")
+	change(h, func(s *state) {
+		row := s.Rows.Set(1, valueRow[severity]{})
+		row.N = severity(s.Rows.Len())
+	})
+}
+
+type address string
+
+func (a address) MarshalText() ([]byte, error) { return []byte(a), nil }
+
+func (a *address) UnmarshalText(text []byte) error {
+	*a = address(bytes.ToLower(text))
+	return nil
+}
+
+func TestAnIndexHasTheValueThatIsReadBack(t *testing.T) {
+	type state = indexed[valueRow[address]]
+	h := New(t, serving[state]())
+	change(h, func(s *state) { s.Rows.Set(1, valueRow[address]{"Ann"}) })
+	change(h, func(s *state) {
+		same(t, keysOf(s.Rows.By("N", "ann")), []int{1})
+		s.Rows.Delete(1)
+	})
+}

@@ -1,0 +1,92 @@
+package coracle
+
+// Converts stored rows for the host during an upgrade. docs/contract-tables.md has the format.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"reflect"
+	"slices"
+)
+
+const convertMethod = "coracle_convert"
+
+// The flags of a conversion.
+const (
+	dropUnknownFields byte = 1 << iota
+	hasFormerKey
+)
+
+// A conversion is a stored row with the author's version of its layout.
+type conversion struct {
+	flags   byte
+	version int
+	key     string
+	value   []byte
+}
+
+type convertedRow struct {
+	key     string
+	value   []byte
+	entries []string
+}
+
+func parseConversion(request packed) (table string, c conversion, isValid bool) {
+	if len(request) < 5 {
+		return "", c, false
+	}
+	c.flags, c.version = request.take(1)[0], int(request.number())
+	var parts [3][]byte
+	for at := range parts {
+		if len(request) < 4 || int(binary.LittleEndian.Uint32(request)) > len(request)-4 {
+			return "", c, false
+		}
+		parts[at] = request.sized()
+	}
+	c.key, c.value = string(parts[1]), parts[2]
+	return string(parts[0]), c, len(request) == 0
+}
+
+// convert appends the result of a conversion, or the reason for its failure.
+func (db *database) convert(list, request []byte) (_ []byte, status byte) {
+	name, c, isValid := parseConversion(request)
+	at := slices.IndexFunc(db.tables, func(t *table) bool { return t.name == name })
+	if !isValid || at < 0 {
+		return append(list, convertMethod+": the request is malformed, or names an unknown table"...), statusBadCall
+	}
+	row, wrong := db.tables[at].convert(c)
+	if wrong != nil {
+		return append(list, wrong.Error()...), statusRefused
+	}
+	list = appendSized(appendSized(list, row.key), view(row.value))
+	for _, entry := range row.entries {
+		list = appendSized(list, entry)
+	}
+	return list, statusOK
+}
+
+func (t *table) convert(c conversion) (row convertedRow, wrong *fault) {
+	storedKeys, key := t.keys, reflect.New(t.key).Elem()
+	if c.flags&hasFormerKey != 0 {
+		storedKeys, _ = storedKeys.former()
+	}
+	if wrong = t.readKey(storedKeys, c.key, key); wrong != nil {
+		return row, wrong
+	}
+	k, wrong := t.readRow(c.value, c.version, c.flags)
+	if wrong != nil {
+		return row, wrong
+	}
+	chunks, err := t.keeperOf(k.root).save()
+	if err != nil {
+		return row, faultf("the converted row cannot be saved: %v", err)
+	}
+	row = convertedRow{t.keys.encode(key), bytes.Join(chunks, nil), make([]string, len(t.indexes))}
+	if t.traits.hasCustomReader {
+		k, wrong = t.readRow(row.value, t.version, 0)
+	}
+	for at := 0; at < len(t.indexes) && wrong == nil; at++ {
+		row.entries[at], wrong = t.indexes[at].entry(row.key, k.root)
+	}
+	return row, wrong
+}

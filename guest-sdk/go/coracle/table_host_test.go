@@ -1,0 +1,106 @@
+//go:build !wasm
+
+package coracle
+
+// What a node sees of tables: the declaration, conversions and warnings.
+
+import (
+	"errors"
+	"fmt"
+	"log"
+	"machine/coracle/internal/native"
+	"strings"
+	"testing"
+)
+
+type parcel struct {
+	City string
+	Size struct{ Width int }
+	Tags []string
+	Paid bool `json:",omitzero"`
+}
+
+type depot struct {
+	Parcels Table[bool, parcel] `unique:"City"`
+	Tags    [][]string
+	Counts  [][]int
+}
+
+// enterDepot starts a machine and keeps it current until the test ends.
+func enterDepot(t *testing.T) *depot {
+	world, d := native.World{Store: native.NewStore()}, new(depot)
+	world.Store.Begin(true)
+	machine, err := startInstance(world, func() { Serve(d, DropTable("old")) }, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(machine.(*instance).enter(world))
+	return d
+}
+
+func TestTheSchemaDeclaresTablesAndTheHostMustPrepareThem(t *testing.T) {
+	enterDepot(t)
+	for _, part := range []string{
+		`{"kind":"table_conversion","name":"coracle_convert"}`, `"dropped":["old"],"sdk":"go"`,
+		`"indexes":[{"encoding":"go","name":"City","unique":true}],"key":["boolean"],"migrates":false`,
+		`"type":"object"},"version":1`,
+	} {
+		if !strings.Contains(string(served.schema()), part) {
+			t.Errorf("%s lacks %s", served.schema(), part)
+		}
+	}
+	hostStore.Clear(catalogTable)
+	if err := served.open(func() error { return nil }); !strings.Contains(fmt.Sprint(err), "has not prepared") {
+		t.Error(err)
+	}
+}
+
+func TestOnlyTheHostConvertsAndOnlyARollbackDropsFields(t *testing.T) {
+	enterDepot(t)
+	pack := func(head string, parts ...string) string {
+		for _, part := range parts {
+			head = string(appendSized([]byte(head), part))
+		}
+		return head
+	}
+	expect := func(request string, wanted byte, words string) {
+		t.Helper()
+		text, status := served.command(nil, []byte("coracle_convert "+request))
+		if status != wanted || !strings.Contains(string(text), words) {
+			t.Errorf("%q: status %d, %q", request, status, text)
+		}
+	}
+	row := pack("\x01\x00\x00\x00", "Parcels", "\x03", `{"City":"Ulm","Size":{"Width":1,"Depth":2},"Tags":[],"X":1}`)
+	expect("\x01"+row, statusBadCall, "there is no command")
+	running.due = 1
+	expect("\x00"+row, statusRefused, "Size.Depth")
+	expect("\x01"+row, statusOK,
+		pack("", "\x03", `{"City":"Ulm","Size":{"Width":1},"Tags":[],"Paid":false}`, "\x07Ulm\x00\x01\x03"))
+	for length := range len(row) {
+		expect("\x01"+row[:length], statusBadCall, "malformed")
+	}
+}
+
+func TestANodeWarnsAboutMistakesThatItCannotRuleOut(t *testing.T) {
+	var output strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&output)
+	isWatchLimited = true
+	defer func() { isWatchLimited = false }()
+	for words, run := range map[string]func(*depot, *parcel){
+		"":               func(d *depot, row *parcel) { d.Counts = make([][]int, 99); d.Parcels.Put(true, *row) },
+		"use Set":        func(d *depot, _ *parcel) { d.Parcels.Put(true, parcel{}) },
+		"to be searched": func(d *depot, _ *parcel) { d.Tags = make([][]string, 99) },
+		"SDK can watch":  func(d *depot, row *parcel) { d.Tags = [][]string{row.Tags} },
+	} {
+		d := enterDepot(t)
+		clear(warned)
+		output.Reset()
+		err := errors.Join(
+			served.open(func() error { d.Parcels.Put(true, parcel{Tags: make([]string, 200)}); return nil }),
+			served.open(func() error { run(d, d.Parcels.Get(true)); return nil }))
+		if err != nil || !strings.Contains(output.String(), words) || words == "" && output.Len() > 0 {
+			t.Errorf("want %q, not %q and %v", words, output.String(), err)
+		}
+	}
+}
