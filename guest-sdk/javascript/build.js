@@ -21,9 +21,9 @@ const ENTRY = `
 `;
 
 const TABLES = `
-  import { clear, count, get, put, remove, scan, tables as list } from "coracle:fsm/store@0.1.0";
+  import { clear, count, get, put, remove, scan } from "coracle:fsm/store@0.1.0";
   import { Tables } from "./coracle/tables/tables.js";
-  const tables = new Tables({ clear, count, get, put, remove, scan, tables: list });
+  const tables = new Tables({ clear, count, get, put, remove, scan });
 `;
 
 /** A bundle has the words of coracle/table.js only if the machine uses that. To drop its last table, it needs the store too. */

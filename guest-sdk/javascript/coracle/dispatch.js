@@ -20,6 +20,9 @@ const [REFUSED, NOT_YET, BAD_CALL] = [1, 2, 3];
 /** Added to a status, it has the host put the memory back. */
 const UNDO = 128;
 
+/** The offset of the first command in a frame, after the count and that command's length. */
+const FIRST_COMMAND = 8;
+
 /** A query has no status, so these begin its error. */
 const [QUERY_WAITS, BAD_QUERY] = ["\x02not yet: ", "\x03bad call: "];
 
@@ -34,7 +37,7 @@ const MAX_SHOWN = 300;
  * @param {Tables} [tables]
  */
 export function dispatcher(Machine, classes, host, docs, tables) {
-  const { methods, schema } = declared(Machine, classes, docs, tables?.filler);
+  const { methods, schema } = declared(Machine, classes, docs);
   /** @type {(...kinds: string[]) => Map<string, Method>} */
   const only = (...kinds) => new Map([...methods].filter(([, it]) => kinds.includes(it.kind)));
   const [commands, queries, ofTimers] = [only("command"), only("query"), only("command", "timer")];
@@ -44,7 +47,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
   return {
     tables,
 
-    declare: () => host.declare(toBytes(schema)),
+    declare: () => host.declare(toBytes(tables ? tables.addedTo(schema, Machine, classes) : schema)),
 
     /** @type {(machine: object, frame: Uint8Array, collector: Pick<Collector, "after">) => Uint8Array} */
     apply(machine, frame, collector) {
@@ -55,6 +58,13 @@ export function dispatcher(Machine, classes, host, docs, tables) {
       lengths.setUint32(0, 0);
       // To convert all commands at once costs less than one by one, and so it is with the answers.
       const letters = toLetters(frame);
+      const conversion = reachable === ofTimers && tables?.answerConversion(letters.slice(FIRST_COMMAND));
+      if (conversion) {
+        collector.after(count, frame.length, Number(host.index()));
+        const { isRefused, result } = conversion;
+        const [status, effects] = isRefused ? [REFUSED + UNDO, ""] : [0, number(0)];
+        return fromLetters(number(count) + String.fromCharCode(status) + number(result.length) + result + effects);
+      }
       const isText = isAscii(frame);
       const reply = (running.reply = [""]);
       let position = 0;

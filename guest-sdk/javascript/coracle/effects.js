@@ -86,12 +86,6 @@ export function cancel(method, args) {
   add("cancel", CANCEL, method, args);
 }
 
-/** Sets one of the host's own timers for now. Those have bare names. @param {string} name */
-export function callAgain(name) {
-  running.reply?.push(setting(BigInt(running.host?.time() ?? 0)), number(name.length), name);
-  running.effects++;
-}
-
 export function due() {
   const time = running.reply ? BigInt(running.host?.due() ?? 0) : 0n;
   return time === 0n ? undefined : new Date(Number(time / 1_000_000n));

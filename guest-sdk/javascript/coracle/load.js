@@ -2,7 +2,7 @@
 
 import { Foreign, Misfit, define, fromBase64, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
 import { CONTENTS } from "./bases.js";
-import { LOCKS, NARROW_BY_NAME, VIEWS, keepTuple } from "./narrow.js";
+import { LOCKS, NARROW_BY_NAME, ROW_PART, VIEWS, keepTuple, lockContents } from "./narrow.js";
 import { keysOf, parse } from "./parse.js";
 import { Faults, StateError } from "./places.js";
 import { MAP, SET, bareKey, valueOf } from "./types.js";
@@ -10,7 +10,12 @@ import { MAP, SET, bareKey, valueOf } from "./types.js";
 /** @import { Classes, Layout, Root } from "./classes.js" */
 /** @import { Place } from "./places.js" */
 /** @import { Type } from "./types.js" */
-/** @typedef {(field: string, make: Function, row: unknown) => unknown} MakeDefault Calls the default of a field that a row lacks. */
+/** @import { MapOrder } from "./tables/map-order.js" */
+/**
+ * @typedef {object} RowOptions
+ * @property {boolean} [dropsUnknown] Ignores the fields that the types lack.
+ * @property {MapOrder} [order] Set if the row is read without its type, for a migration.
+ */
 
 const ESCAPE = "~#:";
 
@@ -40,12 +45,12 @@ export function load(root, text) {
 
 /**
  * A row of a table. Its tags count even without a mark, which another SDK may leave out. Throws a StateError.
- * @type {(text: string, type: Type | undefined, table: string, classes: Classes, makeDefault?: MakeDefault) => unknown}
+ * @type {(text: string, type: Type | undefined, table: string, classes: Classes, options: RowOptions) => unknown}
  */
-export function loadRow(text, type, table, classes, makeDefault) {
+export function loadRow(text, type, table, classes, options) {
   const { state, mark, isExact } = parse([text]);
   if (mark && mark["~#state"] !== 1) throw new StateError(`it has the form ${mark["~#state"]}, and this SDK reads 1`);
-  return new Reader(/** @type {Root} */ ({ classes }), mark ?? {}, isExact).row(state, type, { key: table }, makeDefault);
+  return new Reader(/** @type {Root} */ ({ classes }), mark ?? {}, isExact).row(state, type, { key: table }, options);
 }
 
 /** @type {(bare: unknown) => [string, any]} */
@@ -92,8 +97,8 @@ class Reader {
   #isLenient = false;
   /** How often a reference has led to an object that may not be filled yet. */
   #repeats = 0;
-  /** @type {MakeDefault | undefined} */
-  #makeDefault;
+  /** @type {RowOptions} */
+  #options = {};
 
   /** @param {Root} root @param {any} mark @param {boolean} isExact It has large whole numbers. */
   constructor(root, mark, isExact) {
@@ -112,9 +117,9 @@ class Reader {
     this.faults.throwIfAny("the state does not fit this build:");
   }
 
-  /** @type {(raw: unknown, type: Type | undefined, place: Place, makeDefault?: MakeDefault) => unknown} */
-  row(raw, type, place, makeDefault) {
-    this.#makeDefault = makeDefault;
+  /** @type {(raw: unknown, type: Type | undefined, place: Place, options: RowOptions) => unknown} */
+  row(raw, type, place, options) {
+    this.#options = options;
     const row = this.#at(raw, type, place);
     this.#settle(0, 0);
     this.faults.throwIfAny("within");
@@ -218,6 +223,7 @@ class Reader {
         if (!(error instanceof Misfit && isSoft)) throw error;
       }
     }
+    if (typeof raw === "bigint" && this.#options.order) return raw;
     if (typeof raw === "bigint") throw new Misfit(`${tooLarge(raw).reason} in \`static fieldTypes\``);
     if (typeof raw !== "object" || raw === null || this.isPlain) return raw;
     return Array.isArray(raw) ? this.#list(raw, undefined, place) : this.#record(raw, undefined, place);
@@ -317,7 +323,7 @@ class Reader {
   #narrow(name, raw, type, place) {
     const narrow = NARROW_BY_NAME.get(name);
     if (narrow) return this.#fitted(narrow.load(this.#whole(raw, place)), type);
-    const lock = LOCKS.find(([it]) => it === name)?.[2];
+    const lock = name === ROW_PART ? lockContents : LOCKS.find(([it]) => it === name)?.[2];
     if (lock) {
       /** @type {any} */
       let object = undefined;
@@ -396,8 +402,7 @@ class Reader {
       for (const name of layout.expected) {
         if (given.has(name) || layout.methods.has(name)) continue;
         const make = layout.firstValue(name);
-        const ofRow = place.up ? undefined : this.#makeDefault;
-        if (make) this.#guarded({ up: place, key: name }, () => assign(object, layout, name, ofRow ? ofRow(name, make, object) : make(object)));
+        if (make) this.#guarded({ up: place, key: name }, () => assign(object, layout, name, make(object)));
         else this.faults.add({ up: place, key: name }, `saved instances lack it. Add \`static addedFields = { ${name}: () => VALUE }\` to ${layout.name}`);
       }
     };
@@ -421,6 +426,7 @@ class Reader {
     for (const key of Object.keys(raw)) {
       const old = this.#key(key);
       const name = layout.former.has(old) ? layout.former.get(old) : old;
+      if (this.#options.dropsUnknown && key === old && !knows(layout, object, old)) continue;
       const here = { up: place, key };
       if (typeof name === "function") {
         this.#converted(raw[key], owner.typeOf(old), here, (value) => {
@@ -447,7 +453,9 @@ class Reader {
       const key = /^[\w$]+$/.test(name) ? name : JSON.stringify(name);
       const remedy = `To rename it, add \`static formerFields = { ${key}: "newName" }\`; null in place of the name drops it`;
       if (isOpen && !(name in Object.getPrototypeOf(object))) assign(object, layout, name, value);
-      else if (value !== undefined) this.faults.addUnknown(here, `${layout.name} has no such field. ${remedy}`);
+      else if (value !== undefined && !this.#options.dropsUnknown) {
+        this.faults.addUnknown(here, `${layout.name} has no such field. ${remedy}`);
+      }
     }
   }
 
@@ -516,21 +524,30 @@ class Reader {
     const hasEscapes = this.mark && keys.some((key) => key.startsWith(ESCAPE));
     if (hasEscapes && keys.some((key) => typeof this.#key(key) !== "string")) return this.#map(raw, MAP, place);
     const object = hasEscapes ? {} : raw;
+    const { dropsUnknown, order } = this.#options;
+    const ordered = order?.wrap(object, keysOf(raw).map((key) => this.#key(key))) ?? object;
     /** @type {(at: number) => void} */
     const read = (at) => {
       const key = keys[at];
       const name = hasEscapes ? this.#key(key) : key;
       const field = type?.fields?.get(name);
-      const value = this.#read(raw[key], field ? field.type : type?.item, place, key);
-      if (hasEscapes) define(object, name, value);
+      const isDropped = dropsUnknown && type && !type.isOpen && !field;
+      const value = isDropped ? ABSENT : this.#read(raw[key], field ? field.type : type?.item, place, key);
+      if (value === ABSENT) delete object[name];
+      else if (hasEscapes) define(object, name, value);
       else object[name] = value;
     };
-    return this.#bySlices(object, place, keys.length, read, () => {
+    return this.#bySlices(ordered, place, keys.length, read, () => {
       if (type && !this.#isLenient && !type.holds(object)) {
         throw new Misfit(`want ${type.want}, not {${Object.keys(object).join(", ")}}. \`static formerFields\` can convert it`);
       }
     });
   }
+}
+
+/** @type {(layout: Layout, object: any, name: string) => boolean} Whether a class may have a use for a saved field. */
+function knows(layout, object, name) {
+  return layout.takes(name) || layout.isOpen || layout.former.has(name) || Boolean(object.__lookupSetter__(name));
 }
 
 /** @type {(raw: any, key: string | number) => any} A part of what was parsed. Its memory is free once it is read. */

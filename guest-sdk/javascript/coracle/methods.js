@@ -47,9 +47,8 @@ export const wireName = (name) => (name === "onStart" ? "on_start" : name === "o
  * @param {MachineClass} Machine
  * @param {Classes} classes
  * @param {Record<string, string>} docs
- * @param {Method} [own] One that the SDK adds.
  */
-export function declared(Machine, classes, docs, own) {
+export function declared(Machine, classes, docs) {
   /** @type {Map<string, Method>} */
   const methods = new Map();
   /** @type {(name: string, kind: Method["kind"], declaration: Declaration, where: string) => void} */
@@ -65,7 +64,6 @@ export function declared(Machine, classes, docs, own) {
   for (const name of ["onStart", "onMembers", ...HOOKS.keys()]) {
     if (name in Machine.prototype && !methods.has(wireName(name))) add(name, "timer", {}, `${Machine.name}.${name}`);
   }
-  if (own) methods.set(own.name, own);
 
   const events = Object.entries(Machine.events ?? {}).map(([topic, type]) => {
     try {

@@ -1,6 +1,6 @@
 // Types that only JavaScript has. In a state they stand as `{"~#as":[name, value]}`.
 
-import { fromBase64, toBase64 } from "./bare.js";
+import { LOCKED, fromBase64, toBase64 } from "./bare.js";
 
 /** @typedef {{ name: string, save(value: any): unknown, load(saved: any): unknown }} Narrow */
 
@@ -70,3 +70,27 @@ export const LOCKS = [
   ["sealed", Object.isSealed, Object.seal],
   ["inextensible", () => true, Object.preventExtensions],
 ];
+
+function refuseChange() {
+  const remedy = "fetch the row again, or keep a structuredClone";
+  throw new TypeError(`this is part of a row of an earlier call, so a change cannot reach the table: ${remedy}`);
+}
+
+/** @type {(names: string[]) => PropertyDescriptorMap} Properties that hide these methods. */
+const locksFor = (names) => Object.fromEntries([LOCKED, ...names].map((name) => [name, { value: refuseChange }]));
+
+/** @type {Map<unknown, PropertyDescriptorMap>} By prototype, for the contents that `Object.freeze` does not reach. */
+const CONTENT_LOCKS = new Map()
+  .set(Map.prototype, locksFor(["set", "delete", "clear"]))
+  .set(Set.prototype, locksFor(["add", "delete", "clear"]))
+  .set(Date.prototype, locksFor(Object.getOwnPropertyNames(Date.prototype).filter((name) => name.startsWith("set"))));
+
+/** The name under which a state saves a Map, a Set or a Date that was part of a row. */
+export const ROW_PART = "row-part";
+
+/** Makes a Map, a Set or a Date refuse changes. Returns false for any other object. @param {object} part */
+export function lockContents(part) {
+  const locks = CONTENT_LOCKS.get(Object.getPrototypeOf(part));
+  if (locks) Object.defineProperties(part, locks);
+  return locks !== undefined;
+}

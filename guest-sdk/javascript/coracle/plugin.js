@@ -66,6 +66,7 @@ export function start(Machine, name, version, dispatcher) {
     machine = new Machine();
     settled(undefined);
     root = new Root(machine, classes);
+    methods?.tables?.attach(root);
     if (methods?.tables) methods.tables.start(root, restore);
     else restore?.();
   };
@@ -129,7 +130,14 @@ export function start(Machine, name, version, dispatcher) {
     ...plain,
 
     describe() {
-      methods.declare();
+      // Declaring tables runs the machine's constructor.
+      if (methods.tables) wake();
+      try {
+        methods.declare();
+      } catch (error) {
+        console.error(error instanceof StateError ? error.message : error);
+        exit({ tag: "err" });
+      }
       return plain.describe();
     },
 

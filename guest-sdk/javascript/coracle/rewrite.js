@@ -47,6 +47,18 @@ const FIELD = /^( {2}(?!static )(?:[^\s(=]+|"[^"]*"|\[.*?\]) = )(.*)/gm;
 const ARROW = /^(?:async )?\([^()]*\) =>|^function\b/;
 const CONSTRUCTOR = /^ {2}constructor\(((?:.*\n)*?.*?)\) \{\n((?:.*\n)*?) {2}\}$/m;
 
+/** A field, or a statement of a constructor, that creates a table. Its last line has the indentation of its first. */
+const TABLE = /^( {2}| {4}(?=this\.))(?:this\.)?([\w$\\]+ = new Table\d*\((?:.*;|(?:.*\n)+?\1\S.*;))$/gm;
+
+/**
+ * A method on one line that creates only the tables of a class, for a machine whose constructor needs settings.
+ * @param {string} body
+ */
+function tablesMethod(body) {
+  const statements = Array.from(body.matchAll(TABLE), ([, , code]) => `this.${code.replace(/\n *(\/\/.*)?/g, " ")}`);
+  return statements.length > 0 ? ` static coracleTables() { ${statements.join(" ")} }` : "";
+}
+
 /**
  * Only code within a class can reach its private fields, and only its constructor can make them, or the fields that are
  * arrow functions. So such a class gets accessors, and a way through its constructor that does nothing else.
@@ -59,7 +71,9 @@ export function revealed(bundle, isAuthors) {
     line += bundle.slice(counted, at).split("\n").length - 1;
     counted = at;
     const hasArrow = [...body.matchAll(FIELD)].some(([, , first]) => ARROW.test(first));
-    if (!isAuthors(line) || !(hasArrow || PRIVATE.test(body))) return whole;
+    if (!isAuthors(line)) return whole;
+    const opening = head + tablesMethod(body);
+    if (!hasArrow && !PRIVATE.test(body)) return `${opening}\n${body}`;
 
     const privates = Array.from(body.matchAll(/^ {2}(#[^\s(;]+)(?:;| = )/gm), ([, name]) => {
       return `"${name}": { get: (it) => it.${name}, set: (it, value) => { it.${name} = value; } }`;
@@ -71,7 +85,7 @@ export function revealed(bundle, isAuthors) {
       .replace(CONSTRUCTOR, (_, parameters, code) => {
         return `  constructor(...coracleGiven) { ${leave} return ((${parameters}) => {\n${code}  })(...coracleGiven); }`;
       });
-    return `${head} static { coracleBuild.reveal(this, { ${privates.join(", ")} }); }\n${blank}`;
+    return `${opening} static { coracleBuild.reveal(this, { ${privates.join(", ")} }); }\n${blank}`;
   });
 }
 

@@ -1,7 +1,7 @@
 // Writes the fields of a machine in the form that all SDKs share.
 
 import { Foreign, LOCKED, isPlain, toBase64 } from "./bare.js";
-import { LOCKS, NARROW, VIEWS, tuples } from "./narrow.js";
+import { LOCKS, NARROW, ROW_PART, VIEWS, tuples } from "./narrow.js";
 import { Faults } from "./places.js";
 import { Runs } from "./runs.js";
 import { Survey, hasOnlyData, isIrregularArray, isIrregularView, isJsonNumber } from "./survey.js";
@@ -9,6 +9,7 @@ import { Integer, isClass } from "./types.js";
 
 /** @import { Classes, Layout, Root } from "./classes.js" */
 /** @import { Place } from "./places.js" */
+/** @import { MapOrder } from "./tables/map-order.js" */
 /** @import { Type } from "./types.js" */
 
 /** What lies deeper goes into `shared`, so that no stack has to be as deep as the state. */
@@ -68,15 +69,16 @@ export function save(root) {
 
 /**
  * A row of a table, in the form of a whole state. Throws a StateError.
- * @type {(row: unknown, type: Type | undefined, table: string, classes: Classes) => string}
+ * @type {(row: unknown, type: Type | undefined, table: string, classes: Classes, order?: MapOrder) => string}
  */
-export function saveRow(row, type, table, classes) {
+export function saveRow(row, type, table, classes, order) {
   const [root, faults] = [/** @type {Root} */ ({ classes }), new Faults()];
   const survey = new Survey(root);
   survey.add(table, row, false);
   survey.finish();
   const writer = new Writer(root, survey, faults, true);
   writer.keepsLocks = false;
+  writer.order = order;
   const text = writer.value(row, type, undefined, table, 0);
   const shared = writer.shared();
   faults.throwIfAny("within");
@@ -162,6 +164,8 @@ class Writer {
   isMarked = false;
   /** A part of a row may be frozen only because an earlier call has stored it. */
   keepsLocks = true;
+  /** @type {MapOrder | undefined} Set for the result of a migration. */
+  order;
   /** A key looks like a tag. */
   hasOddKey = false;
   runs = new Runs();
@@ -291,6 +295,7 @@ class Writer {
     if (constant !== undefined && Object.isFrozen(object)) return this.as("constant", quoted(constant));
     const text = this.#object(object, constant === undefined && !type?.isTagged ? type : undefined, place, depth);
     if (constant !== undefined) return this.as("static", `[${quoted(constant)},${text}]`);
+    if (this.keepsLocks && LOCKED in object) return this.as(ROW_PART, text);
     if (Object.isExtensible(object) || !this.keepsLocks || this.survey.saved.has(object)) return text;
     return this.as(LOCKS.find(([, is]) => is(object))?.[0] ?? "", text);
   }
@@ -398,7 +403,7 @@ class Writer {
   /** @type {(object: any, type: Type | undefined, place: Place, depth: number) => string} */
   #members(object, type, place, depth) {
     const texts = this.runs.begin("{}");
-    for (const key of this.#names(object, place)) {
+    for (const key of this.#names(this.order?.ordered(object) ?? object, place)) {
       const field = type?.fields?.get(key);
       texts.add(`${this.key(key)}:${this.value(object[key], field ? field.type : type?.item, place, key, depth)}`);
     }

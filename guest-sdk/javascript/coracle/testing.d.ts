@@ -22,7 +22,7 @@ export interface Options {
    * cannot. Classes in the state must be named in `fieldTypes` or `stateClasses`.
    *
    * Dormant timers and answers fire again: before `onStart` and `onMembers` if the machine has either, and otherwise in
-   * `advance`. The next `advance` throws a bug in any of these, and fills new indexes.
+   * `advance`. The next `advance` throws a bug in any of these.
    */
   from?: Controls<object>;
 }

@@ -5,6 +5,7 @@ import { Root } from "./classes.js";
 import { Refusal, Wait } from "./endings.js";
 import { wireName } from "./methods.js";
 import { Tables } from "./tables/tables.js";
+import { startTables } from "./testing/catalog.js";
 import { OtherSdkError, checkOwnError, checkOwnTables } from "./testing/copies.js";
 import { definitionOf, withPrintedSources } from "./testing/definition.js";
 import { effectsOf, hosted } from "./testing/host.js";
@@ -85,7 +86,9 @@ export class Harness {
       revealPrivateFields(this.state, this.#definition.classes.layout(Machine));
       this.#root = new Root(this.state, this.#definition.classes);
       const restore = from && (() => this.#takeOver(from));
-      withPrintedSources(() => (this.#definition.hasMethods ? this.#tables.start(this.#root, restore) : restore?.()));
+      if (this.#definition.hasMethods) {
+        withPrintedSources(() => startTables(this.#tables, this.#store, this.#root, restore));
+      } else if (restore) withPrintedSources(restore);
     } finally {
       leave();
     }
@@ -97,11 +100,6 @@ export class Harness {
     const startCalls = START_CALLS.filter((command) => this.#definition.method(partsOf(command)[0]));
     // After an upgrade, a node queues these behind the timers that are due or were dormant.
     if (from) for (const command of startCalls) this.#timers.set(command, this.#time, this.#time);
-    const { filler } = this.#tables;
-    if (this.#tables.filling()) {
-      this.#definition.callables.set(filler.name, { ...filler, read: () => ({}), spell: () => "{}", answer: () => null });
-      this.#timers.set(filler.name, this.#time, this.#time);
-    }
     ends.set(this, {
       outbox: this.#outbox,
       hasMethods: this.#definition.hasMethods,
@@ -116,10 +114,10 @@ export class Harness {
   #takeOver(from) {
     this.#outbox = { ...from.#outbox, queue: [...from.#outbox.queue] };
     this.#timers = from.#timers.revived();
-    for (const [name] of [...START_CALLS, this.#tables.filler.name].map(partsOf)) {
+    for (const [name] of START_CALLS.map(partsOf)) {
       if (!this.#definition.method(name)) this.#timers.cancelMethod(name);
     }
-    checkUpgrade(this.#definition, this.#outbox, this.#timers, this.#tables);
+    checkUpgrade(this.#definition, this.#outbox, this.#timers, this.#store);
     this.#index = from.#index;
     transferState(from.#root, this.#root);
   }

@@ -2,10 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Integer, Table, index, nullable, oneOf, tuple } from "../coracle.js";
+import { Integer, MapOf, SetOf, Table, nullable, oneOf, tuple } from "../coracle.js";
 import { MemoryStore } from "../coracle/testing/store.js";
 import { tabled, wired } from "./tabled.js";
-import { NOW } from "./wire.js";
 
 const of = (row, options, key = Integer) => () => ({ t: new Table(key, row, options) });
 const N = { n: Integer };
@@ -29,6 +28,7 @@ test("an upgrade that would lose or misread rows is refused", () => {
     [of({ ...N, m: Integer }), /row.m is new/],
     [of({ n: oneOf(1, 2) }), /row.n takes fewer/],
     [failsAt(99), /row 99 of the table t cannot be read/],
+    [failsAt(125), /row 125 of the table t cannot be read/],
     [failsAt(150), /row 150 of the table t cannot be read/],
   ]) {
     assert.throws(() => it.upgrade(next), message);
@@ -38,16 +38,6 @@ test("an upgrade that would lose or misread rows is refused", () => {
   assert.throws(() => filled(1, of({ "n?": Integer })).upgrade(of(N)), /no longer optional/);
   assert.throws(() => filled(1, of({ n: nullable(Integer) })).upgrade(of(N)), /takes fewer/);
   assert.equal(it.upgrade(() => ({}), { droppedTables: ["t"] }).upgrade(of(N)).harness.state.t.size, 0);
-});
-
-test("few large rows are tried", () => {
-  const [Row, tried] = [{ ...N, text: String }, []];
-  const migrate = (row) => {
-    tried.push(row.n);
-    return row;
-  };
-  filled(5, of(Row), (n) => ({ n, text: "a".repeat(n ? 40_000 : 70_000) })).upgrade(of(Row, { version: 2, migrate }));
-  assert.deepEqual(tried, [0, 4, 3]);
 });
 
 test("a wider type needs no migration, and an index follows a new default", () => {
@@ -63,13 +53,22 @@ test("a wider type needs no migration, and an index follows a new default", () =
   assert.deepEqual(next.look(({ t }) => [...t.by("rank", 7).keys()]), [0, 1]);
 });
 
-test("a row migrates once, and is stored only if it changes", () => {
+test("a row migrates once, and the migration can then be deleted", () => {
   const it = filled(3, of(N, { indexes: ["n"] })).upgrade(of(N, { indexes: ["n"], version: 2, migrate: ({ n }) => ({ n: n * 100 }) }));
   it.change(({ t }) => [t.get(1).n++, t.get(2)]);
   it.harness.advance(0);
   assert.deepEqual(it.upgrade().look(({ t }) => [...t.by("n").values({ start: 100 })]), [{ n: 101 }, { n: 200 }]);
   const versions = it.upgrade(of(Integer, { version: 3, migrate: (_, version) => version }));
-  assert.deepEqual(versions.look(({ t }) => [...t.values()]), [1, 2, 1]);
+  assert.deepEqual(versions.look(({ t }) => [...t.values()]), [2, 2, 2]);
+  assert.deepEqual(versions.upgrade(of(Integer, { version: 3 })).look(({ t }) => [...t.values()]), [2, 2, 2]);
+});
+
+test("the old version can return until the new version writes a row", () => {
+  const old = of(N, { indexes: ["n"] });
+  const next = filled(2, old).upgrade(of(N, { indexes: ["n"], version: 2, migrate: ({ n }) => ({ n: n + 10 }) }));
+  assert.deepEqual(next.upgrade(old).look(({ t }) => [...t.by("n", 1)]), [[1, { n: 1 }]]);
+  next.change(({ t }) => t.get(0).n++);
+  assert.throws(() => next.upgrade(old), /rows of version 2/);
 });
 
 test("a map moves into the table of its name", () => {
@@ -81,42 +80,32 @@ test("a map moves into the table of its name", () => {
   }
 });
 
-test("an index fills between writes, and goes on after a restore that writes nothing", (context) => {
-  let it = filled(400).upgrade(of(N, { unique: ["n"] }));
-  it.harness.fire("coracle_fill_indexes");
-  assert.throws(() => it.look(({ t }) => [...t.by("n")]), /t.n is still filling/);
-  it.change(({ t }) => [t.delete(0), t.delete(399), (t.get(1).n = -1), (t.get(398).n = -2), t.set(-5, { n: -3 }).size]);
+test("a new index is ready at once, and a restore writes nothing", (context) => {
+  const indexed = filled(400).upgrade(of(N, { unique: ["n"] }));
+  assert.throws(() => indexed.change(({ t }) => void t.set(-1, { n: 399 })), /must be unique/);
   const writes = ["put", "remove", "clear"].map((name) => context.mock.method(MemoryStore.prototype, name).mock);
-  it = it.upgrade();
+  const restored = indexed.upgrade();
   assert.deepEqual(writes.map((mock) => mock.callCount()), [0, 0, 0]);
-  it.harness.advance(0);
-  assert.deepEqual(it.look(({ t }) => [...t.by("n").keys()]), [-5, 398, ...Array.from({ length: 397 }, (_, at) => at + 1)]);
-  assert.deepEqual(it.harness.timers, []);
+  assert.deepEqual([restored.look(({ t }) => t.by("n").size), restored.harness.timers], [400, []]);
 });
 
-test("a duplicate fails an index until the next upgrade", (context) => {
-  context.mock.method(console, "error", () => {});
-  const it = filled(200, of(N), (n) => ({ n: n % 199 })).upgrade(of(N, { unique: ["n"] }));
-  assert.throws(() => it.harness.advance(0), /t.n has failed.*two rows have 0.*upgrade again/);
-  assert.deepEqual(it.harness.timers.map((timer) => timer.dormant), [true]);
-  assert.throws(() => it.look(({ t }) => [...t.by("n")]), /has failed: t.n must be unique, and two rows have 0/);
-  it.change(({ t }) => t.delete(0));
-  const next = it.upgrade();
-  next.harness.advance(0);
-  assert.deepEqual(next.look(({ t }) => [...t.by("n", 0).keys()]), [199]);
-  assert.deepEqual(next.harness.timers, []);
+test("a duplicate aborts the upgrade, and nulls do not", () => {
+  const old = filled(200, of(N), (n) => ({ n: n % 199 }));
+  const unique = of({ ...N, "name?": String }, { unique: ["name", "n"] });
+  assert.throws(() => old.upgrade(unique), /t.n has failed.*two rows have 0 .the keys 0 and 199.*upgrade again/);
+  old.change(({ t }) => t.delete(0));
+  assert.deepEqual(old.upgrade(unique).look(({ t }) => [...t.by("n", 0).keys()]), [199]);
 });
 
-test("large rows make short pages and slices, and an undeclared index is cleared", () => {
+test("large rows make short pages, and an undeclared index is cleared", () => {
   const [store, Row] = [new MemoryStore(), { ...N, text: String }];
   const outcomes = wired(of(Row), store).batch(
     ({ t }) => [1, 2, 3].forEach((n) => t.set(n, { n, text: "x".repeat(530_000) })),
     ({ t }) => [...t.keys()],
   );
   assert.deepEqual(outcomes[1], [0, "[1,2,3]"]);
-  const { fire, schema } = wired(of(Row, { indexes: ["n"] }), store);
-  assert.deepEqual(fire(schema.methods.at(-1).name), [[0, "null", ["set", NOW, "coracle_fill_indexes"]]]);
-  assert.equal(store.count(Buffer.from("t.n")), 1n);
+  wired(of(Row, { indexes: ["n"] }), store);
+  assert.equal(store.count(Buffer.from("t.n")), 3n);
   wired(of(Row), store);
   assert.equal(store.count(Buffer.from("t.n")), 0n);
 });
@@ -126,93 +115,108 @@ test("the rows and entries of another SDK are taken over", () => {
   const put = (table, key, layout, value) => store.put(Buffer.from(table), Buffer.from(key), layout, Buffer.from(value));
   const properties = { n: { type: "integer", minimum: 0 }, at: { type: "string", format: "date-time" } };
   const layouts = { 4: { version: 1, type: { type: "object", title: "Row", properties } } };
-  put(".catalog", "t", 0, JSON.stringify({ key: ["boolean"], layouts, indexes: { at: { unique: false, version: 1, state: "ready" } } }));
+  put(".catalog", "t", 0, JSON.stringify({ key: ["boolean"], current: 4, layouts, indexes: { at: {} } }));
   put("t", "\x03", 4, '{"at": {"~#time": "2026-01-01T00:00:00Z"}, "n": 1}');
   put("t.at", "\x072026-01-01T00:00:00Z\0\x01\x03", 0, "");
-  const { batch, fire } = wired(of({ ...N, at: Date }, { indexes: ["at"] }, Boolean), store);
-  fire("coracle_fill_indexes");
+  const { batch } = wired(of({ ...N, at: Date }, { indexes: ["at"] }, Boolean), store);
   const lookUp = ({ t }) => [...t.by("at", new Date("2026-01-01")).keys()];
   assert.deepEqual(batch(lookUp, ({ t }) => t.delete(true)), [[0, "[true]"], [0, "true"]]);
   assert.equal(store.count(Buffer.from("t.at")), 0n);
 });
 
-test("an index follows a default that only a middle row takes", () => {
-  let it = filled(201);
-  for (const rank of [5, 6]) {
-    class Row {
-      static fieldTypes = { n: Integer, "rank?": Integer };
-      static addedFields = { rank: () => rank };
-    }
-    it = it.upgrade(of(Row, { indexes: ["rank"] }));
-    it.harness.advance(0);
-    it.change(({ t }) => {
-      for (const [key, row] of t) if (key !== 100) row.rank = 0;
-    });
-    assert.deepEqual(it.upgrade().look(({ t }) => [...t.by("rank", rank).keys()]), [100]);
-    assert.throws(() => it.change(({ t }) => delete t.get(1).rank), /would come back/);
-  }
-});
-
-const marked = (make, key = "mark") =>
+const marked = (make) =>
   class Row {
-    static fieldTypes = { n: Integer, [key]: String };
+    static fieldTypes = { n: Integer, "mark?": String };
     static addedFields = { mark: make };
   };
 
-test("a default that varies is refused if rows would take it into an index", () => {
-  const it = filled(2);
-  let count = 0;
-  const makers = [() => crypto.randomUUID(), () => `${Math.random() < 0.999}`, () => `${Date.now()}`, () => new Date().toJSON(), Date.now];
-  for (const make of [...makers, () => `${index()}`, () => `${count++}`, ({ n }) => `${n}${Date.now()}`]) {
-    for (const options of [{}, { version: 2, migrate: (row) => row }]) {
-      assert.throws(() => it.upgrade(of(marked(make), { indexes: ["mark"], ...options })), /default of mark.*constant/);
+test("a random default or migration takes effect once for each row", () => {
+  const [Optional, unique, draw] = [{ ...N, "mark?": String }, ["mark"], () => crypto.randomUUID()];
+  const marks = ({ t }) => [...t.by("mark").values()].map((row) => row.mark);
+  for (const [Row, version] of [[marked(draw), 1], [Optional, 2]]) {
+    const migrate = (row) => ({ ...row, mark: draw() });
+    const next = filled(3, of(Optional, { unique })).upgrade(of(Row, { unique, version, migrate }));
+    assert.equal(new Set(next.look(marks)).size, 3);
+    const last = next.upgrade(of(marked(() => "other"), { unique, version }));
+    assert.deepEqual(last.look(marks), next.look(marks));
+    assert.throws(() => last.change(({ t }) => delete t.get(1).mark), /would come back/);
+  }
+});
+
+test("a class in an untyped field gets its default once", () => {
+  class Row {
+    n = 0;
+  }
+  const old = tabled(of({ any: Object }), { stateClasses: { Row } });
+  old.change(({ t }) => void t.set(1, { any: new Row() }));
+  const next = old.upgrade(undefined, { stateClasses: { Row: marked(() => crypto.randomUUID()) } });
+  assert.deepEqual(next.look(({ t }) => t.get(1)), next.look(({ t }) => t.get(1)));
+  assert.throws(() => old.upgrade(), /no class Row/);
+});
+
+test("a narrower key, set or check function is tried on all rows", () => {
+  const keys = Array.from({ length: 201 }, (_, n) => n).filter((n) => n !== 100);
+  assert.throws(() => filled(201).upgrade(of(N, {}, oneOf(...keys))), /has the key 100/);
+  assert.throws(() => filled(201, of({ n: () => true })).upgrade(of({ n: (n) => n !== 100 })), /row 100/);
+  assert.throws(() => filled(201, of([Integer]), (n) => [n, 100]).upgrade(of(SetOf(Integer))), /row 100.*twice/);
+});
+
+test("a migration keeps the order of a map, however it passes the map on", () => {
+  const Queue = MapOf(String, Integer);
+  for (const keys of [["907", "12", "344"], ["b", "9", "~#odd", "1"]]) {
+    const queue = (order) => new Map(order.map((key) => [key, 1]));
+    const old = filled(1, of({ a: Queue, b: [Queue] }), () => ({ a: queue(keys), b: [queue(keys.toReversed())] }));
+    const migrated = (migrate) => {
+      const next = old.upgrade(of({ "...": Queue, "b?": [Queue] }, { version: 2, migrate }));
+      return next.look(({ t }) => Object.values(t.get(0)).flat().map((map) => [...map.keys()]));
+    };
+    for (const migrate of [
+      (row) => row,
+      (row) => structuredClone(row),
+      ({ a, b }) => ({ renamed: a, b }),
+      ({ a, b }) => ({ a: { ...a }, b }),
+      ({ a, b }) => ({ renamed: new Map(Object.entries(a)), b }),
+    ]) {
+      assert.deepEqual(migrated(migrate), [keys, keys.toReversed()], String(migrate));
     }
+    assert.deepEqual(migrated(({ a }) => ({ a: { ...a, 0: 1 } })), [[...keys, "0"]]);
+    assert.throws(() => migrated(({ a }) => ({ renamed: { ...a } })), /row.renamed is ambiguous/);
   }
-  it.upgrade(of(marked(makers[0]), { indexes: ["n"] }));
-  it.upgrade(of(marked(makers[0]), { indexes: ["mark"], version: 2, migrate: (row) => ({ ...row, mark: "" }) }));
-  const next = it.upgrade(of(marked(({ n }) => new Date(n).toJSON()), { indexes: ["mark"] }));
-  next.harness.advance(0);
-  assert.deepEqual(next.look(({ t }) => [...t.by("mark", new Date(1).toJSON()).keys()]), [1]);
 });
 
-test("a default that varies is noticed in a middle row", (context) => {
-  context.mock.method(console, "error", () => {});
-  const Row = marked(() => `${Date.now()}`);
-  const it = filled(201).upgrade(of(Row));
-  it.change(({ t }) => {
-    for (const [key, row] of t) if (key !== 100) row.mark = "";
+test("a migration keeps shared objects, bytes and large numbers", () => {
+  const shared = { n: 1 };
+  for (const [type, value] of [[Uint8Array, Uint8Array.of(255)], [BigInt, 2n ** 70n], [Number, -0]]) {
+    const Row = { a: N, b: N, value: type };
+    const old = filled(1, of(Row), () => ({ a: shared, b: shared, value }));
+    const row = old.upgrade(of(Row, { version: 2, migrate: (row) => row })).harness.state.t.get(0);
+    assert.deepEqual([row.a === row.b, row.value], [true, value]);
+  }
+});
+
+test("a migration reads the state and other rows, and changes neither", () => {
+  const shop = (version, migrate) => (machine) => ({
+    t: new Table(Integer, N, { indexes: ["n"], version, migrate: (row) => migrate(machine, row) }),
+    rates: new Table(Integer, N, { version, migrate: ({ n }) => ({ n: n * 10 }) }),
+    fee: 0,
   });
-  assert.throws(() => it.upgrade(of(Row, { indexes: ["mark"] })), /default of mark/);
-  const next = it.upgrade(of(Row, { indexes: ["mark"], version: 2, migrate: (row) => row }));
-  assert.throws(() => next.harness.advance(0), /has failed.*row 100.*default of mark/);
+  const old = filled(1, shop(1));
+  old.change((machine) => void machine.rates.set(0, { n: (machine.fee = 2) }));
+  const next = old.upgrade(shop(2, (machine) => ({ n: machine.rates.get(0).n + machine.fee })));
+  assert.throws(() => old.upgrade(shop(2, (machine) => ({ n: machine.fee++ }))), /has changed the state/);
+  assert.deepEqual(next.look(({ t, rates, fee }) => [t.get(0).n, rates.get(0).n, fee]), [22, 20, 2]);
+  assert.throws(() => old.upgrade(shop(2, ({ rates }) => ({ n: rates.get(0).n++ }))), /only a command can change/);
+  assert.throws(() => old.upgrade(shop(2, ({ t }) => ({ n: t.by("n").size }))), /t.n is being built/);
 });
 
-test("a default that varies and that no row takes leaves its index ready", () => {
-  const Row = marked(() => crypto.randomUUID(), "mark?");
-  const it = filled(1, of(Row, { indexes: ["mark"] }), (n) => Object.assign(new Row(), { n, mark: "a" }));
-  assert.deepEqual(it.upgrade().look(({ t }) => [...t.by("mark", "a").keys()]), [0]);
-});
-
-test("a migration that draws an indexed field is refused", () => {
-  const migrate = () => ({ n: Math.floor(Math.random() * 2 ** 50) });
-  assert.throws(() => filled(1).upgrade(of(N, { indexes: ["n"], version: 2, migrate })), /row 0 .* other indexed fields/);
-});
-
-test("an index follows a mended migration", () => {
-  let it = filled(2);
-  for (const factor of [10, 100]) {
-    it = it.upgrade(of(N, { indexes: ["n"], version: 2, migrate: ({ n }) => ({ n: n * factor }) }));
-    it.harness.advance(0);
-    assert.deepEqual(it.look(({ t }) => [...t.by("n", factor).keys()]), [1]);
-  }
-});
-
-test("an unreadable row goes only if it can have no entries", (context) => {
-  context.mock.method(console, "error", () => {});
-  const it = filled(201).upgrade(of(N, { indexes: ["n"], version: 2, migrate: (row) => (row.n === 100 ? {} : row) }));
-  assert.throws(() => it.change(({ t }) => t.delete(100)), /cannot be read/);
-  assert.throws(() => it.harness.advance(0), /has failed/);
-  assert.equal(it.change(({ t }) => t.delete(100)), true);
+test("an unreadable row can be replaced or deleted, and leaves no entries", () => {
+  let least = 0;
+  const store = new MemoryStore();
+  const { batch } = wired(of({ n: (n) => n >= least, at: Date }, { unique: [["at", "n"]] }), store);
+  batch(({ t }) => [0, 1].forEach((n) => t.set(n, { n, at: new Date(0) })));
+  least = 2;
+  const outcomes = batch(({ t }) => [t.set(1, { n: 2, at: new Date(0) }).delete(0), ...t.by("at,n").keys()]);
+  assert.deepEqual([outcomes, store.count(Buffer.from("t.at,n"))], [[[0, "[true,1]"]], 1n]);
 });
 
 test("a dot in its name does not make an index of a plain table", () => {

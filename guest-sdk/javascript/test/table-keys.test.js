@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Integer, Table, nullable, oneOf, tuple } from "../coracle.js";
-import { encodedParts, toHex } from "../coracle/tables/keys.js";
+import { encodedPart, toHex } from "../coracle/tables/keys.js";
 import { HostTable, Store } from "../coracle/tables/store.js";
 import { MemoryStore } from "../coracle/testing/store.js";
 import { tabled, wired } from "./tabled.js";
@@ -23,7 +23,7 @@ const finds = (machine, range, keys) => machine.look(({ t }) => assert.deepEqual
 
 function dump(memory) {
   const store = new Store(memory);
-  return [...store.tables().keys()].sort().flatMap((name) =>
+  return [".catalog", ...memory.names()].flatMap((name) =>
     Array.from(new HostTable(store, name).scan({}), ({ key, layout, value }) =>
       `${name} ${toHex(key)} ${layout} ${Buffer.from(value).toString("hex")}`.trim()));
 }
@@ -56,10 +56,11 @@ test("a Date key has the encoding of all SDKs", () => {
   wired(keyedBy(Date), store).batch(({ t }) => cases.forEach(([, text]) => t.set(new Date(text), 0)));
   const [catalog, ...rows] = dump(store).map((line) => line.split(" "));
   assert.deepEqual(JSON.parse(Buffer.from(catalog[3], "hex")).key, ["instant"]);
-  assert.deepEqual(rows.map(([, key]) => key), cases.map(([, , stored]) => toHex(encodedParts([stored]))));
-  const finer = Buffer.from(encodedParts(["2024-01-01T00:00:00.000001000Z"]), "latin1");
+  assert.deepEqual(rows.map(([, key]) => key), cases.map(([, , stored]) => toHex(encodedPart(stored))));
+  const finer = Buffer.from(encodedPart("2024-01-01T00:00:00.000001000Z"), "latin1");
   store.put(Buffer.from("t"), finer, 1, Buffer.from("0"));
-  assert.throws(() => wired(keyedBy(Date), store), /has the key "2024-01-01T00:00:00.000001000Z"/);
+  const wider = () => ({ t: new Table(Date, Number) });
+  assert.throws(() => wired(wider, store), /has the key "2024-01-01T00:00:00.000001000Z"/);
 });
 
 test("dates and enums sort naturally, also in tuples and when a Map becomes a table", () => {
@@ -93,14 +94,19 @@ const addInvoices = ({ t }) => {
   for (const number of [1, 2]) t.set(["ann", number], { due: new Date(500 * number), status: "paid", priority: 10 });
 };
 
-test("tables of 0.3.0 keep their bytes", () => {
+test("tables of 0.3.0 keep their bytes, except for the decimals of indexed dates", () => {
   const [lines, store] = [linesOf("../../tables-0.3.0/javascript.txt"), new MemoryStore()];
   for (const [name, key, layout, value = ""] of lines.map((line) => line.split(" "))) {
     store.put(Buffer.from(name), Buffer.from(key, "hex"), Number(layout), Buffer.from(value, "hex"));
   }
-  const { batch } = wired(billing, store);
-  assert.deepEqual(dump(store), lines);
+  const entry = JSON.parse(Buffer.from(lines[0].split(" ")[3], "hex"));
+  store.put(Buffer.from(".catalog"), Buffer.from("t"), 0, Buffer.from(JSON.stringify({ ...entry, current: 1 })));
+  const { batch, schema } = wired(billing, store);
+  assert.deepEqual(schema.tables.declared[0].type, entry.layouts[1].type);
+  const withDecimals = (line) => line.replace(toHex("Z\0\x01"), toHex("000000Z\0\x01"));
+  const expected = lines.slice(1).map((line) => withDecimals(line).replace(" 1 ", " 2 "));
+  assert.deepEqual(dump(store).slice(1), expected);
   assert.deepEqual(batch(({ t }) => [...t.by("due", new Date(500)).keys()]), [[0, '[["ann",1]]']]);
   batch(({ t }) => t.clear(), addInvoices);
-  assert.deepEqual(dump(store), lines);
+  assert.deepEqual(dump(store).slice(1), expected);
 });

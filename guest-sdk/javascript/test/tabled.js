@@ -12,7 +12,9 @@ function machineOf(fields, statics) {
     static queries = { look: {} };
 
     constructor() {
-      for (const [name, value] of Object.entries(fields())) Reflect.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+      for (const [name, value] of Object.entries(fields(this))) {
+        Reflect.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+      }
     }
 
     change() {

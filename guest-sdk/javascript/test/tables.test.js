@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Integer, MapOf, Refusal, SetOf, Table, nullable, oneOf, tuple } from "../coracle.js";
-import { decodedParts, encodedParts, fromHex, toHex } from "../coracle/tables/keys.js";
+import { decodedParts, encodedPart, toHex } from "../coracle/tables/keys.js";
 import { Harness, respond, sent } from "../coracle/testing.js";
 import { MemoryStore } from "../coracle/testing/store.js";
 import { built } from "./native.js";
@@ -22,8 +22,8 @@ test("keys are those of all SDKs", () => {
   for (const line of read("../../keys.txt").split("\n").filter((it) => it[0] !== "#")) {
     const [hex, ...words] = line.split(" ");
     const parts = words.map((it) => readers[it.slice(0, 2)]?.(it.slice(2)) ?? JSON.parse(it));
-    assert.equal(toHex(encodedParts(parts)), hex);
-    assert.deepEqual(decodedParts(fromHex(hex)), parts);
+    assert.equal(toHex(parts.map(encodedPart).join("")), hex);
+    assert.deepEqual(decodedParts(Buffer.from(hex, "hex").toString("latin1")), parts);
   }
 });
 
@@ -143,7 +143,7 @@ test("a text stands for its time in an index of dates", () => {
   assert.throws(() => due({ end: "2026-01-01T01:00+01:00" }), /want a Date/);
 });
 
-test("any date is a bound, and a range that a date beyond 9999 would falsify is refused", () => {
+test("any date is a bound, and all years sort chronologically", () => {
   const { due, change } = lent(null, "0000-01-01", "9999-12-31T23:59:59.999Z");
   for (const far of [LAST, new Date("+010000-01-01"), "9999-12-31T23:59:59-05:00"]) {
     assert.deepEqual([due({ start: FIRST, end: far }), due({ start: far }), due({ after: far })], [[1, 2], [], []]);
@@ -151,31 +151,17 @@ test("any date is a bound, and a range that a date beyond 9999 would falsify is 
   }
   change(({ t }) => void t.set(3, { member: 1, due: FIRST }).set(4, { member: 1, due: LAST }));
   assert.deepEqual([due({}, FIRST), due({}, LAST), due({ start: FIRST, end: new Date(0) })], [[3], [4], [3, 1]]);
-  const isRefusal = (error) => error instanceof Refusal && /t.due has the row 4 out of order/.test(error.message);
-  for (const range of [{ start: new Date(0) }, { start: LAST }, { end: new Date(0) }, { start: FIRST, end: LAST }]) {
-    assert.throws(() => due(range), isRefusal);
-  }
+  change(({ t }) => void t.set(5, { member: 1, due: new Date("-000001-01-01") }));
+  assert.deepEqual([due({}), due({ start: new Date(0) }), due({ start: LAST })], [[0, 3, 5, 1, 2, 4], [2, 4], [4]]);
+  assert.deepEqual([due({}, LAST.toJSON()), due({ after: "9999-12-31T23:59:59.999Z" })], [[4], [4]]);
+  assert.deepEqual(change(({ t }) => [t.delete(4), ...t.by("due").keys({ start: new Date(0) })]), [true, 2]);
 });
 
-test("a date beyond 9999 that an index already has can be read, changed and deleted", () => {
-  const store = new MemoryStore();
-  const put = (table, parts, layout, value) => store.put(Buffer.from(table), Buffer.from(encodedParts(parts), "latin1"), layout, Buffer.from(value));
-  const { batch } = wired(loans, store);
-  for (const id of [1, 2]) {
-    put("t", [id], 1, `{"member":1,"due":{"~#as":["Date",${+LAST}]}}`);
-    put("t.due", [LAST.toJSON(), id], 0, "");
-    put("t.member,due", [1, LAST.toJSON(), id], 0, "");
-  }
-  const outcomes = batch(
-    ({ t }) => t.set(3, { member: 1, due: new Date(0) }).get(1).member++,
-    ({ t }) => [...t.by(["member", "due"], 2, LAST).keys()],
-    ({ t }) => [...t.by("due").keys({ after: [LAST, 1] })],
-    ({ t }) => [...t.by("due").keys({ end: new Date(1) })],
-  );
-  assert.match(outcomes[3][1], /t.due has the row 1 out of order/);
-  assert.deepEqual(outcomes.slice(0, 3), [[0, "1"], [0, "[1]"], [0, "[2,3]"]]);
-  assert.deepEqual(batch(({ t }) => [t.delete(1), (t.get(2).due = null), ...t.by("due").keys({ end: new Date(1) })]), [[0, "[true,null,2,3]"]]);
-  assert.deepEqual(["t.due", "t.member,due"].map((name) => store.count(Buffer.from(name))), [2n, 2n]);
+test("an untyped index sorts dates chronologically", () => {
+  tabled(() => ({ t: new Table(Integer, { due: Object }, { indexes: ["due"] }) })).change(({ t }) => {
+    [LAST, new Date(0), FIRST].forEach((due, id) => t.set(id, { due }));
+    assert.deepEqual([[...t.by("due").keys()], [...t.by("due", new Date(0).toJSON()).keys()]], [[2, 1, 0], [1]]);
+  });
 });
 
 test("a loop may change what it walks", () => {
@@ -247,6 +233,7 @@ test("a part of a fetched row can be kept and read, and not changed", () => {
     it.change(({ t }) => void t.set(1, row()));
     it.change((machine) => void (machine.kept = part(machine.t.set(1, { ...machine.t.get(1) }).get(1))));
     assert.throws(() => it.change(({ kept }) => change(kept)), /fetch the row again|not extensible/);
+    assert.throws(() => it.upgrade().change(({ kept }) => change(kept)), /fetch the row again|not extensible/);
     assert.deepEqual(it.upgrade().harness.state.kept, part(row()));
     it.change(({ t, kept }) => void t.set(2, { ...row(), any: kept }));
     it.change(({ kept }) => void change(structuredClone(kept)));
@@ -255,6 +242,29 @@ test("a part of a fetched row can be kept and read, and not changed", () => {
   it.change(({ t, own }) => void t.set(1, { ...row(), tags: own }));
   it.change((machine) => void ([machine.kept, machine.t.get(1).day] = [machine.t.get(1).day, new Date(6)]));
   assert.deepEqual(it.change(({ own, kept }) => [own.add("b"), kept.setTime(7)]), [["b"], 7]);
+});
+
+test("a change to a kept part that cannot be frozen is logged", (context) => {
+  class Tags extends Set {}
+  class Money {
+    cents = 0;
+  }
+  const stateClasses = { Money: { class: Money, save: ({ cents }) => cents, load: () => new Money() } };
+  const warn = context.mock.method(console, "warn", () => {}).mock;
+  for (const [part, change] of [
+    [Uint8Array.of(1), (bytes) => bytes[0]++],
+    [new Tags(), (tags) => tags.add(1)],
+    [new Money(), (money) => money.cents++],
+  ]) {
+    warn.resetCalls();
+    const shop = tabled(() => ({ t: new Table(Integer, { part: part.constructor }), kept: null }), { stateClasses });
+    shop.change(({ t }) => void t.set(1, { part }));
+    shop.change((machine) => void change((machine.kept = machine.t.get(1).part)));
+    shop.change(() => {});
+    assert.equal(warn.callCount(), 0);
+    shop.change(({ kept }) => void (kept instanceof Tags ? kept.clear() : change(kept)));
+    assert.match(warn.calls[0].arguments[0], /does not change t/);
+  }
 });
 
 test("what is too long is refused and undone, and never found", () => {

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Integer, MapOf, Refusal, SetOf, Wait, after, at, cancel, emit } from "../coracle.js";
-import { callAgain } from "../coracle/effects.js";
+import { number } from "../coracle/bytes.js";
+import { running } from "../coracle/effects.js";
 import { Harness } from "../coracle/testing.js";
 import { timerKey } from "../coracle/testing/timer_keys.js";
 
@@ -55,7 +56,11 @@ test("a timer of an earlier SDK is moved and cancelled", () => {
   const { harness, act } = started();
   const args = { ids: new Set([10, 2]) };
   for (const [action, left] of [[() => cancel("ring", args), 0], [() => after(9, "ring", args), 1]]) {
-    act(() => callAgain('ring {"ids":[10,2]}'));
+    act(() => {
+      const command = 'ring {"ids":[10,2]}';
+      running.reply.push(`\x01${number(1)}${number(0)}`, number(command.length), command);
+      running.effects++;
+    });
     assert.equal(harness.timers.length, 1);
     act(action);
     assert.equal(harness.timers.length, left);

@@ -2,6 +2,7 @@
 
 import { Classes, Root } from "../coracle/classes.js";
 import { dispatcher } from "../coracle/dispatch.js";
+import { startTables } from "../coracle/testing/catalog.js";
 import { world } from "../coracle/world.js";
 import "./native.js";
 
@@ -9,12 +10,12 @@ world.isHosted = true;
 
 export const NOW = 1_800_000_000_123_456_789n;
 
-const u32 = (n) => Buffer.from(Uint32Array.of(n).buffer);
+export const u32 = (n) => Buffer.from(Uint32Array.of(n).buffer);
 
-function outcomes(reply) {
+function outcomes(reply, encoding) {
   let at = 0;
   const take = (length) => Buffer.from(reply).subarray(at, (at += length));
-  const text = () => take(take(4).readUInt32LE()).toString();
+  const text = () => take(take(4).readUInt32LE()).toString(encoding);
   const list = (read) => Array.from({ length: take(4).readUInt32LE() }, read);
   const effects = [() => ["emit", text(), text()], () => ["set", take(8).readBigUInt64LE(), text()], () => ["cancel", text()]];
   const callback = ([when]) => (when ? [when, text()] : []);
@@ -40,19 +41,20 @@ export function hosted(Machine, docs = {}, tables = undefined) {
   };
   const classes = new Classes(Machine, faults);
   const methods = dispatcher(Machine, classes, host, docs, tables);
-  tables?.start(new Root(machine, classes));
+  if (tables) startTables(tables, tables.store.imports, new Root(machine, classes));
   methods.declare();
-  const call = (time, commands) => {
+  const call = (time, commands, encoding) => {
     due = time;
     const parts = commands.map((it) => Buffer.from(it)).flatMap((it) => [u32(it.length), it]);
-    return outcomes(methods.apply(machine, new Uint8Array(Buffer.concat([u32(commands.length), ...parts])), { after() {} }));
+    const frame = new Uint8Array(Buffer.concat([u32(commands.length), ...parts]));
+    return outcomes(methods.apply(machine, frame, { after() {} }), encoding);
   };
   return {
     faults,
     machine,
     schema,
     apply: (...commands) => call(0n, commands),
-    fire: (command) => call(NOW, [command]),
+    fire: (command, encoding) => call(NOW, [command], encoding),
     query: (text) => Buffer.from(methods.query(machine, new Uint8Array(Buffer.from(text)))).toString(),
   };
 }

@@ -1,11 +1,13 @@
 // Finds the tables of a new machine, and checks what its author has declared.
 
+import { Root } from "../classes.js";
 import { StateError } from "../places.js";
 import { declarations } from "../table.js";
-import { Rows } from "./rows.js";
+import { FIXED_DECLARATIONS } from "./catalog.js";
+import { Rows, messageOf } from "./rows.js";
 import { MAX_NAME_BYTES, MAX_TABLES } from "./store.js";
 
-/** @import { Root } from "../classes.js" */
+/** @import { Classes, Layout } from "../classes.js" */
 /** @import { Options } from "../table.js" */
 /** @import { Store } from "./store.js" */
 
@@ -18,20 +20,46 @@ const isName = (value) => typeof value === "string" && NAME.test(value);
 /** @type {(list: unknown) => boolean} */
 const areIndexes = (list) => Array.isArray(list) && list.every((it) => isName(it) || (Array.isArray(it) && it.length > 0 && it.every(isName)));
 
+/** @type {(root: Root) => [string, unknown][]} */
+export const fieldsOf = (root) => Array.from(root.first.keys(), (name) => [name, root.describe(name)?.value]);
+
+/**
+ * The fields of a machine that is created without settings. If the constructor fails, these are only the tables that
+ * rewrite.js has found. A real bug in the constructor shows when the machine starts.
+ * @type {(Machine: any, classes: Classes) => [string, unknown][]}
+ */
+export function fieldsWithoutSettings(Machine, classes) {
+  try {
+    return fieldsOf(new Root(new Machine(), classes));
+  } catch {
+    const machine = Object.create(Machine.prototype);
+    try {
+      for (const Part of classes.layout(Machine).chain) Part.coracleTables?.call(machine);
+    } catch (error) {
+      throw new StateError(`the tables cannot be declared: ${messageOf(error)}. ${FIXED_DECLARATIONS}`);
+    }
+    return Object.entries(machine);
+  }
+}
+
 /**
  * Throws a StateError with all that is wrong.
- * @type {(root: Root, store: Store) => { all: Rows[], dropped: string[] }}
+ * @param {[string, any][]} fields
+ * @param {Layout} layout Of the machine.
+ * @param {Classes} classes
+ * @param {Store} store
+ * @returns {{ all: Rows[], dropped: string[] }}
  */
-export function declaredTables(root, store) {
-  const { faults } = root.classes;
-  const dropped = root.layout.chain.flatMap((Part) => Part.droppedTables ?? []);
+export function declaredTables(fields, layout, classes, store) {
+  const { faults } = classes;
+  const dropped = [...new Set(layout.chain.flatMap((Part) => Part.droppedTables ?? []))];
   const all = [];
-  for (const name of root.first.keys()) {
-    const declaration = declarations.get(root.describe(name)?.value);
+  for (const [name, value] of fields) {
+    const declaration = declarations.get(value);
     if (!declaration) continue;
     const fault = declaration.rows ? "is also in another field: give each a `new Table`" : faultOf(name, declaration.options, dropped);
     if (fault) faults.push(`the table ${name} ${fault}`);
-    else all.push((declaration.rows = new Rows(name, declaration, store, root.classes)));
+    else all.push((declaration.rows = new Rows(name, declaration, store, classes)));
   }
   faults.push(...all.flatMap((rows) => [...faultsOfIndexes(rows)]));
   // The catalog is one, too.

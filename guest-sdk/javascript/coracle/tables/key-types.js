@@ -29,7 +29,7 @@ function kindOf(type) {
 const padded = (number, length) => String(number).padStart(length, "0");
 
 /** @type {(date: Date) => string} The text that all SDKs store for a time. It sorts chronologically. */
-function instantText(date) {
+export function instantText(date) {
   const year = date.getUTCFullYear();
   const rest = `${date.toISOString().slice(-"-01-01T00:00:00.000Z".length, -1)}000000Z`;
   if (year < 0) return `-${padded(YEAR_BIAS + year, 12)}${rest}`;

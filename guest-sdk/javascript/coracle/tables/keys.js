@@ -34,9 +34,6 @@ export function encodedPart(part) {
   return (whole < 0n ? NEGATIVE : NATURAL) + toLetters(digits);
 }
 
-/** @type {(parts: unknown[]) => string} */
-export const encodedParts = (parts) => parts.map(encodedPart).join("");
-
 /** @type {(key: string, at: number) => number} Where the part ends that begins here. */
 export const endOfPart = (key, at) => (key[at] < NEGATIVE ? at + 1 : key[at] < BYTES ? at + 9 : (key + END).indexOf(END, at) + 2);
 
@@ -69,6 +66,3 @@ export const shownKey = (key) => decodedParts(key).map((it) => shown(it instance
 
 /** @type {(key: string) => string} */
 export const toHex = (key) => Array.from(key, (letter) => letter.charCodeAt(0).toString(16).padStart(2, "0")).join("");
-
-/** @type {(hex: string) => string} */
-export const fromHex = (hex) => hex.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));

@@ -7,7 +7,7 @@ import { toBytes, toText } from "../bytes.js";
 import { hasPlainField } from "./forms.js";
 import { Index, partOf } from "./indexes.js";
 import { KeyType } from "./key-types.js";
-import { ABOVE, MAX_KEY_BYTES, TableRefusal, shownKey } from "./keys.js";
+import { MAX_KEY_BYTES, TableRefusal, shownKey } from "./keys.js";
 import { spanOf } from "./ranges.js";
 import { HostTable, MAX_VALUE_BYTES } from "./store.js";
 import { RowType, typed } from "./values.js";
@@ -56,7 +56,7 @@ export class Rows {
     this.migrate = migrate;
     /** @type {string[]} */
     this.indexed = [...new Set([...indexes, ...unique].flat())];
-    this.values = new RowType(name, row, this.indexed, classes);
+    this.values = new RowType(name, row, classes);
     /** @type {Index[]} */
     this.indexes = [...indexes, ...unique].map((fields, at) => new Index(this, [fields].flat(), at >= indexes.length));
   }
@@ -120,7 +120,6 @@ export class Rows {
     if (!index) throw new TypeError(`the table ${this.name} has no index by ${name}: add it to \`indexes\``);
     const left = index.fields.length - values.length;
     if (left < 0) throw new TypeError(`the index ${index.fullName} has fewer fields than ${values.length}`);
-    index.checkReady();
     const base = index.sought(values);
     const span = spanOf(range, base, (bound, role) => {
       const parts = [bound].flat(2);
@@ -128,17 +127,14 @@ export class Rows {
     });
     // Without an assignment a field can only vanish, or change within an object. Most lookups cannot meet such a row.
     const mustCompare = index.fields.some((field, at) => typeof (values[at] ?? null) === "object" && !hasPlainField(this.values.form, field));
-    const [hasStart, hasEnd] = [range.start, range.end].map((it) => (it ?? null) !== null);
-    if (hasStart && span.end >= base + ABOVE) index.checkNoneMissed(base, values.length);
-    return this.#scan(span, this.store.call, index, mustCompare, hasEnd ? values.length : undefined);
+    return this.#scan(span, this.store.call, index, mustCompare);
   }
 
   /**
    * @param {Span} span @param {Store["call"]} call @param {Index} [index] @param {boolean} [mustCompare]
-   * @param {number} [endedField] The field of the index for which the range has an end.
    * @returns {Generator<[unknown, unknown]>}
    */
-  *#scan(span, call, index, mustCompare, endedField) {
+  *#scan(span, call, index, mustCompare) {
     this.#checkCall(call);
     let left = span.limit;
     if (left === 0) return;
@@ -149,7 +145,6 @@ export class Rows {
     for (const stored of (index ?? this).host.scan(span, left)) {
       const held = index ? this.behind(index, stored.key) : this.#fetch(stored.key, stored);
       if (!held || given?.has(held.key)) continue;
-      if (endedField !== undefined) index?.checkBelow(stored.key, endedField);
       given?.add(held.key);
       yield [this.keys.decode(held.key), held.row];
       if (--left === 0) return;
@@ -169,13 +164,32 @@ export class Rows {
   /** Decodes a row, and keeps nothing. @param {Stored} stored @returns {Held} */
   read({ key, layout, value }) {
     try {
-      const [json, { version }] = [toText(value), this.layouts[layout]];
-      const isOld = version !== this.version;
-      const { row, text, isJson } = isOld ? this.values.migrated(json, (old) => this.migrate?.call(undefined, old, version)) : this.values.decode(json);
-      return { key, row, text, isJson, parts: this.indexed.map((name) => partOf(Object(row)[name])) };
+      return this.#decode(key, this.layouts[layout].version, value, false);
     } catch (cause) {
       throw new TypeError(`the row ${shownKey(key)} of the table ${this.name} cannot be read: ${messageOf(cause)}`, { cause });
     }
+  }
+
+  /**
+   * Returns the value and the index entries that this build stores for a row.
+   * @param {string} key @param {number} version @param {Uint8Array} value @param {boolean} dropsUnknown
+   */
+  convert(key, version, value, dropsUnknown) {
+    this.keys.decode(key);
+    const { text, parts } = this.#decode(key, version, value, dropsUnknown);
+    return { value: this.#valueOf(key, text), entries: this.indexes.map((index) => index.entry(key, parts)) };
+  }
+
+  /** @type {(key: string, version: number, value: Uint8Array, dropsUnknown: boolean) => Held} */
+  #decode(key, version, value, dropsUnknown) {
+    let json = toText(value);
+    if (version !== this.version) {
+      const { migrate } = this;
+      if (!migrate || version > this.version) throw new TypeError(`there is no migration from version ${version}`);
+      json = this.values.migrated(json, (old) => migrate(old, version));
+    }
+    const { row, text, isJson } = this.values.decode(json, dropsUnknown);
+    return { key, row, text, isJson, parts: this.indexed.map((name) => partOf(Object(row)[name])) };
   }
 
   /** Writes the rows that have changed. Throws a Refusal if they break a rule. */
@@ -230,7 +244,15 @@ export class Rows {
 
   /** The row that is about to be replaced or deleted. It is read only to find its entries. @param {string} key */
   #outgoing(key) {
-    return this.indexes.some((it) => it.status.state !== "failed") ? this.#fetch(key) : null;
+    if (this.indexes.length === 0) return null;
+    try {
+      return this.#fetch(key);
+    } catch {
+      // A hook or a check function may reject a row that it accepted earlier. Such a row must remain removable.
+      const parts = this.indexed.map(() => null);
+      for (const index of this.indexes) index.findParts(key, parts);
+      return { parts };
+    }
   }
 
   /** @param {Held} held */
@@ -260,14 +282,20 @@ export class Rows {
     held.text = text;
   }
 
-  /** @type {(key: string, row: any, text: string, before: unknown[] | undefined) => unknown[]} Answers its indexed fields. */
-  #put(key, row, text, before) {
+  /** @param {string} key @param {string} text */
+  #valueOf(key, text) {
     const value = toBytes(text);
     if (value.length > MAX_VALUE_BYTES) {
       throw new TableRefusal(`the row ${shownKey(key)} of the table ${this.name} has ${value.length} bytes: want at most ${MAX_VALUE_BYTES}`);
     }
+    return value;
+  }
+
+  /** @type {(key: string, row: any, text: string, before?: unknown[]) => unknown[]} Returns the indexed fields. */
+  #put(key, row, text, before) {
+    const value = this.#valueOf(key, text);
     const parts = this.indexed.map((name) => partOf(row[name]));
-    const moved = this.indexes.filter((it) => it.status.state !== "failed" && it.positions.some((at) => before?.[at] !== parts[at]));
+    const moved = this.indexes.filter((index) => index.positions.some((at) => before?.[at] !== parts[at]));
     // The author may catch a refusal, so all come before the first write.
     for (const index of moved) index.entry(key, parts);
     this.host.put(key, this.layout, value);

@@ -2,6 +2,7 @@
 
 import { Misfit, toDate } from "../bare.js";
 import { alternatives } from "./forms.js";
+import { encodedPart } from "./keys.js";
 
 /** @import { Form } from "./forms.js" */
 
@@ -35,7 +36,7 @@ export class FieldType {
   }
 
   /**
-   * The part as the index spells it, or undefined if it does not fit.
+   * The part or the Date that it stands for, or undefined if it does not fit.
    * @param {unknown} part
    * @param {boolean} isBound Rows need not be equal to it.
    */
@@ -43,6 +44,11 @@ export class FieldType {
     if (part === null || this.words.has(undefined)) return part;
     if (!this.words.has(WORDS.get(typeof part) ?? typeof part)) return undefined;
     if (!this.isDate || typeof part !== "string") return part;
-    return isBound && beginsTime(part) ? part : timeOf(part)?.toJSON();
+    return isBound && beginsTime(part) ? part : timeOf(part);
+  }
+
+  /** Encodes a part or a bound. A declared Date gets the nine decimals that all SDKs write. @param {unknown} part */
+  encode(part) {
+    return encodedPart(this.isDate && typeof part === "string" ? part.replace(/(?<=\.\d{3})Z/, "000000Z") : part);
   }
 }

@@ -1,6 +1,6 @@
 // The host's interface `store`, with its answers taken apart and with keys as letters.
 
-import { fromLetters, toBytes, toLetters, toText } from "../bytes.js";
+import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
 
 /**
  * @typedef {object} Imports
@@ -10,12 +10,11 @@ import { fromLetters, toBytes, toLetters, toText } from "../bytes.js";
  * @property {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} scan
  * @property {(table: Uint8Array) => bigint | number} count
  * @property {(table: Uint8Array) => void} clear
- * @property {() => Uint8Array} tables
  */
 
 /** @typedef {{ key: string, layout: number, value: Uint8Array }} Stored */
 
-export const [MAX_NAME_BYTES, MAX_VALUE_BYTES, MAX_TABLES, MAX_LAYOUTS] = [128, 1 << 20, 256, 64];
+export const [MAX_NAME_BYTES, MAX_VALUE_BYTES, MAX_TABLES] = [128, 1 << 20, 256];
 
 /** Rows in a page. Many loops end early, so pages begin small, and double. */
 const [FIRST_PAGE, MAX_PAGE] = [16, 512];
@@ -23,7 +22,10 @@ const [FIRST_PAGE, MAX_PAGE] = [16, 512];
 /** The host has not cut an answer short that has fewer bytes, however it counts them. */
 const UNCUT_BYTES = 1 << 19;
 
-class Packed {
+/** @type {(letters: string) => string} Bytes with their length, as `Packed` reads them. */
+export const sized = (letters) => number(letters.length) + letters;
+
+export class Packed {
   at = 0;
 
   /** @param {Uint8Array} all */
@@ -51,19 +53,6 @@ export class Store {
   /** @param {Imports} imports */
   constructor(imports) {
     this.imports = imports;
-  }
-
-  /** The tables that have rows, each with the layouts of those. */
-  tables() {
-    /** @type {Map<string, number[]>} */
-    const tables = new Map();
-    for (const packed = new Packed(this.imports.tables()); packed.at < packed.all.length; ) {
-      const name = toText(packed.bytes());
-      const layouts = [];
-      for (let left = packed.number(); left > 0; left--, packed.at += 8) layouts.push(packed.number());
-      tables.set(name, layouts);
-    }
-    return tables;
   }
 }
 

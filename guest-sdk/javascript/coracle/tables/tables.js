@@ -1,81 +1,106 @@
 // All tables of a machine, from its beginning and around each call.
 
 import { Misfit } from "../bare.js";
-import { callAgain } from "../effects.js";
+import { fromLetters, toLetters, toText } from "../bytes.js";
 import { StateError } from "../places.js";
 import { Integer, MAP, valueOf } from "../types.js";
-import { open, sample } from "./catalog.js";
-import { declaredTables } from "./declared.js";
-import { fillSlice } from "./fill.js";
+import { declarationOf, readLayouts } from "./catalog.js";
+import { declaredTables, fieldsOf, fieldsWithoutSettings } from "./declared.js";
 import { TableRefusal } from "./keys.js";
 import { messageOf } from "./rows.js";
-import { Store } from "./store.js";
+import { Packed, Store, sized } from "./store.js";
 import { typed } from "./values.js";
 import { unwatchAll } from "./watches.js";
 
-/** @import { Root } from "../classes.js" */
-/** @import { Method } from "../methods.js" */
+/** @import { Classes, Root } from "../classes.js" */
 /** @import { Rows } from "./rows.js" */
 /** @import { Imports } from "./store.js" */
 
+/** The command with which the host has a row converted (docs/contract-tables.md). */
+const CONVERT = "coracle_convert";
+
+/** The flag of a conversion for a rollback. */
+const DROP_UNKNOWN_FIELDS = 1;
+
 export class Tables {
   /** @type {Rows[]} */
-  #all = [];
+  all = [];
+  /** @type {string[]} */
+  dropped = [];
   /** @type {[Rows, unknown][] | undefined} While a state is loaded, what it has under the names of tables. */
   #maps;
-
-  /** @type {Method} Every machine with tables has it, because its schema is made before its constructor tells the indexes. */
-  filler = {
-    name: "coracle_fill_indexes",
-    kind: "timer",
-    checksFirst: false,
-    params: [],
-    result: { type: "null" },
-    read: () => ({}),
-    code: () => {
-      const [index, failed] = [this.filling(), this.#firstIn("failed")];
-      if (index) fillSlice(index);
-      // Operators see a dormant timer. The bug has a run of its own, or it would undo the record of the failure.
-      else if (failed) throw new TypeError(failed.failure());
-      if (this.filling() || this.#firstIn("failed")) callAgain(this.filler.name);
-    },
-  };
 
   /** @param {Imports} imports */
   constructor(imports) {
     this.store = new Store(imports);
   }
 
-  /** The next index to fill. */
-  filling() {
-    return this.#firstIn("filling");
+  /** @type {(schema: string, Machine: any, classes: Classes) => string} Returns the schema with the tables. */
+  addedTo(schema, Machine, classes) {
+    const fields = fieldsWithoutSettings(Machine, classes);
+    const { all, dropped } = declaredTables(fields, classes.layout(Machine), classes, this.store);
+    const whole = JSON.parse(schema);
+    whole.methods.push({ name: CONVERT, kind: "table_conversion" });
+    return JSON.stringify({ ...whole, tables: { sdk: "javascript", dropped, declared: all.map(declarationOf) } });
   }
 
-  /** @param {string} state */
-  #firstIn(state) {
-    return this.#all.flatMap((rows) => rows.indexes).find((it) => it.status.state === state);
+  /** Finds the tables of a new machine. Throws a StateError if a declaration is invalid. @param {Root} root */
+  attach(root) {
+    ({ all: this.all, dropped: this.dropped } = declaredTables(fieldsOf(root), root.layout, root.classes, this.store));
+    for (const rows of this.all) this.#bind(root, rows);
   }
 
   /**
-   * Gives a new machine the host's rows. Throws a StateError if they do not fit.
+   * Gives the attached machine the host's rows. Throws a StateError if they do not fit.
    * @param {Root} root
    * @param {() => void} [load] Gives it the rest of its state.
    */
   start(root, load) {
-    const { all, dropped } = declaredTables(root, this.store);
-    this.#all = all;
-    for (const rows of all) this.#bind(root, rows);
+    this.all.forEach(readLayouts);
     this.begin(true);
-    open(this.store, all, dropped);
     this.#maps = [];
     load?.();
-    // A migration may look at the state.
-    all.forEach(sample);
     for (const [rows, map] of this.#maps) this.#move(rows, map);
     this.#maps = undefined;
     this.commit();
     this.end(true);
-    for (const { name } of all) root.unsaved.add(name);
+    for (const { name } of this.all) root.unsaved.add(name);
+  }
+
+  /**
+   * Returns the new value and the index entries of a stored row, or throws the reason why the row does not fit.
+   * @param {Rows} rows @param {string} key @param {number} version @param {Uint8Array} value
+   * @param {boolean} dropsUnknown
+   */
+  convert(rows, key, version, value, dropsUnknown) {
+    this.begin(false);
+    try {
+      const converted = rows.convert(key, version, value, dropsUnknown);
+      // This fails if the migration has changed another row.
+      this.commit();
+      return converted;
+    } finally {
+      this.end(false);
+    }
+  }
+
+  /**
+   * Runs a command of the host if it is a conversion. The command and the result have one character for each byte.
+   * @param {string} command
+   */
+  answerConversion(command) {
+    if (!command.startsWith(`${CONVERT} `)) return undefined;
+    try {
+      const packed = new Packed(fromLetters(command.slice(CONVERT.length + 1)));
+      const dropsUnknown = (packed.all[packed.at++] & DROP_UNKNOWN_FIELDS) !== 0;
+      const [version, table, key] = [packed.number(), toText(packed.bytes()), toLetters(packed.bytes())];
+      const rows = this.all.find(({ name }) => name === table);
+      if (!rows) throw new TypeError(`the machine has no table ${table}`);
+      const { value, entries } = this.convert(rows, key, version, packed.bytes(), dropsUnknown);
+      return { isRefused: false, result: [key, toLetters(value), ...entries].map(sized).join("") };
+    } catch (error) {
+      return { isRefused: true, result: toLetters(messageOf(error)) };
+    }
   }
 
   /** @param {boolean} canWrite */
@@ -85,7 +110,7 @@ export class Tables {
 
   commit() {
     unwatchAll();
-    for (const rows of this.#all) rows.commit();
+    for (const rows of this.all) rows.commit();
   }
 
   /** True if a refused command must be undone even if it checks first. @param {unknown} refusal */
@@ -96,7 +121,8 @@ export class Tables {
   /** Ends a call, however it went. @param {boolean} isKept The state stays as it is, and may hold rows. */
   end(isKept) {
     unwatchAll();
-    for (const rows of this.#all) rows.release(isKept);
+    for (const rows of this.all) rows.release(isKept);
+    if (isKept) for (const rows of this.all) rows.values.kept.check();
     this.store.call = undefined;
     this.store.hasWritten = false;
   }

@@ -1,17 +1,17 @@
 // Writes and reads rows. Unlike a state, a row must be of its declared type, because the catalog vouches for that.
 
-import { LOCKED, isPlain } from "../bare.js";
+import { Foreign, LOCKED, isPlain } from "../bare.js";
 import { described } from "../described.js";
 import { loadRow } from "../load.js";
+import { lockContents } from "../narrow.js";
 import { saveRow } from "../save.js";
 import { isJsonNumber } from "../survey.js";
-import { OTHERS, typeOf } from "../types.js";
-import { world } from "../world.js";
-import { partOf } from "./indexes.js";
+import { OTHERS, classType, typeOf } from "../types.js";
+import { KeptParts } from "./kept.js";
 import { shown } from "./keys.js";
+import { MapOrder } from "./map-order.js";
 
 /** @import { Classes } from "../classes.js" */
-/** @import { MakeDefault } from "../load.js" */
 /** @import { Type } from "../types.js" */
 /** @import { Form } from "./forms.js" */
 /** @typedef {Map<string, { type?: Type, isOptional: boolean, hasDefault?: boolean }>} Fields */
@@ -52,66 +52,15 @@ function isJson(value, type, depth) {
   return true;
 }
 
-/** @type {(names: string[]) => PropertyDescriptorMap} Properties that hide these methods. */
-function locksFor(names) {
-  const value = () => {
-    throw new TypeError("this is part of a row of an earlier call, so a change cannot reach the table: fetch the row again, or keep a structuredClone");
-  };
-  return Object.fromEntries([LOCKED, ...names].map((name) => [name, { value }]));
-}
-
-/** @type {Map<unknown, PropertyDescriptorMap>} The locks, by prototype, of objects whose contents `Object.freeze` does not reach. */
-const LOCKS = new Map()
-  .set(Map.prototype, locksFor(["set", "delete", "clear"]))
-  .set(Set.prototype, locksFor(["add", "delete", "clear"]))
-  .set(Date.prototype, locksFor(Object.getOwnPropertyNames(Date.prototype).filter((name) => name.startsWith("set"))));
-
-/** A default of an indexed field that may differ at the next read of its row. */
-class VaryingDefault extends TypeError {
-  /** @param {string} field */
-  constructor(field) {
-    const remedy = "give it a constant default such as null, and set the field in a command";
-    super(`the default of ${field} depends on the time or on chance, so an index cannot have the rows that lack this field: ${remedy}`);
-  }
-}
-
-const { now } = Date;
-
-/**
- * The default of an indexed field. Throws a VaryingDefault.
- * The time stands still within a call, so two equal results prove nothing, and what varies throws meanwhile.
- * @type {(field: string, make: Function, row: unknown) => unknown}
- */
-function constantDefault(field, make, row) {
-  const stop = () => {
-    throw new VaryingDefault(field);
-  };
-  if (make === now) stop();
-  const [Usual, { random }, { index }] = [Date, Math, world];
-  globalThis.Date = new Proxy(Usual, {
-    apply: stop,
-    construct: (_, given) => (given.length > 0 ? Reflect.construct(Usual, given) : stop()),
-    get: (_, name) => (name === "now" ? stop : Reflect.get(Usual, name)),
-  });
-  Math.random = world.index = stop;
-  try {
-    const value = make(row);
-    return Object.is(partOf(value), partOf(make(row))) ? value : stop();
-  } finally {
-    [globalThis.Date, Math.random, world.index] = [Usual, random, index];
-  }
-}
-
 /** The rows of one table. */
 export class RowType {
   /** @type {Map<Function, Fields>} */
   #ofClasses = new Map();
 
-  /** @param {string} table @param {unknown} declared @param {string[]} indexed Its indexed fields. @param {Classes} classes */
-  constructor(table, declared, indexed, classes) {
+  /** @param {string} table @param {unknown} declared @param {Classes} classes */
+  constructor(table, declared, classes) {
     this.table = table;
-    /** @type {MakeDefault} */
-    this.makeDefault = (field, make, row) => (indexed.includes(field) ? constantDefault(field, make, row) : make(row));
+    this.kept = new KeptParts(table, (part) => saveRow(part, classType(part.constructor), table, classes));
     this.classes = classes;
     this.type = typed(declared, `a row of ${table}`, classes);
     this.inState = forState(this.type);
@@ -129,32 +78,40 @@ export class RowType {
   /**
    * A row, and the text that it has until it is changed. Another build may have spelled it otherwise.
    * @param {string} text
+   * @param {boolean} [dropsUnknown] Ignores the fields that the row type lacks.
    * @returns {{ row: unknown, text: string, isJson?: boolean }}
    */
-  decode(text) {
+  decode(text, dropsUnknown) {
     if (!text.includes('"~#')) {
       const row = JSON.parse(text);
       const again = isJson(row, this.type, 0) && JSON.stringify(row);
       // An exponent may stand for a long integer that was rounded.
       if (again && (again === text || !again.includes("e+"))) return { row, text: again, isJson: true };
     }
-    const row = loadRow(text, this.inState, this.table, this.classes, this.makeDefault);
+    const row = loadRow(text, this.inState, this.table, this.classes, { dropsUnknown });
+    // The reader has no types for the contents of tuples and of shared objects.
+    if (dropsUnknown) this.#check(row, this.type, "row", new Set(), true);
     return { row, text: this.encode(row) };
   }
 
   /**
-   * The result is read like a stored row, so a migration may pass on bare forms, and give a plain object for a class.
+   * Returns a text to be read like a stored row, so a migration may return bare forms, or a plain object for a class.
    * @param {string} text
    * @param {(old: unknown) => unknown} migrate
    */
   migrated(text, migrate) {
-    const row = migrate(loadRow(text, undefined, this.table, this.classes));
+    const order = new MapOrder();
+    const row = order.migrate(loadRow(text, undefined, this.table, this.classes, { order }), migrate);
     if (row === undefined) throw new TypeError("`migrate` must return the new row");
     const type = this.inState?.kind === "class" && this.inState.holds(row) ? this.inState : undefined;
-    return this.decode(isJson(row, undefined, 0) ? JSON.stringify(row) : saveRow(row, type, this.table, this.classes));
+    // JSON would turn a shared object into separate copies.
+    if (text.includes('"~#ref"') || !isJson(row, undefined, 0)) {
+      return saveRow(row, type, this.table, this.classes, order);
+    }
+    return JSON.stringify(row, (_, value) => order.ordered(value));
   }
 
-  /** The objects of a row, without the author's constants and what hooks have made. @param {unknown} row */
+  /** The objects of a row, without the author's constants and the contents of hooked classes. @param {unknown} row */
   partsOf(row) {
     const { names, layouts, hooks } = this.classes;
     /** @type {Set<object>} */
@@ -163,6 +120,7 @@ export class RowType {
       const value = open.pop();
       if (typeof value !== "object" || value === null || parts.has(value) || names.has(value)) continue;
       const prototype = Object.getPrototypeOf(value);
+      parts.add(value);
       if (hooks.has(prototype)) continue;
       const layout = layouts.get(prototype);
       if (prototype === Map.prototype || prototype === Set.prototype) {
@@ -171,8 +129,7 @@ export class RowType {
         for (const part of Object.values(value)) if (typeof part === "object") open.push(part);
         // The contents of a built-in base would be a copy, whose items are the row's.
         for (const { get } of layout?.privates.values() ?? []) open.push(get(value));
-      } else if (prototype !== Date.prototype) continue;
-      parts.add(value);
+      }
     }
     return parts;
   }
@@ -185,11 +142,14 @@ export class RowType {
   freeze(row, fetched) {
     this.#freezePlain(row);
     for (const part of fetched ? this.partsOf(row) : []) {
-      if (!fetched?.has(part) || LOCKED in part || !Object.isExtensible(part)) continue;
+      if (!fetched?.has(part) || LOCKED in part || part instanceof Foreign) continue;
       const prototype = Object.getPrototypeOf(part);
-      const locks = LOCKS.get(prototype);
-      if (locks) Object.defineProperties(part, locks);
-      else if (!this.classes.layouts.get(prototype)?.base) Object.freeze(part);
+      const isHooked = this.classes.hooks.has(prototype);
+      if (!isHooked && Object.isExtensible(part) && lockContents(part)) continue;
+      const layout = isHooked ? undefined : this.classes.layouts.get(prototype);
+      const canFreeze = layout ? !layout.base : prototype === null || isPlain(part) || prototype === Array.prototype;
+      if (canFreeze) Object.freeze(part);
+      if (!canFreeze || layout?.privates.size) this.kept.add(part);
     }
   }
 
@@ -212,33 +172,6 @@ export class RowType {
     }
   }
 
-  /** The catalog's text for the default of a field. @param {string} field */
-  defaultOf(field) {
-    const make = this.#makerOf(field);
-    try {
-      const part = partOf(make && constantDefault(field, make, undefined));
-      return typeof part === "string" ? JSON.stringify(part) : String(part);
-    } catch {
-      // The default varies, or is made of the row's other fields.
-      return String(make);
-    }
-  }
-
-  /** The reason why no row may take the default of an indexed field, as far as that shows without a row. @param {string} field */
-  faultOfDefault(field) {
-    const make = this.#makerOf(field);
-    try {
-      if (make) constantDefault(field, make, undefined);
-    } catch (error) {
-      if (error instanceof VaryingDefault) return error.message;
-    }
-  }
-
-  /** @param {string} field */
-  #makerOf(field) {
-    return this.type?.kind === "class" ? this.classes.layout(this.type.declared).firstValue(field) : undefined;
-  }
-
   /** @param {Type | undefined} type @returns {Fields | undefined} */
   fieldsOf(type) {
     if (type?.kind !== "class" || this.classes.isHooked(type.declared)) return type?.fields;
@@ -259,10 +192,15 @@ export class RowType {
     return fields;
   }
 
-  /** @type {(value: any, type: Type | undefined, path: string, seen: Set<object>) => void} */
-  #check(value, type, path, seen) {
+  /** @type {(value: any, type: Type | undefined, path: string, seen: Set<object>, drops?: boolean) => void} */
+  #check(value, type, path, seen, drops) {
     if (!type) return;
-    if (type.kind === "nullable") return value === null ? undefined : this.#check(value, type.parts?.[0], path, seen);
+    if (type.kind === "nullable") {
+      return value === null ? undefined : this.#check(value, type.parts?.[0], path, seen, drops);
+    }
+    if (drops && type.kind === "shape" && !type.isOpen && isPlain(value)) {
+      for (const name of Object.keys(value)) if (!type.fields?.has(name)) delete value[name];
+    }
     if (type.kind === "tuple" ? !Array.isArray(value) || value.length !== type.parts?.length : !type.holds(value)) {
       throw new TypeError(`${path} is ${isPlain(value) ? `{${Object.keys(value).join(", ")}}` : shown(value)}: want ${type.want}`);
     }
@@ -272,12 +210,12 @@ export class RowType {
     for (const [name, field] of fields ?? []) {
       if (field.hasDefault && name[0] !== "#" && !(name in value)) throw new TypeError(`${path}.${name} is missing, and its default would come back: assign to it`);
       const isLeftOut = value[name] === undefined && (field.isOptional || name[0] === "#");
-      if (!isLeftOut) this.#check(value[name], field.type, `${path}.${name}`, seen);
+      if (!isLeftOut) this.#check(value[name], field.type, `${path}.${name}`, seen, drops);
     }
     if (!type.item && !type.key && !type.parts) return;
     for (const [key, item] of fields ? Object.entries(value) : value.entries()) {
-      this.#check(key, type.key, `a key of ${path}`, seen);
-      if (!fields?.has(key)) this.#check(item, type.parts?.[key] ?? type.item, `${path}[]`, seen);
+      this.#check(key, type.key, `a key of ${path}`, seen, drops);
+      if (!fields?.has(key)) this.#check(item, type.parts?.[key] ?? type.item, `${path}[]`, seen, drops);
     }
   }
 
@@ -285,6 +223,8 @@ export class RowType {
   #formOf(type, outer) {
     /** @type {(part: Type | undefined) => Form} */
     const inner = (part) => this.#formOf(part, type?.kind === "class" ? [...outer, type.declared] : outer);
+    if (type?.kind === "check" && !type.values) return { "x-opaque": true };
+    if (type?.kind === "class" && this.classes.isHooked(type.declared)) return { "x-opaque": true };
     switch (type?.kind) {
       case "schema":
         this.classes.faults.push(`a row of ${this.table} has a schema, which only a command can have: name a type, or Object`);

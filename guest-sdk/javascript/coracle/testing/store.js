@@ -1,16 +1,13 @@
 // Stands in for the host's interface `store`, with its limits and its undo.
 
-import { fromLetters, number, toLetters } from "../bytes.js";
+import { fromLetters, fromUtf8, number, toLetters, toText } from "../bytes.js";
 import { MAX_KEY_BYTES } from "../tables/keys.js";
-import { MAX_NAME_BYTES, MAX_TABLES, MAX_VALUE_BYTES } from "../tables/store.js";
+import { MAX_NAME_BYTES, MAX_TABLES, MAX_VALUE_BYTES, sized } from "../tables/store.js";
 
 /** @typedef {{ key: string, version: number, value: string }} Row */
 
 /** A scan ends once it has so many bytes. */
 const SCAN_BYTES = 1 << 20;
-
-/** @type {(letters: string) => string} */
-const sized = (letters) => number(letters.length) + letters;
 
 /** @type {(rows: Row[], key: string) => number} How many rows lie below a key. */
 function below(rows, key) {
@@ -28,11 +25,35 @@ export class MemoryStore {
   #tables = new Map();
   /** @type {(() => void)[]} */
   #undos = [];
+  /** @type {Set<string>} The indexes that the running upgrade builds. */
+  building = new Set();
+  /** @type {Map<string, { layout: string, before: Row[], after: Row[] }>} The last conversion of each table. */
+  #retained = new Map();
 
   copy() {
     const copy = new MemoryStore();
     for (const [name, rows] of this.#tables) copy.#tables.set(name, [...rows]);
+    copy.#retained = new Map(this.#retained);
     return copy;
+  }
+
+  /** @type {(table: Uint8Array, layout: string, replace: () => void) => void} Keeps the rows that are replaced. */
+  retain(table, layout, replace) {
+    const before = [...this.#rows(table)];
+    replace();
+    this.#retained.set(toLetters(table), { layout, before, after: [...this.#rows(table)] });
+  }
+
+  /**
+   * Brings back the retained rows if they have this layout and the table is unchanged. Returns their layout's number.
+   * @param {Uint8Array} table @param {string} layout
+   */
+  reinstate(table, layout) {
+    const [retained, rows] = [this.#retained.get(toLetters(table)), this.#rows(table)];
+    if (retained?.layout !== layout || rows.length !== retained.after.length) return undefined;
+    if (rows.some((row, at) => row !== retained.after[at])) return undefined;
+    this.#tables.set(toLetters(table), [...retained.before]);
+    return retained.before[0]?.version;
   }
 
   /** Returns the function that undoes all writes from now until the next checkpoint. */
@@ -69,6 +90,9 @@ export class MemoryStore {
 
   /** @type {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} */
   scan(table, start, end, reverse, most) {
+    if (this.building.has(toText(table))) {
+      throw new TypeError(`the index ${toText(table)} is being built, so a migration cannot read it`);
+    }
     const rows = this.#rows(table);
     let [from, to] = [below(rows, toLetters(start)), end.length > 0 ? below(rows, toLetters(end)) : rows.length];
     let answer = "";
@@ -91,15 +115,9 @@ export class MemoryStore {
     this.#undos.push(() => this.#tables.set(name, rows));
   }
 
-  tables() {
-    let answer = "";
-    for (const [name, rows] of this.#filled()) {
-      const counts = new Map();
-      for (const { version } of rows) counts.set(version, (counts.get(version) ?? 0) + 1);
-      answer += sized(name) + number(counts.size);
-      for (const [version, count] of [...counts].sort(([a], [b]) => a - b)) answer += number(version) + number(count) + number(0);
-    }
-    return fromLetters(answer);
+  /** The tables and indexes that have rows, without the host's own. */
+  names() {
+    return this.#filled().map(([name]) => fromUtf8(name)).filter((name) => !name.startsWith("."));
   }
 
   #filled() {

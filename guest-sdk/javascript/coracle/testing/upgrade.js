@@ -7,7 +7,7 @@ import { isAnswer } from "./network.js";
 import { partsOf } from "./timers.js";
 
 /** @import { Root } from "../classes.js" */
-/** @import { Tables } from "../tables/tables.js" */
+/** @import { MemoryStore } from "./store.js" */
 /** @import { Definition } from "./definition.js" */
 /** @import { Outbox } from "./network.js" */
 /** @import { Timers } from "./timers.js" */
@@ -17,9 +17,9 @@ import { partsOf } from "./timers.js";
  * @param {Definition} definition
  * @param {Outbox} outbox
  * @param {Timers} timers Without the timers that the host cancels in this upgrade.
- * @param {Tables} tables
+ * @param {MemoryStore} store
  */
-export function checkUpgrade(definition, { queue }, timers, tables) {
+export function checkUpgrade(definition, { queue }, timers, store) {
   const commands = timers.all().map((timer) => timer.command);
   for (const [name] of [...commands.filter(isAnswer), ...queue.map((message) => message.callback)].map(partsOf)) {
     if (name && definition.method(name)?.kind !== "timer") {
@@ -30,16 +30,21 @@ export function checkUpgrade(definition, { queue }, timers, tables) {
   const refusal = (/** @type {string} */ reason) => new Refusal(`the machine has no methods, but ${reason}`);
   if (queue.length > 0) throw refusal(`the link ${queue[0].link} has messages: deliver them first`);
   if (commands.length > 0) throw refusal(`the timer ${partsOf(commands[0])[0]} is set: cancel the timer first`);
-  const table = [...tables.store.tables().keys()].find((name) => !name.startsWith("."));
+  const [table] = store.names();
   if (table) throw refusal(`the table ${table} has rows: delete them first`);
+}
+
+/** @param {Root} root */
+export function snapshotOf(root) {
+  /** @type {Iterable<string | Uint8Array>} */
+  const saved = root.machine.snapshot?.() ?? save(root);
+  if (saved instanceof Promise) throw new TypeError("a Harness cannot wait for snapshot(): remove its `async`");
+  return Array.from(saved, (piece) => new Uint8Array(Buffer.from(piece)));
 }
 
 /** @param {Root} from @param {Root} to */
 export function transferState(from, to) {
-  /** @type {Iterable<string | Uint8Array>} */
-  const saved = from.machine.snapshot?.() ?? save(from);
-  if (saved instanceof Promise) throw new TypeError("a Harness cannot wait for snapshot(): remove its `async`");
-  const pieces = Array.from(saved, (piece) => new Uint8Array(Buffer.from(piece)));
+  const pieces = snapshotOf(from);
   if (to.machine.restore) to.machine.restore(pieces.values());
   else load(to, Buffer.concat(pieces).toString());
 }

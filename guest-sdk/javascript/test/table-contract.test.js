@@ -1,0 +1,99 @@
+// What a host sees of tables: their declaration and the conversion of a row.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Integer, MapOf, Table, tuple } from "../coracle.js";
+import { Tables } from "../coracle/tables/tables.js";
+import { MemoryStore } from "../coracle/testing/store.js";
+import { begun, built, classesOf } from "./native.js";
+import { wired } from "./tabled.js";
+import { u32 } from "./wire.js";
+
+const N = { n: Integer };
+const KEY = "\x03";
+const sized = (text) => u32(text.length).toString("latin1") + text;
+const command = (flags, value) => `coracle_convert ${flags}\x01\0\0\0${["t", KEY, value].map(sized).join("")}`;
+const converted = (...parts) => [0, [KEY, ...parts].map(sized).join("")];
+
+function plugin(Row, options, store = new MemoryStore()) {
+  const wire = wired(() => ({ t: new Table(Boolean, Row, options) }), store);
+  const convert = (value, flags = "\0") => wire.fire(Buffer.from(command(flags, value), "latin1"), "latin1")[0];
+  return { ...wire, convert };
+}
+
+test("the schema declares the tables", () => {
+  const { schema } = plugin({ ...N, at: Date }, { indexes: ["at"], unique: ["n"] });
+  const properties = { n: { type: "integer" }, at: { type: "string", format: "date-time", "x-fraction-digits": 3 } };
+  const type = { type: "object", properties, required: ["n", "at"] };
+  const indexes = [
+    { name: "at", unique: false, encoding: "javascript-2" },
+    { name: "n", unique: true, encoding: "javascript" },
+  ];
+  const declared = [{ name: "t", key: ["boolean"], version: 1, migrates: false, type, indexes }];
+  assert.deepEqual(schema.tables, { sdk: "javascript", dropped: [], declared });
+  assert.deepEqual(schema.methods.at(-1), { name: "coracle_convert", kind: "table_conversion" });
+});
+
+test("only the host can have a row converted", () => {
+  const options = { indexes: ["at"], version: 2, migrate: ({ id }) => ({ id, at: new Date(0) }) };
+  const { convert, apply } = plugin({ id: BigInt, at: Date }, options);
+  const value = '{"~#state":1}\n{"id":{"~#int":"9007199254740993"},"at":{"~#time":"1970-01-01T00:00:00.000Z"}}';
+  const entry = `\x071970-01-01T00:00:00.000000000Z\0\x01${KEY}`;
+  assert.deepEqual(convert('{"id":9007199254740993}'), converted(value, entry));
+  assert.match(convert('{"id":true}').join(), /^129,.*id: want a whole number/);
+  assert.match(apply(command("\0", "{}")).join(), /^3,there is no command "coracle_convert"/);
+});
+
+test("only a rollback drops unknown fields, at any depth", () => {
+  class Item {
+    n = 0;
+  }
+  for (const [Row, text] of [[N, "@"], [Item, "@"], [tuple(N), "[@]"], [MapOf(String, [Item]), '{"a":[@]}']]) {
+    const [{ convert }, stored] = [plugin(Row), text.replace("@", '{"n":1,"added":2}')];
+    assert.match(convert(stored).join(), /^129,.*added/);
+    assert.deepEqual(convert(stored, "\x01"), converted(text.replace("@", '{"n":1}')));
+  }
+});
+
+test("a table that differs from the catalog does not start", () => {
+  const store = new MemoryStore();
+  plugin(N, {}, store);
+  for (const [name, table, reason] of [
+    ["u", new Table(Boolean, N), /lacks the table u.*config/],
+    ["t", new Table(String, N), /another key/],
+    ["t", new Table(Boolean, {}), /another row type/],
+    ["t", new Table(Boolean, N, { version: 2 }), /another version/],
+    ["t", new Table(Boolean, N, { unique: ["n"] }), /other indexes.*config/],
+  ]) {
+    class Machine {
+      [name] = table;
+    }
+    const [tables, root] = [new Tables(store), begun(Machine)];
+    tables.attach(root);
+    assert.throws(() => tables.start(root), reason);
+  }
+});
+
+test("a machine whose constructor needs a setting declares its tables", async () => {
+  const { Shop, Varying } = await built(`import { Table, config } from "${new URL("../coracle.js", import.meta.url)}";
+class Shop {
+  #rate = BigInt(config("rate"));
+  orders = new Table(String, BigInt, {
+    // Converts the currency.
+    migrate: (cents) => {
+      return cents * this.#rate;
+    }
+  });
+  constructor() {
+    this.carts = new Table(String, String);
+  }
+}
+class Varying {
+  orders = new Table(String, String, JSON.parse(config("options")));
+}
+export { Shop, Varying };`);
+  const schemaOf = (Machine) => JSON.parse(new Tables().addedTo('{"methods":[]}', Machine, classesOf(Machine)));
+  const declared = schemaOf(Shop).tables.declared.map(({ name, migrates }) => [name, migrates]);
+  assert.deepEqual(declared, [["orders", true], ["carts", false]]);
+  assert.throws(() => schemaOf(Varying), /without the fsm's settings/);
+});
