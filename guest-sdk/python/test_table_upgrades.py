@@ -1,19 +1,17 @@
-"""Tables across a restore: its checks, migrations, and the filling of indexes."""
+"""Tables across an upgrade in a `Harness`: the checks, migrations, defaults and new indexes."""
 
 import json
-import random
-import time
 import unittest
 from dataclasses import field, make_dataclass
-from datetime import date
+from datetime import datetime
+from decimal import Decimal
 from typing import Any, Literal, TypedDict
-from uuid import uuid4
+from uuid import UUID, uuid4
 
-from coracle import Refused, Table, index, table
+from coracle import Refused, Table, table
+from coracle.storage import keys
 from coracle.testing import Harness, Trap, upgraded
 from test_tables import User, keys_of, machine_of, put, run
-
-FILL = "coracle_fill_indexes"
 
 
 def build(row: Any = User, key: Any = int, **options: Any) -> Any:
@@ -51,11 +49,12 @@ class Restores(unittest.TestCase):
         old._store.clear(b".catalog")
         self.assertRaisesRegex(Refused, "catalog lacks", upgraded, old, build(version=2))
 
-    def test_few_large_rows_are_tried(self) -> None:
-        tried: list[int] = []
-        old = put(filled(0), {key: User("a" * (40_000 if key else 70_000), key) for key in range(5)})
-        upgraded(old, build(version=2, migrate=lambda row, _: tried.append(row["age"])))
-        self.assertEqual(tried, [0, 4, 3])
+    def test_a_row_that_does_not_fit_refuses_the_upgrade_and_changes_nothing(self) -> None:
+        old, new = filled(201), build(version=2, migrate=lambda row, _: {} if row["age"] == 100 else in_months(row, 1))
+        self.assertRaisesRegex(Refused, r"users\[100\] cannot be read.*town is missing", upgraded, old, new)
+        self.assertEqual([user.age for user in old.state.users.values()], [*range(201)])
+        lists = put(Harness(build(list[int])), {key: [key, 100] for key in range(201)})
+        self.assertRaisesRegex(Refused, r"users\[100\].*would lose", upgraded, lists, build(set[int]))
 
     def test_a_type_may_only_widen(self) -> None:
         for value, narrow, wide in [
@@ -89,9 +88,7 @@ class Restores(unittest.TestCase):
     def test_the_same_plugin_writes_nothing(self) -> None:
         new = build(version=2, migrate=in_months, indexes=["age"])
         club = put(upgraded(filled(1), new), {0: User("b")})
-        for _ in "filling", "ready":
-            self.assertEqual(upgraded(club, new)._store.journal, [])
-            club.advance(0)
+        self.assertEqual(upgraded(club, new)._store.journal, [])
 
     def test_the_same_plugin_writes_nothing_behind_a_rollback(self) -> None:
         first, second = record(("n", int)), record(("n", int, 0))
@@ -114,115 +111,75 @@ class Restores(unittest.TestCase):
         clashing = machine_of({"migrate": lambda _: {"users": {"0": {"town": ""}}}}, users=(Table[int, User], table()))
         self.assertRaisesRegex(Refused, "has the key 0 too", upgraded, filled(1), clashing)
 
-    def test_a_row_migrates_once_and_is_stored_only_when_changed(self) -> None:
+
+class StableValues(unittest.TestCase):
+    def test_a_migration_runs_once_and_can_then_be_deleted(self) -> None:
         new = build(version=2, migrate=in_months, indexes=["age"])
-        club = upgraded(filled(3, indexes=["age"]), new)
-        self.assertEqual((run(club, lambda it: it.users[1].age), club._store.journal), (12, []))
-        run(club, lambda it: it.users[1].notes.append("seen"))
-        club = upgraded(club, new)
-        club.advance(0)
-        self.assertEqual([user.age for _, user in club.state.users.by("age").scan(start=12)], [12, 24])
+        club = filled(3, indexes=["age"])
+        for version in new, new, build(version=2, indexes=["age"]):
+            club = upgraded(club, version)
+            self.assertEqual([user.age for _, user in club.state.users.by("age").scan(start=12)], [12, 24])
+
+    def test_a_changed_default_leaves_existing_rows_alone(self) -> None:
+        first = record(("n", int))
+        club = put(Harness(build(first)), {1: first(1)})
+        for default in "EUR", "USD":
+            club = upgraded(club, build(record(("n", int), ("currency", str, default)), indexes=["currency"]))
+            self.assertEqual(keys_of(club.state.users.by("currency", "EUR")), [1])
+
+    def test_random_values_and_times_are_stored(self) -> None:
+        first = record(("n", int))
+        old = put(Harness(build(first)), {1: first(1), 2: first(2)})
+        added = ("id", UUID, field(default_factory=uuid4)), ("at", datetime, field(default_factory=datetime.now))
+        for options in {}, {"version": 2, "migrate": lambda row, _: row | {"id": uuid4()}}:
+            club = upgraded(old, build(record(("n", int), *added), unique=["id"], **options))
+            club.advance(60)
+            for key in 1, 2:
+                self.assertEqual(keys_of(club.state.users.by("id", club.state.users[key].id)), [key])
+                self.assertEqual(run(club, lambda state, key=key: state.users[key].at.timestamp()), old.now)
+
+    def test_a_migration_preserves_what_it_does_not_change(self) -> None:
+        row = record(("map", dict[int, bytes]), ("big", int), ("exact", Decimal), ("a", list[int]), ("b", list[int]))
+        shared = [1]
+        value = row({907: b"\xff", 12: b"", 344: b"a"}, 10**40 + 1, Decimal("1.50"), shared, shared)
+        club = upgraded(put(Harness(build(row)), {1: value}), build(row, version=2, migrate=lambda row, _: {**row}))
+        converted = club.state.users[1]
+        self.assertEqual(repr(converted), repr(value))
+        self.assertIs(converted.a, converted.b)
+
+    def test_a_migration_reads_other_rows_in_their_new_version(self) -> None:
+        def migrate(row: Any, version: int) -> None:
+            row["age"] += new().users[0].age if row["age"] else 10
+
+        new = build(version=2, migrate=migrate)
+        self.assertEqual([user.age for user in upgraded(filled(3), new).state.users.values()], [10, 11, 12])
 
 
-class Filling(unittest.TestCase):
-    def test_commands_write_on_both_sides_of_it(self) -> None:
-        club = upgraded(filled(350), build(unique=["age"]))
-        club.fire(FILL)
-        self.assertRaisesRegex(Refused, "still filling", club.state.users.by("age").first)
-        put(club, {key: User("b", -key - 10) for key in (-1, 5, 300, 400)})
-        run(club, lambda it: [it.users.pop(6), it.users.pop(301)])
-        club.advance(0)
-        users = club.state.users
-        self.assertEqual(keys_of(users.by("age")), sorted(users, key=lambda key: users[key].age))
-        self.assertEqual((club._store.count(b"users.age"), club.timers), (350, []))
+class Indexes(unittest.TestCase):
+    def test_a_new_index_is_complete_at_once(self) -> None:
+        club = upgraded(filled(350), build(unique=["age", "mail"]))
+        self.assertEqual((keys_of(club.state.users.by("age")), club.timers), ([*range(350)], []))
+        self.assertRaisesRegex(Refused, "is unique", put, club, {-1: User("b", 349)})
 
-    def test_large_rows_make_short_slices(self) -> None:
-        club = upgraded(put(filled(5), {0: User("a" * 50_000)}), build(indexes=["age"]))
-        club.fire(FILL)
-        self.assertEqual(club._store.count(b"users.age"), 1)
-
-    def test_a_failed_index_says_why_and_fills_again(self) -> None:
-        new = build(unique=["town"])
-        for town, reason in ("a", "two rows have 'a'"), ("a" * 2000, "at most 1024"):
-            club = upgraded(put(filled(2), {1: User(town)}), new)
-            self.assertRaisesRegex(Trap, f"users.town has failed.*{reason}.*upgrade again", club.advance, 0)
-            self.assertEqual([timer.dormant for timer in club.timers], [True])
-            self.assertRaisesRegex(Refused, f"has failed.*{reason}", club.state.users.by("town").first)
-            club = upgraded(put(club, {1: User("b")}), new)
-            club.advance(0)
-            self.assertEqual((keys_of(club.state.users.by("town")), club.timers), ([0, 1], []))
-
-    def test_a_failed_index_lets_the_others_fill(self) -> None:
-        club = upgraded(filled(2), build(unique=["town", "age"]))
-        self.assertRaisesRegex(Trap, "users.town has failed", club.advance, 0)
+    def test_an_older_test_may_still_fire_the_backfill(self) -> None:
+        club = upgraded(filled(2), build(indexes=["age"]))
+        club.fire("coracle_fill_indexes")
+        club.coracle_fill_indexes()
         self.assertEqual(keys_of(club.state.users.by("age")), [0, 1])
 
-    def test_an_index_follows_a_default_that_only_a_middle_row_takes(self) -> None:
-        first = record(("n", int))
-        club = put(Harness(build(first)), {100: first(1)})
-        for default in 5, 6:
-            ranked = record(("n", int), ("rank", int, default))
-            club = upgraded(club, build(ranked, indexes=["rank"]))
-            club.advance(0)
-            put(club, {key: ranked(0, 0) for key in range(201) if key != 100})
-            self.assertEqual(keys_of(club.state.users.by("rank", default)), [100])
+    def test_a_row_that_does_not_fit_the_index_refuses_the_upgrade(self) -> None:
+        new = build(unique=["town"])
+        for town, reason in ("a", "two rows have 'a'"), ("a" * 2000, "at most 1024"):
+            old = put(filled(2), {1: User(town)})
+            self.assertRaisesRegex(Refused, rf"users\[1\].*{reason}", upgraded, old, new)
+            self.assertEqual(keys_of(upgraded(put(old, {1: User("b")}), new).state.users.by("town")), [0, 1])
 
-    def test_a_default_that_no_row_takes_is_not_made(self) -> None:
-        row = record(("n", int, field(default_factory=iter(range(9)).__next__)))
-        new = build(row, indexes=["n"])
-        self.assertEqual(upgraded(put(Harness(new), {1: row()}), new)._store.journal, [])
-
-    def test_a_default_that_varies_is_refused_if_rows_would_take_it_into_an_index(self) -> None:
-        first = record(("n", int))
-        old = put(Harness(build(first)), {1: first(1)})
-        for kind, factory in [
-            (str, lambda: uuid4().hex),
-            (int, lambda: random.choice([0] * 999 + [1])),
-            (int, lambda: int(time.time())),
-            (date, date.today),
-            (int, index),
-            (int, iter(range(99)).__next__),
-        ]:
-            row = record(("n", int), ("mark", kind, field(default_factory=factory)))
-            for options in {}, {"version": 2, "migrate": lambda row, _: row}:
-                self.assertRaisesRegex(Refused, "default of mark.*constant", upgraded, old, build(row, indexes=["mark"], **options))
-            upgraded(old, build(row, indexes=["n"]))
-        constant = record(("n", int), ("mark", str, field(default_factory=str)))
-        for new in build(constant, indexes=["mark"]), build(row, indexes=["mark"], version=2, migrate=lambda row, _: row | {"mark": 0}):
-            club = upgraded(old, new)
-            club.advance(0)
-            self.assertEqual(keys_of(club.state.users.by("mark")), [1])
-
-    def test_a_default_that_varies_is_noticed_in_a_middle_row(self) -> None:
-        first, mark = record(("n", int)), ("mark", int, field(default_factory=time.time_ns))
-        second = record(("n", int), mark)
-        old = upgraded(put(Harness(build(first)), {100: first(100)}), build(second))
-        put(old, {key: second(key) for key in range(201) if key != 100})
-        self.assertRaisesRegex(Refused, "default of mark", upgraded, old, build(second, indexes=["mark"]))
-        club = upgraded(old, build(second, indexes=["mark"], version=2, migrate=lambda row, _: row))
-        self.assertRaisesRegex(Trap, r"has failed.*users\[100\].*default of mark", club.advance, 0)
-
-    def test_a_migration_that_draws_an_indexed_field_is_refused(self) -> None:
-        new = build(indexes=["town"], version=2, migrate=lambda row, _: row | {"town": uuid4().hex})
-        self.assertRaisesRegex(Refused, r"users\[0\] has other indexed fields", upgraded, filled(1), new)
-
-    def test_an_index_follows_a_mended_migration(self) -> None:
-        club = filled(2)
-        for migrate in lambda row, _: row, in_months:
-            club = upgraded(club, build(version=2, migrate=migrate, indexes=["age"]))
-            club.advance(0)
-        self.assertEqual(keys_of(club.state.users.by("age", 12)), [1])
-
-    def test_of_another_sdks_indexes_only_the_plain_ones_stay(self) -> None:
-        old = filled(1, indexes=["town", "mail"])
-        old._store.put(b".catalog", b"users", 0, old._store.get(b".catalog", b"users")[4:].replace(b"python", b"go"))
-        users = upgraded(old, build(indexes=["town", "mail"])).state.users
-        self.assertEqual(keys_of(users.by("town")), [0])
-        self.assertRaisesRegex(Refused, "still filling", users.by("mail").first)
-
-    def test_an_unreadable_row_goes_only_if_it_can_have_no_entries(self) -> None:
-        club = upgraded(filled(201), build(version=2, migrate=lambda row, _: {} if row["age"] == 100 else row, indexes=["age"]))
-        self.assertRaisesRegex(Trap, "cannot be read", run, club, lambda it: it.users.__delitem__(100))
-        self.assertRaisesRegex(Trap, "has failed", club.advance, 0)
-        run(club, lambda it: it.users.__delitem__(100))
-        self.assertEqual(len(club.state.users), 200)
+    def test_an_unreadable_row_can_be_deleted_or_replaced(self) -> None:
+        club = filled(2, indexes=["town"], unique=["age"])
+        for key in 0, 1:
+            value = {"~#class": ["Removed", {"town": "a", "age": key}]}
+            club._store.put(b"users", keys.encode([key]), 1, json.dumps(value).encode())
+        self.assertRaisesRegex(Trap, r"users\[0\] cannot be read", run, club, lambda state: state.users[0])
+        run(club, lambda state: state.users.__delitem__(0))
+        put(club, {1: User("b")})
+        self.assertEqual((keys_of(club.state.users.by("age", 0)), club._store.count(b"users.town")), ([1], 1))

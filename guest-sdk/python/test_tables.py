@@ -22,7 +22,6 @@ from coracle.definition import definitions
 from coracle.storage import keys, values
 from coracle.testing import Harness, Trap, respond, sent, upgraded
 from coracle.testing.harness import examined
-from coracle.testing.store import MemoryStore
 from templates.shop import Shop
 
 HERE = Path(__file__).parent
@@ -289,7 +288,7 @@ class Commands(unittest.TestCase):
             step(it)
             raise Refused("no")
 
-        self.enterContext(patch.object(host, "store", MemoryStore()))
+        self.enterContext(patch.object(host, "store", Harness(Club)._store))
         node = test_methods.Host(self, definitions[Club].plugin)
         steps[:] = [
             lambda it: it.users.update({1: User("a")}),
@@ -300,8 +299,6 @@ class Commands(unittest.TestCase):
         ]
         self.assertEqual([each[:2] for each in node.apply(*["change"] * 5)], [(0, "null"), (1, "no"), (0, "0"), (129, "no")])
         self.assertEqual(node.apply("change")[0][0], 129)
-        self.assertEqual(node.apply("coracle_fill_indexes", due=1), [(0, "null", [])])
-        self.assertIn(("coracle_fill_indexes", "timer"), [(each["name"], each["kind"]) for each in node.schema["methods"]])
 
 
 @dataclass
@@ -399,8 +396,18 @@ class KeptParts(unittest.TestCase):
 
         self.assertEqual(keep(share)._database.kept.parts, [])
 
+    def test_the_oldest_of_many_parts_is_watched(self) -> None:
+        market = keep(lambda state: [row.lines for row in state.users.values()], market_of(500))
+        self.assertRaisesRegex(Trap, r"kept of users\[1\]", run, market, lambda state: state.other[0].clear())
+
+    def test_the_first_kept_part_is_logged(self) -> None:
+        with self.assertLogs() as logs:
+            keep(lambda state: state.users[1].lines)
+        self.assertRegex("".join(logs.output), r"users\[1\].*upgrade")
+
+    @patch("coracle.storage.held.MAX_WEIGHT", 2048)
     def test_the_watch_is_bounded_and_warns_of_what_it_leaves_out(self) -> None:
-        market = market_of(100)
+        market = keep(lambda state: state.users[1].lines, market_of(100))
         with self.assertNoLogs():
             for _ in range(70):
                 keep(lambda it: it.users[1].lines, market)

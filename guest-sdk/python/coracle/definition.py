@@ -26,7 +26,7 @@ from .forms import restore, snapshot
 from .migration import OwnRestore
 from .plugin import Plugin
 from .records import Nominal
-from .signatures import FILL, Methods, has_methods, members_of
+from .signatures import Methods, has_methods, members_of
 from .state import dump
 from .tables import Declaration
 
@@ -120,15 +120,11 @@ class Definition:
 
     def set_tables_apart(self, cls: Any) -> None:
         """Tables are no fields of the dataclass, so that snapshots leave them out."""
-        from .storage.database import fill_indexes
-
         if not has_methods(cls):
             self.flaws.append(Fault(cls, "", "a machine with tables needs methods with `@command` or `@query`, and no `apply`"))
         declared = layouts.declarations(cls)
         for name, table in self.tables.items():
             table.kind = table.kind or declared.get(name, (Any, cls))
-            if table.indexes or table.unique:
-                setattr(cls, FILL, fill_indexes)
         cls.__annotations__ = layouts.annotations_of(cls) | dict.fromkeys(self.tables, ClassVar)
 
     def database(self, store: "Store") -> "Database | None":

@@ -10,7 +10,7 @@ from .host import running
 from .messages import result_json, to_json
 from .methods import HEAD, LENGTH, Wait
 from .plugin import Plugin, Refused, TableRefused, refusing, text_of
-from .schema import schema_of
+from .schema import CONVERT, schema_of
 from .signatures import COMMAND, QUERY, TIMER, BadCall, Method, Methods, topic_of
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class Dispatcher(Plugin):
             return {each.name.encode(): each for each in methods.all if each.kind in kinds and not each.faults}
 
         self.cls, self.database = cls, database
-        self.schema = schema_of(methods)
+        self.schema = schema_of(methods, database.declaration() if database else None)
         self.commands, self.queries, self.timers = of_kind(COMMAND), of_kind(QUERY), of_kind(COMMAND, TIMER)
         self.on_query = self.answer
         running.targets = {each.function: each for each in methods.all if each.kind != QUERY}
@@ -63,6 +63,9 @@ class Dispatcher(Plugin):
             name, _, data = frame[start:end].partition(b" ")
             running.position = count
             count += 1
+            if database and name == CONVERT and running.due:
+                parts += conversion_outcome(database, data)
+                continue
             try:
                 method = methods.get(name)
                 if method is None:
@@ -107,6 +110,15 @@ class Dispatcher(Plugin):
             raise Refused(BAD_QUERY + text_of(wrong).decode()) from None
         except Wait as wait:
             raise Refused(QUERY_WAITS + topic_of(wait.topic).decode()) from None
+
+
+def conversion_outcome(database: "Database", request: bytes) -> list[bytes]:
+    try:
+        answer = database.convert(request)
+    except Refused as refusal:
+        reason = text_of(refusal)
+        return [HEAD(REFUSED, len(reason)), reason]
+    return [HEAD(OK, len(answer)), answer, LENGTH(0)]
 
 
 def answer_of(method: Method, state: Any, data: bytes) -> bytes:

@@ -110,6 +110,13 @@ class Fields(Nominal, Compound):
             reason = f"{', '.join(reasons)}; {remedy} {self.name}, {MIGRATE}"
             raise Unknown(reason, unknown[0]) if unknown else Unfit(reason)
 
+    def known_members(self, json: dict[str, Any], source: Reader) -> dict[str, Any]:
+        if source.drops_unknown:
+            json = {name: item for name, item in json.items() if name in self.fields}
+        unknown = [name for name in json if name not in self.fields]
+        self.refuse(unknown, [name for name in self.required if name not in json])
+        return json
+
     def take(self, json: Any) -> Any:
         if type(json) is not dict:
             raise Mismatch(json, self)
@@ -195,13 +202,13 @@ class Record(Fields):
         others = {name: item for name, item in json.items() if name not in self.names}
         has_room = self.cls.__dictoffset__
         unknown = [name for name in others if not (is_attribute(others[name], source) and (has_room or name in self.slots))]
+        if unknown and source.drops_unknown:
+            return self.fill(value, {name: item for name, item in json.items() if name not in unknown}, source)
         self.refuse(unknown, [name for name in self.names if name not in json and name not in self.firsts])
         for name in json if json.keys() >= self.names else self.names:
             if name in others:
                 continue
             if name not in json:
-                if source.on_default:
-                    source.on_default(self, name)
                 self.put(value, name, self.firsts[name](value))
             elif not source.marked or json[name] != UNSET:
                 self.put(value, name, self.read_field(name, json[name], source))
@@ -269,7 +276,7 @@ class Keyed(Fields):
     def read(self, json: Any, source: Reader) -> Any:
         if type(json) is not dict or source.marked and tag_of(json):
             return self.read_other(json, source)
-        self.refuse([name for name in json if name not in self.fields], [name for name in self.required if name not in json])
+        json = self.known_members(json, source)
         return source.build(self, {}, json)
 
     def fill(self, value: Any, json: Any, source: Reader) -> None:
@@ -297,7 +304,7 @@ class Named(Fields):
         if type(json) is not dict or source.marked and tag_of(json):
             return self.read_other(json, source)
         source.opening = None
-        self.refuse([name for name in json if name not in self.fields], [name for name in self.required if name not in json])
+        json = self.known_members(json, source)
         defaults = self.cls._field_defaults
         items = [self.read_field(name, json[name], source) if name in json else defaults[name] for name in self.fields]
         return tuple.__new__(self.cls, items)

@@ -36,13 +36,19 @@ MAX_BYTES = 256 << 10
 MAX_DEPTH = 48
 # The parts that one type may have, in a schema that would be too large with all of them.
 PARTS = 16384, 4096, 1024, 256, 64, 16, 1
+# The command with which the host has a row converted.
+CONVERT = b"coracle_convert"
 
 
-def schema_of(methods: Methods) -> bytes:
+def schema_of(methods: Methods, tables: Json | None = None) -> bytes:
     """The schema has no references, so it repeats each type. Where that is too much, the largest types lose their details."""
     for parts in PARTS:
+        json = described(methods, parts)
+        if tables:
+            json["methods"].append({"name": CONVERT.decode(), "kind": "table_conversion"})
+            json["tables"] = tables
         # Half a surrogate pair is JSON that most parsers refuse.
-        schema = SURROGATE.sub("\ufffd", dumps(described(methods, parts))).encode()
+        schema = SURROGATE.sub("\ufffd", dumps(json)).encode()
         if len(schema) <= MAX_BYTES:
             break
     return schema

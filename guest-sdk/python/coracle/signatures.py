@@ -29,8 +29,6 @@ NAME = re.compile("[A-Za-z_][A-Za-z0-9_]{0,63}")
 WRONG_NAME = "it needs a name of at most 64 letters, digits and underscores, all ASCII"
 # What the host calls by itself, and with which arguments.
 HOOKS = {"on_start": (), "on_members": ("index", "voters", "learners", "witnesses")}
-# The method with which a machine fills its new indexes.
-FILL = "coracle_fill_indexes"
 # For each function that names a timer, the place of the method among its arguments.
 NAMING = {"after": 1, "at": 1, "cancel": 0}
 # Values that have only one spelling in JSON.

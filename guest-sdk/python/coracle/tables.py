@@ -131,6 +131,7 @@ def table(
     duplicate row also raises `Refused` immediately, which the command can catch.
 
     `migrate` gets a row of an earlier `version` as dictionaries and lists, and that version. It changes the row or returns another.
+    The upgrade stores the result, so a later build can omit `migrate`.
     """
     return cast("Table[K, V]", Declaration(indexes, unique, version, migrate, defer_unique=defer_unique))
 

@@ -122,6 +122,8 @@ class Union(Form):
             if name == ANY or name.startswith(OPTION):
                 return (source.any if name == ANY else self.by_name.get(name, self)).read(inner, source)
         candidates = self.candidates(json, source.marked)
+        if source.drops_unknown and len(candidates) > 1:
+            candidates = [self.closest(candidates, json, source)]
         if len(candidates) == 1:
             return candidates[0].read(json, source)
         reasons = []
@@ -138,6 +140,23 @@ class Union(Form):
                 continue
             return value if trial is source else candidate.read(json, source)
         raise FitsNone(json, self, reasons)
+
+    def closest(self, candidates: list[Form], json: Any, source: Reader) -> Form:
+        """The option that loses the fewest fields. Once unknown fields are ignored, wrong options can fit too."""
+        losses: dict[Form, int] = {}
+        for option in candidates:
+            if fits(option, json, source.any, source.marked):
+                return option
+            if fits(option, json, source.any, source.marked, drops_unknown=True):
+                fields = option.fields if isinstance(option, Fields) else {}
+                losses[option] = len(json.keys() - fields.keys()) if type(json) is dict else 0
+        best = [option for option, lost in losses.items() if lost == min(losses.values())]
+        if not best:
+            raise Mismatch(json, self)
+        if len(best) > 1:
+            names = " and ".join(option.name for option in best)
+            raise Ambiguous(f"{short(json)} is ambiguous without its added fields: it fits {names}")
+        return best[0]
 
     def take(self, json: Any) -> Any:
         # `T | None` takes all that `T` takes, including the forms that only other languages write.

@@ -182,14 +182,14 @@ class Reader:
     """Makes a state of JSON."""
 
     def __init__(
-        self, anything: "Anything", marked: bool, shared: list[Any] | Long | None = None, on_default: Callable[[Form, str], None] | None = None
+        self, anything: "Anything", marked: bool, shared: list[Any] | Long | None = None, drops_unknown: bool = False
     ) -> None:
         self.any = anything
         self.marked = marked
         # None in a plain state, and in a trial.
         self.shared = shared
-        # The hook that runs before a record takes the default of a field, and may refuse that.
-        self.on_default = on_default
+        # Whether a record ignores the fields that its class lacks, as the rollback of a table requires.
+        self.drops_unknown = drops_unknown
         # Whether a list may lose its duplicates to a set, and the like: an author's own `restore` has asked for that.
         self.converts = False
         # Whether JSON without a type is its own value: it has no tags, no Decimals, and nobody else has it.
@@ -273,10 +273,10 @@ class Reader:
         return self.any.read(parse(text[3:]), self) if self.marked and text[:3] == ESCAPE else text
 
 
-def fits(form: Form, json: Any, anything: "Anything", marked: bool) -> bool:
+def fits(form: Form, json: Any, anything: "Anything", marked: bool, drops_unknown: bool = False) -> bool:
     """Whether a form would read this, as far as that shows without the shared objects."""
     try:
-        form.read(json, Reader(anything, marked))
+        form.read(json, Reader(anything, marked, None, drops_unknown))
     except ValueError:
         return False
     except Undecided:

@@ -1,29 +1,34 @@
 """All tables of a running machine, from the beginning of each call to its end."""
 
 from collections.abc import Callable, Sequence
+from json import loads
 from reprlib import repr as short
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
-from .. import host
+from ..base import StateError, Unfit
 from ..host import running
-from ..methods import Wait, setting, timer
+from ..methods import Wait
 from ..plugin import Refused
-from ..signatures import FILL
+from ..schema import Json
 from ..splitting import whole
 from ..state import Saved, reader_of, unlimited
 from ..tables import Table, databases
-from .filling import fill_slice
+from .conversion import answer_request
+from .declaration import declaration_of
 from .held import Kept, Parts
-from .indexes import FAILED, FILLING, Index
 from .rows import Rows
 from .shapes import Shape
-from .store import Store
-from .takeover import refuse, take_over
+from .store import NUMBER, Store
 
 T = TypeVar("T")
 
 # A map moves into its table in batches of so many rows, so that their JSON is never in memory all at once.
 MOVE_ROWS = 256
+CATALOG = b".catalog"
+
+
+def refuse(table: str, reason: str) -> NoReturn:
+    raise StateError(f"the table {table}", Unfit(reason))
 
 
 class Database:
@@ -38,13 +43,23 @@ class Database:
         self.has_written = False
         self.parts, self.kept = Parts(), Kept()
 
+    def declaration(self) -> Json:
+        return declaration_of(self.cls, [rows.shape for rows in self.rows.values()], self.dropped)
+
+    def convert(self, request: bytes) -> bytes:
+        return answer_request(self, request)
+
     def open(self, make: Callable[[], object]) -> Any:
         """Makes or restores the state."""
 
         def begin() -> None:
             self.state = make()
 
-        take_over(self.store, self.rows, self.dropped)
+        for name, rows in self.rows.items():
+            record = loads(self.store.get(CATALOG, rows.shape.table)[NUMBER.size :] or b"{}")
+            if "current" not in record:
+                raise Refused(f"the catalog has no current layout for the table {name}: use Coracle 0.4.0 or later")
+            rows.use_catalog(record)
         self.run(begin, may_write=True)
         databases[id(self.state)] = self
         return self.state
@@ -103,25 +118,3 @@ class Database:
                 except TypeError as wrong:
                     refuse(name, f"{wrong}; mend the state's map in `@machine(migrate=...)`")
         return saved._replace(json=fields)
-
-    def indexes_in(self, *states: str) -> list[tuple[Rows, Index]]:
-        indexes = [(rows, index) for rows in self.rows.values() for index in rows.shape.indexes.values()]
-        return [(rows, index) for rows, index in indexes if rows.record["indexes"][index.name]["state"] in states]
-
-    def filling(self) -> list[tuple[Rows, Index]]:
-        return self.indexes_in(FILLING)
-
-
-@timer
-def fill_indexes(self: object) -> None:
-    """Fills a slice of a new index."""
-    assert running.database and running.effects is not None, "a timer calls it"
-    if filling := running.database.filling():
-        fill_slice(*filling[0])
-    elif failed := running.database.indexes_in(FAILED):
-        # Operators see a dormant timer. The bug has a run of its own, or it would undo the record of the failure.
-        rows, index = failed[0]
-        reason = rows.record["indexes"][index.name].get("reason")
-        raise RuntimeError(f"the index {index.title} has failed: {reason}. Mend the rows, and upgrade again")
-    if running.database.indexes_in(FILLING, FAILED):
-        running.effects.append(setting(host.environment.time(), FILL.encode()))

@@ -34,7 +34,13 @@ LEAVES = SCALARS | {bytes, type, Decimal, UUID, date, datetime, timedelta}
 NO_DATA = type, ModuleType, FunctionType, Enum
 # Each command pays for the watch, so it has a limit. An item weighs 1, and a part this much more than its items.
 PART_WEIGHT = 16
-MAX_WEIGHT = 2048
+MAX_WEIGHT = 1 << 17
+# Parts that the machine has released are forgotten whenever the weight has doubled, but not below this weight.
+MIN_THINNED_WEIGHT = 2048
+KEEPS_PART = (
+    "the machine keeps a part of %s after its command. Changing that part never changes the table, "
+    "and is not detected after an upgrade or a restore: keep the key or a `deepcopy`"
+)
 TOO_MANY = "the state keeps more parts of rows than can be watched, and a change to one does not reach its table: keep keys or copies"
 # The count that `map(getrefcount, ...)` gives for an object that only the mapped list holds. Python may not count a variable.
 LISTED = max(map(getrefcount, [object()]))
@@ -204,7 +210,8 @@ class Kept:
     """The parts that earlier commands have kept, oldest first."""
 
     def __init__(self) -> None:
-        self.has_warned = False
+        self.has_warned = self.has_kept = False
+        self.thin_above = MIN_THINNED_WEIGHT
         self.forget()
 
     def forget(self) -> None:
@@ -239,8 +246,12 @@ class Kept:
             instance_dicts.add(id(getattr(part, "__dict__", None)))
             if id(part) not in self.titles and id(part) not in instance_dicts and (copy := copier(part)):
                 self.add(part, title, copy)
-        if self.weight > MAX_WEIGHT:
+        if self.parts and not self.has_kept:
+            self.has_kept = True
+            logging.getLogger(__package__).warning(KEEPS_PART, self.titles[id(self.parts[0])])
+        if self.weight > self.thin_above:
             self.thin()
+            self.thin_above = max(2 * self.weight, MIN_THINNED_WEIGHT)
 
     def add(self, part: object, title: str, copy: Callable[[Any], Any]) -> None:
         self.parts.append(part)

@@ -20,7 +20,6 @@ from .key_types import KeyType, instant_text, time_of_day_text
 from .row_types import type_of
 from .store import Span, Store, scanned
 
-FILLING, READY, FAILED = "filling", "ready", "failed"
 # A row's values in all the fields that any index of its table is on.
 Indexed = tuple[Any, ...]
 TIME_TEXTS: dict[Any, Callable[[Any], str]] = {datetime: instant_text, time: time_of_day_text}
@@ -67,7 +66,7 @@ class Index:
         return keys.storable(self.title, self.parts(indexed), key)
 
     def entry_if_any(self, indexed: Indexed | None, key: bytes) -> bytes | None:
-        """A row from before the index may not fit into it, and must still be open to change."""
+        """None if the values do not fit into the index, which a command may still correct before it ends."""
         try:
             return None if indexed is None else self.entry(indexed, key)
         except (TableRefused, TypeError):
@@ -75,7 +74,10 @@ class Index:
 
     def claim(self, indexed: Indexed) -> Span | None:
         """The entries among which this row must be alone."""
-        if not self.is_unique or None in (parts := self.parts(indexed)):
+        return self.claim_of_parts(self.parts(indexed)) if self.is_unique else None
+
+    def claim_of_parts(self, parts: list[Any]) -> Span | None:
+        if not self.is_unique or None in parts:
             return None
         prefix = keys.encode(parts)
         return Span(prefix, prefix + keys.ABOVE)

@@ -1,6 +1,7 @@
 """The types that a key can have, and their conversion to the strings, integers, booleans and bytes that are stored."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from enum import Enum
@@ -130,6 +131,13 @@ class KeyType:
                 "give the keys their former type"
             )
         return values if self.is_tuple else values[0]
+
+    def validate(self, data: bytes) -> None:
+        """Raises `ValueError` unless a lookup can find this stored key."""
+        with suppress(IndexError, TypeError):
+            if self.encode(self.decode(data)) == data:
+                return
+        raise ValueError(f"{self.table} has the key 0x{data.hex()}, which does not fit {self.name}")
 
     def shown(self, data: bytes) -> str:
         stored, _ = keys.decode(data, len(self.parts))

@@ -4,13 +4,12 @@ from collections.abc import Iterator
 from reprlib import repr as short
 from typing import TYPE_CHECKING, Any
 
-from ..base import Form
 from ..plugin import TableRefused
 from ..schema import Json
 from . import keys, values
 from .held import Held, Watch
-from .indexes import FAILED, FILLING, Index, Indexed
-from .shapes import Shape
+from .indexes import Index, Indexed
+from .shapes import Shape, Unreadable
 from .store import FIRST_PAGE, MAX_VALUE_BYTES, Span, scanned
 
 if TYPE_CHECKING:
@@ -19,19 +18,17 @@ if TYPE_CHECKING:
 DEFERRED = "checked when the command ends, unless the table has `defer_unique=False`"
 
 
-class Unreadable(ValueError):
-    """A row does not fit its type, or its migration has failed."""
-
-
 class Rows:
     def __init__(self, database: "Database", shape: Shape) -> None:
         self.database, self.store, self.shape = database, database.store, shape
-        # The table's row in the catalog, and the number of the layout that this build writes.
-        self.record: Json = {}
+        # The layout that this build writes, and the author's version for each layout in the catalog.
         self.layout = 0
-        # The indexed fields whose default no row may take.
-        self.varying: list[str] = []
+        self.versions: dict[int, int] = {}
         self.forget()
+
+    def use_catalog(self, record: Json) -> None:
+        self.layout = record["current"]
+        self.versions = {int(number): layout["version"] for number, layout in record["layouts"].items()}
 
     def forget(self) -> None:
         # None is a deleted row, which the page of a running scan may still have.
@@ -46,21 +43,13 @@ class Rows:
         return f"{self.shape.name}[{self.shape.keys.shown(key)}]"
 
     def decoded(self, key: bytes, layout: int, value: bytes) -> Any:
-        shape, migrate, on_default = self.shape, self.shape.migrate, self.check_default if self.varying else None
+        version = self.versions[layout]
+        # Other layouts exist only during a conversion. Within a version, only a rollback meets unknown fields there.
+        drops_unknown = layout != self.layout and version == self.shape.version
         try:
-            if migrate and (version := self.record["layouts"][str(layout)]["version"]) < shape.version:
-                return values.decode(shape.form, value, on_default, lambda row: migrate(row, version))
-            return values.decode(shape.form, value, on_default)
-        except MemoryError:
-            raise
-        except Exception as wrong:
-            # A migration's KeyError must not pass for a missing row.
-            reason = str(wrong).replace("@machine(migrate", "table(version=..., migrate")
-            raise Unreadable(f"{self.title(key)} cannot be read ({type(wrong).__name__}: {reason})") from wrong
-
-    def check_default(self, form: Form, field: str) -> None:
-        if form is self.shape.form and field in self.varying:
-            raise TypeError(values.why_unfit(field))
+            return self.shape.decode(value, version, drops_unknown)
+        except Unreadable as wrong:
+            raise Unreadable(f"{self.title(key)} cannot be read ({wrong})") from wrong.__cause__
 
     def hold(self, key: bytes, layout: int, value: bytes) -> Held:
         row = self.decoded(key, layout, value)
@@ -86,9 +75,13 @@ class Rows:
     def outgoing(self, key: bytes) -> Held | None:
         """The row that is about to be replaced or deleted. It is read only to find its entries."""
         self.database.must_write(self.shape.name)
-        if key in self.held or self.live_indexes():
+        if key not in self.held and not self.shape.indexes:
+            return Held(None) if self.has(key) else None
+        try:
             return self.get(key)
-        return Held(None) if self.has(key) else None
+        except Unreadable:
+            value = self.store.get(self.shape.table, key)[4:]
+            return Held(None, None, values.decode_fields(self.shape.form, value, self.shape.indexed_fields))
 
     def put(self, key: bytes, row: Any) -> None:
         if not isinstance(row, self.shape.classes):
@@ -105,7 +98,7 @@ class Rows:
 
     def check_unique(self, key: bytes, row: Any) -> None:
         """Refuses a row that is about to be stored if a row with another key has one of its unique values."""
-        for index in self.live_indexes():
+        for index in self.shape.indexes.values():
             claim = index.claim(self.shape.indexed(row))
             if claim and any(other != key for other, _ in self.by_index(index, claim, 2)):
                 raise index.duplicate(claim)
@@ -150,12 +143,12 @@ class Rows:
         held.value, held.indexed = value, indexed
         self.unwritten.pop(key, None)
 
-    def live_indexes(self) -> list[Index]:
-        return [index for index in self.shape.indexes.values() if self.record["indexes"][index.name]["state"] != FAILED]
-
     def reindex(self, key: bytes, old: Indexed | None, new: Indexed | None) -> None:
         """Moves the entries of a row that is about to be written. It refuses before it writes, since the machine may catch that and go on."""
-        moves = [(index, index.entry_if_any(old, key), index.entry(new, key) if new else None) for index in self.live_indexes()]
+        moves = [
+            (index, index.entry_if_any(old, key), index.entry(new, key) if new else None)
+            for index in self.shape.indexes.values()
+        ]
         self.database.has_written = True
         for index, before, after in moves:
             if before and before != after:
@@ -192,11 +185,6 @@ class Rows:
     def scan(self, index: Index | None, span: Span, limit: int | None) -> Iterator[tuple[Any, Any]]:
         if limit is not None and limit < 0:
             raise TableRefused(f"{self.shape.name}: the limit is {limit}: want 0 or more")
-        status = self.record["indexes"][index.name] if index else {}
-        if index and status["state"] == FILLING:
-            raise TableRefused(f"the index {index.title} is still filling: try again later")
-        if index and status["state"] == FAILED:
-            raise TableRefused(f"the index {index.title} has failed: {status.get('reason')}. Mend the rows, and upgrade again")
         most = min(limit or FIRST_PAGE, FIRST_PAGE)
         return self.limited(self.by_index(index, span, most) if index else self.by_key(span, most), limit, self.database.call)
 

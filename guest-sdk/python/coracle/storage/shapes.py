@@ -8,8 +8,7 @@ from typing import Any, NoReturn, get_args, get_origin
 from .. import layouts
 from ..catalog import UNRESOLVED, catalog
 from ..faults import Fault, Faults
-from ..messages import bare, dumps
-from ..records import Fields, Keyed, Named
+from ..records import Fields, Keyed
 from ..schema import Json
 from ..sequences import Row
 from ..tables import Declaration, Table
@@ -20,6 +19,10 @@ from .row_types import type_of
 from .store import MAX_NAME_BYTES, MAX_TABLES, Span
 
 MAX_VERSION = 2**32 - 1
+
+
+class Unreadable(ValueError):
+    """A row does not fit its type, or its migration has failed."""
 
 
 class Shape:
@@ -45,7 +48,7 @@ class Shape:
         self.keys, self.words = KeyType(self.name, parts, isinstance(key, Row)), [part.encoding for part in parts]
         if type(self.version) is not int or not 0 < self.version <= MAX_VERSION:
             self.fault(f"its version is {self.version!r}: want an integer from 1 to {MAX_VERSION}")
-        self.type = type_of(self.form)
+        self.key_form = key
         self.classes = tuple(cls for form in getattr(self.form, "options", [self.form]) for cls in form.classes or [object])
         self.add_indexes(declared)
         for name in self.table, *(index.table for index in self.indexes.values()):
@@ -76,20 +79,18 @@ class Shape:
             # With a single name it would give no tuple.
             self.indexed = attrgetter(*names, *names[: len(names) == 1])
 
-    def default(self, field: str) -> str:
-        """The catalog's text for the default of a field."""
-        assert isinstance(self.form, Fields), "only those have indexes"
-        if isinstance(self.form, Named):
-            return dumps(bare(self.form.cls._field_defaults.get(field)))
-        make = self.form.firsts.get(field)
+    def decode(self, value: bytes, version: int, drops_unknown: bool) -> Any:
+        """Reads a row, and migrates it if it has an earlier version."""
         try:
-            return dumps(bare(make(None) if make else None))
-        except (AttributeError, TypeError):
-            return "made of the row"
-
-    def default_varies(self, field: str) -> bool:
-        make = self.form.firsts.get(field) if isinstance(self.form, Fields) else None
-        return make is not None and values.varies(make)
+            if version < self.version and (migrate := self.migrate):
+                return values.decode(self.form, value, drops_unknown, lambda row: migrate(row, version))
+            return values.decode(self.form, value, drops_unknown)
+        except MemoryError:
+            raise
+        except Exception as wrong:
+            # A migration's KeyError must not pass for a missing row.
+            reason = str(wrong).replace("@machine(migrate", "table(version=..., migrate")
+            raise Unreadable(f"{type(wrong).__name__}: {reason}") from wrong
 
     def index(self, name: str | tuple[str, ...]) -> Index:
         if found := self.indexes.get(fields_of(name)):

@@ -50,14 +50,3 @@ def scanned(store: Store, table: bytes, span: Span, most: int = FIRST_PAGE) -> I
         if count < most and len(page) < MAX_ANSWER_BYTES:
             return
         span, most = span.behind(key), min(2 * most, MAX_PAGE)
-
-
-def layouts_in_use(store: Store) -> dict[str, list[str]]:
-    """The tables that have rows, each with the numbers of their layouts as the catalog spells them."""
-    data, at, found = store.tables(), 0, {}
-    while at < len(data):
-        end = at + 4 + NUMBER.unpack_from(data, at)[0]
-        name = data[at + 4 : end].decode()
-        at = end + 4 + COUNT.size * NUMBER.unpack_from(data, end)[0]
-        found[name] = [str(layout) for layout, _ in COUNT.iter_unpack(data[end + 4 : at])]
-    return found

@@ -1,14 +1,12 @@
 """Writes and reads rows, which have the form of a whole state. Their tags count also without the mark, which another SDK may leave out."""
 
-import sys
 from collections.abc import Callable
-from types import FrameType
 from typing import Any
 
-from .. import host
-from ..base import Form
+from ..base import TAG, Form, named, tag_of
 from ..catalog import catalog
 from ..migration import Opened, Opener, Uncut
+from ..records import Fields
 from ..sequences import ranks
 from ..state import Saved, dump, parse_state, unlimited, usual_parser
 from ..text import marked_text
@@ -20,11 +18,6 @@ MARKED = '{"~#state":1}\n'
 MISTYPED = b'{"~#as":["any",'
 # To make a writer costs more than to write a row, so the last one is used again.
 spare: list[Writer] = []
-# The functions in C that give the time or random bytes, and the modules in Python that stand before such functions.
-CLOCKS = "time", "monotonic", "perf_counter", "process_time"
-FUNCTIONS = frozenset([*CLOCKS, *(f"{name}_ns" for name in CLOCKS), "gmtime", "localtime", "strftime", "asctime", "ctime"])
-METHODS = frozenset(["now", "utcnow", "today", "urandom", "random", "getrandbits"])
-MODULES = frozenset(["random", "coracle.testing.clock"])
 
 
 def encode(form: Form, row: Any) -> bytes:
@@ -60,7 +53,7 @@ def stored_form(json: Any) -> bytes:
 
 def type_checked(form: Form, row: Any, value: bytes, stored: bytes | None, title: str) -> bytes:
     """The value to store for a row with a mistyped field. Raises `TypeError` if the field cannot be converted."""
-    old = decode(form, stored, None) if stored and MISTYPED in stored else None
+    old = decode(form, stored) if stored and MISTYPED in stored else None
     with unlimited(form.name):
         try:
             if old is not None:
@@ -72,11 +65,11 @@ def type_checked(form: Form, row: Any, value: bytes, stored: bytes | None, title
         return value if out.twice or out.shared or out.unescaped else stored_form(json)
 
 
-def decode(form: Form, value: bytes, on_default: Callable[[Form, str], None] | None, migrate: Callable[[Any], Any] | None = None) -> Any:
+def decode(form: Form, value: bytes, drops_unknown: bool = False, migrate: Callable[[Any], Any] | None = None) -> Any:
     text = value.decode().removeprefix(MARKED)
     if migrate is None and "\n" not in text and '"~#ref"' not in text:
         try:
-            return form.read(usual_parser().raw_decode(text)[0], Reader(catalog.any, True, None, on_default))
+            return form.read(usual_parser().raw_decode(text)[0], Reader(catalog.any, True, None, drops_unknown))
         except (RecursionError, ValueError):
             pass  # The second way lifts Python's limits, and gives a real error its path.
     saved, known = parse_state(text), len(ranks)
@@ -84,11 +77,21 @@ def decode(form: Form, value: bytes, on_default: Callable[[Form, str], None] | N
     if migrate:
         saved = migrated(saved, migrate)
     with unlimited(form.name):
-        row = Reader(catalog.any, True, saved.shared, on_default).walk(form, saved.json)
+        row = Reader(catalog.any, True, saved.shared, drops_unknown).walk(form, saved.json)
     # The orders of a row's sets would pile up.
     while len(ranks) > known:
         ranks.popitem()
     return row
+
+
+def decode_fields(form: Form, value: bytes, names: list[str]) -> tuple[Any, ...]:
+    """Reads only these fields of a row whose class or other fields cannot be read."""
+    assert isinstance(form, Fields), "only a record has indexed fields"
+    saved = parse_state(value.decode())
+    json, source = saved.json, Reader(catalog.any, True, saved.shared)
+    while (word := tag_of(json)) in ("as", "class"):
+        _, json = named(json[f"{TAG}{word}"])
+    return tuple(form.read_field(name, json[name], source) if name in json else None for name in names)
 
 
 def migrated(saved: Saved, migrate: Callable[[Any], Any]) -> Saved:
@@ -106,38 +109,3 @@ def migrated(saved: Saved, migrate: Callable[[Any], Any]) -> Saved:
             out = Uncut(False, out)
             json = out.walk(form, row)
     return Saved(json, out.shared)
-
-
-class Varies(BaseException):
-    """Stops a default before it reads the time or draws a number. It passes an author's `except Exception`."""
-
-
-def stop_at_what_varies(frame: FrameType, event: str, function: Any) -> None:
-    if event == "call" and (frame.f_globals.get("__name__") in MODULES or frame.f_code is host.index.__code__):
-        raise Varies
-    if event == "c_call" and function.__name__ in (FUNCTIONS if function.__module__ == "time" else METHODS):
-        raise Varies
-
-
-def varies(make: Callable[[Any], Any]) -> bool:
-    """True if a default may differ at the next read of a row that lacks its field.
-
-    The time stands still within a call, so two equal results prove nothing, and the default's calls are traced too.
-    """
-    usual = sys.getprofile()
-    sys.setprofile(stop_at_what_varies)
-    try:
-        return bool(make(None) != make(None))
-    except Varies:
-        return True
-    except Exception:  # noqa: BLE001
-        return False  # The default is made of the row, or is not meant to be taken.
-    finally:
-        sys.setprofile(usual if callable(usual) else None)
-
-
-def why_unfit(field: str) -> str:
-    return (
-        f"the default of {field} depends on the time or on chance, so an index cannot have the rows that lack this field: "
-        "give it a constant default such as None, and set the field in a command"
-    )

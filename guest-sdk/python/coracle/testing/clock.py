@@ -18,6 +18,7 @@ from types import BuiltinFunctionType, MethodType
 from typing import Any
 
 from .. import names
+from ..catalog import catalog
 from ..options import HostRandom, only_plain_locales, only_utc
 from .timers import SECOND
 
@@ -78,6 +79,7 @@ class Clock:
             return type(value) in (BuiltinFunctionType, MethodType) and value in stand_ins
 
         makers = [vars(cls).get("__init__") for classes in names.classes.values() for cls in classes]
+        makers += [first for form in catalog.forms.values() for first in getattr(form, "firsts", {}).values()]
         tables = [vars(module) for module in names.own_modules()] + [getattr(each, "__globals__", {}) for each in makers]
         for table in {id(table): table for table in tables}.values():
             for name in [name for name, value in table.items() if is_clock(value)]:

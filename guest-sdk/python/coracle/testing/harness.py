@@ -21,7 +21,7 @@ from ..messages import result_json, to_json
 from ..methods import CANCEL, EMIT, LAST, Wait, nanoseconds
 from ..plugin import Refused, TableRefused, handler
 from ..sends import SEND
-from ..signatures import COMMAND, FILL, QUERY, TIMER, BadCall, Method, topic_of
+from ..signatures import COMMAND, QUERY, TIMER, BadCall, Method, topic_of
 from ..state import load, parse_state
 from ..text import FLOATS, parse
 from ..times import EPOCH
@@ -29,6 +29,7 @@ from ..typecheck import check_output
 from .clock import Clock
 from .outbox import Outbox, is_answer
 from .store import MemoryStore
+from .tables import prepare_tables
 from .timers import SECOND, Pending, Timer, Timers, method_of
 from .undo import checkpoint
 from .versions import successors
@@ -45,6 +46,8 @@ START_CALLS = {
     "on_start": b"on_start",
     "on_members": b'on_members {"index":0,"learners":[],"voters":[1],"witnesses":[]}',
 }
+# Tests for release 0.3.0 fire this timer to build new indexes, which `upgraded` now does.
+FILL = "coracle_fill_indexes"
 
 # The SDK and the clock serve one call at a time.
 turn = RLock()
@@ -100,6 +103,7 @@ class Harness(Generic[M]):
 
     def _made(self, make: Callable[[], Any]) -> Any:
         if self._database:
+            prepare_tables(self._database, self._store)
             return self._database.open(make)
         for name, contents in self._store.contents.items():
             if contents.rows and not name.startswith(b"."):
@@ -115,9 +119,6 @@ class Harness(Generic[M]):
                 self._timers.set(command, self._time, self._time, None)
             else:
                 self._timers.cancel_method(name)
-        self._timers.cancel_method(FILL)
-        if self._database and self._database.filling():
-            self._timers.set(FILL.encode(), self._time, self._time, None)
         self._fire_through(lambda command: command in START_CALLS.values())
 
     def _check_upgrade(self) -> None:
@@ -132,12 +133,14 @@ class Harness(Generic[M]):
         if messages:
             raise Refused(f"{machine} has no methods, but the link {messages[0].link} has messages: deliver them first")
         for name in map(method_of, self._timers.by_command):
-            if name not in (*START_CALLS, FILL):
+            if name not in START_CALLS:
                 raise Refused(f"{machine} has no methods, but the timer {name} is set: cancel the timer first")
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         if "state" not in vars(self):
             raise AttributeError(name)
+        if name == FILL:
+            return partial(self.fire, name)
         methods = self._definition.methods
         kinds = {each.name: each.kind for each in methods.declared} if methods else {"apply": COMMAND, "query": QUERY}
         if name not in kinds:
@@ -153,6 +156,8 @@ class Harness(Generic[M]):
 
     def fire(self, method: str, /, *args: Any, **kwargs: Any) -> None:
         """Calls a method as a timer would that is due now. The timers that are set stay."""
+        if method == FILL and self._database:
+            return
         found = self._find(method, "method for timers", COMMAND, TIMER)
         self._run(found, arguments_of(found, args, kwargs), Pending.at_once(self._time))
 
@@ -324,8 +329,8 @@ def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
     """A harness in which this machine has taken over a snapshot, the tables, timers and messages. The old one stays as it is.
 
     The machine may be the same, to test a restore. Dormant timers and answers fire again: before `on_start` and
-    `on_members` if the machine has either, and otherwise in `advance`. The next `advance` raises a bug in any of these,
-    and fills new indexes. Raises `Refused` if the upgrade is refused.
+    `on_members` if the machine has either, and otherwise in `advance`. The next `advance` raises a bug in any of these.
+    All rows are converted, and new indexes are complete. Raises `Refused` if the upgrade is refused.
     """
     new, file = copy(harness), BytesIO()
     new._load(machine, harness._store.copy())

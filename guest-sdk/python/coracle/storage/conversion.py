@@ -1,0 +1,51 @@
+"""Converts a stored row to this build's row type, when the host asks for that in an upgrade."""
+
+from struct import Struct
+from typing import TYPE_CHECKING
+
+from ..host import running
+from ..plugin import Refused
+from . import values
+from .shapes import Shape
+from .store import NUMBER
+
+if TYPE_CHECKING:
+    from .database import Database
+
+# The flags, and the version of the row.
+HEADER = Struct("<BI")
+DROP_UNKNOWN_FIELDS = 1
+
+
+def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown: bool = False) -> list[bytes]:
+    """Returns the new value, followed by an entry for each index. Raises `Refused` if the row does not fit."""
+    try:
+        shape.keys.validate(key)
+        row = shape.decode(value, version, drops_unknown)
+        indexed = shape.indexed(row)
+        return [values.encode(shape.form, row), *[index.entry(indexed, key) for index in shape.indexes.values()]]
+    except (AttributeError, TypeError, ValueError) as wrong:
+        raise Refused(str(wrong)) from wrong
+
+
+def answer_request(database: "Database", request: bytes) -> bytes:
+    """Answers the command `coracle_convert` of docs/contract-tables.md."""
+    fields, end = [], HEADER.size
+    for _ in range(3):
+        start = end + NUMBER.size
+        end = start + int.from_bytes(request[end:start], "little")
+        fields.append(request[start:end])
+    if end != len(request):
+        raise Refused(f"malformed conversion request: it has {len(request)} bytes, but its fields need {end}")
+    (flags, version), (table, key, value) = HEADER.unpack_from(request), fields
+    name = table.decode(errors="replace")
+    if name not in database.rows:
+        raise Refused(f"this plugin does not declare the table {name}")
+    shape, drops_unknown = database.rows[name].shape, bool(flags & DROP_UNKNOWN_FIELDS)
+    # The host discards this instance, so an event, timer or message of a migration would be lost.
+    effects, running.effects = running.effects, None
+    try:
+        parts = database.run(lambda: convert(shape, key, value, version, drops_unknown), may_write=False)
+    finally:
+        running.effects = effects
+    return b"".join([NUMBER.pack(len(part)) + part for part in (key, *parts)])

@@ -1,0 +1,63 @@
+"""Does the host's part when a machine with tables starts: checks and converts the rows, and writes the catalog."""
+
+import json
+from functools import partial
+
+from ..plugin import Refused
+from ..schema import Json
+from ..storage.conversion import convert
+from ..storage.database import CATALOG, Database, refuse
+from ..storage.keys import decode
+from ..storage.row_types import type_of
+from ..storage.rows import Rows
+from ..storage.store import MAX_VALUE_BYTES, Span, scanned
+from .compatibility import MIGRATE, check
+from .store import MemoryStore
+
+
+def prepare_tables(database: Database, store: MemoryStore) -> None:
+    """Raises `StateError` if a node would refuse the upgrade. The caller then discards the store."""
+    for table, contents in store.contents.items():
+        name = table.decode()
+        if contents.rows and "." not in name and name not in database.rows and name not in database.dropped:
+            remedy = f'declare it, or add `@machine(dropped_tables=["{name}"])`, which deletes its rows'
+            refuse(name, f"it has rows, and is not declared: {remedy}")
+    old = {table: json.loads(value) for table, _, value in scanned(store, CATALOG, Span())}
+    converted = MemoryStore()
+    for rows in database.rows.values():
+        table = rows.shape.table
+        record = plan(rows, old.get(table, {}), [*map(str, +store.of(table).versions)])
+        rows.use_catalog(record)
+        converted.put(CATALOG, table, 0, json.dumps(record).encode())
+    for rows in database.rows.values():
+        convert_table(rows, converted)
+    store.contents = converted.contents
+
+
+def plan(rows: Rows, old: Json, used: list[str]) -> Json:
+    """Returns the table's record in the catalog. `used` has the layouts of the stored rows."""
+    shape, layouts = rows.shape, old.get("layouts", {})
+    check(shape, old, used)
+    layout = {"version": shape.version, "type": type_of(shape.form)}
+    unused = max(map(int, layouts), default=0) + 1
+    current = next((int(number) for number in layouts if layouts[number] == layout), unused)
+    return {"key": shape.words, "current": current, "layouts": layouts | {str(current): layout}}
+
+
+def convert_table(rows: Rows, target: MemoryStore) -> None:
+    shape = rows.shape
+    for key, layout, stored in scanned(rows.store, shape.table, Span()):
+        call = partial(convert, shape, key, stored, rows.versions[layout])
+        try:
+            value, *entries = rows.database.run(call, may_write=False)
+        except Refused as wrong:
+            remedy = f"mend the type or the migration, or {MIGRATE}"
+            refuse(shape.name, f"{rows.title(key)} cannot be read ({wrong}): {remedy}")
+        if len(value) > MAX_VALUE_BYTES:
+            refuse(shape.name, f"{rows.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
+        target.put(shape.table, key, rows.layout, value)
+        for index, entry in zip(shape.indexes.values(), entries):
+            target.put(index.table, entry, 0, b"")
+            claim = index.claim_of_parts(decode(entry, len(index.fields))[0])
+            if claim and index.has_duplicate(target, claim):
+                refuse(shape.name, f"{rows.title(key)}: {index.duplicate(claim)}; change or delete either row first")

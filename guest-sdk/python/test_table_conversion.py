@@ -1,0 +1,150 @@
+"""What a plugin gives the host: the declaration of its tables, and converted rows."""
+
+import json
+import struct
+import unittest
+from dataclasses import make_dataclass
+from enum import Enum
+from typing import Any, NamedTuple, TypedDict
+from unittest.mock import patch
+from uuid import UUID
+
+import test_methods
+from coracle import Table, emit, host, register, table
+from coracle.catalog import catalog
+from coracle.definition import definitions
+from coracle.storage import keys
+from coracle.testing import Harness
+from test_table_upgrades import build, in_months, record
+from test_tables import machine_of, steps
+
+KEY = keys.encode([7])
+ROLLBACK = 1
+
+
+def sized(*parts):
+    return b"".join(struct.pack("<I", len(part)) + part for part in parts)
+
+
+def request(value, flags=0, version=1, key=KEY, name=b"users"):
+    return b"coracle_convert " + struct.pack("<BI", flags, version) + sized(name, key, value)
+
+
+class PluginTest(unittest.TestCase):
+    def start(self, machine):
+        # The search for timers would parse all tests again for each plugin.
+        self.enterContext(patch("coracle.signatures.timer_targets", list))
+        self.enterContext(patch.object(host, "store", Harness(machine)._store))
+        return test_methods.Host(self, definitions[machine].plugin)
+
+
+class Declaration(PluginTest):
+    def row_type(self, *types):
+        return definitions[build(*types)].database(None).declaration()["declared"][0]["type"]
+
+    def test_the_schema_has_the_tables_and_the_marker(self):
+        users = Table[tuple[str, int], record(("n", int))], table(unique=["n"], version=2, migrate=in_months)
+        schema = self.start(machine_of({"dropped_tables": ["carts"]}, users=users)).schema
+        declared = {
+            "name": "users",
+            "key": ["string", "integer"],
+            "version": 2,
+            "migrates": True,
+            "type": {"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"]},
+            "indexes": [{"name": "n", "unique": True, "encoding": "python"}],
+        }
+        self.assertEqual(schema["tables"], {"sdk": "python", "dropped": ["carts"], "declared": [declared]})
+        self.assertEqual(schema["methods"][2:], [{"name": "coracle_convert", "kind": "table_conversion"}])
+
+    def test_a_change_that_json_schema_hides_changes_the_type(self):
+        for before, after in [
+            ([dict[str, int]], [dict[int, int]]),
+            ([tuple[list[int], set[int]]], [tuple[set[int], list[int]]]),
+            ([int, str], [int, UUID]),
+            ([int, Enum("Key", "a b")], [int, Enum("Key", "a")]),
+        ]:
+            self.assertNotEqual(self.row_type(*before), self.row_type(*after))
+        self.assertEqual(self.row_type(set[int], UUID), self.row_type(set[int], UUID))
+
+    def test_the_type_covers_the_classes_that_a_row_names(self):
+        base = record(("n", int))
+        for declared in base, dict[str, Any]:
+            types = []
+            for kind in int, int, str:
+                with patch.dict(catalog.forms, clear=True):
+                    catalog.of_class(make_dataclass("Child", [("more", kind)], bases=(base,)))
+                    types.append(self.row_type(declared))
+            self.assertEqual(types[0], types[1])
+            self.assertNotEqual(types[1], types[2])
+
+    def test_a_registered_class_is_opaque(self):
+        class Code(str):
+            pass
+
+        register(Code, save=str, load=Code, kind=str)
+        self.assertTrue(self.row_type(list[Code])["items"]["x-opaque"])
+        self.assertTrue(self.row_type(dict[Code, int])["x-opaque"])
+        self.assertNotIn("x-opaque", self.row_type(set[str]))
+
+    def test_a_huge_row_type_fits_into_the_schema(self):
+        row = int
+        for _ in range(10):
+            row = record(("left" * 30, row), ("right" * 30, row))
+        self.assertLess(len(self.start(build(row)).plugin.schema), 256 << 10)
+
+    def test_a_missing_catalog_is_refused(self):
+        node = self.start(build())
+        host.store.clear(b".catalog")
+        with patch("coracle.plugin.Err", LookupError):
+            self.assertRaisesRegex(LookupError, "users.*0.4.0", node.plugin.init)
+
+
+class Conversion(PluginTest):
+    def test_the_result_has_the_key_the_row_and_the_entries(self):
+        node = self.start(build(version=2, migrate=in_months, indexes=["town"], unique=["age"]))
+        for version, age in (1, 24), (2, 2):
+            row = b'{"town":"a","age":%d,"mail":null,"notes":[]}' % age
+            expected = sized(KEY, row, keys.encode([age, 7]), keys.encode(["a", 7])).decode()
+            self.assertEqual(node.apply(request(b'{"town":"a","age":2}', version=version), due=1), [(0, expected, [])])
+        self.assertEqual(host.store.journal, [])
+        self.assertEqual(node.apply(request(b"{}"))[0][0], 3)
+
+    def test_refusals(self):
+        node = self.start(build(version=2, migrate=lambda *_: steps.pop()()))
+        steps[:] = [lambda: emit("x"), node.plugin.state.users.clear]
+        for reason, command in [
+            ("only a command", request(b"{}")),
+            ("`emit` works only", request(b"{}")),
+            ("'extra' is unknown", request(b'{"town":"a","extra":1}', version=2)),
+            ("town is missing", request(b"{}", ROLLBACK, version=2)),
+            ("has the key", request(b"{}", key=keys.encode(["a"]))),
+            ("has the key", request(b"{}", key=KEY + KEY)),
+            ("carts", request(b"{}", name=b"carts")),
+            ("malformed", request(b"{}")[:-1]),
+            ("malformed", b"coracle_convert"),
+        ]:
+            [(status, answer, _)] = node.apply(command, due=1)
+            self.assertEqual(status, 1)
+            self.assertIn(reason, answer)
+
+    def test_a_rollback_drops_added_fields_at_any_depth(self):
+        class Keyed(TypedDict):
+            n: int
+
+        class Named(NamedTuple):
+            n: int
+
+        small, large = record(("n", int)), record(("n", int), ("m", int))
+        node = self.start(build(tuple[list[Keyed], dict[str, Named], small | None, small | large, small | large]))
+
+        def row(**added):
+            one = {"n": 1, **added}
+            return json.dumps([[one], {"k": one}, one, one, one | {"m": 2}], separators=(",", ":")).encode()
+
+        for mark in b"", b'{"~#state":1,"shared":[]}\n':
+            outcomes = node.apply(request(mark + row(added=0), ROLLBACK), due=1)
+            self.assertEqual(outcomes, [(0, sized(KEY, row()).decode(), [])])
+
+    def test_a_rollback_does_not_guess_the_class(self):
+        node = self.start(build(record(("n", int)) | record(("n", int))))
+        self.assertIn("ambiguous", node.apply(request(b'{"n":1,"added":0}', ROLLBACK), due=1)[0][1])
