@@ -49,7 +49,7 @@ fn each_shop_passes_its_script_and_takes_over_the_rows_of_the_others() {
     };
     call("restock item=tea count=100");
 
-    // Rows of every layout stay, so in the second round each SDK reads those of all others.
+    // Each upgrade converts the rows, so in the second round they have passed through every SDK.
     let mut orders = Vec::new();
     for (component, language, _) in shops.iter().chain(&shops).skip(1) {
         let reserve = |rest: &str| call(&format!("reserve item=tea count=1 {rest}"));
@@ -131,7 +131,6 @@ fn the_test_of_an_upgrade_fills_a_new_index_and_names_a_forgotten_table() {
     let Some(project) = Project::new("indexed", "rust", "shop") else {
         return;
     };
-    // The index takes several slices.
     let script = r#"call restock item=tea count=100000
 fill 1100 call reserve customer=c%n item=tea count=1
 call orders_of customer=c1100
