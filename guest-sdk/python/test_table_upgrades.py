@@ -96,6 +96,12 @@ class Restores(unittest.TestCase):
         club = put(upgraded(club, build(first)), {2: first(2)})
         self.assertEqual(upgraded(club, build(first))._store.journal, [])
 
+    def test_the_old_version_can_return_until_the_first_write(self) -> None:
+        old, new = build(indexes=["age"]), build(version=2, migrate=in_months, indexes=["age"])
+        club = upgraded(upgraded(filled(3), new), new)
+        self.assertEqual(keys_of(upgraded(club, old).state.users.by("age", 2)), [2])
+        self.assertRaisesRegex(Refused, "rows of version 2", upgraded, put(club, {9: User("b")}), old)
+
     def test_dropping_leaves_nothing(self) -> None:
         old = filled(3, indexes=["age"])
         self.assertEqual(upgraded(old, machine_of({"dropped_tables": ["users"]}))._store.tables(), b"")

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
+from ..schema import Json
 from ..signatures import CONTROL
 from ..storage import store
 from ..storage.store import COUNT, NUMBER, PAIR
@@ -27,9 +28,19 @@ class Contents:
             insort(self.order, key)
 
 
+@dataclass(frozen=True)
+class Replaced:
+    """A table before its conversion, with its record in the catalog, and the rows that the conversion made."""
+
+    record: Json
+    contents: Contents
+    converted: dict[bytes, tuple[int, bytes]]
+
+
 class MemoryStore:
     def __init__(self) -> None:
         self.contents: dict[bytes, Contents] = {}
+        self.replaced: dict[bytes, Replaced] = {}
         # The functions that undo the writes since `begin`.
         self.journal: list[Callable[[], None]] = []
         self.may_write = True
@@ -44,6 +55,7 @@ class MemoryStore:
     def copy(self) -> "MemoryStore":
         other = MemoryStore()
         other.contents = {name: Contents(it.rows.copy(), it.order.copy(), it.versions.copy()) for name, it in self.contents.items()}
+        other.replaced = self.replaced.copy()
         return other
 
     def of(self, table: bytes) -> Contents:

@@ -10,9 +10,10 @@ from ..storage.database import CATALOG, Database, refuse
 from ..storage.keys import decode
 from ..storage.row_types import type_of
 from ..storage.rows import Rows
+from ..storage.shapes import Shape
 from ..storage.store import MAX_VALUE_BYTES, Span, scanned
 from .compatibility import MIGRATE, check
-from .store import MemoryStore
+from .store import MemoryStore, Replaced
 
 
 def prepare_tables(database: Database, store: MemoryStore) -> None:
@@ -26,19 +27,36 @@ def prepare_tables(database: Database, store: MemoryStore) -> None:
     converted = MemoryStore()
     for rows in database.rows.values():
         table = rows.shape.table
+        if (replaced := store.replaced.get(table)) and can_return(rows.shape, replaced, store):
+            old[table], store.contents[table] = replaced.record, store.replaced.pop(table).contents
         record = plan(rows, old.get(table, {}), [*map(str, +store.of(table).versions)])
         rows.use_catalog(record)
         converted.put(CATALOG, table, 0, json.dumps(record).encode())
     for rows in database.rows.values():
         convert_table(rows, converted)
-    store.contents = converted.contents
+        table = rows.shape.table
+        if old.get(table, {}).get("current", rows.layout) != rows.layout:
+            converted.replaced[table] = Replaced(old[table], store.of(table), converted.of(table).rows.copy())
+        elif table in store.replaced:
+            converted.replaced[table] = store.replaced[table]
+    store.contents, store.replaced = converted.contents, converted.replaced
+
+
+def layout_of(shape: Shape) -> Json:
+    return {"version": shape.version, "type": type_of(shape.form)}
+
+
+def can_return(shape: Shape, replaced: Replaced, store: MemoryStore) -> bool:
+    """A node retains a converted table for the previous plugin until the first write."""
+    previous: Json = replaced.record["layouts"][str(replaced.record["current"])]
+    return previous == layout_of(shape) and store.of(shape.table).rows == replaced.converted
 
 
 def plan(rows: Rows, old: Json, used: list[str]) -> Json:
     """Returns the table's record in the catalog. `used` has the layouts of the stored rows."""
     shape, layouts = rows.shape, old.get("layouts", {})
     check(shape, old, used)
-    layout = {"version": shape.version, "type": type_of(shape.form)}
+    layout = layout_of(shape)
     unused = max(map(int, layouts), default=0) + 1
     current = next((int(number) for number in layouts if layouts[number] == layout), unused)
     return {"key": shape.words, "current": current, "layouts": layouts | {str(current): layout}}
