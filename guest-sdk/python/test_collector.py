@@ -42,6 +42,11 @@ class Collecting(unittest.TestCase):
         self.entry()
         self.assertIsNone(old())
 
+    def test_a_start_does_not_walk_what_the_build_has_frozen(self):
+        old, young = self.old_garbage(), weakref.ref(Ring())
+        self.collector.collect(walks_frozen=False)
+        self.assertEqual((young(), old() is None), (None, False))
+
     def test_refusals_between_all_commands_do_not_keep_it(self):
         old = self.old_garbage()
         for _ in range(3):

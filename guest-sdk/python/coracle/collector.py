@@ -46,9 +46,10 @@ class Collector:
         self.tries = 0
         self.failures = 0
 
-    def collect(self) -> None:
-        """Walks the whole heap."""
-        gc.unfreeze()
+    def collect(self, walks_frozen: bool = True) -> None:
+        """Walks the whole heap, or only the objects that are not frozen yet."""
+        if walks_frozen:
+            gc.unfreeze()
         gc.collect()
         gc.freeze()
         self.least = self.walked = self.blocks()

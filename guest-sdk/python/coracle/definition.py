@@ -1,5 +1,6 @@
 """Makes a machine of a class, and finds all that is wrong with it."""
 
+import gc
 import inspect
 import sys
 from collections.abc import Callable, Sequence
@@ -224,6 +225,10 @@ class Definition:
                 catalog.of_class(cls)
         if host.environment is not None:
             library.take_along()
+            if self.has_store:
+                # The host restores an instance for each batch of a conversion, which must not walk all modules.
+                gc.collect()
+                gc.freeze()
         return Dispatcher(self.cls, self.methods, self.database(host.store)) if self.methods else Plugin(self.cls, *self.messages)
 
 

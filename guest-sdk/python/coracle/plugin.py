@@ -91,7 +91,7 @@ class Plugin:
     def begin_collecting(self) -> None:
         if Err is not None and counts_the_heap():
             self.collector = Collector(host.index)
-            self.collector.collect()
+            self.collector.collect(walks_frozen=False)
 
     @refusing()
     def apply(self, frame: bytes) -> bytes:
