@@ -5,11 +5,11 @@
 mod call; // the arguments and the result of one call
 pub(crate) mod context; // what a method may know and do
 mod dispatch; // commands and queries to their methods
-mod known; // the types of well-known crates
+pub(crate) mod known; // the types of well-known crates
 mod macros; // makes a table of an `impl`
 mod refusal; // why a method does not succeed
 mod schema; // what the host is told of the methods
-mod shape; // the JSON Schema of a type
+pub(crate) mod shape; // the JSON Schema of a type
 pub(crate) mod timer; // the bytes that name a timer
 mod timer_names; // equal arguments with different JSON
 mod trace; // asks a type what it reads
@@ -32,7 +32,7 @@ pub use shape::{ordered_shape, shape};
 pub use test_host::{Ending, MethodHost};
 
 use crate::Error;
-pub use crate::table::fields::{FieldOf, NoTable, Tables, filler};
+pub use crate::table::fields::{FieldOf, NoTable, Tables};
 
 /// A machine with methods. [`methods!`](crate::methods!) implements it.
 pub trait Methods: Default + 'static {
@@ -164,7 +164,7 @@ fn shortened(name: &str) -> String {
 
 /// Appends what `write` appends, behind its length.
 #[inline]
-fn sized<T>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+pub(crate) fn sized<T>(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     out.extend_from_slice(&[0; 4]);
     let start = out.len();
     let written = write(out);

@@ -52,7 +52,7 @@ where
 }
 
 /// Answers whether a field was left out.
-fn write<T: Serialize>(state: &T, sink: &mut dyn Write) -> Result<bool, Error> {
+pub(crate) fn write<T: Serialize>(state: &T, sink: &mut dyn Write) -> Result<bool, Error> {
     let Writer {
         needs_mark,
         has_skipped,
@@ -126,10 +126,14 @@ fn parse<T: DeserializeOwned>(bytes: &[u8], reports: fn() -> bool) -> Result<T, 
 }
 
 /// Reads a row of a table. Its tags count with or without a mark.
-pub(crate) fn read_row<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+pub(crate) fn read_row<T: DeserializeOwned>(
+    bytes: &[u8],
+    drops_unknown_fields: bool,
+) -> Result<T, Error> {
     let (_, row) = mark::reader(str::from_utf8(bytes)?)?;
-    let read = Reader::new(row, Dialect::Marked).all();
-    Ok(read.map_err(|error| error.within(row))?)
+    let mut reader = Reader::new(row, Dialect::Marked);
+    reader.drops_unknown_fields = drops_unknown_fields;
+    Ok(reader.all().map_err(|error| error.within(row))?)
 }
 
 /// Refuses a state for another reason than an unknown field.

@@ -1,14 +1,15 @@
 //! Typed tables: fields of a machine with methods whose rows the host keeps on disk (docs/authors/tables-rust.md).
 
-pub(crate) mod catalog; // what is stored about a table
+pub(crate) mod catalog; // what the host stores about a table
+pub(crate) mod convert; // converts a row for the host
+pub(crate) mod declared; // the declaration of a table
+pub(crate) mod defaults; // the defaults of a row type
 pub(crate) mod fields; // the tables of a machine
-mod index; // entries of indexes, and their filling
+mod index; // entries of indexes
 mod instant; // times as ordered texts
-mod key; // keys as ordered bytes
-mod open; // a table without its types
-mod restore; // takes over the rows of the plugin before
-mod scan; // ranges of rows
-mod types; // whether one type reads what another wrote
+pub(crate) mod key; // keys as ordered bytes
+pub(crate) mod open; // a table without its types
+pub(crate) mod scan; // ranges of rows
 
 use std::borrow::Borrow;
 use std::cell::{OnceCell, RefCell};
@@ -21,13 +22,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use scan::Scan;
 
-use crate::json::{MISPLACED_TABLE, TABLE};
-use crate::methods::shape;
+use crate::json::{MISPLACED_TABLE, TABLE, Writer};
+use crate::methods::Shape;
+use crate::methods::shape::table_shape;
 use crate::store::Row;
 use crate::{Error, state};
-use fields::{Declared, Field, Typed};
-use index::Index;
-use open::Open;
+use convert::Request;
+use declared::{Attributes, Declared};
+use defaults::Echo;
+use fields::{Field, Typed};
+use open::{Before, Open, unreadable};
 
 /// An ordered map on disk. It must be a field of the struct in [`methods!`](crate::methods!).
 ///
@@ -35,12 +39,13 @@ use open::Open;
 /// UUID, a date or an enum without data), or a tuple of them. The field takes `#[index(a, b)]`, `#[unique(a, b)]` and
 /// `#[version(2, migrate)]`.
 ///
-/// A key or row that is too long, a duplicate in a unique index and a read of an index that is not ready refuse the call
-/// when the method returns. A row that cannot be read causes a panic.
+/// A key or row that is too long, or a duplicate in a unique index, refuses the call when the method returns. Reading a
+/// row that its type rejects causes a panic; [`insert`](Self::insert) and [`delete`](Self::delete) still work on it.
 pub struct Table<K, V> {
     version: u32,
     migrate: Option<Migration<V>>,
-    indexes: Vec<Index>,
+    indexes: Vec<(Vec<&'static str>, bool)>,
+    debug: fn(&V) -> Option<&dyn fmt::Debug>,
     open: OnceCell<Open>,
     /// A borrow ends before the next use of the table, so only one row is ever unwritten.
     lent: RefCell<Option<Lent<V>>>,
@@ -54,9 +59,7 @@ struct Lent<V> {
     /// The key, or none if it cannot be written, which has refused the command.
     key: Option<Vec<u8>>,
     /// The JSON of the row that it replaces, if that was read.
-    before: Option<Vec<u8>>,
-    /// The stored row has another layout, so a default or a migration may have made its indexed fields.
-    is_converted: bool,
+    before: Option<Before>,
     row: V,
 }
 
@@ -75,7 +78,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
     where
         K: Borrow<Q>,
     {
-        let key = self.open().keys.encode(&key).ok()?;
+        let key = self.open().declared.keys.encode(&key).ok()?;
         if self.lent.get_mut().as_ref().and_then(|it| it.key.as_ref()) == Some(&key) {
             return self.lent.get_mut().as_mut().map(|it| &mut it.row);
         }
@@ -115,6 +118,19 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
         self.remove_lent()
     }
 
+    /// Deletes a row, even if its type cannot read it. Returns whether the row existed.
+    pub fn delete<Q: Serialize + ?Sized>(&mut self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        let Some(stored) = self.flushed().find(&key) else {
+            return false;
+        };
+        let key = stored.key.clone();
+        self.open().write(&key, Some(&self.before(stored)), None);
+        true
+    }
+
     /// How many rows there are.
     pub fn len(&self) -> u64 {
         self.flushed().count()
@@ -148,7 +164,7 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
 
     #[doc(hidden)]
     pub fn declare_index(&mut self, fields: &[&'static str], is_unique: bool) {
-        self.indexes.push(Index::new(fields, is_unique));
+        self.indexes.push((fields.to_vec(), is_unique));
     }
 
     #[doc(hidden)]
@@ -166,16 +182,18 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
         if let Some(Lent {
             key: Some(key),
             before,
-            is_converted,
             row,
         }) = self.lent.take()
         {
-            let after = sure(self.encode(&row));
-            if before.as_ref() != Some(&after) {
-                if is_converted && let Some(before) = &before {
-                    open.check_entries(&key, before);
+            let (after, has_skipped) = sure(self.encode(&row));
+            if before.as_ref().and_then(|before| before.rewritten.as_ref()) != Some(&after) {
+                if has_skipped || open.declared.is_opaque {
+                    let checked = state::check::read_back(&row, self.debug, &after, has_skipped);
+                    open.or_refuse(
+                        checked.map_err(|why| format!("the row {}: {why}", key::shown(&key))),
+                    );
                 }
-                open.write(&key, before.as_deref(), Some(&after));
+                open.write(&key, before.as_ref(), Some(&after));
             }
         }
         open
@@ -183,12 +201,15 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
 
     fn lend(&mut self, stored: Row) -> &mut V {
         let row = sure(self.decode(&stored));
-        // The stored bytes would not do: they may have another version, or another SDK's spelling.
-        let before = Some(sure(self.encode(&row)));
+        // The stored bytes would not show whether the row changes, because a `HashMap` has a new order each time.
+        let rewritten = Some(sure(self.encode(&row)).0);
+        let before = Some(Before {
+            stored: stored.value,
+            rewritten,
+        });
         let lent = Lent {
             key: Some(stored.key),
             before,
-            is_converted: stored.version != self.open().layout,
             row,
         };
         &mut self.lent.get_mut().insert(lent).row
@@ -196,38 +217,46 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Table<K, 
 
     fn remove_lent(&mut self) -> Option<V> {
         let lent = self.lent.take()?;
-        self.open().write(&lent.key?, lent.before.as_deref(), None);
+        self.open().write(&lent.key?, lent.before.as_ref(), None);
         Some(lent.row)
     }
 
     fn replacement(&self, key: &K, row: V) -> Lent<V> {
         let open = self.flushed();
-        let key = open.or_refuse(open.keys.encode(key));
+        let key = open.or_refuse(open.declared.keys.encode(key));
         // Only indexes need the old row, to delete its entries.
-        let old = key.as_ref().filter(|_| open.maintained().next().is_some());
+        let old = key.as_ref().filter(|_| !self.indexes.is_empty());
         let old = old.and_then(|key| open.get(key));
         Lent {
             key,
-            before: old.as_ref().map(|old| sure(self.renewed(old))),
-            is_converted: old.is_some_and(|old| old.version != open.layout),
+            before: old.map(|old| self.before(old)),
             row,
         }
     }
 
-    fn encode(&self, row: &V) -> Result<Vec<u8>, String> {
+    fn before(&self, stored: Row) -> Before {
+        let rewritten = self.decode(&stored).and_then(|row| self.encode(&row));
+        Before {
+            stored: stored.value,
+            rewritten: rewritten.ok().map(|(json, _)| json),
+        }
+    }
+
+    /// Returns the JSON, and whether it omits a field.
+    fn encode(&self, row: &V) -> Result<(Vec<u8>, bool), String> {
         let mut json = Vec::new();
-        let saved = state::save(row, &mut json);
-        saved.map(|()| json).map_err(|why| self.open().named(why))
+        let has_skipped = state::write(row, &mut json).map_err(|why| self.open().named(why))?;
+        Ok((json, has_skipped))
     }
 
     fn decode(&self, row: &Row) -> Result<V, String> {
-        let (open, old) = (self.open(), OldRow(&row.value));
-        let read = match (open.version_of(row), self.migrate) {
-            (Some(version), _) if version == self.version => old.read(),
-            (Some(version), Some(migrate)) => migrate(version, old),
-            _ => Err(Error::new("its version is unknown")),
+        let open = self.open();
+        // A migration has no access to the machine, so no table is read before the host has converted it.
+        let read = match row.version == open.layout {
+            true => state::read_row(&row.value, false),
+            false => Err(Error::new("its version is unknown")),
         };
-        read.map_err(|why| open.unreadable(&row.key, &why))
+        read.map_err(|why| open.named(unreadable(&row.key, why)))
     }
 }
 
@@ -243,13 +272,13 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Field for
 }
 
 impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for Table<K, V> {
-    fn declared(&self) -> Declared {
-        Declared {
-            key: shape::<K>(),
-            row: shape::<V>(),
+    fn attributes(&self) -> Attributes<'_> {
+        Attributes {
+            key: table_shape::<K>(),
+            row: table_shape::<V>(),
             version: self.version,
             migrates: self.migrate.is_some(),
-            indexes: self.indexes.clone(),
+            indexes: &self.indexes,
         }
     }
 
@@ -257,9 +286,42 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
         &self.open
     }
 
-    fn renewed(&self, row: &Row) -> Result<Vec<u8>, String> {
-        self.open().key::<K>(&row.key)?;
-        self.encode(&self.decode(row)?)
+    fn convert_key(&self, declared: &Declared, request: &Request<'_>) -> Result<Vec<u8>, String> {
+        let key = match request.has_former_key {
+            true => declared.keys.assemble::<K>(&key::decode(request.key)),
+            false => declared.keys.decode(request.key),
+        };
+        declared
+            .keys
+            .encode(&key.map_err(|why| format!("the key does not fit its type: {why}"))?)
+    }
+
+    fn convert_value(&self, request: &Request<'_>) -> Result<Vec<u8>, Error> {
+        let version = request.version;
+        let row = match self.migrate {
+            _ if version == self.version => {
+                state::read_row(request.value, request.drops_unknown_fields)?
+            }
+            Some(migrate) if version < self.version => migrate(version, OldRow(request.value))?,
+            _ => {
+                return Err(Error::new(format!(
+                    "there is no migration from version {version}"
+                )));
+            }
+        };
+        let mut json = Vec::new();
+        let has_skipped = state::write(&row, &mut json)?;
+        state::check::read_back(&row, self.debug, &json, has_skipped).map(|()| json)
+    }
+
+    fn echo(&self, example: &Shape) -> Option<Echo> {
+        let row: V = state::read_row(example.to_string().as_bytes(), false).ok()?;
+        let mut json = Vec::new();
+        Writer::answer(&row, &mut json).ok()?;
+        Some(Echo {
+            written: serde_json::from_slice(&json).ok()?,
+            debug: (self.debug)(&row).map_or_else(String::new, |row| format!("{row:?}")),
+        })
     }
 
     fn finish(&self, has_succeeded: bool) -> Result<(), String> {
@@ -289,6 +351,7 @@ impl<K, V> Default for Table<K, V> {
             version: 1,
             migrate: None,
             indexes: Vec::new(),
+            debug: |_| None,
             open: OnceCell::new(),
             lent: RefCell::default(),
             moved: RefCell::default(),
@@ -368,7 +431,7 @@ impl OldRow<'_> {
     /// # Errors
     /// It has a field or a value that `T` cannot hold.
     pub fn read<T: DeserializeOwned>(self) -> Result<T, Error> {
-        state::read_row(self.0)
+        state::read_row(self.0, false)
     }
 }
 

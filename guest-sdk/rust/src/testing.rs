@@ -31,6 +31,8 @@ mod exact; // JSON without rounded integers
 mod exports; // what can be called of either kind of machine
 pub(crate) mod network; // joins machines
 pub(crate) mod queues; // messages and their answers
+mod row_types; // whether one row type reads what another wrote
+pub(crate) mod tables; // the node's part of a schema change
 pub(crate) mod timer_keys; // timers with equal arguments
 mod timers; // the table of timers
 mod upgrade; // hands a machine's data to another machine

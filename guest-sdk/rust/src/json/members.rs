@@ -121,6 +121,24 @@ impl<'r, 'de, 't> Members<'r, 'de, 't> {
         }
     }
 
+    /// Skips the next member if the struct lacks it, because `deny_unknown_fields` would refuse its name.
+    #[cold]
+    fn skip_unknown(&mut self) -> Result<bool> {
+        let mut scanner = self.reader.scanner;
+        let (Some((_, fields @ [_, ..])), false, Ok(name)) =
+            (self.declared, self.are_pairs, scanner.string())
+        else {
+            return Ok(false);
+        };
+        if fields.contains(&&*name) || name.starts_with(ESCAPE) {
+            return Ok(false);
+        }
+        scanner.expect(b':')?;
+        scanner.value()?;
+        self.reader.scanner = scanner;
+        Ok(true)
+    }
+
     #[inline]
     fn value<T>(&mut self, read: impl FnOnce(&mut Reader<'de, 't>) -> Result<T>) -> Result<T> {
         let between = if self.are_pairs { b',' } else { b':' };
@@ -145,8 +163,13 @@ impl<'de> de::MapAccess<'de> for Members<'_, 'de, '_> {
     #[inline]
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         let bracket = if self.are_pairs { b']' } else { b'}' };
-        if !self.reader.has_part(&mut self.is_first, bracket)? {
-            return Ok(None);
+        loop {
+            if !self.reader.has_part(&mut self.is_first, bracket)? {
+                return Ok(None);
+            }
+            if !self.reader.drops_unknown_fields || !self.skip_unknown()? {
+                break;
+            }
         }
         if self.are_pairs {
             self.reader.scanner.expect(b'[')?;

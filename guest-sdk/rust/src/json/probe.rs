@@ -36,7 +36,7 @@ pub(super) struct Findings {
     /// A hash of the type and the name of each unknown field, and where its value is.
     unknown: Vec<(u64, usize)>,
     shapes: BTreeSet<u64>,
-    spent: usize,
+    pub(super) spent: usize,
 }
 
 impl Findings {

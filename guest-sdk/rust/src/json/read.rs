@@ -43,6 +43,7 @@ pub(crate) struct Reader<'de, 't> {
     /// Keys that spell a number or a truth are given as that.
     pub(super) spells_keys: bool,
     pub(super) is_probe: bool,
+    pub(crate) drops_unknown_fields: bool,
     pub(super) findings: Findings,
     pub(super) spans: Option<Box<Spans>>,
     /// Whether another machine has written the text. It is seldom needed, and may have to ask the host.
@@ -66,6 +67,12 @@ impl<'de> Reader<'de, 'de> {
             skips_unknown_fields: true,
             ..Self::new(text, Dialect::Command)
         }
+    }
+
+    /// Omits the costly search for fields that a buffered type ignores.
+    pub(crate) fn without_probes(mut self) -> Self {
+        self.findings.spent = usize::MAX;
+        self
     }
 
     /// Refuses a state that is deeper than a command may be.
@@ -97,6 +104,7 @@ impl<'de, 't> Reader<'de, 't> {
             buffered: false,
             spells_keys: false,
             is_probe: false,
+            drops_unknown_fields: false,
             findings: Findings::default(),
             spans: None,
             is_from_machine: &|| false,
@@ -120,6 +128,9 @@ impl<'de, 't> Reader<'de, 't> {
         if !self.scanner.is_at_end() {
             return Err(Error::new("more follows the value"));
         }
+        if self.drops_unknown_fields {
+            return Ok(());
+        }
         self.findings.verdict(self.scanner.text, self.dialect)
     }
 
@@ -128,6 +139,7 @@ impl<'de, 't> Reader<'de, 't> {
         let mut reader = Reader::of(text, self.source, &[], self.dialect, self.room);
         (reader.is_probe, reader.spells_keys) = (self.is_probe, self.spells_keys);
         reader.is_from_machine = self.is_from_machine;
+        reader.drops_unknown_fields = self.drops_unknown_fields;
         Box::new(reader)
     }
 

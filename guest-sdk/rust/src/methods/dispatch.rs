@@ -5,6 +5,7 @@
 use super::context::check_topic;
 use super::{Call, Context, Failure, Kind, Method, Methods, Refusal, Target, find, sized};
 use crate::store::HAS_WRITTEN;
+use crate::table::convert;
 use crate::table::fields::finish;
 use crate::{BadFrame, commands};
 
@@ -57,6 +58,16 @@ pub(crate) fn apply_frame<M: Methods>(
 /// Appends the reply and answers the status.
 #[inline]
 fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &mut Vec<u8>) -> u8 {
+    if let Some(tables) = M::TABLES
+        && context.due.is_some()
+        && let Some([b' ', request @ ..]) = command.strip_prefix(convert::METHOD.as_bytes())
+    {
+        let Err(why) = (tables.convert)(&tables, machine, request, out) else {
+            return OK;
+        };
+        out.extend_from_slice(why.as_bytes());
+        return REFUSED | UNDO;
+    }
     let kinds: &[Kind] = match context.due {
         Some(_) => &[Kind::Command, Kind::Timer],
         None => &[Kind::Command],

@@ -86,9 +86,9 @@ macro_rules! methods {
                 match $($crate::methods::FieldOf::<$Field>::IS_TABLE)|+ {
                     false => None,
                     true => Some($crate::methods::Tables::<Self>::new(
-                        &[$($($(stringify!($($index)+),)? $(stringify!($($unique)+),)?)*)+],
                         |_machine| {$(
                             let _table = &mut _machine.$field;
+                            $crate::methods::FieldOf::<$Field>::declare_debug(_table);
                             $(
                                 $(_table.declare_index(&[$(stringify!($index)),+], false);)?
                                 $(_table.declare_index(&[$(stringify!($unique)),+], true);)?
@@ -139,7 +139,6 @@ macro_rules! methods {
                         @marks entry [] [] [] [$([$($attribute)*])*] $parameters
                         { $name [$($Result)?] }
                     },)*
-                    $crate::methods::filler::<Self>(),
                 ];
                 const TABLES: Option<$crate::methods::Tables<Self>> = Self::CORACLE_TABLES;
 

@@ -4,13 +4,23 @@ use serde_json::json;
 
 use super::shape::FIELD_ORDER;
 use super::{Kind, Methods, Parameter, Shape, Signature, all};
+use crate::table::convert;
 
 /// The schema of a machine, as JSON.
+///
+/// # Panics
+/// A table is declared wrongly.
 pub fn schema<M: Methods>() -> String {
-    let methods: Shape = all::<M>().map(|it| method(&it.signature)).collect();
+    let mut methods: Vec<_> = all::<M>().map(|it| method(&it.signature)).collect();
     let event = |(topic, shape)| json!({"topic": topic, "type": shape});
     let events: Shape = M::events().into_iter().map(event).collect();
-    to_json(&json!({"methods": methods, "events": events, "timers_by_value": true}))
+    let mut schema = json!({"events": events, "timers_by_value": true});
+    if let Some(tables) = M::TABLES {
+        methods.push(json!({"name": convert::METHOD, "kind": "table_conversion"}));
+        schema["tables"] = (tables.schema)(&tables).unwrap_or_else(|why| panic!("{why}"));
+    }
+    schema["methods"] = methods.into();
+    to_json(&schema)
 }
 
 /// Writes the properties of each record in their declared order, which generated clients compare with their own.

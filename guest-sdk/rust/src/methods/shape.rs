@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Map, json};
 
 use super::Shape;
-use super::known::GUESSES;
+use super::known::{GUESSES, is_named, known_by_name};
 use super::trace::{Asked, Field, Step, Tracer};
 
 /// Parts of one type that are described, and how deep they may lie: a schema has a limit, and so has the host's parser.
@@ -14,24 +14,86 @@ const MAX_DEPTH: usize = 24;
 /// The member of a record's shape that lists its fields as they are declared. A `Shape` sorts the keys of objects.
 pub(super) const FIELD_ORDER: &str = "x-field-order";
 
+/// Marks a part of a row type that serde hides.
+pub(crate) const OPAQUE: &str = "x-opaque";
+/// Names a type that may accept fewer values than its shape, so that changing the type validates all rows.
+pub(crate) const RUST_TYPE: &str = "x-rust";
+/// The types that their shapes identify.
+const PLAIN_TYPES: [&str; 12] = [
+    "()",
+    "bool",
+    "u8",
+    "u16",
+    "u32",
+    "u64",
+    "i8",
+    "i16",
+    "i32",
+    "i64",
+    "f64",
+    "alloc::string::String",
+];
+
+/// Selects the annotations of a shape.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Plain,
+    Clients,
+    Tables,
+}
+
 /// The JSON Schema of a type.
 pub fn shape<'de, T: Deserialize<'de>>() -> Shape {
-    shape_of::<T>(false)
+    shape_of::<T>(Purpose::Plain)
 }
 
 /// Like [`shape`], with what generated clients need: the order of fields, the types of keys, and which lists are sets.
 /// Tables store their shapes, and so must not use this form.
 pub fn ordered_shape<'de, T: Deserialize<'de>>() -> Shape {
-    shape_of::<T>(true)
+    shape_of::<T>(Purpose::Clients)
 }
 
-fn shape_of<'de, T: Deserialize<'de>>(is_for_clients: bool) -> Shape {
+/// Like [`shape`], with the annotations that tell the host when to validate stored rows.
+pub(crate) fn table_shape<'de, T: Deserialize<'de>>() -> Shape {
+    shape_of::<T>(Purpose::Tables)
+}
+
+pub(crate) fn list(shape: &Shape) -> &[Shape] {
+    shape.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The alternatives of a union, or else the type itself.
+pub(crate) fn choices(shape: &Shape) -> Vec<&Shape> {
+    match list(&shape["anyOf"]) {
+        [] => vec![shape],
+        several => several.iter().flat_map(choices).collect(),
+    }
+}
+
+/// The type of a record's field, or of a map's values.
+pub(crate) fn member<'s>(shape: &'s Shape, name: &str) -> Option<&'s Shape> {
+    match shape.get("properties") {
+        Some(fields) => fields.get(name),
+        None => Some(&shape["additionalProperties"]),
+    }
+}
+
+/// Whether a [`table_shape`] describes a type with one of these names in this crate.
+pub(crate) fn is_type(shape: &Shape, package: &str, names: &[&str]) -> bool {
+    is_named(
+        shape[RUST_TYPE].as_str().unwrap_or_default(),
+        package,
+        names,
+    )
+}
+
+fn shape_of<'de, T: Deserialize<'de>>(purpose: Purpose) -> Shape {
     let mut walk = Walk {
         run: |tracer| T::deserialize(tracer).err(),
         path: Vec::new(),
         open: Vec::new(),
         parts: 0,
-        is_for_clients,
+        purpose,
     };
     walk.here()
 }
@@ -42,7 +104,7 @@ struct Walk {
     /// The named types that the path leads through, to notice recursion.
     open: Vec<&'static str>,
     parts: usize,
-    is_for_clients: bool,
+    purpose: Purpose,
 }
 
 impl Walk {
@@ -70,13 +132,29 @@ impl Walk {
             Some(asked) if self.parts <= MAX_PARTS && self.path.len() <= MAX_DEPTH => {
                 self.describe(asked)
             }
-            _ => json!({}),
+            _ => self.describe(Asked::Unknown),
         }
+    }
+
+    fn leaf(&mut self, name: &str, content: Asked) -> Shape {
+        let is_known = known_by_name(name).is_some() || is_named(name, "serde_json", &["Value"]);
+        let mut shape = match content {
+            Asked::Unknown if is_known => json!({}),
+            content => self.describe(content),
+        };
+        if self.purpose == Purpose::Tables && !PLAIN_TYPES.contains(&name) {
+            shape[RUST_TYPE] = name.into();
+        }
+        shape
     }
 
     fn describe(&mut self, asked: Asked) -> Shape {
         match asked {
-            Asked::Unknown | Asked::Missing(_) => json!({}),
+            Asked::Unknown | Asked::Missing(_) if self.purpose == Purpose::Tables => {
+                json!({OPAQUE: true})
+            }
+            Asked::Unknown | Asked::Missing(_) | Asked::Anything => json!({}),
+            Asked::Leaf(name, content) => self.leaf(name, *content),
             Asked::Plain(kind) => json!({"type": kind}),
             Asked::Known(format, true) => json!({"type": "string", "format": format}),
             Asked::Known(format, false) => json!({"format": format}),
@@ -94,7 +172,7 @@ impl Walk {
                 some => json!({"anyOf": [some, {"type": "null"}]}),
             },
             Asked::Newtype => self.part(0),
-            Asked::Set if self.is_for_clients => {
+            Asked::Set if self.purpose == Purpose::Clients => {
                 let mut shape = self.list();
                 shape["x-set"] = true.into();
                 shape
@@ -137,7 +215,7 @@ impl Walk {
 
     fn map(&mut self) -> Shape {
         let mut shape = json!({"type": "object", "additionalProperties": self.part(0)});
-        if self.is_for_clients {
+        if self.purpose != Purpose::Plain {
             let keys = self.within(Step::Key, Self::here);
             if keys != json!({}) && keys != json!({"type": "string"}) {
                 shape["x-keys"] = keys;
@@ -151,7 +229,7 @@ impl Walk {
         let properties: Map<_, _> = fields.iter().enumerate().map(property).collect();
         let mut shape =
             json!({"type": "object", "properties": properties, "required": self.required()});
-        if self.is_for_clients {
+        if self.purpose == Purpose::Clients {
             shape[FIELD_ORDER] = fields.into();
         }
         shape

@@ -9,6 +9,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
 use serde::{Deserialize, forward_to_deserialize_any};
 
 use super::known::{GUESSES, known};
+use crate::json::{KEEPS_TAGS, RAW_VALUE};
 
 /// Levels of a made-up value. The first variant of an enum may hold the enum.
 const MAX_SAMPLE_DEPTH: u8 = 12;
@@ -30,6 +31,8 @@ pub(super) enum Step {
 #[derive(Debug)]
 pub(super) enum Asked {
     Unknown,
+    /// A type that needs no validation, although a schema cannot describe it.
+    Anything,
     Missing(&'static str),
     Plain(&'static str),
     /// A type of a well-known crate with this `format`, which asks for a string, or else for anything.
@@ -43,6 +46,8 @@ pub(super) enum Asked {
     Tuple(usize),
     Record(Names),
     Enum(Names),
+    /// A value without parts, and the name of the type that is made of it.
+    Leaf(&'static str, Box<Self>),
     Named {
         identity: &'static str,
         title: Option<&'static str>,
@@ -51,6 +56,10 @@ pub(super) enum Asked {
 }
 
 impl Asked {
+    fn leaf<T>(self) -> Result<T, Self> {
+        Err(Self::Leaf(type_name::<T>(), Box::new(self)))
+    }
+
     fn of<T>(self, title: Option<&'static str>) -> Self {
         let identity = type_name::<T>();
         Self::Named {
@@ -94,7 +103,7 @@ impl de::Error for Asked {
 macro_rules! ending {
     ($($($method:ident)+ => $asked:expr;)+) => {
         $($(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
-            Err($asked)
+            $asked.leaf()
         })+)+
     };
 }
@@ -141,8 +150,8 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     type Error = Asked;
 
     ending! {
-        deserialize_ignored_any deserialize_identifier => Asked::Unknown;
-        deserialize_bytes deserialize_byte_buf => Asked::Unknown;
+        deserialize_identifier => Asked::Unknown;
+        deserialize_ignored_any deserialize_bytes deserialize_byte_buf => Asked::Anything;
         deserialize_unit => Asked::Plain("null");
         deserialize_bool => Asked::Plain("boolean");
         deserialize_f32 deserialize_f64 => Asked::Plain("number");
@@ -160,11 +169,15 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
         // What the crate `time` reads in this way is not RFC 3339.
         let format = format_of::<V::Value>().filter(|it| *it != "date-time");
-        Err(format.map_or(Asked::Unknown, |it| Asked::Known(it, false)))
+        format
+            .map_or(Asked::Unknown, |format| Asked::Known(format, false))
+            .leaf()
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
-        Err(format_of::<V::Value>().map_or(Asked::Plain("string"), |it| Asked::Known(it, true)))
+        format_of::<V::Value>()
+            .map_or(Asked::Plain("string"), |format| Asked::Known(format, true))
+            .leaf()
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
@@ -179,7 +192,14 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         self.deserialize_unit(v)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, v: V) -> Result<V::Value, Asked> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &str,
+        v: V,
+    ) -> Result<V::Value, Asked> {
+        if name == KEEPS_TAGS || name == RAW_VALUE {
+            return Err(Asked::Anything);
+        }
         v.visit_newtype_struct(self.part(Asked::Newtype.of::<V::Value>(None))?.1)
     }
 

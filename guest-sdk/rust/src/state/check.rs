@@ -65,12 +65,43 @@ pub fn save<T: Serialize + DeserializeOwned>(
     };
     // What this build cannot read, a mended one may. The host says that it cannot be restored.
     let mut reader = mark::reader(&saved)?.0.shallow();
-    let back = reader.all::<T>().ok();
-    let Some(back) = back.filter(|_| has_skipped || reader.has_buffered()) else {
-        return Ok(());
-    };
+    match reader.all::<T>() {
+        Ok(back) if has_skipped || reader.has_buffered() => {
+            compare([state, &back], debug, &saved, reader.has_buffered())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that the JSON that was just written for a row of a table is read as the same row.
+pub(crate) fn read_back<T: Serialize + DeserializeOwned>(
+    row: &T,
+    debug: fn(&T) -> Option<&dyn Debug>,
+    saved: &[u8],
+    has_skipped: bool,
+) -> Result<(), Error> {
+    let saved = str::from_utf8(saved)?;
+    let mut reader = mark::reader(saved)?.0.without_probes();
+    let back = reader.all::<T>().map_err(|error| {
+        Error::new(format!(
+            "the row type cannot read what it has written: {}",
+            error.within(saved)
+        ))
+    })?;
+    match has_skipped || reader.has_buffered() {
+        true => compare([row, &back], debug, saved, reader.has_buffered()),
+        false => Ok(()),
+    }
+}
+
+fn compare<T: Serialize>(
+    [state, back]: [&T; 2],
+    debug: fn(&T) -> Option<&dyn Debug>,
+    saved: &str,
+    has_buffered: bool,
+) -> Result<(), Error> {
     let mut again = Vec::new();
-    super::write(&back, &mut again)?;
+    super::write(back, &mut again)?;
     if again != saved.as_bytes()
         && let (Ok(before), Ok(after)) = (
             super::parse(saved.as_bytes(), || false),
@@ -84,10 +115,8 @@ pub fn save<T: Serialize + DeserializeOwned>(
             path.trim_start_matches('.')
         )));
     }
-    match (debug(state), debug(&back)) {
-        (Some(before), Some(after)) if reader.has_buffered() => {
-            same_variants(before, after, &saved)
-        }
+    match (debug(state), debug(back)) {
+        (Some(before), Some(after)) if has_buffered => same_variants(before, after, saved),
         _ => Ok(()),
     }
 }
@@ -153,9 +182,13 @@ fn digest(value: &Value) -> u64 {
 
 /// Refuses if a field has one variant less often than before, and another more often.
 fn same_variants(before: &dyn Debug, after: &dyn Debug, saved: &str) -> Result<(), Error> {
+    let (before, after) = (format!("{before:?}"), format!("{after:?}"));
+    if before == after {
+        return Ok(());
+    }
     let mut counts = BTreeMap::new();
-    count_variants(&format!("{before:?}"), 1, &mut counts);
-    count_variants(&format!("{after:?}"), -1, &mut counts);
+    count_variants(&before, 1, &mut counts);
+    count_variants(&after, -1, &mut counts);
     for (path, counts) in counts {
         let find = |sign| counts.iter().find(|it| it.1.signum() == sign);
         // A field with `#[serde(skip)]` may differ.

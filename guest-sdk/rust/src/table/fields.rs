@@ -1,21 +1,21 @@
 //! The tables of a machine: how [`methods!`](crate::methods!) finds them, and what happens to them around a call.
 
 use std::cell::OnceCell;
+use std::fmt::Debug;
 use std::marker::PhantomData;
 
 use serde::Serialize;
+use serde_json::json;
 
-use super::catalog::State;
-use super::index::{Index, fill_slice};
+use super::convert::Request;
+use super::declared::{Attributes, Declared};
+use super::defaults::Echo;
 use super::open::Open;
-use super::restore;
+use super::{Table, catalog};
 use crate::json::Writer;
-use crate::methods::{Call, Failure, Kind, Method, Methods, Shape, Signature, Target, shape};
-use crate::store::Row;
+use crate::methods::{Failure, Methods, Shape};
+use crate::store::Store;
 use crate::{Error, state};
-
-/// The timer method that fills indexes.
-pub(crate) const FILL: &str = "coracle_fill_indexes";
 
 /// A field that is or was a table.
 pub trait Field {
@@ -25,22 +25,20 @@ pub trait Field {
 
 /// What needs the types of a table.
 pub trait Typed {
-    fn declared(&self) -> Declared;
+    fn attributes(&self) -> Attributes<'_>;
     fn slot(&self) -> &OnceCell<Open>;
-    /// The JSON that this plugin would write for a stored row.
-    fn renewed(&self, row: &Row) -> Result<Vec<u8>, String>;
+    /// Validates a stored key, and encodes it as this plugin does.
+    fn convert_key(&self, declared: &Declared, request: &Request<'_>) -> Result<Vec<u8>, String>;
+    /// Applies the migration and the defaults to a stored row.
+    fn convert_value(&self, request: &Request<'_>) -> Result<Vec<u8>, Error>;
+    /// Reads an example as a row, and writes it again.
+    fn echo(&self, example: &Shape) -> Option<Echo>;
     /// Ends a call. An error refuses it.
     fn finish(&self, has_succeeded: bool) -> Result<(), String>;
 }
 
-/// What the author says of a table.
-pub struct Declared {
-    pub(super) key: Shape,
-    pub(super) row: Shape,
-    pub(super) version: u32,
-    pub(super) migrates: bool,
-    pub(super) indexes: Vec<Index>,
-}
+/// The name of a table, and the table unless it is dropped.
+pub(crate) type NamedField<'a> = (&'static str, Option<&'a dyn Typed>);
 
 /// The type of a field. Its own items go before those of [`NoTable`], which tells a table from other types.
 #[derive(Debug)]
@@ -56,12 +54,22 @@ impl<T: Field> FieldOf<T> {
     }
 }
 
+impl<K, V: Debug> FieldOf<Table<K, V>> {
+    /// Gives the table the `Debug` of its rows, which shows values that serde hides.
+    pub fn declare_debug(table: &mut Table<K, V>) {
+        table.debug = |row| Some(row);
+    }
+}
+
 /// The fallback for the fields that are no tables, and the machines that have none.
 pub trait NoTable: Sized {
     /// The field is no table.
     const IS_TABLE: bool = false;
     /// A struct outside the macro has none.
     const CORACLE_TABLES: Option<Tables<Self>> = None;
+
+    /// The field has no rows with `Debug`.
+    fn declare_debug<T>(_: &mut T) {}
 
     /// Nothing.
     fn as_table<T>(_: &T) -> Option<&dyn Field> {
@@ -74,12 +82,14 @@ impl<T> NoTable for T {}
 /// The tables of `M`. All ways to the store lead through these pointers, so no other machine imports it.
 #[derive(Debug)]
 pub struct Tables<M> {
-    has_indexes: bool,
     declare: fn(&mut M),
     fields: Fields<M>,
     open: fn(&Self, &mut M, Opening) -> Result<(), String>,
+    pub(crate) schema: fn(&Self) -> Result<Shape, String>,
+    pub(crate) convert: Convert<M>,
 }
 
+type Convert<M> = fn(&Tables<M>, &M, &[u8], &mut Vec<u8>) -> Result<(), String>;
 type Fields<M> = fn(&M) -> Vec<Option<&dyn Field>>;
 
 /// Why tables are opened.
@@ -94,16 +104,17 @@ pub(crate) enum Opening {
 
 impl<M: Default + Serialize> Tables<M> {
     /// `declare` gives the tables their attributes.
-    pub const fn new(indexes: &[&str], declare: fn(&mut M), fields: Fields<M>) -> Self {
+    pub const fn new(declare: fn(&mut M), fields: Fields<M>) -> Self {
         Self {
-            has_indexes: !indexes.is_empty(),
             declare,
             fields,
             open: Self::open,
+            schema: Self::schema,
+            convert: Self::convert,
         }
     }
 
-    fn open(&self, machine: &mut M, opening: Opening) -> Result<(), String> {
+    fn named<'m>(&self, machine: &'m mut M) -> Result<Vec<NamedField<'m>>, String> {
         (self.declare)(machine);
         // Only serde knows what the fields are called in a snapshot.
         let names = Writer::state(&M::default(), &mut std::io::sink())
@@ -112,12 +123,54 @@ impl<M: Default + Serialize> Tables<M> {
         if names.len() != self.of(machine).count() {
             return Err("a table is hidden from serde: remove its `skip` or `with`".into());
         }
-        let fields: Vec<_> = names.into_iter().zip(self.of(machine)).collect();
-        match opening {
-            Opening::Start => restore::start(&fields),
+        Ok(names.into_iter().zip(self.of(machine)).collect())
+    }
+
+    fn open(&self, machine: &mut M, opening: Opening) -> Result<(), String> {
+        let fields = self.named(machine)?;
+        if matches!(opening, Opening::Start) {
             #[cfg(not(target_family = "wasm"))]
-            Opening::Undo => restore::resume(&fields),
+            crate::testing::tables::prepare(&fields)?;
         }
+        let tables = fields
+            .iter()
+            .filter_map(|&(name, table)| Some((name, table?)));
+        for (position, (name, table)) in tables.enumerate() {
+            let open = Open {
+                position,
+                store: Store::current(),
+                declared: Declared::new(name, table)?,
+                layout: catalog::current_layout(name)?,
+                pending: Default::default(),
+            };
+            table.slot().get_or_init(|| open);
+            // Moves the entries of a saved map into the table.
+            table.finish(true)?;
+        }
+        Ok(())
+    }
+
+    /// The member `tables` of the schema.
+    fn schema(&self) -> Result<Shape, String> {
+        let (mut declared, mut dropped) = (Vec::new(), Vec::new());
+        for (name, table) in self.named(&mut M::default())? {
+            match table {
+                Some(table) => declared.push(Declared::new(name, table)?.schema(table)),
+                None => dropped.push(name),
+            }
+        }
+        Ok(json!({"sdk": "rust", "declared": declared, "dropped": dropped}))
+    }
+
+    /// Answers the host's request to convert a row.
+    fn convert(&self, machine: &M, request: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+        let request = Request::parse(request).ok_or("the request to convert a row is malformed")?;
+        let found = self.of(machine).flatten().find_map(|table| {
+            let declared = &table.slot().get()?.declared;
+            (declared.name.as_bytes() == request.table).then_some((table, declared))
+        });
+        let (table, declared) = found.ok_or("the plugin does not declare this table")?;
+        request.convert(table, declared).map(|row| row.write(out))
     }
 }
 
@@ -153,57 +206,4 @@ pub(crate) fn finish<M: Methods>(machine: &M, has_succeeded: bool) -> Result<(),
         first = first.and(table.finish(has_succeeded));
     }
     first.map_err(|why| Failure::Refused(why.into()))
-}
-
-/// The method that fills indexes, if the machine has any.
-pub const fn filler<M: Methods>() -> Option<Method<M>> {
-    if !matches!(
-        M::TABLES,
-        Some(Tables {
-            has_indexes: true,
-            ..
-        })
-    ) {
-        return None;
-    }
-    let signature = Signature {
-        name: FILL,
-        kind: Kind::Timer,
-        checks_first: false,
-        doc: &[],
-        params: &[],
-        result: || shape::<()>(),
-    };
-    Some(Method {
-        signature,
-        run: fill,
-    })
-}
-
-fn fill<M: Methods>(
-    target: Target<'_, M>,
-    call: &mut Call<'_>,
-    out: &mut Vec<u8>,
-) -> Result<(), Failure> {
-    call.next_name()?;
-    if let (Target::Change(machine, context), Some(tables)) = (target, M::TABLES) {
-        let first = |state| {
-            tables.of(machine).flatten().find_map(|table| {
-                let open = table.slot().get()?;
-                Some((table, open, open.first_index_in(state)?))
-            })
-        };
-        if let Some((table, open, index)) = first(State::Filling) {
-            fill_slice(table, open, index, context);
-        } else if let Some((_, open, index)) = first(State::Failed) {
-            // Operators see a dormant timer. The bug has a run of its own, or it would undo the record of the failure.
-            let name = index.table(open.name);
-            let why = open.progress(index).reason.unwrap_or_default();
-            panic!("the index `{name}` has failed: {why}. Mend the rows, and upgrade again");
-        }
-        if first(State::Filling).is_some() || first(State::Failed).is_some() {
-            context.set_timer(context.time(), FILL.as_bytes());
-        }
-    }
-    Call::answer(Ok(()), out)
 }

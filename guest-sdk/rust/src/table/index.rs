@@ -1,106 +1,115 @@
-//! The entries of an index, and how a new index gets them.
+//! The entries of an index.
 
-use data_encoding::HEXLOWER_PERMISSIVE as HEX;
+use super::instant;
+use super::key::{self, Wanted};
+use crate::methods::Shape;
+use crate::methods::shape::{OPAQUE, choices, member};
+use crate::{Value, state, store};
 
-use super::catalog::{Progress, SDK_WITH_INSTANTS, State};
-use super::fields::Typed;
-use super::open::Open;
-use super::{instant, key};
-use crate::store::Row;
-use crate::{Environment, Level, Value, state, store};
+pub(crate) struct Index {
+    pub(crate) name: String,
+    pub(crate) is_unique: bool,
+    pub(super) fields: Vec<IndexedField>,
+    /// The host rebuilds the index when this name changes.
+    pub(super) encoding: &'static str,
+}
 
-/// A slice ends after so many rows, or once it has so many bytes.
-const MAX_SLICE_ROWS: u32 = 500;
-const MAX_SLICE_BYTES: usize = 256 << 10;
-/// The rows at the start of a slice that are read twice, to notice a default or migration that draws random numbers.
-const REREAD_ROWS: u32 = 8;
+pub(super) struct IndexedField {
+    name: &'static str,
+    pub(super) wanted: Wanted,
+    encoding: Encoding,
+}
 
-#[derive(Clone)]
-pub(super) struct Index {
-    pub(super) name: String,
-    pub(super) fields: Vec<&'static str>,
-    pub(super) is_unique: bool,
+/// In the order in which releases have introduced them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Encoding {
+    Plain,
+    Instant,
+    /// A time that release 0.3.0 indexed as text, or a hidden type that may be a time.
+    OtherInstant,
 }
 
 /// What an index has for one row.
 #[derive(PartialEq)]
-pub(super) struct IndexEntry {
-    pub(super) key: Vec<u8>,
+pub(crate) struct IndexEntry {
+    pub(crate) key: Vec<u8>,
     /// The beginning of the key, if no other entry may have it.
-    pub(super) claim: Option<Vec<u8>>,
+    pub(crate) claim: Option<Vec<u8>>,
 }
 
 pub(super) fn parsed(json: &[u8]) -> Result<Value, String> {
-    state::read_row(json).map_err(|it| it.to_string())
+    state::read_row(json, false).map_err(|error| error.to_string())
 }
 
-pub(super) fn holds_time(open: &Open, field: &str) -> bool {
-    let shape = &open.declared.row["properties"][field];
-    instant::is_instant(shape) || instant::is_instant(&shape["anyOf"][0])
+impl IndexedField {
+    /// Fails only if the row type shows that the field is missing, or cannot be part of a key.
+    fn new(name: &'static str, row: &Shape) -> Result<Self, String> {
+        let is_part = |shape: &&Shape| {
+            instant::is_system_time(shape)
+                || !matches!(shape["type"].as_str(), Some("number" | "array" | "object"))
+        };
+        let is_record = matches!(row["type"].as_str(), None | Some("object"));
+        let shapes = member(row, name).map(choices);
+        let Some(shapes) = shapes.filter(|shapes| is_record && shapes.iter().all(is_part)) else {
+            return Err(format!(
+                "`{name}` cannot be indexed: name a field of the rows that is a string, an integer, a bool or a time"
+            ));
+        };
+        let encoding = match shapes[0] {
+            shape
+                if shape.is_null() || shape[OPAQUE] == true || instant::is_other_instant(shape) =>
+            {
+                Encoding::OtherInstant
+            }
+            shape if instant::is_instant(shape) => Encoding::Instant,
+            _ => Encoding::Plain,
+        };
+        let wanted = Wanted::of(&row["properties"][name]);
+        Ok(Self {
+            name,
+            wanted,
+            encoding,
+        })
+    }
 }
 
 impl Index {
-    pub(super) fn new(fields: &[&'static str], is_unique: bool) -> Self {
-        let fields = Vec::from_iter(fields.iter().map(|it| it.trim_start_matches("r#")));
-        Self {
-            name: fields.join(","),
-            fields,
+    pub(super) fn new(
+        names: &[&'static str],
+        is_unique: bool,
+        row: &Shape,
+    ) -> Result<Self, String> {
+        let names = Vec::from_iter(names.iter().map(|name| name.trim_start_matches("r#")));
+        let fields = names.iter().map(|name| IndexedField::new(name, row));
+        let fields: Vec<_> = fields.collect::<Result<_, _>>()?;
+        let encoding = match fields.iter().map(|field| field.encoding).max() {
+            None | Some(Encoding::Plain) => "rust",
+            Some(Encoding::Instant) => "rust-2",
+            Some(Encoding::OtherInstant) => "rust-3",
+        };
+        Ok(Self {
+            name: names.join(","),
             is_unique,
-        }
+            fields,
+            encoding,
+        })
     }
 
-    pub(super) fn table(&self, of: &str) -> String {
+    pub(crate) fn table(&self, of: &str) -> String {
         [of, ".", &self.name].concat()
     }
 
-    /// Whether the index must have the entry of a stored row.
-    pub(super) fn is_filled_to(&self, open: &Open, key: &[u8]) -> bool {
-        let Progress { state, after, .. } = open.progress(self);
-        state == State::Ready || Some(HEX.encode(key)) <= after
-    }
-
-    /// Whether the entry of a row is missing, because the row was read otherwise when the index was filled.
-    pub(super) fn misses(&self, open: &Open, key: &[u8], json: &[u8]) -> bool {
-        self.is_filled_to(open, key)
-            && !parsed(json)
-                .and_then(|row| self.entry(open, key, &row))
-                .is_ok_and(|it| store::get(&self.table(open.name), &it.key).is_some())
-    }
-
-    /// The refusal of a call that meets a row whose entry has other values.
-    pub(super) fn wrong_entry(&self, open: &Open, key: &[u8]) -> String {
-        let (name, key) = (&self.name, key::shown(key));
-        let next = open.declared.version.saturating_add(1);
-        format!(
-            "the index `{name}` has the row {key} under another value: let its defaults and migration always give the same, and raise the version with `#[version({next}, migrate)]`"
-        )
-    }
-
-    /// The entry that a stored row has for this plugin.
-    pub(super) fn stored_entry(
-        &self,
-        table: &dyn Typed,
-        open: &Open,
-        row: &Row,
-    ) -> Result<IndexEntry, String> {
-        self.entry(open, &row.key, &parsed(&table.renewed(row)?)?)
-    }
-
     /// Encodes the values of the first fields, for an entry or a bound.
-    pub(super) fn encode(&self, open: &Open, parts: &[Value]) -> Result<Vec<u8>, String> {
-        if open.entry.borrow().indexes[&self.name].sdk != SDK_WITH_INSTANTS {
-            return key::encode(parts);
-        }
-        let mut parts = parts.to_vec();
+    pub(super) fn encode(&self, parts: &mut [Value]) -> Result<Vec<u8>, String> {
         for (part, field) in parts.iter_mut().zip(&self.fields) {
-            if holds_time(open, field) {
+            if field.encoding != Encoding::Plain {
                 instant::normalize(part);
             }
         }
-        key::encode(&parts)
+        key::encode(parts)
     }
 
-    pub(super) fn entry(&self, open: &Open, key: &[u8], row: &Value) -> Result<IndexEntry, String> {
+    pub(super) fn entry(&self, key: &[u8], row: &Value) -> Result<IndexEntry, String> {
         let named = |why| {
             format!(
                 "the row {} does not fit the index `{}`: {why}",
@@ -108,12 +117,12 @@ impl Index {
                 self.name
             )
         };
-        let part = |field: &&str| match row.get(field) {
+        let part = |field: &IndexedField| match row.get(field.name) {
             Some(list @ Value::List(_)) => Err(named(key::unfit(list))),
             part => Ok(part.cloned().unwrap_or_default()),
         };
-        let parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
-        let values = self.encode(open, &parts).map_err(named)?;
+        let mut parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
+        let values = self.encode(&mut parts).map_err(named)?;
         Ok(IndexEntry {
             key: key::limited([&values, key].concat()).map_err(named)?,
             claim: (self.is_unique && !parts.contains(&Value::Null)).then_some(values),
@@ -128,7 +137,7 @@ impl Index {
         entry
     }
 
-    pub(super) fn check_unique(&self, table: &str, values: &[u8]) -> Result<(), String> {
+    pub(crate) fn check_unique(&self, table: &str, values: &[u8]) -> Result<(), String> {
         if store::scan(&self.table(table), values, &key::above(values), false, 2).len() < 2 {
             return Ok(());
         }
@@ -137,56 +146,4 @@ impl Index {
             "`{name}` is unique, and two rows have {values}: give one of them another value"
         ))
     }
-}
-
-/// Fills the next slice. A row that does not fit fails the index.
-pub(super) fn fill_slice(table: &dyn Typed, open: &Open, index: &Index, environment: &Environment) {
-    let mut progress = open.progress(index).entering(State::Filling);
-    match add_entries(table, open, index) {
-        Ok(Some(last)) => progress.after = Some(HEX.encode(&last)),
-        Ok(None) => progress.state = State::Ready,
-        Err(why) => {
-            let name = index.table(open.name);
-            store::clear(&name);
-            environment.log(
-                Level::Error,
-                format!("the index `{name}` has failed: {why}"),
-            );
-            (progress.state, progress.reason) = (State::Failed, Some(why));
-        }
-    }
-    open.set_progress(index, progress);
-}
-
-/// Answers the last key that is done, if more may follow.
-fn add_entries(table: &dyn Typed, open: &Open, index: &Index) -> Result<Option<Vec<u8>>, String> {
-    let after = open.progress(index).after.unwrap_or_default();
-    let mut start = HEX.decode(after.as_bytes()).unwrap_or_default();
-    start.push(0);
-    let (name, mut bytes) = (index.table(open.name), 0);
-    for (row, done) in store::scan(open.name, &start, &[], false, MAX_SLICE_ROWS)
-        .into_iter()
-        .zip(1..)
-    {
-        let json = table.renewed(&row)?;
-        let entry = index.entry(open, &row.key, &parsed(&json)?)?;
-        if done <= REREAD_ROWS && row.version != open.layout {
-            if index.stored_entry(table, open, &row)? != entry {
-                let key = key::shown(&row.key);
-                return Err(format!(
-                    "the row {key} gives another value each time it is read, by a fault of a default or the migration"
-                ));
-            }
-            bytes += json.len();
-        }
-        store::put(&name, &entry.key, 0, &[]);
-        if let Some(values) = entry.claim {
-            index.check_unique(open.name, &values)?;
-        }
-        bytes += row.bytes().max(json.len());
-        if done == MAX_SLICE_ROWS || bytes >= MAX_SLICE_BYTES {
-            return Ok(Some(row.key));
-        }
-    }
-    Ok(None)
 }

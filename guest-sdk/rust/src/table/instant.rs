@@ -2,31 +2,37 @@
 
 use crate::Value;
 use crate::methods::Shape;
+use crate::methods::shape::is_type;
 
 const DAY_MINUTES: i64 = 24 * 60;
 /// More years than any time has. Added to a negative one, it keeps their order.
 const YEARS_BACK: i64 = 1_000_000_000_000;
 
-/// The time in UTC with nine decimals. None unless the text is in RFC 3339, with any year.
+/// The time in UTC with nine decimals. The text must be in RFC 3339, with any year and an optional `[zone]`, or in the
+/// default format of the crate `time`, such as `2026-01-31 8:30:00.0 +01:00:00`.
 fn spelled(text: &str) -> Option<String> {
-    let (date, time) = text.split_once('T')?;
+    let (date, time) = text.split('[').next()?.split_once(['T', ' '])?;
     let (date, day) = date.rsplit_once('-')?;
     let (year, month) = date.rsplit_once('-')?;
     let year = i64::from(year.parse::<i32>().ok()?);
     let (month, day) = (two_digits(month)?, two_digits(day)?);
 
     let (clock, zone) = time.split_at(time.find(['Z', '+', '-'])?);
+    let clock = clock.trim_end();
     let (clock, fraction) = clock.split_once('.').unwrap_or((clock, ""));
     let (clock, second) = clock.rsplit_once(':')?;
     let second = two_digits(second)?;
     let ahead = match zone.split_at(1) {
         ("Z", "") => 0,
-        ("+", offset) => minutes(offset)?,
-        ("-", offset) => -minutes(offset)?,
+        ("+", offset) => offset_seconds(offset)?,
+        ("-", offset) => -offset_seconds(offset)?,
         _ => return None,
     };
+    // Second 60 is a leap second, and stays in its minute.
+    let leap = i64::from(second == 60);
+    let seconds = minutes(clock)? * 60 + second - leap - ahead;
+    let (minute, second) = (seconds.div_euclid(60), seconds.rem_euclid(60) + leap);
 
-    let minute = minutes(clock)? - ahead;
     let (year, month, day) = match (minute.div_euclid(DAY_MINUTES), month, day) {
         (0, ..) => (year, month, day),
         (-1, 1, 1) => (year - 1, 12, 31),
@@ -56,14 +62,18 @@ fn formatted(
 }
 
 /// Converts a stored time to ISO 8601 if its year is outside 0 to 9999. Other stored times are in that format already.
-pub(super) fn with_signed_year(stored: &str) -> Option<String> {
+pub(super) fn with_signed_year(stored: &str, digits: usize) -> Option<String> {
     let (year, rest) = stored.strip_prefix(['-', ':'])?.split_once('-')?;
     let bias = if stored.starts_with('-') {
         YEARS_BACK
     } else {
         0
     };
-    Some(format!("{:+05}-{rest}", year.parse::<i64>().ok()? - bias))
+    Some(format!(
+        "{:+0width$}-{rest}",
+        year.parse::<i64>().ok()? - bias,
+        width = digits + 1
+    ))
 }
 
 /// Whether the type is `std::time::SystemTime`, which serde writes as a record.
@@ -72,7 +82,15 @@ pub(super) fn is_system_time(shape: &Shape) -> bool {
 }
 
 pub(super) fn is_instant(shape: &Shape) -> bool {
-    shape["format"] == "date-time" || is_system_time(shape)
+    shape["format"] == "date-time" || is_system_time(shape) || is_other_instant(shape)
+}
+
+/// Whether the type is an instant that is written as a text without the format `date-time`.
+pub(super) fn is_other_instant(shape: &Shape) -> bool {
+    shape["format"].is_null()
+        && shape["type"] != "integer"
+        && (is_type(shape, "jiff", &["Zoned"])
+            || is_type(shape, "time", &["OffsetDateTime", "UtcDateTime"]))
 }
 
 /// The stored text of a `SystemTime`, or none for any other value.
@@ -123,10 +141,18 @@ fn two_digits(text: &str) -> Option<i64> {
     (text.len() == 2).then_some(number.into())
 }
 
+fn offset_seconds(text: &str) -> Option<i64> {
+    match text.split_at_checked("00:00".len())? {
+        (whole, "") => Some(minutes(whole)? * 60),
+        (whole, rest) => Some(minutes(whole)? * 60 + two_digits(rest.strip_prefix(':')?)?),
+    }
+}
+
 /// Reads hours and minutes of less than a day.
 fn minutes(text: &str) -> Option<i64> {
     let (hour, minute) = text.split_once(':')?;
-    Some(two_digits(hour)? * 60 + two_digits(minute)?).filter(|it| *it < DAY_MINUTES)
+    Some(i64::from(hour.parse::<u8>().ok()?) * 60 + two_digits(minute)?)
+        .filter(|it| *it < DAY_MINUTES)
 }
 
 fn days_in(year: i64, month: i64) -> i64 {

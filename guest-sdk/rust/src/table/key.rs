@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::instant;
 use crate::json::{Dialect, Reader, Writer};
 use crate::methods::Shape;
+use crate::methods::shape::is_type;
 use crate::store::MAX_KEY_BYTES;
 use crate::{Error, Value};
 
@@ -21,7 +22,7 @@ const END: [u8; 2] = [0, 1];
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     String,
     Integer,
     Boolean,
@@ -66,6 +67,8 @@ pub(super) struct Wanted {
     is_optional: bool,
     is_date: bool,
     is_uuid: bool,
+    /// A decimal or a duration that is stored as text, so that a range would select the wrong rows.
+    pub(super) is_unordered: bool,
 }
 
 impl Wanted {
@@ -78,6 +81,10 @@ impl Wanted {
             is_optional,
             is_date: shape["format"] == "date",
             is_uuid: shape["format"] == "uuid",
+            is_unordered: shape["format"] == "decimal"
+                || (shape["type"] != "integer"
+                    && (is_type(shape, "jiff", &["Span", "SignedDuration"])
+                        || is_type(shape, "time", &["Duration", "SignedDuration"]))),
         }
     }
 
@@ -109,25 +116,30 @@ impl Wanted {
 }
 
 /// The form of a table's keys.
-pub(super) struct Keys {
-    pub(super) kinds: Vec<Kind>,
+pub(crate) struct Keys {
+    pub(crate) kinds: Vec<Kind>,
+    /// The kinds in release 0.3.0, which stored a time as the string that serde writes.
+    pub(crate) former_kinds: Vec<Kind>,
+    shapes: Vec<Shape>,
     pub(super) wanted: Vec<Wanted>,
     is_tuple: bool,
     is_enum: bool,
 }
 
 impl Keys {
-    /// `stored` are the kinds of an existing table. Release 0.3.0 stored a time as the string that serde writes, and
-    /// its tables keep that encoding.
-    pub(super) fn of(shape: &Shape, stored: &[Kind]) -> Option<Self> {
+    pub(super) fn of(shape: &Shape) -> Option<Self> {
         let items = shape["prefixItems"].as_array().filter(|it| !it.is_empty());
         let parts = items.map_or(std::slice::from_ref(shape), Vec::as_slice);
-        let kind = |(at, part): (usize, &Shape)| match stored.get(at) {
-            Some(Kind::String) if part["type"] == "string" => Some(Kind::String),
+        let former_kind = |part: &Shape| match part["type"].as_str() {
+            Some("string") => Some(Kind::String),
+            // The default format of the crate `time` cannot read a stored instant.
+            None if instant::is_other_instant(part) => None,
             _ => Kind::of(part),
         };
         Some(Self {
-            kinds: parts.iter().enumerate().map(kind).collect::<Option<_>>()?,
+            kinds: parts.iter().map(Kind::of).collect::<Option<_>>()?,
+            former_kinds: parts.iter().map(former_kind).collect::<Option<_>>()?,
+            shapes: parts.to_vec(),
             wanted: parts.iter().map(Wanted::of).collect(),
             is_tuple: items.is_some(),
             is_enum: shape["enum"].is_array(),
@@ -144,7 +156,8 @@ impl Keys {
 
     /// Encodes the first parts of a key.
     pub(super) fn encode_parts(&self, parts: &mut [Value]) -> Result<Vec<u8>, String> {
-        self.instants(parts).for_each(instant::normalize);
+        self.instants(parts)
+            .for_each(|(part, _)| instant::normalize(part));
         encode(parts)
     }
 
@@ -159,21 +172,36 @@ impl Keys {
 
     pub(super) fn decode<K: DeserializeOwned>(&self, bytes: &[u8]) -> Result<K, Error> {
         let mut parts = decode(bytes);
-        for part in self.instants(&mut parts) {
-            if let Value::Text(text) = part
-                && let Some(signed) = instant::with_signed_year(text)
-            {
+        for (part, shape) in self.instants(&mut parts) {
+            let Value::Text(text) = part else { continue };
+            let digits = if is_type(shape, "jiff", &["Timestamp", "Zoned"]) {
+                6
+            } else {
+                4
+            };
+            if let Some(signed) = instant::with_signed_year(text, digits) {
                 *text = signed;
             }
+            if is_type(shape, "jiff", &["Zoned"]) {
+                text.push_str("[UTC]");
+            }
         }
-        match &parts[..] {
+        self.assemble(&parts)
+    }
+
+    /// Makes a key of parts that are as serde has written them.
+    pub(super) fn assemble<K: DeserializeOwned>(&self, parts: &[Value]) -> Result<K, Error> {
+        match parts {
             [part] if !self.is_tuple => convert(part),
             parts => convert(&parts),
         }
     }
 
-    fn instants<'p>(&self, parts: &'p mut [Value]) -> impl Iterator<Item = &'p mut Value> {
-        let typed = parts.iter_mut().zip(&self.kinds);
+    fn instants<'p>(
+        &self,
+        parts: &'p mut [Value],
+    ) -> impl Iterator<Item = (&'p mut Value, &Shape)> {
+        let typed = parts.iter_mut().zip(&self.shapes).zip(&self.kinds);
         typed.filter_map(|(part, kind)| (*kind == Kind::Instant).then_some(part))
     }
 }
@@ -313,7 +341,7 @@ pub(super) fn decode(mut key: &[u8]) -> Vec<Value> {
 }
 
 /// Spells a key for an error.
-pub(super) fn shown(key: &[u8]) -> String {
+pub(crate) fn shown(key: &[u8]) -> String {
     Vec::from_iter(decode(key).iter().map(json)).join(", ")
 }
 

@@ -6,25 +6,37 @@ use std::fmt::Display;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::catalog::{Entry, Progress, State};
-use super::fields::Declared;
-use super::index::{Index, parsed};
-use super::key::{self, Keys};
-use crate::Error;
+use super::declared::Declared;
+use super::index::parsed;
+use super::key;
 use crate::store::{self, MAX_VALUE_BYTES, Row, Store};
 
 pub struct Open {
-    pub(super) name: &'static str,
     /// The table's place among those of the machine, to notice that it was moved.
     pub(super) position: usize,
     pub(super) store: Store,
     pub(super) declared: Declared,
-    pub(super) keys: Keys,
-    /// The layout of the rows that this plugin writes.
+    /// The layout of all rows.
     pub(super) layout: u32,
-    /// A copy of the table's entry in the catalog. The host undoes both together.
-    pub(super) entry: RefCell<Entry>,
     pub(super) pending: RefCell<Pending>,
+}
+
+/// The JSON of a row before a change.
+pub(super) struct Before {
+    pub(super) stored: Vec<u8>,
+    /// What this plugin writes for the row, unless the row cannot be read.
+    pub(super) rewritten: Option<Vec<u8>>,
+}
+
+impl Before {
+    /// The two differ if an upgrade has changed a serde function but no type. An index may be built from either.
+    fn encodings(&self) -> impl Iterator<Item = &[u8]> {
+        let other = self
+            .rewritten
+            .as_deref()
+            .filter(|json| *json != self.stored);
+        std::iter::once(&self.stored[..]).chain(other)
+    }
 }
 
 /// What waits for the end of the present call.
@@ -35,16 +47,26 @@ pub(super) struct Pending {
     claims: BTreeSet<(usize, Vec<u8>)>,
 }
 
+pub(crate) fn unreadable(key: &[u8], why: impl Display) -> String {
+    let key = key::shown(key);
+    format!(
+        "the row {key} cannot be read, so correct its type or its migration, or `delete` it: {why}"
+    )
+}
+
+pub(crate) fn check_size(key: &[u8], json: &[u8]) -> Result<(), String> {
+    match json.len() {
+        ..=MAX_VALUE_BYTES => Ok(()),
+        length => Err(format!(
+            "the row {} has {length} bytes: split it into rows of at most {MAX_VALUE_BYTES}",
+            key::shown(key)
+        )),
+    }
+}
+
 impl Open {
     pub(super) fn named(&self, why: impl Display) -> String {
-        format!("table `{}`: {why}", self.name)
-    }
-
-    pub(super) fn unreadable(&self, key: &[u8], why: &Error) -> String {
-        let key = key::shown(key);
-        self.named(format!(
-            "the row {key} cannot be read, so mend its type or its migration: {why}"
-        ))
+        format!("table `{}`: {why}", self.declared.name)
     }
 
     /// Has an error refuse the call at its end.
@@ -59,73 +81,32 @@ impl Open {
     }
 
     pub(super) fn key<K: DeserializeOwned>(&self, key: &[u8]) -> Result<K, String> {
-        self.keys
+        self.declared
+            .keys
             .decode(key)
-            .map_err(|why| self.unreadable(key, &why))
-    }
-
-    /// The author's version of a row.
-    pub(super) fn version_of(&self, row: &Row) -> Option<u32> {
-        Some(self.entry.borrow().layouts.get(&row.version)?.version)
+            .map_err(|why| self.named(unreadable(key, why)))
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Row> {
-        self.store.get(self.name, key)
+        self.store.get(self.declared.name, key)
     }
 
     pub(super) fn find(&self, key: &impl Serialize) -> Option<Row> {
-        self.get(&self.keys.encode(key).ok()?)
+        self.get(&self.declared.keys.encode(key).ok()?)
     }
 
     pub(super) fn count(&self) -> u64 {
-        self.store.count(self.name)
-    }
-
-    pub(super) fn progress(&self, index: &Index) -> Progress {
-        self.entry.borrow().indexes[&index.name].clone()
-    }
-
-    pub(super) fn set_progress(&self, index: &Index, progress: Progress) {
-        if progress != self.progress(index) {
-            let mut entry = self.entry.borrow_mut();
-            entry.indexes.insert(index.name.clone(), progress);
-            entry.save(self.name);
-        }
-    }
-
-    /// The indexes that have not failed, with their numbers.
-    pub(super) fn maintained(&self) -> impl Iterator<Item = (usize, &Index)> {
-        let all = self.declared.indexes.iter().enumerate();
-        all.filter(|(_, it)| self.progress(it).state != State::Failed)
-    }
-
-    pub(super) fn first_index_in(&self, state: State) -> Option<&Index> {
-        let mut all = self.declared.indexes.iter();
-        all.find(|it| self.progress(it).state == state)
-    }
-
-    /// Refuses the call unless the indexes have a row with these values.
-    pub(super) fn check_entries(&self, key: &[u8], json: &[u8]) {
-        if let Some((_, index)) = self.maintained().find(|it| it.1.misses(self, key, json)) {
-            self.or_refuse::<()>(Err(index.wrong_entry(self, key)));
-        }
+        self.store.count(self.declared.name)
     }
 
     /// Adds, replaces or deletes a row.
-    pub(super) fn write(&self, key: &[u8], before: Option<&[u8]>, after: Option<&[u8]>) {
+    pub(super) fn write(&self, key: &[u8], before: Option<&Before>, after: Option<&[u8]>) {
         match after {
-            Some(json) if json.len() > MAX_VALUE_BYTES => {
-                let (key, length) = (key::shown(key), json.len());
-                let why = format!(
-                    "the row {key} has {length} bytes: split it into rows of at most {MAX_VALUE_BYTES}"
-                );
-                self.or_refuse::<()>(Err(why));
-                return;
-            }
-            Some(json) => store::put(self.name, key, self.layout, json),
-            None => drop(store::remove(self.name, key)),
+            Some(json) if self.or_refuse(check_size(key, json)).is_none() => return,
+            Some(json) => store::put(self.declared.name, key, self.layout, json),
+            None => drop(store::remove(self.declared.name, key)),
         }
-        if self.maintained().next().is_some() {
+        if !self.declared.indexes.is_empty() {
             self.or_refuse(self.reindex(key, before, after));
         }
     }
@@ -133,58 +114,51 @@ impl Open {
     fn reindex(
         &self,
         key: &[u8],
-        before: Option<&[u8]>,
+        before: Option<&Before>,
         after: Option<&[u8]>,
     ) -> Result<(), String> {
-        let before = before.map(parsed).transpose()?;
+        let before = before.into_iter().flat_map(Before::encodings).map(parsed);
+        let before: Vec<_> = before.collect::<Result<_, _>>()?;
         let after = after.map(parsed).transpose()?;
-        for (number, index) in self.maintained() {
-            // An old row that does not fit the index has no entry in it.
-            let old = before
-                .as_ref()
-                .and_then(|it| index.entry(self, key, it).ok());
+        for (number, index) in self.declared.indexes.iter().enumerate() {
+            let mut old = Vec::from_iter(before.iter().flat_map(|row| index.entry(key, row)));
+            old.dedup();
             let new = after
                 .as_ref()
-                .map(|it| index.entry(self, key, it))
+                .map(|row| index.entry(key, row))
                 .transpose()?;
-            if old == new {
+            if old == new.as_slice() {
                 continue;
             }
-            let table = index.table(self.name);
-            if let Some(old) = old
-                && !store::remove(&table, &old.key)
-                && index.is_filled_to(self, key)
-            {
-                return Err(index.wrong_entry(self, key));
+            let table = index.table(self.declared.name);
+            if !old.is_empty() && !old.iter().any(|entry| store::remove(&table, &entry.key)) {
+                return Err(format!(
+                    "the index `{}` has the row {} under another value: raise the table's version to rebuild the index",
+                    index.name,
+                    key::shown(key)
+                ));
             }
             if let Some(new) = new {
                 store::put(&table, &new.key, 0, &[]);
-                self.pending
-                    .borrow_mut()
-                    .claims
-                    .extend(new.claim.map(|it| (number, it)));
+                let claim = new.claim.map(|values| (number, values));
+                self.pending.borrow_mut().claims.extend(claim);
             }
         }
         Ok(())
     }
 
     pub(super) fn clear(&self) {
-        store::clear(self.name);
+        store::clear(self.declared.name);
         for index in &self.declared.indexes {
-            self.clear_index(index, State::Ready);
+            store::clear(&index.table(self.declared.name));
         }
-    }
-
-    pub(super) fn clear_index(&self, index: &Index, state: State) {
-        store::clear(&index.table(self.name));
-        self.set_progress(index, self.progress(index).entering(state));
     }
 
     pub(super) fn finish(&self, has_succeeded: bool) -> Result<(), String> {
         let Pending { refusal, claims } = self.pending.take();
         refusal.map_or(Ok(()), Err)?;
         for (number, values) in claims.iter().filter(|_| has_succeeded) {
-            let checked = self.declared.indexes[*number].check_unique(self.name, values);
+            let checked = self.declared.indexes[*number].check_unique(self.declared.name, values);
             checked.map_err(|why| self.named(why))?;
         }
         Ok(())

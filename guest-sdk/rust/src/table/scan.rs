@@ -6,8 +6,6 @@ use std::marker::PhantomData;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::catalog::State;
-use super::fields::Typed;
 use super::index::Index;
 use super::key::{self, Wanted};
 use super::open::Open;
@@ -17,8 +15,6 @@ use crate::store::{MAX_SCAN_BYTES, Row, Store};
 
 const FIRST_PAGE_ROWS: usize = 8;
 const MAX_PAGE_ROWS: usize = 1024;
-/// A scan of an index compares one of so many rows of other layouts with its entry. To compare all would double its cost.
-const CHECK_INTERVAL_ROWS: usize = 16;
 const ONE_LOOKUP: &str =
     "a scan can use one index and one `by`: declare an index on all the fields, or use `filter`";
 
@@ -38,10 +34,9 @@ pub struct Scan<T> {
 struct Cursor {
     range: Range,
     pages: Option<Pages>,
-    index: Option<Index>,
+    /// The position of the index in the declaration.
+    index: Option<usize>,
     yielded: usize,
-    /// How many of the yielded rows had another layout.
-    converted: usize,
 }
 
 /// The range of a scan, as the author has given it.
@@ -147,7 +142,7 @@ impl<'a, K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Itera
 
     fn next(&mut self) -> Option<Self::Item> {
         let open = self.table.flushed();
-        let stored = self.cursor.next(self.table, open, &mut |_| true)?;
+        let stored = self.cursor.next(open, &mut |_| true)?;
         let row = Ref(sure(self.table.decode(&stored)), PhantomData);
         Some((sure(open.key(&stored.key)), row))
     }
@@ -164,9 +159,9 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&mut
     /// The next key, and its row to change. No row comes twice.
     pub fn next_mut(&mut self) -> Option<(K, &mut V)> {
         let open = self.table.flushed();
-        let stored = self.cursor.next(&*self.table, open, &mut |key| {
-            self.seen.insert(key.to_vec())
-        })?;
+        let stored = self
+            .cursor
+            .next(open, &mut |key| self.seen.insert(key.to_vec()))?;
         Some((sure(open.key(&stored.key)), self.table.lend(stored)))
     }
 
@@ -182,37 +177,23 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&mut
 
 impl Cursor {
     /// A page is never stale: the scan borrows the table, so only rows that it has yielded can change.
-    fn next(
-        &mut self,
-        table: &dyn Typed,
-        open: &Open,
-        is_new: &mut dyn FnMut(&[u8]) -> bool,
-    ) -> Option<Row> {
+    fn next(&mut self, open: &Open, is_new: &mut dyn FnMut(&[u8]) -> bool) -> Option<Row> {
         if self.pages.is_none() {
             let name = self.range.index.as_ref();
-            self.index = open.or_refuse(name.map(|it| ready(open, it)).transpose())?;
-            self.pages = open.or_refuse(self.range.pages(open, self.index.as_ref()));
+            self.index = name.map(|name| find_index(open, name));
+            let index = self.index.map(|position| &open.declared.indexes[position]);
+            self.pages = open.or_refuse(self.range.pages(open, index));
         }
         let wanted = self.range.limit.map_or(usize::MAX, |it| it - self.yielded);
         let row = loop {
             let found = self.pages.as_mut()?.next(&open.store, wanted)?;
-            let Some(index) = &self.index else {
+            let Some(position) = self.index else {
                 break found;
             };
-            let key = index.row_key(&found.key);
+            let key = open.declared.indexes[position].row_key(&found.key);
             if is_new(key)
                 && let Some(row) = open.get(key)
             {
-                if row.version != open.layout {
-                    if self.converted.is_multiple_of(CHECK_INTERVAL_ROWS)
-                        && index
-                            .stored_entry(table, open, &row)
-                            .is_ok_and(|it| it.key != found.key)
-                    {
-                        open.or_refuse::<()>(Err(index.wrong_entry(open, key)));
-                    }
-                    self.converted += 1;
-                }
                 break row;
             }
         };
@@ -221,26 +202,18 @@ impl Cursor {
     }
 }
 
-/// The index of this name, if it can be read.
-fn ready(open: &Open, name: &str) -> Result<Index, String> {
-    let index = open.declared.indexes.iter().find(|it| it.name == name);
+fn find_index(open: &Open, name: &str) -> usize {
+    let position = open
+        .declared
+        .indexes
+        .iter()
+        .position(|index| index.name == name);
     let unknown = || {
         open.named(format!(
             "there is no index {name:?}: add `#[index({name})]`"
         ))
     };
-    let index = sure(index.ok_or_else(unknown));
-    let progress = open.progress(index);
-    match progress.state {
-        State::Ready => Ok(index.clone()),
-        State::Filling => Err(format!(
-            "the index `{name}` is still filling: try again later"
-        )),
-        State::Failed => Err(format!(
-            "the index `{name}` has failed, and the next upgrade fills it again: {}",
-            progress.reason.unwrap_or_default()
-        )),
-    }
+    sure(position.ok_or_else(unknown))
 }
 
 /// Panics if a bound would not sort chronologically among the dates or times at this position of the keys.
@@ -261,8 +234,8 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: Wanted, part: 
 impl Range {
     fn pages(&self, open: &Open, index: Option<&Index>) -> Result<Pages, String> {
         let fields = index.iter().flat_map(|it| &it.fields);
-        let fields = fields.map(|field| Wanted::of(&open.declared.row["properties"][field]));
-        let of_key = open.keys.wanted.iter().copied();
+        let fields = fields.map(|field| field.wanted);
+        let of_key = open.declared.keys.wanted.iter().copied();
         let kinds = Vec::from_iter(fields.chain(of_key));
         let parts = |bound, from: usize| {
             sure(key::parts(bound, &kinds[from..]).map_err(|it| open.named(it)))
@@ -274,17 +247,30 @@ impl Range {
         let encode = |rest: &[Value]| -> Result<_, String> {
             let mut all = [&values, rest].concat();
             let Some(index) = index else {
-                return open.keys.encode_parts(&mut all);
+                return open.declared.keys.encode_parts(&mut all);
             };
             let mut key = all.split_off(index.fields.len().min(all.len()));
-            Ok([index.encode(open, &all)?, open.keys.encode_parts(&mut key)?].concat())
+            Ok([
+                index.encode(&mut all)?,
+                open.declared.keys.encode_parts(&mut key)?,
+            ]
+            .concat())
         };
-        let table = index.map_or_else(|| open.name.to_owned(), |index| index.table(open.name));
+        let table = index.map_or_else(
+            || open.declared.name.to_owned(),
+            |index| index.table(open.declared.name),
+        );
         let base = encode(&[])?;
         let (mut start, mut end) = (base.clone(), key::above(&base));
         for (bound, value) in &self.bounds {
             let rest = parts(value, values.len());
             for (part, position) in rest.iter().zip(values.len()..) {
+                assert!(
+                    !kinds[position].is_unordered
+                        || !matches!((bound, part), (Bound::Start | Bound::End, Value::Text(_))),
+                    "`{table}` cannot have the bound {:.80}: decimals and durations sort as text, so store an integer",
+                    key::json(part)
+                );
                 // A cursor comes from a stored row, whose year may be above 9999.
                 let is_cursor = matches!((bound, part), (Bound::After, Value::Text(text)) if text.starts_with('+'));
                 if !is_cursor && !matches!(bound, Bound::Prefix) {
@@ -299,7 +285,7 @@ impl Range {
                 Bound::Prefix => {
                     let prefix = match index {
                         Some(_) => &at,
-                        None => open.keys.prefix(value, &at),
+                        None => open.declared.keys.prefix(value, &at),
                     };
                     (start, end) = (start.max(prefix.to_vec()), end.min(key::prefix_end(prefix)));
                 }
@@ -314,7 +300,7 @@ impl Range {
 }
 
 /// The host's rows from `start` to below `end`.
-pub(super) struct Pages {
+pub(crate) struct Pages {
     table: String,
     start: Vec<u8>,
     end: Vec<u8>,
@@ -324,7 +310,7 @@ pub(super) struct Pages {
 }
 
 impl Pages {
-    pub(super) fn all(table: &str, is_reversed: bool) -> Self {
+    pub(crate) fn all(table: &str, is_reversed: bool) -> Self {
         Self {
             table: table.to_owned(),
             start: Vec::new(),
@@ -336,7 +322,7 @@ impl Pages {
     }
 
     /// `wanted` is the most rows that the caller still takes.
-    pub(super) fn next(&mut self, store: &Store, wanted: usize) -> Option<Row> {
+    pub(crate) fn next(&mut self, store: &Store, wanted: usize) -> Option<Row> {
         if self.page.len() == 0 && self.start < self.end && wanted > 0 {
             let most = self.page_rows.min(wanted);
             let rows = store.scan(

@@ -3,21 +3,18 @@
 use super::timers::method_of;
 use super::{Harness, Machine, START_CALLS, caught};
 use crate::table::catalog::CATALOG;
-use crate::table::fields::{FILL, Opening};
+use crate::table::fields::Opening;
 use crate::{Error, store};
-
-/// The timers that a node sets after an upgrade, if the machine has their methods.
-const HOST_TIMERS: [&str; 3] = [START_CALLS[0], START_CALLS[1], FILL];
 
 impl<M: Machine> Harness<M> {
     /// Restores a copy of the state, rows, timers and messages into the machine `N`, which may be `M`, and calls its
     /// `on_start` and `on_members`.
     ///
     /// Dormant timers and answers fire again: before those two methods if `N` has either, and otherwise in
-    /// [`advance`](Self::advance). The next `advance` returns a bug in any of these, and fills new indexes.
+    /// [`advance`](Self::advance). The next `advance` returns a bug in any of these.
     ///
     /// # Errors
-    /// The upgrade is refused, or a migration panics.
+    /// The upgrade is refused, a row cannot be converted, or a unique index would have a duplicate.
     pub fn upgrade<N: Machine>(&self) -> Result<Harness<N>, Error> {
         let methods = (N::EXPORTS.signatures)();
         self.queues.check_upgrade(&methods)?;
@@ -62,7 +59,7 @@ impl<M: Machine> Harness<M> {
             )));
         }
         for timer in self.timers() {
-            if !HOST_TIMERS.map(method_of).contains(&&*timer.method) {
+            if !START_CALLS.map(method_of).contains(&&*timer.method) {
                 return Err(Error::new(format!(
                     "the machine has no methods, but the timer `{}` is set: cancel the timer first",
                     timer.method
@@ -76,7 +73,7 @@ impl<M: Machine> Harness<M> {
     fn restart(&mut self) {
         let now = self.now();
         self.timers.revive();
-        for command in HOST_TIMERS {
+        for command in START_CALLS {
             match Self::has_method(method_of(command)) {
                 true => self.timers.set(command.into(), now, now, None),
                 false => self.timers.cancel_method(method_of(command)),

@@ -1,7 +1,7 @@
 //! Limits, refusals and misuse within one call.
 
 use coracle_guest::methods::{Methods, schema};
-use coracle_guest::testing::{Failure, Harness};
+use coracle_guest::testing::{Failure, Harness, Value, json};
 use coracle_guest::{Ending, MethodHost, Table, methods, store};
 use serde::{Deserialize, Serialize};
 
@@ -142,7 +142,27 @@ fn tables_are_left_out_of_a_snapshot() {
 }
 
 #[test]
-fn only_a_machine_with_indexes_declares_their_timer() {
-    assert!(schema::<Club>().contains("coracle_fill_indexes"));
-    assert!(!schema::<Nested>().contains("coracle_fill_indexes"));
+fn only_a_machine_with_tables_declares_them() {
+    let club: Value = schema::<Club>().parse().unwrap();
+    let marker = json!({"name": "coracle_convert", "kind": "table_conversion"});
+    assert!(club["methods"].as_array().unwrap().contains(&marker));
+    let users = &club["tables"]["declared"][0];
+    assert_eq!(
+        (&users["name"], &users["key"]),
+        (&json!("allUsers"), &json!(["string"]))
+    );
+    assert_eq!(
+        users["indexes"][1],
+        json!({"name": "mail", "unique": true, "encoding": "rust"})
+    );
+    assert!(!schema::<Nested>().contains("table"));
+}
+
+#[test]
+fn types_that_accept_any_value_do_not_force_a_conversion() {
+    methods! {
+        struct Documents { rows: Table<u8, (Option<Value>, Vec<coracle_guest::Value>)> }
+        impl Documents {}
+    }
+    assert!(!schema::<Documents>().contains("x-opaque"));
 }

@@ -191,7 +191,8 @@ fn time_keys_have_the_encoding_of_all_sdks() {
     let expected = dump();
     let clocks = with_keys::<Times>(&given[2..]).upgrade::<Clocks>().unwrap();
     let _clocks = with_keys::<Clocks>(keys(clocks.state().rows.iter()));
-    assert_eq!(dump(), expected);
+    // The first line is the catalog, which names the key type.
+    assert_eq!(dump()[1..], expected[1..]);
 }
 
 #[test]
@@ -282,11 +283,6 @@ methods! {
         }
 
         #[command]
-        fn clear(&mut self) {
-            self.rows.clear();
-        }
-
-        #[command]
         fn load(&mut self) {
             for line in RELEASE_0_3_0.lines() {
                 let words = Vec::from_iter(line.split(' ').chain([""]));
@@ -322,23 +318,24 @@ fn a_second_lookup_does_not_replace_the_first() {
 }
 
 #[test]
-fn tables_of_release_0_3_0_keep_their_bytes() {
+fn an_upgrade_converts_the_time_keys_of_release_0_3_0() {
+    Harness::<Billing>::new().call("fill", ()).unwrap();
+    let expected = dump();
     let mut old = Harness::<Billing>::new();
     old.call("load", ()).unwrap();
-    let mut new = old.upgrade::<Billing>().unwrap();
-    assert_eq!(dump(), Vec::from_iter(RELEASE_0_3_0.lines()));
+    let new = old.upgrade::<Billing>().unwrap();
+    assert_eq!(dump(), expected);
     let rows = &new.state().rows;
     assert!(rows.contains_key(&(1, time(SENT[1]))));
     assert_eq!(
         json!(keys(rows.by("due", "2026-01-01T07:00:00Z"))),
-        json!([(1, SENT[1])])
+        json!([(1, "2026-01-01T07:00:00.000000000Z")])
     );
-    assert_eq!(
-        json!(keys(rows.iter().after(Some((1, SENT[0]))))),
-        json!([(1, SENT[1])])
-    );
-    new.call("clear", ()).unwrap();
-    let mut new = new.upgrade::<Billing>().unwrap();
-    new.call("fill", ()).unwrap();
-    assert_eq!(dump(), Vec::from_iter(RELEASE_0_3_0.lines()));
+}
+
+#[test]
+fn two_text_keys_for_the_same_instant_stop_an_upgrade() {
+    let names = with_keys::<Names>([SENT[1], "2026-01-01T07:00:00Z"]);
+    let error = names.upgrade::<Times>().unwrap_err().to_string();
+    assert!(error.contains("two rows get the key"), "{error}");
 }

@@ -1,9 +1,10 @@
 //! Tables, as an author uses them.
 
 mod calls; // limits, refusals and misuse
+mod conversion; // validation of all rows, and stable values
 mod key_types; // prefixes, cursors, and times and enums as keys
 mod keys; // the bytes that all SDKs share
-mod mocks; // types of chrono and uuid
+mod mocks; // types of other crates
 mod model; // random commands beside a plain map
 mod times; // their order in an index
 mod upgrades; // restore, migration and new indexes

@@ -36,3 +36,15 @@ pub(crate) mod chrono {
 pub(crate) mod uuid {
     text_types!(Uuid);
 }
+
+pub(crate) mod jiff {
+    text_types!(Zoned);
+}
+
+pub(crate) mod time {
+    text_types!(UtcDateTime);
+}
+
+pub(crate) mod rust_decimal {
+    text_types!(Decimal);
+}

@@ -1,8 +1,7 @@
 //! Times in an index.
 
-use coracle_guest::table::OldRow;
 use coracle_guest::testing::Harness;
-use coracle_guest::{Error, Table, methods, store};
+use coracle_guest::{Table, methods};
 use serde::{Deserialize, Serialize};
 
 use crate::mocks::chrono;
@@ -24,29 +23,7 @@ methods! {
         fn add(&mut self, id: u32, at: Option<chrono::DateTime>) {
             self.visits.insert(id, Visit { at });
         }
-
-        /// Makes the catalog say what an earlier SDK would.
-        #[command]
-        fn age(&mut self) {
-            let entry = store::get(".catalog", b"visits").expect("the table has an entry");
-            let json = String::from_utf8_lossy(&entry.value).replace("rust-2", "rust");
-            store::put(".catalog", b"visits", 0, json.as_bytes());
-        }
     }
-}
-
-fn unchanged(_: u32, row: OldRow<'_>) -> Result<Visit, Error> {
-    row.read()
-}
-
-methods! {
-    struct NextDiary {
-        #[unique(at)]
-        #[version(2, unchanged)]
-        visits: Table<u32, Visit>,
-    }
-
-    impl NextDiary {}
 }
 
 #[derive(Serialize, Deserialize)]
@@ -95,20 +72,6 @@ fn an_index_orders_times_as_instants() {
     );
     let range = visits.iter().index("at").start("2024-02-29T03:00:00+03:00");
     assert!(range.end("2025").map(|it| it.0).eq([5, 6]));
-}
-
-#[test]
-fn an_index_of_times_as_texts_stays_until_it_is_filled_anew() {
-    let mut diary = Harness::<Diary>::new();
-    diary.call("age", ()).unwrap();
-    let mut diary = diary.upgrade::<Diary>().unwrap();
-    diary.call("add", (1, "2026-01-01T12:00:00Z")).unwrap();
-    diary.call("add", (2, "2026-01-01T12:00:00.500Z")).unwrap();
-    let diary = diary.upgrade::<Diary>().unwrap();
-    assert_eq!(in_order(&diary.state().visits), [2, 1]);
-    let mut diary = diary.upgrade::<NextDiary>().unwrap();
-    diary.advance(0).unwrap();
-    assert_eq!(in_order(&diary.state().visits), [1, 2]);
 }
 
 #[test]

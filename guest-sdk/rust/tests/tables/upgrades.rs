@@ -1,4 +1,4 @@
-//! What `restore` takes over and what it refuses, migrations, and the filling of new indexes.
+//! What an upgrade accepts and refuses, migrations, defaults and new indexes.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -185,7 +185,7 @@ fn restore_refuses_what_would_lose_rows() {
 }
 
 #[test]
-fn few_large_rows_are_tried() {
+fn all_large_rows_are_converted() {
     fn narrowed(_: u32, row: OldRow<'_>) -> Result<Item<u8>, Error> {
         let price = row.read::<Noted<String>>()?.price.try_into();
         Ok(Item {
@@ -201,7 +201,7 @@ fn few_large_rows_are_tried() {
         }
         upgrade!(shop, #[version(2, narrowed)] items: Table<u32, Item<u8>>).is_err()
     };
-    assert_eq!(Vec::from_iter((0..5).filter(is_tried)), [0, 3, 4]);
+    assert_eq!(Vec::from_iter((0..5).filter(is_tried)), [0, 1, 2, 3, 4]);
 }
 
 #[test]
@@ -235,114 +235,81 @@ fn a_map_moves_into_its_table() {
 }
 
 #[test]
-fn a_row_migrates_once_and_is_stored_only_when_changed() {
+fn a_migration_runs_once_and_can_then_be_deleted() {
     let mut shop = filled::<Indexed>([1, 2]).upgrade::<Cents>().unwrap();
-    shop.call("raise", (0, 0)).unwrap();
+    assert_eq!(store::tables()["items"], [(2, 2)].into());
     shop.call("raise", (1, 5)).unwrap();
-    assert_eq!(store::tables()["items"], [(1, 1), (2, 1)].into());
-    shop = shop.upgrade().unwrap();
-    shop.advance(0).unwrap();
-    assert_eq!(shop.call("prices", ()), Ok(json!([100, 205])));
-    shop.call("raise", (0, 1)).unwrap();
     let before = catalog();
-    shop.upgrade::<Cents>().unwrap();
-    assert_eq!(catalog(), before);
-    upgrade!(shop, #[version(2)] items: Table<u32, Item>).unwrap();
-    assert_eq!(catalog()["layouts"], json!({"2": before["layouts"]["2"]}));
-}
-
-#[test]
-fn an_index_fills_beside_writes() {
-    let mut shop = filled::<Plain>(0..1200).upgrade::<Unique>().unwrap();
-    shop.fire("coracle_fill_indexes", ()).unwrap();
-    let progress = json!({"unique": true, "version": 1, "sdk": "rust", "state": "filling", "after": "0500000000000001f3"});
-    assert_eq!(catalog()["indexes"]["price"], progress);
-    refused(shop.call("prices", ()), "still filling");
-    for id in [0, 1198] {
-        shop.call("raise", (id, 2000)).unwrap();
-        shop.call("set", [id + 1]).unwrap();
-    }
-    shop.advance(0).unwrap();
-    assert_eq!(
-        shop.call("prices", ()),
-        Ok((2..1198).chain([2000, 3198]).collect())
-    );
-    assert_eq!((store::count("items.price"), shop.timers()), (1198, vec![]));
-}
-
-#[test]
-fn large_rows_make_short_slices() {
-    let mut shop = filled::<Notes>(0..3);
-    shop.call(
-        "set",
-        (
-            0,
-            Noted {
-                price: 1,
-                note: "n".repeat(300_000),
-            },
-        ),
-    )
-    .unwrap();
-    let mut shop =
-        upgrade!(shop, #[index(price)] items: Table<u32, Noted<Option<String>>>).unwrap();
-    shop.fire("coracle_fill_indexes", ()).unwrap();
-    assert_eq!(store::count("items.price"), 1);
-}
-
-#[test]
-fn duplicates_fail_an_index_until_the_next_upgrade() {
-    let mut shop = filled::<Indexed>([4, 4]).upgrade::<Unique>().unwrap();
-    let trap = shop.advance(0).unwrap_err().to_string();
-    for words in ["`items.price`", "two rows have 4", "upgrade again"] {
-        assert!(trap.contains(words), "{trap}");
-    }
-    assert!(shop.timers()[0].dormant);
-    shop.call("raise", (0, 1)).unwrap();
-    refused(shop.call("prices", ()), "two rows have 4");
     shop = shop.upgrade().unwrap();
-    shop.advance(0).unwrap();
-    assert_eq!(shop.call("prices", ()), Ok(json!([4, 5])));
+    assert_eq!(catalog(), before);
+    assert_eq!(shop.call("prices", ()), Ok(json!([100, 205])));
+    let shop = upgrade!(shop, #[version(2)] items: Table<u32, Item>).unwrap();
+    assert_eq!(shop.state().items.get(&0).unwrap().price, 100);
+}
+
+#[test]
+fn a_new_index_is_complete_at_once() {
+    let mut shop = filled::<Plain>(0..1200).upgrade::<Unique>().unwrap();
+    assert_eq!(shop.call("prices", ()), Ok((0..1200).collect()));
+    refused(shop.call("raise", (0, 1199)), "two rows have 1199");
     assert_eq!(shop.timers(), []);
 }
 
 #[test]
-fn an_index_follows_a_default_that_only_a_middle_row_takes() {
-    let mut shop = filled::<Plain>(0..201).upgrade::<Fifth>().unwrap();
-    shop.advance(0).unwrap();
-    for id in (0..100).chain(101..201) {
-        shop.call("raise", (id, 1)).unwrap();
-    }
-    let before = catalog();
-    shop.upgrade::<Fifth>().unwrap();
-    assert_eq!(catalog(), before);
-    let mut shop = shop.upgrade::<Sixth>().unwrap();
-    assert_eq!(catalog()["indexes"]["price"]["state"], "ready");
-    shop.advance(0).unwrap();
-    assert!(shop.state().items.by("rank", 6).map(|it| it.0).eq([100]));
+fn a_duplicate_stops_the_upgrade_and_changes_nothing() {
+    let mut shop = filled::<Indexed>([4, 4]);
+    stops(shop.upgrade::<Unique>(), "two rows have 4");
+    assert_eq!(shop.call("prices", ()), Ok(json!([4, 4])));
+    shop.call("raise", (0, 1)).unwrap();
+    assert_eq!(
+        shop.upgrade::<Unique>().unwrap().call("prices", ()),
+        Ok(json!([4, 5]))
+    );
 }
 
 #[test]
-fn an_index_follows_a_mended_migration() {
-    fn unconverted(_: u32, row: OldRow<'_>) -> Result<Item, Error> {
-        row.read()
-    }
-    let shop = filled::<Plain>([1]);
-    let mut shop =
-        upgrade!(shop, #[index(price)] #[version(2, unconverted)] items: Table<u32, Item>).unwrap();
-    shop.advance(0).unwrap();
-    let mut shop = shop.upgrade::<Cents>().unwrap();
-    shop.advance(0).unwrap();
-    assert_eq!(shop.state().items.by("price", 100).count(), 1);
+fn a_new_default_does_not_change_stored_rows() {
+    let shop = filled::<Plain>(0..3).upgrade::<Fifth>().unwrap();
+    let shop = shop.upgrade::<Sixth>().unwrap();
+    assert!(
+        shop.state()
+            .items
+            .by("rank", 5)
+            .map(|(_, row)| row.rank)
+            .eq([5; 3])
+    );
 }
 
 #[test]
-fn of_another_sdks_indexes_only_the_plain_ones_stay() {
-    let mut shop = filled::<Fifth>([1]);
-    shop.call("respell", ("rust", "go")).unwrap();
-    shop.upgrade::<Fifth>().unwrap();
-    assert_eq!(catalog()["indexes"]["price"]["state"], "ready");
-    assert_eq!(catalog()["indexes"]["rank"]["state"], "filling");
+fn a_row_that_a_new_validation_rejects_can_be_replaced_or_deleted() {
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        #[serde(deserialize_with = "at_most_nine")]
+        price: u32,
+    }
+    fn at_most_nine<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
+        let price = Some(u32::deserialize(from)?).filter(|price| *price <= 9);
+        price.ok_or_else(|| serde::de::Error::custom("too expensive"))
+    }
+    methods! {
+        struct Cheap { #[index(price)] items: Table<u32, Item> }
+
+        impl Cheap {
+            #[command]
+            fn repair(&mut self) -> [bool; 2] {
+                self.items.insert(0, Item { price: 1 });
+                [self.items.delete(&1), self.items.delete(&1)]
+            }
+        }
+    }
+    let mut shop = filled::<Indexed>([10, 11]);
+    // A generic type has no title.
+    shop.call("respell", (r#""required""#, r#""title":"Item","required""#))
+        .unwrap();
+    let mut shop = shop.upgrade::<Cheap>().unwrap();
+    assert_eq!(shop.call("repair", ()), Ok(json!([true, false])));
+    assert_eq!(shop.state().items.by("price", 1).count(), 1);
+    assert_eq!(store::count("items.price"), 1);
 }
 
 #[test]
@@ -365,7 +332,7 @@ fn types_that_only_other_sdks_have_are_compared() {
 }
 
 #[test]
-fn a_random_default_fails_its_index() {
+fn a_random_default_is_drawn_once_for_each_row() {
     #[derive(Serialize, Deserialize)]
     struct Drawn {
         price: u32,
@@ -375,26 +342,25 @@ fn a_random_default_fails_its_index() {
     fn draw() -> u64 {
         RandomState::new().hash_one(0)
     }
-    let shop = filled::<Plain>([1]);
-    let mut shop = upgrade!(shop, #[index(lot)] items: Table<u32, Drawn>).unwrap();
-    let trap = shop.advance(0).unwrap_err().to_string();
-    assert!(trap.contains("gives another value each time"), "{trap}");
+    let shop = filled::<Plain>([1, 2]);
+    let shop = upgrade!(shop, #[unique(lot)] items: Table<u32, Drawn>).unwrap();
+    let items = &shop.state().items;
+    for id in 0..2 {
+        let lot = items.get(&id).unwrap().lot;
+        assert!(
+            items
+                .by("lot", lot)
+                .map(|(key, row)| (key, row.lot))
+                .eq([(id, lot)])
+        );
+    }
 }
 
 #[test]
-fn a_row_that_has_left_its_entry_is_an_error() {
+fn a_default_keeps_the_time_of_the_upgrade() {
     let mut shop = filled::<Plain>([1]).upgrade::<Dated>().unwrap();
-    shop.advance(0).unwrap();
     TODAY.set(1);
-    for result in [
-        shop.call("ranks", ()),
-        shop.call("raise", (0, 1)),
-        shop.call("set", (0, Ranked::<0> { price: 1, rank: 9 })),
-        shop.call("set", [0]),
-    ] {
-        refused(result, "the index `rank` has the row 0 under another value");
-    }
-    let mut shop = shop.upgrade::<Fifth>().unwrap();
-    shop.advance(0).unwrap();
-    assert!(shop.state().items.by("rank", 5).map(|it| it.0).eq([0]));
+    shop.call("raise", (0, 1)).unwrap();
+    assert_eq!(shop.state().items.get(&0).unwrap().rank, 0);
+    assert_eq!(shop.call("ranks", ()), Ok(json!(1)));
 }

@@ -1,0 +1,95 @@
+//! The declaration of a table, and its form in the schema.
+
+use serde_json::json;
+
+use super::defaults;
+use super::fields::Typed;
+use super::index::Index;
+use super::key::Keys;
+use crate::methods::Shape;
+use crate::methods::shape::OPAQUE;
+
+/// What the author has written about a table.
+pub struct Attributes<'a> {
+    pub(super) key: Shape,
+    pub(super) row: Shape,
+    pub(super) version: u32,
+    pub(super) migrates: bool,
+    /// The fields of each index, and whether the index is unique.
+    pub(super) indexes: &'a [(Vec<&'static str>, bool)],
+}
+
+/// A valid declaration.
+pub struct Declared {
+    pub(crate) name: &'static str,
+    pub(crate) version: u32,
+    pub(crate) migrates: bool,
+    pub(crate) indexes: Vec<Index>,
+    pub(crate) keys: Keys,
+    /// Whether serde hides a part of the row type.
+    pub(crate) is_opaque: bool,
+}
+
+impl Declared {
+    pub(crate) fn new(name: &'static str, table: &dyn Typed) -> Result<Self, String> {
+        Self::check(name, &table.attributes()).map_err(|why| format!("table `{name}`: {why}"))
+    }
+
+    fn check(name: &'static str, attributes: &Attributes<'_>) -> Result<Self, String> {
+        if name.contains('.') {
+            return Err("a dot marks an index, so give it another name".into());
+        }
+        let keys = Keys::of(&attributes.key).ok_or(
+            "its key must be a string, an integer, a bool, a `Vec<u8>`, a UUID, a date, a time, \
+             an enum without data, or a tuple of these",
+        )?;
+        let mut indexes: Vec<Index> = Vec::new();
+        for (fields, is_unique) in attributes.indexes {
+            let index = Index::new(fields, *is_unique, &attributes.row)?;
+            if indexes.iter().any(|other| other.name == index.name) {
+                return Err(format!(
+                    "the index `{}` is declared twice: remove one",
+                    index.name
+                ));
+            }
+            indexes.push(index);
+        }
+        Ok(Self {
+            name,
+            version: attributes.version,
+            migrates: attributes.migrates,
+            indexes,
+            keys,
+            is_opaque: is_opaque(&attributes.row),
+        })
+    }
+
+    /// An item of `tables.declared` in the schema.
+    pub(crate) fn schema(&self, table: &dyn Typed) -> Shape {
+        let Attributes { key, mut row, .. } = table.attributes();
+        defaults::annotate(&mut row, table);
+        // A different key type makes a different layout, so that the upgrade validates all keys.
+        row["x-key"] = key;
+        let index = |index: &Index| json!({"name": index.name, "unique": index.is_unique, "encoding": index.encoding});
+        let mut schema = json!({
+            "name": self.name,
+            "key": self.keys.kinds,
+            "version": self.version,
+            "migrates": self.migrates,
+            "type": row,
+            "indexes": Vec::from_iter(self.indexes.iter().map(index)),
+        });
+        if self.keys.former_kinds != self.keys.kinds {
+            schema["former_key"] = json!(self.keys.former_kinds);
+        }
+        schema
+    }
+}
+
+fn is_opaque(shape: &Shape) -> bool {
+    match shape {
+        Shape::Array(parts) => parts.iter().any(is_opaque),
+        Shape::Object(members) => shape[OPAQUE] == true || members.values().any(is_opaque),
+        _ => false,
+    }
+}

@@ -1,0 +1,191 @@
+//! Does a node's work before a machine with tables starts: checks the stored rows, converts them, and writes the
+//! catalog. The caller discards the store after an error.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::row_types;
+use crate::methods::Shape;
+use crate::store::{self, Row, Store};
+use crate::table::catalog::CATALOG;
+use crate::table::convert::Request;
+use crate::table::declared::Declared;
+use crate::table::fields::{NamedField, Typed};
+use crate::table::key::{self, Kind};
+use crate::table::open::{check_size, unreadable};
+use crate::table::scan::Pages;
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Entry {
+    key: Vec<Kind>,
+    current: u32,
+    layouts: BTreeMap<u32, Layout>,
+    indexes: BTreeMap<String, IndexEntry>,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Layout {
+    version: u32,
+    #[serde(rename = "type")]
+    shape: Shape,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct IndexEntry {
+    unique: bool,
+}
+
+pub(crate) fn prepare(fields: &[NamedField<'_>]) -> Result<(), String> {
+    let mut catalog = BTreeMap::new();
+    let mut stored = store::tables();
+    for row in all_rows(CATALOG) {
+        let name = String::from_utf8_lossy(&row.key).into_owned();
+        let entry: Entry = serde_json::from_slice(&row.value)
+            .map_err(|why| format!("the catalog of `{name}` cannot be read: {why}"))?;
+        for index in entry.indexes.keys() {
+            stored.remove(&format!("{name}.{index}"));
+        }
+        catalog.insert(name, entry);
+    }
+    stored.retain(|name, _| !name.starts_with('.') && fields.iter().all(|field| field.0 != name));
+    if let Some(name) = stored.keys().next() {
+        return Err(format!(
+            "table `{name}`: it has rows, and is not declared: keep it, or add the field `{name}: DroppedTable`, \
+             which deletes its rows"
+        ));
+    }
+    store::clear(CATALOG);
+    for &(name, table) in fields {
+        let old = catalog.remove(name).unwrap_or_default();
+        match table {
+            Some(table) => take_over(table, &Declared::new(name, table)?, &old)
+                .map_err(|why| format!("table `{name}`: {why}"))?,
+            None => clear(name, &old),
+        }
+    }
+    Ok(())
+}
+
+fn all_rows(table: &str) -> Vec<Row> {
+    let mut pages = Pages::all(table, false);
+    std::iter::from_fn(|| pages.next(&Store::current(), usize::MAX)).collect()
+}
+
+fn clear(table: &str, entry: &Entry) {
+    store::clear(table);
+    for index in entry.indexes.keys() {
+        store::clear(&format!("{table}.{index}"));
+    }
+}
+
+fn take_over(table: &dyn Typed, declared: &Declared, old: &Entry) -> Result<(), String> {
+    let layout = Layout {
+        version: declared.version,
+        shape: declared.schema(table)["type"].take(),
+    };
+    for number in store::tables()
+        .remove(declared.name)
+        .unwrap_or_default()
+        .keys()
+    {
+        let stored = old.layouts.get(number);
+        let stored =
+            stored.ok_or("its rows are not in the catalog: give the typed table another name")?;
+        check_layout(declared, &old.key, stored, &layout.shape)?;
+    }
+    let current = old.current + u32::from(old.layouts.get(&old.current) != Some(&layout));
+    let indexes = declared.indexes.iter();
+    let new = Entry {
+        key: declared.keys.kinds.clone(),
+        current,
+        layouts: [(current, layout)].into(),
+        indexes: indexes
+            .map(|index| {
+                (
+                    index.name.clone(),
+                    IndexEntry {
+                        unique: index.is_unique,
+                    },
+                )
+            })
+            .collect(),
+    };
+    if new != *old || declared.is_opaque {
+        convert_rows(table, declared, old, current)?;
+    }
+    let json = serde_json::to_vec(&new).expect("an entry is plain JSON");
+    store::put(CATALOG, declared.name.as_bytes(), 0, &json);
+    Ok(())
+}
+
+fn check_layout(
+    declared: &Declared,
+    key: &[Kind],
+    stored: &Layout,
+    row: &Shape,
+) -> Result<(), String> {
+    let (old, new, kinds) = (stored.version, declared.version, &declared.keys.kinds);
+    if key != kinds && key != declared.keys.former_kinds {
+        Err(format!(
+            "its keys were {key:?}, and are {kinds:?}: keep them, and copy the rows into a new table"
+        ))
+    } else if old > new {
+        Err(format!(
+            "rows have version {old}, and this plugin has {new}: take a plugin that knows them"
+        ))
+    } else if old == new {
+        let next = new.saturating_add(1);
+        row_types::check(&stored.shape, row, "row")
+            .map_err(|why| format!("{why}: add a migration with `#[version({next}, migrate)]`"))
+    } else if !declared.migrates {
+        Err(format!(
+            "rows have version {old}, and there is no migration: add one with `#[version({new}, migrate)]`"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn convert_rows(
+    table: &dyn Typed,
+    declared: &Declared,
+    old: &Entry,
+    layout: u32,
+) -> Result<(), String> {
+    let (name, mut rows) = (declared.name, Vec::new());
+    for row in all_rows(name) {
+        let request = Request {
+            drops_unknown_fields: false,
+            has_former_key: old.key != declared.keys.kinds,
+            version: old.layouts[&row.version].version,
+            table: name.as_bytes(),
+            key: &row.key,
+            value: &row.value,
+        };
+        rows.push(
+            request
+                .convert(table, declared)
+                .map_err(|why| unreadable(&row.key, why))?,
+        );
+    }
+    clear(name, old);
+    for row in rows {
+        if store::get(name, &row.key).is_some() {
+            return Err(format!(
+                "two rows get the key {}: remove one first",
+                key::shown(&row.key)
+            ));
+        }
+        check_size(&row.key, &row.value)?;
+        store::put(name, &row.key, layout, &row.value);
+        for (index, entry) in declared.indexes.iter().zip(row.entries) {
+            store::put(&index.table(name), &entry.key, 0, &[]);
+            if let Some(values) = entry.claim {
+                index.check_unique(name, &values)?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! An upgrade converts and validates every row, and stored values keep their meaning.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+
+use coracle_guest::testing::{Harness, json};
+use coracle_guest::{Ending, MethodHost, Table, methods};
+use serde::{Deserialize, Serialize};
+
+use crate::mocks::{jiff, rust_decimal, time};
+use crate::refused;
+
+/// Creates a machine with one table that has the given rows.
+macro_rules! table {
+    ($(#$attribute:tt)* <$Key:ty, $Row:ty>, $rows:expr) => {{
+        methods! {
+            struct Old { $(#$attribute)* rows: Table<$Key, $Row> }
+
+            impl Old {
+                #[command]
+                fn add(&mut self, rows: Vec<($Key, $Row)>) {
+                    for (key, row) in rows {
+                        self.rows.insert(key, row);
+                    }
+                }
+            }
+        }
+        let mut harness = Harness::<Old>::new();
+        harness.call("add", [json!($rows)]).unwrap();
+        harness
+    }};
+}
+
+/// Upgrades to a table of other types, and returns the error.
+macro_rules! refusal {
+    ($from:expr, <$Key:ty, $Row:ty>) => {{
+        methods! { struct Next { rows: Table<$Key, $Row> } impl Next {} }
+        $from.upgrade::<Next>().err().map(|error| error.to_string())
+    }};
+}
+
+/// Rows of which only number 150 has the `unusual` value.
+fn with_outlier<T: Copy>(usual: T, unusual: T) -> Vec<(u32, T)> {
+    Vec::from_iter((0..300).map(|key| (key, if key == 150 { unusual } else { usual })))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged<T> {
+    First(T),
+    Second(bool),
+}
+
+#[test]
+fn an_upgrade_finds_the_row_that_a_narrower_type_cannot_read() {
+    let texts = table!(<u32, String>, with_outlier("::1", "x"));
+    let maps = [json!({"1": 1}), json!({"x": 1})];
+    let maps = table!(<u32, BTreeMap<String, u8>>, with_outlier(&maps[0], &maps[1]));
+    let keys = with_outlier(1, 256).into_iter().map(|key| (key, 0));
+    for error in [
+        refusal!(table!(<u32, u64>, with_outlier(1, u64::MAX)), <u32, i64>),
+        refusal!(table!(<u32, u32>, with_outlier(1, 0)), <u32, NonZeroU32>),
+        refusal!(table!(<u32, Untagged<u32>>, with_outlier(1, 256)), <u32, Untagged<u8>>),
+        refusal!(table!(<(u32, u32), u8>, Vec::from_iter(keys)), <(u32, u8), u8>),
+        refusal!(texts, <u32, IpAddr>),
+        refusal!(maps, <u32, BTreeMap<u8, u8>>),
+    ] {
+        assert!(error.unwrap().contains("the row 150"));
+    }
+}
+
+#[test]
+fn a_key_that_a_lookup_would_no_longer_find_is_refused() {
+    let error = refusal!(table!(<String, u8>, [("0::1", 1)]), <IpAddr, u8>);
+    assert!(error.unwrap().contains("writes this key as \"::1\""));
+}
+
+const CURRENCIES: [&str; 4] = ["", "EUR", "USD", "never used"];
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Price<const DEFAULT: usize, const SKIPPED: usize> {
+    cents: u32,
+    #[serde(
+        default = "currency::<DEFAULT>",
+        skip_serializing_if = "is_currency::<SKIPPED>"
+    )]
+    currency: String,
+}
+
+fn currency<const INDEX: usize>() -> String {
+    CURRENCIES[INDEX].to_owned()
+}
+
+fn is_currency<const INDEX: usize>(name: &str) -> bool {
+    name == CURRENCIES[INDEX]
+}
+
+#[test]
+fn the_default_of_a_skipped_field_cannot_change() {
+    let rows = json!([[1, [{"cents": 5}]]]);
+    let euros = table!(<u32, Vec<Price<1, 1>>>, rows);
+    for error in [
+        refusal!(euros, <u32, Vec<Price<2, 2>>>),
+        refusal!(euros, <u32, Vec<Price<0, 0>>>),
+        refusal!(table!(<u32, Vec<Price<0, 0>>>, rows), <u32, Vec<Price<1, 3>>>),
+    ] {
+        assert!(
+            error
+                .unwrap()
+                .contains("`row[].currency` has a different default")
+        );
+    }
+    assert_eq!(refusal!(euros, <u32, Vec<Price<1, 3>>>), None);
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Strict {
+    id: u8,
+    inner: Option<Flattened<At<u8>>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Flattened<T> {
+    #[serde(flatten)]
+    fields: T,
+}
+
+#[derive(Serialize, Deserialize)]
+struct At<T> {
+    at: T,
+}
+
+methods! {
+    struct Depot {
+        #[index(id)]
+        rows: Table<bool, Strict>,
+        flags: Table<u8, Untagged<bool>>,
+    }
+
+    impl Depot {
+        #[command]
+        fn add_second(&mut self) {
+            self.flags.insert(1, Untagged::Second(true));
+        }
+    }
+}
+
+#[test]
+fn a_row_that_would_be_read_as_another_value_is_refused() {
+    let mut prices = table!(<u32, Price<1, 0>>, json!([]));
+    let rows = json!([[1, {"cents": 5, "currency": ""}]]);
+    refused(prices.call("add", [rows]), "`currency` would come back");
+    refused(
+        Harness::<Depot>::new().call("add_second", ()),
+        "`Second` would come back as `First`",
+    );
+}
+
+#[test]
+fn only_a_rollback_drops_unknown_fields() {
+    let sized = |parts: [&str; 3]| {
+        parts
+            .map(|part| format!("{}\0\0\0{part}", char::from(part.len() as u8)))
+            .concat()
+    };
+    let row = r#"{"a":[1],"id":7,"inner":{"at":1,"b":2},"c":3}"#;
+    let command = |flags| {
+        format!(
+            "coracle_convert {flags}\x01\0\0\0{}",
+            sized(["rows", "\x03", row])
+        )
+    };
+    let mut host = MethodHost::<Depot>::new();
+    let result = [
+        "\x03",
+        r#"{"id":7,"inner":{"at":1}}"#,
+        "\x05\0\0\0\0\0\0\0\x07\x03",
+    ];
+    assert_eq!(host.fire(&command('\x01')), Ending::Ok(sized(result)));
+    assert!(matches!(host.fire(&command('\0')), Ending::Refused(why) if why.contains("`a`")));
+    assert!(matches!(
+        host.fire("coracle_convert \0"),
+        Ending::Refused(_)
+    ));
+    assert!(matches!(host.apply(&command('\x01')), Ending::BadCall(_)));
+}
+
+#[test]
+fn times_with_zones_sort_chronologically() {
+    let rows = |times: [&'static str; 2]| Vec::from_iter((0..).zip(times.map(|at| At { at })));
+    let zoned = [
+        "2026-01-01T12:00:00+09:00[Asia/Tokyo]",
+        "2026-01-01T08:00:00+01:00[Europe/Paris]",
+    ];
+    let spaced = [
+        "2026-01-01 12:00:15.0 +09:00:15",
+        "2026-01-01 8:00:00.0 +01:00:00",
+    ];
+    macro_rules! check_index {
+        ($Row:ty, $times:expr) => {
+            let harness = table!(#[index(at)] <u32, $Row>, rows($times));
+            let table = &harness.state().rows;
+            assert!(table.iter().index("at").map(|(key, _)| key).eq([0, 1]));
+            assert_eq!(table.by("at", "2026-01-01T03:00:00Z").count(), 1);
+            assert_eq!(table.iter().index("at").start($times[1]).count(), 1);
+        };
+    }
+    check_index!(At<Option<jiff::Zoned>>, zoned);
+    check_index!(Flattened<At<jiff::Zoned>>, zoned);
+    check_index!(At<time::UtcDateTime>, spaced);
+
+    let harness = table!(<jiff::Zoned, u8>, zoned.map(|key| (key, 0)));
+    let keys = Vec::from_iter(harness.state().rows.iter().map(|(key, _)| key));
+    let expected = ["03", "07"].map(|hour| format!("2026-01-01T{hour}:00:00.000000000Z[UTC]"));
+    assert_eq!(json!(keys), json!(expected));
+}
+
+#[test]
+#[should_panic(expected = "sort as text")]
+fn a_range_of_decimals_is_refused() {
+    let harness = table!(#[index(at)] <u32, At<rust_decimal::Decimal>>, [(1, At { at: "10" })]);
+    harness.state().rows.iter().index("at").start("9").to_vec();
+}
