@@ -11,7 +11,7 @@ from ..signatures import Method
 from ..text import parse
 from ..times import EPOCH, TIMES
 
-KINDS = {str: "string", list: "array", dict: "object"}
+KINDS: dict[type, str] = {str: "string", list: "array", dict: "object"}
 MAX_CACHED_KEYS = 1 << 16
 
 
@@ -40,8 +40,9 @@ def comparable(shape: Json, json: Any) -> object:
         members = ((comparable(keys, name), comparable(fields.get(name, others), item)) for name, item in json.items())
         return dict, frozenset(members)
     if type(json) is list:
-        parts = dict(enumerate(shape.get("prefixItems", [])))
-        items = (comparable(parts.get(index, shape.get("items", {})), item) for index, item in enumerate(json))
+        parts: dict[int, Json] = dict(enumerate(shape.get("prefixItems", [])))
+        usual: Json = shape.get("items", {})
+        items = (comparable(parts.get(index, usual), item) for index, item in enumerate(json))
         return frozenset(items) if shape.get("x-set") else tuple(items)
     # A timer of an earlier version may not fit the type, and a time without a zone is no instant.
     with suppress(ValueError, ArithmeticError, TypeError):
