@@ -130,6 +130,7 @@ impl Options {
 pub struct Harness<M> {
     state: M,
     store: Store,
+    retained: Option<tables::Retained>,
     world: World,
     caller: String,
     timers: Timers,
@@ -189,6 +190,7 @@ impl<M: Machine> Harness<M> {
         let mut harness = Self {
             state: (M::EXPORTS.init)(&world.environment(None)).expect("the machine begins"),
             store,
+            retained: None,
             world,
             caller: "test".to_owned(),
             timers: Timers::default(),
@@ -236,6 +238,10 @@ impl<M: Machine> Harness<M> {
     /// # Errors
     /// As [`call`](Self::call).
     pub fn fire(&mut self, method: &str, arguments: impl Serialize) -> Result<(), Failure> {
+        // Tests for release 0.3.0 may fire this timer to fill indexes, which are now always complete.
+        if M::EXPORTS.has_tables && method == "coracle_fill_indexes" {
+            return Ok(());
+        }
         let kinds = [Kind::Command, Kind::Timer];
         let (_, call) = spell(&(M::EXPORTS.signatures)(), kinds, method, &arguments)?;
         let timer = Firing::at(self.world.time);

@@ -188,7 +188,7 @@ impl Store {
         memory.journal.get_or_insert_default().extend(replaced);
     }
 
-    pub(super) fn tables(&self) -> BTreeMap<String, BTreeMap<u32, u64>> {
+    pub(crate) fn tables(&self) -> BTreeMap<String, BTreeMap<u32, u64>> {
         let versions = |(name, table): (&String, &Table)| (name.clone(), table.versions.clone());
         self.memory().tables.iter().map(versions).collect()
     }

@@ -1,6 +1,7 @@
 //! Does a node's work before a machine with tables starts: checks the stored rows, converts them, and writes the
 //! catalog. The caller discards the store after an error.
 
+use std::any::TypeId;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -37,10 +38,41 @@ struct IndexEntry {
     unique: bool,
 }
 
+/// The tables before and after the last upgrade. A node keeps the old rows of a table until its first write.
+#[derive(Debug, Clone)]
+pub(super) struct Retained {
+    pub(super) old_machine: TypeId,
+    pub(super) before: Store,
+    pub(super) after: Store,
+}
+
+impl Retained {
+    /// Puts the old rows, indexes and catalog entry of each unchanged table back into the current store.
+    pub(super) fn reinstate(&self) {
+        for entry in all_rows(&self.before, CATALOG) {
+            let name = String::from_utf8_lossy(&entry.key);
+            let rows = all_rows(&Store::current(), &name);
+            if rows.is_empty() || rows != all_rows(&self.after, &name) {
+                continue;
+            }
+            let tables = store::tables()
+                .into_keys()
+                .chain(self.before.tables().into_keys());
+            for table in tables.filter(|table| table.split('.').next() == Some(&name)) {
+                store::clear(&table);
+                for row in all_rows(&self.before, &table) {
+                    store::put(&table, &row.key, row.version, &row.value);
+                }
+            }
+            store::put(CATALOG, &entry.key, entry.version, &entry.value);
+        }
+    }
+}
+
 pub(crate) fn prepare(fields: &[NamedField<'_>]) -> Result<(), String> {
     let mut catalog = BTreeMap::new();
     let mut stored = store::tables();
-    for row in all_rows(CATALOG) {
+    for row in all_rows(&Store::current(), CATALOG) {
         let name = String::from_utf8_lossy(&row.key).into_owned();
         let entry: Entry = serde_json::from_slice(&row.value)
             .map_err(|why| format!("the catalog of `{name}` cannot be read: {why}"))?;
@@ -68,9 +100,9 @@ pub(crate) fn prepare(fields: &[NamedField<'_>]) -> Result<(), String> {
     Ok(())
 }
 
-fn all_rows(table: &str) -> Vec<Row> {
+fn all_rows(store: &Store, table: &str) -> Vec<Row> {
     let mut pages = Pages::all(table, false);
-    std::iter::from_fn(|| pages.next(&Store::current(), usize::MAX)).collect()
+    std::iter::from_fn(|| pages.next(store, usize::MAX)).collect()
 }
 
 fn clear(table: &str, entry: &Entry) {
@@ -155,7 +187,7 @@ fn convert_rows(
     layout: u32,
 ) -> Result<(), String> {
     let (name, mut rows) = (declared.name, Vec::new());
-    for row in all_rows(name) {
+    for row in all_rows(&Store::current(), name) {
         let request = Request {
             drops_unknown_fields: false,
             has_former_key: old.key != declared.keys.kinds,

@@ -1,5 +1,8 @@
 //! Upgrades the machine in a harness, with the checks and the order of timers that a node has.
 
+use std::any::TypeId;
+
+use super::tables::Retained;
 use super::timers::method_of;
 use super::{Harness, Machine, START_CALLS, caught};
 use crate::table::catalog::CATALOG;
@@ -26,6 +29,11 @@ impl<M: Machine> Harness<M> {
         let saved = caught(|| (M::EXPORTS.save)(&self.state, &own))??;
         let store = self.store.fork();
         store.begin();
+        if let Some(retained) = &self.retained
+            && retained.old_machine == TypeId::of::<N>()
+        {
+            retained.reinstate();
+        }
         if M::EXPORTS.has_tables && !N::EXPORTS.has_tables {
             if let Some(name) = store::tables().keys().find(|name| !name.starts_with('.')) {
                 return Err(Error::new(format!(
@@ -38,6 +46,7 @@ impl<M: Machine> Harness<M> {
         let mut next = Harness {
             state: caught(|| (N::EXPORTS.load)(&own, &saved, Opening::Start))??,
             store,
+            retained: self.retained.clone(),
             world: self.world.clone(),
             caller: self.caller.clone(),
             timers: self.timers.clone(),
@@ -46,6 +55,13 @@ impl<M: Machine> Harness<M> {
             bug: None,
         };
         next.store.keep();
+        if TypeId::of::<N>() != TypeId::of::<M>() {
+            next.retained = Some(Retained {
+                old_machine: TypeId::of::<M>(),
+                before: self.store.fork(),
+                after: next.store.fork(),
+            });
+        }
         next.restart();
         Ok(next)
     }

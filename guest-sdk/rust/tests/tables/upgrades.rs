@@ -248,10 +248,39 @@ fn a_migration_runs_once_and_can_then_be_deleted() {
 }
 
 #[test]
+fn the_old_machine_can_return_until_the_first_write() {
+    let mut shop = filled::<Indexed>([1, 2]).upgrade::<Cents>().unwrap();
+    let old = shop.upgrade::<Indexed>().unwrap();
+    assert!(
+        old.state()
+            .items
+            .by("price", 2)
+            .map(|(_, row)| row.price)
+            .eq([2])
+    );
+    shop.call("raise", (0, 1)).unwrap();
+    stops(shop.upgrade::<Indexed>(), "rows have version 2");
+}
+
+#[test]
+fn a_migration_cannot_write() {
+    fn writing(_: u32, row: OldRow<'_>) -> Result<Item, Error> {
+        store::clear("items");
+        row.read()
+    }
+    let shop = filled::<Plain>([1]);
+    stops(
+        upgrade!(shop, #[version(2, writing)] items: Table<u32, Item>),
+        "has written to the store",
+    );
+}
+
+#[test]
 fn a_new_index_is_complete_at_once() {
     let mut shop = filled::<Plain>(0..1200).upgrade::<Unique>().unwrap();
     assert_eq!(shop.call("prices", ()), Ok((0..1200).collect()));
     refused(shop.call("raise", (0, 1199)), "two rows have 1199");
+    assert_eq!(shop.fire("coracle_fill_indexes", ()), Ok(()));
     assert_eq!(shop.timers(), []);
 }
 
