@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use coracle_client::{Client, DigestHex, SnapshotInfo};
-use coracle_contract::Digest;
+use coracle_contract::{Digest, MachineSpec};
+use coracle_driver::migration::MigrationEntry;
 use coracle_driver::payload::{Attachment, Body, attachment_of, decode};
 use coracle_driver::recording;
 use coracle_proto::{Entry, EntryKind, Index};
@@ -206,7 +207,10 @@ fn is_whole(entries: &[Entry]) -> bool {
 /// An entry of the history of a plugin, as it is repeated. An upgrade to another plugin has failed, and so has no effect.
 pub(super) fn repeated(entry: &Entry, plugin: Option<Digest>) -> Entry {
     match body(entry) {
-        Some(Body::Activate(spec)) if Some(spec.plugin) != plugin => Entry {
+        Some(
+            Body::Activate(MachineSpec { plugin: target, .. })
+            | Body::Migration(MigrationEntry::Step { plugin: target, .. }),
+        ) if Some(target) != plugin => Entry {
             kind: EntryKind::Noop,
             payload: Bytes::new(),
             ..*entry

@@ -5,6 +5,7 @@
 //! take these types from here, because replicas only agree if every part of the host means the same
 //! by them. This crate knows neither Raft, WebAssembly nor the engine that keeps rows on disk.
 
+pub mod catalog;
 mod digest;
 mod environment;
 mod fault;
@@ -15,6 +16,7 @@ mod limits;
 mod machine;
 mod message;
 mod method;
+pub mod migration;
 mod printable;
 pub mod rows;
 mod schema;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::migration::Conversion;
 use crate::rows::{Rows, Store};
 use crate::{
     Digest, Draws, Environment, Fault, Gate, Image, Limits, Origin, Pages, Returned, Schema,
@@ -90,6 +91,11 @@ pub trait Source {
     fn rows(&self) -> Option<&Rows> {
         None
     }
+
+    /// What happens to the rows if they do not have the plugin's schema.
+    fn conversion(&self) -> Conversion {
+        Conversion::Complete
+    }
 }
 
 /// One running instance. After a [`Fault`] other than a refusal it is poisoned: every later call is
@@ -124,6 +130,15 @@ pub trait Machine: Send + fmt::Debug {
     /// The rows of its tables, if it can have any. [`freeze`](Self::freeze) flushes them when that is due.
     fn rows(&self) -> Option<&Rows> {
         None
+    }
+
+    /// Replaces the rows between two calls. The new rows differ only in tables that the guest cannot see.
+    ///
+    /// # Errors
+    /// Only this host's.
+    fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
+        drop(rows);
+        Err(Fault::Host("this state machine has no tables".into()))
     }
 
     /// Its last call is to be undone, and it is only good for being dropped. The next fork may take its memory over.

@@ -8,6 +8,7 @@ mod format;
 mod gaps;
 mod recent;
 mod scan;
+mod shadow;
 mod table;
 mod tree;
 
@@ -18,11 +19,15 @@ use rpds::RedBlackTreeMapSync as Map;
 
 use gaps::Gaps;
 use recent::{Change, Place, Recent};
+use shadow::MigrationState;
 use table::Table;
 
 pub use error::{RowsError, StoreError};
 pub use format::{Chunks, PlainRows};
 pub use scan::Range;
+pub(crate) use shadow::{Backfill, Retained, Role};
+pub use shadow::{Operation, is_internal};
+pub(crate) use table::check_name;
 pub use table::{Row, RowsSummary, TableSummary};
 pub use tree::{Changes, Entries, Live, Store, Tree, TreeFile, TreeFiles};
 
@@ -43,6 +48,11 @@ const SPILL_FACTOR: u64 = 4;
 #[derive(Clone, Default)]
 pub struct Rows {
     tables: Map<String, Table>,
+    /// The host's tables for schema changes.
+    internal: Map<String, Table>,
+    migration: Arc<MigrationState>,
+    /// Set only on the copy that a temporary instance gets, and never saved.
+    unavailable: Arc<[String]>,
     /// The id of the next table. None is used twice, so the rows of a cleared table need not be deleted.
     next_id: u64,
     bytes: u64,
@@ -88,7 +98,7 @@ impl Rows {
     }
 
     pub fn count(&self, table: &str) -> u64 {
-        self.tables.get(table).map_or(0, Table::rows)
+        self.table(table).map_or(0, Table::rows)
     }
 
     /// Returns the memory of the recent writes and gaps, which differs between replicas.
@@ -103,11 +113,7 @@ impl Rows {
     }
 
     pub fn get(&mut self, table: &str, key: &[u8]) -> Result<Option<Row>, StoreError> {
-        match self
-            .tables
-            .get(table)
-            .filter(|_| key.len() <= MAX_KEY_BYTES)
-        {
+        match self.table(table).filter(|_| key.len() <= MAX_KEY_BYTES) {
             Some(table) => Ok(self.find(&table.place(key).into())?.row),
             None => Ok(None),
         }
@@ -115,7 +121,31 @@ impl Rows {
 
     /// Adds or replaces a row. All rows together may grow to `limit` bytes. After an error the rows are as before.
     pub fn put(&mut self, name: &str, key: &[u8], row: Row, limit: u64) -> Result<(), RowsError> {
-        let table = self.table_for(name)?;
+        self.write((name, self.table_for(name)?), key, row, limit)?;
+        Ok(self.track_write(name, key, true)?)
+    }
+
+    pub(crate) fn put_internal(
+        &mut self,
+        name: &str,
+        key: &[u8],
+        row: Row,
+    ) -> Result<(), RowsError> {
+        debug_assert!(is_internal(name));
+        let table = self
+            .table(name)
+            .cloned()
+            .unwrap_or_else(|| Table::new(self.next_id));
+        self.write((name, table), key, row, u64::MAX)
+    }
+
+    fn write(
+        &mut self,
+        (name, table): (&str, Table),
+        key: &[u8],
+        row: Row,
+        limit: u64,
+    ) -> Result<(), RowsError> {
         let place = table.place(key).into();
         table::check_sizes(key.len(), row.value().len())?;
         let old = self.find(&place)?;
@@ -124,7 +154,7 @@ impl Rows {
 
     /// Deletes a row, and answers whether there was one.
     pub fn remove(&mut self, name: &str, key: &[u8]) -> Result<bool, StoreError> {
-        let table = self.tables.get(name).filter(|_| key.len() <= MAX_KEY_BYTES);
+        let table = self.table(name).filter(|_| key.len() <= MAX_KEY_BYTES);
         let Some(mut table) = table.cloned() else {
             return Ok(false);
         };
@@ -140,18 +170,21 @@ impl Rows {
         change.is_new &= !self.spill_if_due()?;
         self.recent.set(place, change);
         self.set_table(name, Some(table).filter(|it| it.rows() > 0));
+        self.track_write(name, key, false)?;
         Ok(true)
     }
 
     /// Deletes all rows of a table, in constant time.
     pub fn clear(&mut self, name: &str) {
         self.set_table(name, None);
+        self.discard_backfill(name);
+        self.release_retained(name);
     }
 
     /// Whether a flush would free enough memory or disk.
     pub fn is_flush_due(&self) -> bool {
         self.store.as_ref().is_some_and(|store| {
-            let frees_disk = self.freed_bytes > self.bytes.max(store.flush_bytes());
+            let frees_disk = self.freed_bytes > self.stored_bytes().max(store.flush_bytes());
             self.recent.bytes() >= store.flush_bytes() || (frees_disk && self.tree.is_some())
         })
     }
@@ -177,11 +210,19 @@ impl Rows {
     }
 
     fn live(&self) -> Live {
+        let tables = || self.tables.values().chain(self.internal.values());
         Live {
-            ids: self.tables.values().map(|it| it.id).collect(),
+            ids: tables().map(|table| table.id).collect(),
             next_id: self.next_id,
-            rows: self.tables.values().map(Table::rows).sum(),
-            bytes: self.bytes,
+            rows: tables().map(Table::rows).sum(),
+            bytes: self.stored_bytes(),
+        }
+    }
+
+    fn table(&self, name: &str) -> Option<&Table> {
+        match is_internal(name) {
+            true => self.internal.get(name),
+            false => self.tables.get(name),
         }
     }
 
@@ -205,7 +246,7 @@ impl Rows {
         match self.tables.get(name) {
             Some(table) => Ok(table.clone()),
             None if self.tables.size() >= MAX_TABLES => Err(RowsError::Tables),
-            None => table::check_name(name).map(|()| Table::new(self.next_id)),
+            None => check_name(name).map(|()| Table::new(self.next_id)),
         }
     }
 
@@ -222,7 +263,7 @@ impl Rows {
             table.subtract(name, key, old)?;
         }
         table.add(name, key, &row)?;
-        let needed = self.bytes - before + table.bytes;
+        let needed = self.bytes.saturating_sub(before) + table.bytes;
         if needed > limit.max(self.bytes) {
             return Err(RowsError::Full { needed, limit });
         }
@@ -247,16 +288,21 @@ impl Rows {
     }
 
     fn set_table(&mut self, name: &str, table: Option<Table>) {
-        let before = self.tables.get(name).map_or(0, |it| it.bytes);
+        let before = self.table_bytes(name);
         let after = table.as_ref().map_or(0, |it| it.bytes);
-        self.bytes = self.bytes - before + after;
+        let tables = if is_internal(name) {
+            &mut self.internal
+        } else {
+            self.bytes = self.bytes - before + after;
+            &mut self.tables
+        };
         self.freed_bytes = self
             .freed_bytes
             .saturating_add(before.saturating_sub(after));
         if let Some(table) = table {
             self.next_id = self.next_id.max(table.id.saturating_add(1));
-            self.tables.insert_mut(name.to_owned(), table);
-        } else if self.tables.remove_mut(name) && self.is_empty() {
+            tables.insert_mut(name.to_owned(), table);
+        } else if tables.remove_mut(name) && self.is_empty() {
             *self = Self {
                 accesses: self.accesses,
                 ..Self::new(self.store.take())

@@ -2,6 +2,7 @@
 
 mod field_order;
 mod outline;
+mod parsing;
 mod types;
 
 use std::collections::BTreeSet;
@@ -11,6 +12,7 @@ use serde_json::{Map, Value};
 
 pub use self::outline::{Definition, Outline};
 pub use self::types::{Mismatch, Primitive, Type};
+use crate::catalog::Declaration;
 use crate::{is_topic, printable, well_formed};
 
 /// The most bytes that a schema may have.
@@ -25,7 +27,7 @@ pub const ON_START: &str = "on_start";
 /// The timer method that the host calls with the members of the fsm's group, at first and after each change.
 pub const ON_MEMBERS: &str = "on_members";
 
-/// The timer method with which an SDK fills new indexes. The host calls it when it calls [`ON_START`].
+/// The timer method with which the SDKs of release 0.3.0 fill new indexes. The host calls it when it calls [`ON_START`].
 pub const FILL_INDEXES: &str = "coracle_fill_indexes";
 
 /// What a plugin with methods says of them. Members that this build does not know are passed over.
@@ -36,6 +38,9 @@ pub struct Schema {
     /// The topics that the machine declares. It may use others.
     #[serde(default)]
     pub events: Vec<Topic>,
+    /// The typed tables, unless the plugin has none or manages its catalog itself. Clients do not see them.
+    #[serde(skip)]
+    pub tables: Option<Declaration>,
 }
 
 /// One method.
@@ -153,8 +158,7 @@ impl Schema {
         if bytes.len() > MAX_SCHEMA_BYTES {
             return Err(SchemaError::TooLarge(bytes.len()));
         }
-        let schema: Self = serde_json::from_slice(&well_formed(bytes))
-            .map_err(|it| SchemaError::Malformed(it.to_string()))?;
+        let schema = parsing::parse(&well_formed(bytes)).map_err(SchemaError::Malformed)?;
         check_names(schema.methods.iter().map(|it| &it.name))?;
         for method in &schema.methods {
             check_names(method.params.iter().flatten().map(|it| &it.name))?;

@@ -17,6 +17,7 @@ pub mod fsm;
 mod hasher;
 pub mod links;
 mod log;
+pub mod migration;
 mod node;
 pub mod payload;
 pub mod placement;

@@ -12,6 +12,7 @@
 //! CreateFrom:        digest of the image [32] and a MachineSpec, in postcard
 //! Delivery:          a DeliveryHeader in postcard | frame           the messages of a link, which are commands
 //! Link:              a LinkEntry in postcard
+//! Migration:         a MigrationEntry in postcard
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8
 //! Rollback:          a Rollback in postcard
@@ -36,6 +37,7 @@ use coracle_proto::{Index, NodeId};
 
 use self::reader::Reader;
 use crate::links::{DeliveryHeader, LinkEntry};
+use crate::migration::MigrationEntry;
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
@@ -74,6 +76,7 @@ const CREATE_FROM: u8 = 15;
 const START: u8 = 16;
 const DELIVERY: u8 = 17;
 const LINK: u8 = 18;
+const MIGRATION: u8 = 19;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -169,6 +172,8 @@ pub enum Body {
     Start,
     /// Change a link, or settle its messages. Only with the feature `messages`.
     Link(LinkEntry),
+    /// Prepare the tables for another plugin. Only with the feature `schema-changes`.
+    Migration(MigrationEntry),
 }
 
 impl Body {
@@ -491,6 +496,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Commands(batch) if batch.delivery.is_some() => DELIVERY,
         Body::Commands(_) => COMMANDS,
         Body::Link(_) => LINK,
+        Body::Migration(_) => MIGRATION,
         Body::Create(_) => CREATE,
         Body::Activate(_) => ACTIVATE,
         Body::Checkpoint => CHECKPOINT,
@@ -515,6 +521,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Rollback(rollback) => put_record(&mut out, rollback),
         Body::CreateFrom { image, spec } => put_record(&mut out, &(image, spec)),
         Body::Link(entry) => put_record(&mut out, entry),
+        Body::Migration(entry) => put_record(&mut out, entry),
         Body::Epoch(epoch) => out.put_u32_le(*epoch),
         Body::Restore { image, fresh } => {
             out.put_slice(&image.0);
@@ -601,6 +608,10 @@ pub fn attachment_of(payload: &[u8]) -> Option<Attachment> {
             let (image, _) = reader.record::<(Digest, MachineSpec)>().ok()?;
             Some(Attachment::Image(image))
         }
+        MIGRATION => match reader.record().ok()? {
+            MigrationEntry::Step { plugin, .. } => Some(Attachment::Plugin(plugin)),
+            _ => None,
+        },
         RESTORE => match reader.restore().ok()? {
             Body::Restore { image, .. } => Some(Attachment::Image(image)),
             _ => None,
@@ -629,6 +640,7 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
             Body::CreateFrom { image, spec }
         }
         START => Body::Start,
+        MIGRATION => Body::Migration(reader.record()?),
         LINK => Body::Link(reader.record()?),
         DELIVERY => Body::Commands(Batch::of_delivery(
             reader.record()?,

@@ -2,6 +2,7 @@
 
 use coracle_contract::{Digest, Limits, MessageOutcome, printable};
 use coracle_driver::links::{LinkEntry, Resumption, Sender};
+use coracle_driver::migration::MigrationEntry;
 use coracle_driver::payload::{Batch, Body, Payload, decode};
 use coracle_proto::{Configuration, Entry, EntryKind};
 
@@ -46,6 +47,14 @@ fn of_body(body: Body) -> Content {
             short(&spec.plugin),
             short(&image)
         ),
+        Body::Migration(entry) => match entry {
+            MigrationEntry::Begin { plugin, .. } => {
+                format!("(preparing tables for plugin {})", short(&plugin))
+            }
+            MigrationEntry::Step { rows, .. } => format!("(converting up to {rows} rows)"),
+            MigrationEntry::Abort { .. } => "(schema change aborted)".into(),
+            MigrationEntry::Release { .. } => "(old tables released)".into(),
+        },
         Body::Start => "(restored from a backup)".into(),
         Body::Activate(spec) => format!(
             "(asked to go on with plugin {}{})",

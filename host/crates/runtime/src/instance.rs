@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_contract::migration;
 use coracle_contract::rows::{MAX_VALUE_BYTES, Rows};
 use coracle_contract::{
     Draws, Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Image, Limits,
@@ -77,10 +78,30 @@ impl Plugin {
         spec: &MachineSpec,
         environment: &Environment,
         source: Option<&mut dyn Source>,
+        mode: (bool, bool),
+    ) -> Result<Instance, Fault> {
+        let (schema, store) = (
+            self.guest.schema.as_deref(),
+            self.guest.budgets.store.clone(),
+        );
+        migration::start(
+            (spec, schema),
+            environment,
+            store,
+            source,
+            |spec, rows, source| self.begin_with_rows(spec, environment, rows, source, mode),
+        )
+    }
+
+    fn begin_with_rows(
+        &self,
+        spec: &MachineSpec,
+        environment: &Environment,
+        rows: &Rows,
+        source: Option<&mut dyn Source>,
         (slack, is_silent): (bool, bool),
     ) -> Result<Instance, Fault> {
-        let rows = source.as_ref().and_then(|it| it.rows());
-        let tables = Tables::of(&self.guest, rows, false)?;
+        let tables = Tables::of(&self.guest, Some(rows), false)?;
         match source {
             None => {
                 let mut instance = self.instantiate(spec, (slack, is_silent), Vec::new())?;
@@ -446,6 +467,15 @@ impl Machine for Instance {
 
     fn rows(&self) -> Option<&Rows> {
         self.store.data().tables.as_ref().map(|it| &it.rows)
+    }
+
+    fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
+        let tables = self.store.data_mut().tables.as_mut();
+        let tables = tables.ok_or_else(|| Fault::Host("the plugin has no tables".into()))?;
+        tables.rows = rows;
+        tables
+            .count()
+            .map_err(|error| Fault::NoRoom(error.to_string()))
     }
 
     fn abandon(&mut self) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
+use coracle_contract::migration::CONVERT;
 use coracle_contract::{
     Effect, Ending, Environment, FILL_INDEXES, Fault, Origin, Returned, printable, read_commands,
 };
@@ -35,6 +36,10 @@ impl TimerLog {
         let is_new = |at| self.is_new(group, (environment.index, origin.stream as usize + at));
         let timer = origin.due.and_then(|_| read_commands(frame).ok());
         let timer = timer.and_then(|mut all| frame.get(all.pop()?));
+        // A conversion is not a timer, and its command holds a row.
+        if timer.is_some_and(|command| command.starts_with(CONVERT.as_bytes())) {
+            return;
+        }
         // The author has not set it, and need only hear of its failure.
         let is_ok = |all: &Vec<Returned>| all.iter().all(|it| matches!(it.ending, Ending::Ok(_)));
         if timer == Some(FILL_INDEXES.as_bytes()) && returned.as_ref().is_ok_and(is_ok) {

@@ -175,6 +175,8 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
         schema: None,
         tables: None,
         rows: None,
+        catalog: None,
+        migration: None,
         mode: Default::default(),
     }
 }

@@ -178,6 +178,7 @@ impl ExactlyOnce {
             | Body::OrderedTimers { .. }
             | Body::RewindWithHooks
             | Body::CreateFrom { .. }
+            | Body::Migration(_)
             | Body::Start
             | Body::Link(_)
             | Body::Epoch(_)

@@ -3,12 +3,13 @@
 //! ```text
 //! plain:   for each table by name:  u8 1 | name: bytes
 //!            for each row by key:   u8 2 | key: bytes | u32 version | value: bytes
-//! linked:  u8 3 | the listing in postcard: bytes
+//! linked:  u8 3 | the listing in postcard: bytes    or    u8 5 | the listing and the migration state: bytes
 //!            for each recent write: u8 2 | place: bytes | u32 version | value: bytes    or    u8 4 | place: bytes
 //! bytes:   u32 length | so many bytes                                                   little-endian
 //! ```
 //!
-//! Plain rows depend on nothing but the rows. Linked ones need the files of a tree, and never leave the cluster.
+//! Plain rows depend on nothing but the rows. Linked ones need the files of a tree, and never leave the cluster. Only
+//! linked rows include the internal tables of a schema change.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -20,14 +21,18 @@ use super::error::{RowsError, StoreError};
 use super::scan::Range;
 use super::table::{ID_BYTES, Row, Table, miscounted};
 use super::tree::{Store, TreeFile, TreeFiles};
-use super::{Change, MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES, Rows};
+use super::{
+    Change, MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES, MigrationState, Rows, is_internal,
+};
 
 const TABLE: u8 = 1;
 const ROW: u8 = 2;
 const LISTING: u8 = 3;
 const DELETION: u8 = 4;
+/// Version 2 of the listing, which needs the feature `schema-changes`.
+const LISTING_WITH_MIGRATION: u8 = 5;
 
-const MAX_LISTING_BYTES: usize = 16 << 20;
+const MAX_LISTING_BYTES: usize = 64 << 20;
 
 /// A chunk of plain rows ends with the row that brings it to this size.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -60,25 +65,23 @@ impl Rows {
     }
 
     /// The form that is soonest written, and the files that it needs: linked if there are any, and else plain.
+    ///
+    /// During a schema change the rows are always linked, unless they have no store.
     pub fn linked(&self) -> Result<(Chunks<'_>, Option<TreeFiles>), StoreError> {
-        let files = self.tree.as_ref().map(|tree| tree.files()).transpose()?;
-        let Some(files) = files.filter(|it| !it.files.is_empty()) else {
-            return Ok((Box::new(self.plain()), None));
+        let Some(files) = self.files()? else {
+            let mut flushed = self.clone();
+            if self.has_migration_state() {
+                flushed.flush()?;
+            }
+            return Ok(match flushed.files()? {
+                Some(files) => (
+                    Box::new([Ok(flushed.listing(&files))].into_iter()),
+                    Some(files),
+                ),
+                None => (Box::new(self.plain()), None),
+            });
         };
-        let tables = self
-            .tables
-            .iter()
-            .map(|(name, it)| (name.clone(), it.clone()));
-        let listing = postcard::to_stdvec(&Listing {
-            tables: tables.collect(),
-            next_id: self.next_id,
-            manifest: files.manifest.clone(),
-        });
-        let listing = record(
-            LISTING,
-            &listing.expect("invariant: plain data encodes"),
-            None,
-        );
+        let listing = self.listing(&files);
         let live = self.live();
         let changes = self.recent.iter().filter(move |(place, _)| live.has(place));
         let changes = changes.map(|(place, change)| match &change.row {
@@ -89,6 +92,31 @@ impl Rows {
             Box::new([listing].into_iter().chain(changes).map(Ok)),
             Some(files),
         ))
+    }
+
+    /// The files of the tree, if there are any.
+    pub fn files(&self) -> Result<Option<TreeFiles>, StoreError> {
+        let files = self.tree.as_ref().map(|tree| tree.files()).transpose()?;
+        Ok(files.filter(|tree| !tree.files.is_empty()))
+    }
+
+    fn listing(&self, files: &TreeFiles) -> Vec<u8> {
+        let tables = self.tables.iter().chain(&self.internal);
+        let listing = Listing {
+            tables: tables
+                .map(|(name, table)| (name.clone(), table.clone()))
+                .collect(),
+            next_id: self.next_id,
+            manifest: files.manifest.clone(),
+        };
+        let (tag, encoded) = match self.has_migration_state() {
+            true => (
+                LISTING_WITH_MIGRATION,
+                postcard::to_stdvec(&(listing, self.migration())),
+            ),
+            false => (LISTING, postcard::to_stdvec(&listing)),
+        };
+        record(tag, &encoded.expect("invariant: plain data encodes"), None)
     }
 
     /// Reads plain rows of at most `limit` bytes. Users bring them too, so nothing is believed.
@@ -142,24 +170,35 @@ impl Rows {
     ) -> Result<Self, RowsError> {
         let mut input = Input(input);
         let listing = match input.tag()? {
-            Some(LISTING) => postcard::from_bytes(&input.bytes(MAX_LISTING_BYTES)?).ok(),
+            Some(LISTING) => postcard::from_bytes(&input.bytes(MAX_LISTING_BYTES)?)
+                .ok()
+                .zip(Some(MigrationState::default())),
+            Some(LISTING_WITH_MIGRATION) => {
+                postcard::from_bytes(&input.bytes(MAX_LISTING_BYTES)?).ok()
+            }
             _ => None,
         };
-        let listing: Listing = listing.ok_or(RowsError::Malformed("they have no listing"))?;
+        let (listing, migration): (Listing, _) =
+            listing.ok_or(RowsError::Malformed("they have no listing"))?;
+        let (internal, tables): (Vec<_>, Vec<_>) = listing
+            .tables
+            .into_iter()
+            .partition(|(name, _)| is_internal(name));
         let mut rows = Self {
-            bytes: listing
-                .tables
+            bytes: tables
                 .iter()
-                .map(|it| it.1.bytes)
+                .map(|(_, table)| table.bytes)
                 .fold(0, u64::saturating_add),
-            tables: listing.tables.into_iter().collect(),
+            tables: tables.into_iter().collect(),
+            internal: internal.into_iter().collect(),
+            migration: Arc::new(migration),
             next_id: listing.next_id,
             tree: Some(store.open(&listing.manifest, files)?),
             ..Self::new(Some(store))
         };
         // A merge that was due when they were saved comes with the next flush.
         let on_disk = files.iter().map(|it| it.bytes).fold(0, u64::saturating_add);
-        rows.freed_bytes = on_disk.saturating_sub(rows.bytes);
+        rows.freed_bytes = on_disk.saturating_sub(rows.stored_bytes());
         while let Some(tag) = input.tag()? {
             let place = Bytes::from(input.bytes(ID_BYTES + MAX_KEY_BYTES)?);
             let row = match tag {

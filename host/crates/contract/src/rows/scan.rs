@@ -32,7 +32,7 @@ impl Rows {
         range: Range<'_>,
         take: &mut dyn FnMut(&[u8], &Row) -> bool,
     ) -> Result<(), StoreError> {
-        let Some(table) = self.tables.get(table) else {
+        let Some(table) = self.table(table) else {
             return Ok(());
         };
         // No key tells a longer bound from its beginning.

@@ -78,6 +78,8 @@ impl Row {
     }
 
     fn hash(&self, table: &str, key: &[u8]) -> u64 {
+        // A shadow has the sums of the table that it will replace, so that the switch reads no row.
+        let table = table.trim_start_matches(char::is_control);
         xxh3_64_with_seed(&self.0, xxh3_64_with_seed(key, xxh3_64(table.as_bytes())))
     }
 }
@@ -164,7 +166,7 @@ pub(super) fn miscounted(name: &str) -> StoreError {
     StoreError::Damaged(format!("the rows of `{name}` do not add up to their sums"))
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), RowsError> {
+pub(crate) fn check_name(name: &str) -> Result<(), RowsError> {
     match (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control) {
         true => Ok(()),
         false => Err(RowsError::Name),

@@ -19,6 +19,7 @@ use super::host_state::HostState;
 use super::instance::Instance;
 use super::lockstep::Lockstep;
 use super::lookahead::{Lookahead, can_be_skipped, skipped_by};
+use super::migrating::Migrating;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::replicated::{Phase, Replicated};
@@ -223,6 +224,8 @@ impl Applier {
             schema: guest.schema(),
             tables: replicated.host_state().map(HostState::status),
             rows: guest.base().and(self.row_monitor.summary()),
+            catalog: guest.base().and(self.row_monitor.catalog()),
+            migration: guest.base().and(self.row_monitor.migration()),
         }
     }
 
@@ -427,6 +430,7 @@ impl Applier {
                     .calls()
                     .fire_timers(environment, founders, Round::All { least_step });
             }
+            Body::Migration(entry) => return self.migrating(environment).apply(entry),
             Body::Create(spec) => self.create(environment, spec)?.into(),
             Body::Checkpoint
             | Body::Export
@@ -438,6 +442,14 @@ impl Applier {
             Body::Activate(_) | Body::Rollback(_) => {
                 let (plugin, dormancy) = (self.plugin(), Dormancy::inheriting(&self.replicated));
                 let conclusion = self.checkpoint(position, environment, outbox).apply(body)?;
+                let fills = self
+                    .guest
+                    .schema()
+                    .is_some_and(|schema| schema.tables.is_none());
+                if conclusion.saved.is_some() && fills && self.row_monitor.migration().is_some() {
+                    // Each start from this entry's snapshot would fill the plugin's indexes again.
+                    self.snapshots.make_urgent();
+                }
                 self.replicated.mark_used();
                 self.totals.note_change(conclusion.saved.is_some());
                 if self.plugin() != plugin {
@@ -498,6 +510,17 @@ impl Applier {
             changes: &mut self.changes,
             lockstep: self.lockstep.as_mut(),
             has_chained: &mut self.has_chained,
+        }
+    }
+
+    fn migrating<'a>(&'a mut self, environment: &'a Environment) -> Migrating<'a> {
+        Migrating {
+            machines: &*self.context.machines,
+            environment,
+            is_skipped: self.lookahead.skips(environment.index),
+            replicated: &self.replicated,
+            guest: &mut self.guest,
+            snapshots: &mut self.snapshots,
         }
     }
 

@@ -4,6 +4,7 @@
 //! An fsm that is imaged freezes its instance and goes on with it. Otherwise, and for another plugin, the logical form
 //! goes into a file and a fresh instance comes out of that.
 
+use coracle_contract::migration::{MigrationError, Target, reinstate};
 use coracle_contract::rows::Rows;
 use coracle_contract::{
     Digest, Environment, Explanation, FailureClass, HitLimit, MachineSpec, Schema,
@@ -19,6 +20,7 @@ use super::header::SnapshotHeader;
 use super::host_state::HostState;
 use super::instance::Frozen;
 use super::lookahead::Lookahead;
+use super::migrating::StateBuffer;
 use super::options::{MAX_SAVES, WorkerContext};
 use super::outbox::Outbox;
 use super::replicated::{Phase, Replicated};
@@ -30,11 +32,11 @@ use super::stop::{GuestFailure, StepError, Stop};
 use super::timers;
 use super::upload::Upload;
 use super::verdict::Verdict;
-use crate::SnapshotRef;
 use crate::links::Links;
 use crate::payload::Body;
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::{Progress, Step};
+use crate::{SnapshotRef, SnapshotWriter};
 
 /// One such entry, and the parts of the worker that it has borrowed.
 #[derive(Debug)]
@@ -48,6 +50,14 @@ pub(super) struct Checkpoint<'a> {
     pub(super) guest: &'a mut Guest,
     pub(super) snapshots: &'a mut Snapshots,
     pub(super) outbox: &'a mut Outbox,
+}
+
+/// Why a plugin starts from a portable snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Upgrade,
+    CodeRollback,
+    Restore,
 }
 
 /// What became of a host entry.
@@ -299,7 +309,7 @@ impl Checkpoint<'_> {
             return self.begin_from_image(save);
         }
         let (header, limit) = (self.header(&next, spec), spec.limits.snapshot_bytes);
-        let snapshot = self.snapshots.write(&header, (&next, rows), |file| {
+        let snapshot = self.write_logical(&header, (&next, rows), Cause::Restore, |_, file| {
             upload.copy_state(limit, file)
         })?;
         self.begin_from_logical(&header, snapshot, next)
@@ -340,11 +350,16 @@ impl Checkpoint<'_> {
             StateAfter::Present { dropped, .. } => {
                 back.activate(entry, &spec);
                 let rows = self.guest.rows().cloned();
-                self.snapshots.write(&header, (&back, rows), |file| {
-                    let mut state = Dropping::new(dropped, file);
-                    self.guest.write_state(entry, &spec, &mut state)?;
-                    Ok(state.end()?)
-                })?
+                self.write_logical(
+                    &header,
+                    (&back, rows),
+                    Cause::CodeRollback,
+                    |guest, file| {
+                        let mut state = Dropping::new(dropped, file);
+                        guest.write_state(entry, &spec, &mut state)?;
+                        Ok(state.end()?)
+                    },
+                )?
             }
             StateAfter::Replayed { image, .. } => {
                 let mut upload = Upload::open(&*self.context.snapshots, *image, &spec)?;
@@ -354,8 +369,9 @@ impl Checkpoint<'_> {
                 back.begin(entry, schema);
                 let rows = upload.rows(&*self.context.machines, &spec)?;
                 let most = spec.limits.snapshot_bytes;
-                self.snapshots
-                    .write(&header, (&back, rows), |file| upload.copy_state(most, file))?
+                self.write_logical(&header, (&back, rows), Cause::Restore, |_, file| {
+                    upload.copy_state(most, file)
+                })?
             }
         };
         self.begin_from_logical(&header, file, back)
@@ -376,10 +392,56 @@ impl Checkpoint<'_> {
         self.save_until(0)?;
         let header = self.header(&next, spec);
         let rows = self.guest.rows().cloned();
-        let snapshot = self.snapshots.write(&header, (&next, rows), |file| {
-            self.guest.write_state(self.environment, spec, file)
-        })?;
+        let snapshot =
+            self.write_logical(&header, (&next, rows), Cause::Upgrade, |guest, file| {
+                guest.write_state(&header.environment, spec, file)
+            })?;
         self.begin_from_logical(&header, snapshot, next)
+    }
+
+    /// Writes the snapshot from which the plugin in the header starts. The rows are converted first, so that a restart
+    /// or a backup finds the generated values instead of generating them again.
+    fn write_logical(
+        &mut self,
+        header: &SnapshotHeader,
+        (next, rows): (&Replicated, Option<Rows>),
+        cause: Cause,
+        state: impl FnOnce(&mut Guest, &mut dyn SnapshotWriter) -> Result<(), StepError>,
+    ) -> Result<SnapshotRef, StepError> {
+        let Some(mut rows) = rows else {
+            return self
+                .snapshots
+                .write(header, (next, None), |file| state(self.guest, file));
+        };
+        let machines = &*self.context.machines;
+        let schema = machines
+            .schema(&header.spec)
+            .map_err(MigrationError::from)?;
+        let target = Target {
+            spec: &header.spec,
+            schema: schema.as_deref(),
+            environment: self.environment,
+            is_rollback: cause == Cause::CodeRollback,
+        };
+        reinstate(&mut rows, header.spec.plugin)?;
+        if target.plan(&rows)?.jobs.is_empty() {
+            return self
+                .snapshots
+                .write(header, (next, Some(rows)), |file| state(self.guest, file));
+        }
+        let mut buffer = StateBuffer::default();
+        state(self.guest, &mut buffer)?;
+        // Two instances at once would need twice the memory.
+        self.guest.discard();
+        let running = self.replicated.spec().map(|spec| spec.plugin);
+        buffer.finish_migration(
+            machines,
+            &target,
+            &mut rows,
+            running.filter(|_| cause == Cause::Upgrade),
+        )?;
+        self.snapshots
+            .write(header, (next, Some(rows)), |file| buffer.copy_to(file))
     }
 
     fn begin_from_logical(

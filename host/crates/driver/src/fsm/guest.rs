@@ -34,6 +34,8 @@ pub(super) struct Guest {
     /// `None` before `Create` and after `Retire`. Readers tell one history from the next by its address.
     base: Option<Arc<Base>>,
     call_records: CallRecords,
+    /// The rows after the last migration entry above the base. A rebuild takes them instead of repeating such entries.
+    replaced_rows: Option<(Index, Rows)>,
     /// `None` while it must be rebuilt.
     live: Option<Instance>,
     /// The newest image of the history.
@@ -59,6 +61,7 @@ impl Guest {
             group,
             base: None,
             call_records: CallRecords::new(),
+            replaced_rows: None,
             live: None,
             frozen: None,
             unfrozen: Backlog::default(),
@@ -114,6 +117,15 @@ impl Guest {
         self.live().and_then(Instance::rows)
     }
 
+    /// Gives the live instance the rows that the migration entry at `index` has produced.
+    pub(super) fn replace_rows(&mut self, index: Index, rows: Rows) -> Result<(), Stop> {
+        self.live_to("migrate")?.replace_rows(rows.clone())?;
+        self.replaced_rows = Some((index, rows));
+        // Rehearsals start from the newest image, and should find the new rows there.
+        self.unfrozen.is_urgent = true;
+        Ok(())
+    }
+
     pub(super) fn mode(&self) -> Mode {
         self.mode
     }
@@ -166,6 +178,7 @@ impl Guest {
     pub(super) fn reset(&mut self, base: Option<Base>) {
         self.unload();
         self.base = base.map(Arc::new);
+        self.replaced_rows = None;
         self.call_records.clear();
     }
 
@@ -178,6 +191,7 @@ impl Guest {
     /// Moves the base to a later point of the same history, whose snapshot is durable now.
     pub(super) fn rebase(&mut self, base: Base) {
         self.call_records = self.call_records.split_off(&base.from);
+        self.replaced_rows.take_if(|(index, _)| *index <= base.from);
         self.base = Some(Arc::new(base));
     }
 
@@ -253,6 +267,14 @@ impl Guest {
                 .start(context, group, false)
                 .map(|(it, made)| (it, Some(made)))?,
         };
+        if let Some((index, rows)) = self
+            .replaced_rows
+            .as_ref()
+            .filter(|(index, _)| *index > instance.at())
+        {
+            instance.replay(context, group, *index, &self.call_records)?;
+            instance.replace_rows(rows.clone())?;
+        }
         instance.replay(context, group, applied, &self.call_records)?;
         match made {
             None => {}

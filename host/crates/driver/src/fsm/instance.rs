@@ -145,6 +145,11 @@ impl Instance {
         self.machine.rows()
     }
 
+    pub(super) fn replace_rows(&mut self, rows: Rows) -> Result<(), Stop> {
+        let replaced = self.machine.replace_rows(rows);
+        replaced.map_err(|fault| StepError::of(Step::Apply, fault).unexpected(self.at))
+    }
+
     pub(super) fn asks_caller(&self) -> bool {
         self.machine.asks_caller() || self.schema.is_some()
     }

@@ -12,6 +12,7 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index};
 use super::entries::{decode, read};
 use super::options::WorkerContext;
 use crate::links::LinkEntry;
+use crate::migration::MigrationEntry;
 use crate::payload::{Body, retires, skips};
 
 /// What a worker knows of its log up to the commit index.
@@ -126,6 +127,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Rollback(_)
         | Body::Restore { .. } => true,
         Body::Link(entry) => matches!(entry, LinkEntry::Receipts { .. }),
+        Body::Migration(entry) => matches!(entry, MigrationEntry::Step { .. }),
         Body::Create(_)
         | Body::CreateFrom { .. }
         | Body::Start

@@ -47,6 +47,7 @@ mod lock;
 mod lockstep;
 mod lookahead;
 mod methods;
+mod migrating;
 mod needs;
 mod options;
 mod outbox;

@@ -35,7 +35,7 @@ impl Reclaim {
         }
         let spare = store.flush_bytes().saturating_mul(SPARE_FLUSHES);
         let most = rows
-            .bytes()
+            .stored_bytes()
             .saturating_add(spare)
             .saturating_mul(WASTE_FACTOR);
         let (is_merged, snapshots) = (file_bytes(rows) <= most, applier.snapshots());
@@ -56,6 +56,6 @@ impl Reclaim {
 
 /// Files that cannot be listed count as none. The next read or checkpoint reports them.
 fn file_bytes(rows: &Rows) -> u64 {
-    let tree = rows.linked().ok().and_then(|it| it.1);
+    let tree = rows.files().ok().flatten();
     tree.map_or(0, |tree| tree.files.iter().map(|it| it.bytes).sum())
 }

@@ -22,6 +22,7 @@ use super::stop::Stop;
 use super::tally::Tally;
 use super::verdict::Verdict;
 use crate::links::LinkEntry;
+use crate::migration::MigrationEntry;
 use crate::payload::{Batch, Body, Payload, encode_host};
 use crate::rollback::StateAfter;
 use crate::task::Outcome;
@@ -145,6 +146,9 @@ impl Rerun {
             | Body::Rollback(_)
             | Body::Restore { .. }
             | Body::CreateFrom { .. } => (None, None),
+            // A step may need a third plugin. Without the steps, a rollback converts all rows itself.
+            Body::Migration(MigrationEntry::Step { .. }) => (None, None),
+            Body::Migration(_) => (Some(body), None),
             Body::Skip { .. } => (Some(&hold), Some(hold.clone())),
             Body::Checkpoint
             | Body::Export

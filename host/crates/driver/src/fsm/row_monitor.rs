@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use coracle_contract::catalog::{CATALOG, Catalog};
+use coracle_contract::migration::MigrationStatus;
 use coracle_contract::rows::{Rows, RowsSummary, StoreError, TreeFile};
 
 /// An access to the files takes about as long as this much fuel. A guest pays less, for most of its accesses are cached.
@@ -12,6 +14,9 @@ const ACCESS_FUEL: u64 = 500_000;
 #[derive(Debug, Default)]
 pub(super) struct RowMonitor {
     summary: Option<Arc<RowsSummary>>,
+    /// The catalog, with the sum of the rows from which it was read.
+    catalog: Option<(u64, Arc<Catalog>)>,
+    migration: Option<Arc<MigrationStatus>>,
     sum: u64,
     accesses: u64,
     fuel: u64,
@@ -26,8 +31,32 @@ impl RowMonitor {
         if std::mem::replace(&mut self.sum, sum) != sum {
             self.summary = rows.and_then(Rows::summary).map(Arc::new);
         }
+        self.note_catalog(rows);
+        self.migration = rows.and_then(MigrationStatus::of).map(Arc::new);
         let more = accesses.saturating_sub(std::mem::replace(&mut self.accesses, accesses));
         self.fuel = self.fuel.saturating_add(more.saturating_mul(ACCESS_FUEL));
+    }
+
+    /// A catalog that cannot be read is tried again next time. The guest's own reads report the damage.
+    fn note_catalog(&mut self, rows: Option<&Rows>) {
+        let mut tables = self.summary.iter().flat_map(|summary| &summary.tables);
+        let sum = tables
+            .find(|table| table.name == CATALOG)
+            .map(|table| table.sum);
+        if sum != self.catalog.as_ref().map(|(sum, _)| *sum) {
+            let catalog = rows.and_then(|rows| Catalog::read(&mut rows.clone()).ok());
+            self.catalog = sum.zip(catalog.map(Arc::new));
+        }
+    }
+
+    pub(super) fn catalog(&self) -> Option<Arc<Catalog>> {
+        self.catalog
+            .as_ref()
+            .map(|(_, catalog)| Arc::clone(catalog))
+    }
+
+    pub(super) fn migration(&self) -> Option<Arc<MigrationStatus>> {
+        self.migration.clone()
     }
 
     /// The sums of the rows that were noted last.
@@ -48,7 +77,7 @@ impl RowMonitor {
     /// Fails if the files of these rows are known to be damaged. Suspect files are read whole, until that has succeeded.
     pub(super) fn check(&mut self, rows: &Rows) -> Result<(), StoreError> {
         if self.is_suspect
-            && let (_, Some(tree)) = rows.linked()?
+            && let Some(tree) = rows.files()?
         {
             tree.files.iter().try_for_each(TreeFile::verify)?;
         }

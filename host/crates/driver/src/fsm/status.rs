@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use coracle_contract::catalog::Catalog;
+use coracle_contract::migration::MigrationStatus;
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, MachineSpec, Schema};
 use coracle_proto::{Configuration, GroupId, Index};
@@ -109,6 +111,10 @@ pub struct WorkerStatus {
     pub tables: Option<TableStatus>,
     /// What its rows add up to, if it has any and has run.
     pub rows: Option<Arc<RowsSummary>>,
+    /// The catalog of its typed tables, if it has any and has run.
+    pub catalog: Option<Arc<Catalog>>,
+    /// Its schema changes, if there is anything to report and it has run.
+    pub migration: Option<Arc<MigrationStatus>>,
 }
 
 impl WorkerStatus {

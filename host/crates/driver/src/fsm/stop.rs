@@ -3,6 +3,7 @@
 
 use std::io;
 
+use coracle_contract::migration::MigrationError;
 use coracle_contract::rows::StoreError;
 use coracle_contract::{Digest, Explanation, FailureClass, Fault, printable};
 use coracle_proto::Index;
@@ -138,6 +139,17 @@ impl From<Stop> for StepError {
 impl From<GuestFailure> for StepError {
     fn from(failure: GuestFailure) -> Self {
         Self::Guest(failure)
+    }
+}
+
+impl From<MigrationError> for StepError {
+    /// The reason is replicated even for a trap, because it names the row.
+    fn from(error: MigrationError) -> Self {
+        let message = error.to_string().into_bytes();
+        match Self::of(Step::Restore, error.into()) {
+            Self::Guest(failure) => Self::Guest(GuestFailure { message, ..failure }),
+            stop => stop,
+        }
     }
 }
 

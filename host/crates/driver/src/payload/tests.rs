@@ -105,6 +105,49 @@ fn the_entries_of_the_feature_timer_order_have_their_golden_bytes() {
 }
 
 #[test]
+fn the_entries_of_the_feature_schema_changes_have_their_golden_bytes() {
+    let (id, plugin) = (300, Digest([4; 32]));
+    let dropped = vec![crate::rollback::Field(vec![None, Some(b"age".into())])];
+    let entries = [
+        (
+            "begin",
+            MigrationEntry::Begin {
+                plugin,
+                is_rollback: true,
+                dropped,
+                request: vec![1, 2],
+            },
+        ),
+        (
+            "step",
+            MigrationEntry::Step {
+                id,
+                plugin,
+                rows: 500,
+            },
+        ),
+        (
+            "abort",
+            MigrationEntry::Abort {
+                id,
+                reason: "cancelled".into(),
+            },
+        ),
+        ("release", MigrationEntry::Release { plugin }),
+    ];
+    coracle_golden::check(
+        "golden/payload-migration.v1.hex",
+        &entries.map(|(name, entry)| (name, Body::Migration(entry))),
+        |body| encode_host(0x0102, [9; 32], body).to_vec(),
+        |bytes| {
+            decode(&Bytes::copy_from_slice(bytes))
+                .expect("decodes")
+                .body
+        },
+    );
+}
+
+#[test]
 fn the_entries_of_the_feature_restores_have_their_golden_bytes() {
     let (image, spec) = (Digest([4; 32]), spec());
     let create = Body::CreateFrom { image, spec };

@@ -88,5 +88,8 @@ pub fn undoable(
 
 /// Whether a replay would lose an entry that has come behind its end. `None` is an entry of the consensus.
 pub fn overtakes_replay(body: Option<&Body>) -> bool {
-    !matches!(body, None | Some(Body::Checkpoint | Body::Export))
+    !matches!(
+        body,
+        None | Some(Body::Checkpoint | Body::Export | Body::Migration(_))
+    )
 }

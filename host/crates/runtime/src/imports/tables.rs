@@ -1,6 +1,6 @@
 //! `coracle:fsm/store@0.1.0`. Its fuel follows from the arguments and the answer alone.
 
-use coracle_contract::rows::{MAX_NAME_BYTES, Range, Row, Rows, RowsError};
+use coracle_contract::rows::{MAX_NAME_BYTES, Range, Row, Rows, RowsError, is_internal};
 use wasmtime::Result;
 use wasmtime::component::{Linker, WasmList};
 
@@ -31,7 +31,7 @@ pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
 fn get(mut store: Context<'_>, (table, key): (List, List)) -> Result<(Vec<u8>,)> {
     let table = begin(&mut store, &table, key.len() as u64)?;
     let key = key.as_le_slice(&store).to_vec();
-    let row = to_read(store.data_mut())?.get(&table, &key)?;
+    let row = to_read_table(store.data_mut(), &table)?.get(&table, &key)?;
     answer(
         &mut store,
         row.map_or_else(Vec::new, |it| it.as_bytes().to_vec()),
@@ -75,7 +75,7 @@ fn scan(
         end: Some(&end[..]).filter(|it| !it.is_empty()),
         is_reverse,
     };
-    let (rows, mut bytes, mut count) = (to_read(store.data_mut())?, Vec::new(), 0);
+    let (rows, mut bytes, mut count) = (to_read_table(store.data_mut(), &table)?, Vec::new(), 0);
     if most > 0 {
         rows.scan(&table, range, &mut |key, row| {
             append(&mut bytes, key);
@@ -90,7 +90,7 @@ fn scan(
 
 fn count(mut store: Context<'_>, (table,): (List,)) -> Result<(u64,)> {
     let table = begin(&mut store, &table, 0)?;
-    Ok((to_read(store.data_mut())?.count(&table),))
+    Ok((to_read_table(store.data_mut(), &table)?.count(&table),))
 }
 
 fn clear(mut store: Context<'_>, (table,): (List,)) -> Result<()> {
@@ -122,6 +122,7 @@ fn begin(store: &mut Context<'_>, table: &List, fuel: u64) -> Result<String> {
     let name = Some(table.as_le_slice(&*store)).filter(|it| it.len() <= MAX_NAME_BYTES);
     Ok(name
         .and_then(|it| str::from_utf8(it).ok())
+        .filter(|name| !is_internal(name))
         .unwrap_or_default()
         .to_owned())
 }
@@ -143,6 +144,16 @@ fn to_read(data: &mut Data) -> Result<&mut Rows, GuestError> {
             "only a machine with methods has tables, and not before `init` or `restore`",
         )
     })
+}
+
+fn to_read_table<'a>(data: &'a mut Data, table: &str) -> Result<&'a mut Rows, GuestError> {
+    let rows = to_read(data)?;
+    match rows.is_unavailable(table) {
+        true => Err(GuestError::trap(format!(
+            "a migration cannot read `{table}`, because the same upgrade rebuilds it: split the change into two upgrades"
+        ))),
+        false => Ok(rows),
+    }
 }
 
 fn to_write(data: &mut Data) -> Result<&mut Rows, GuestError> {

@@ -1,5 +1,6 @@
 //! States in memory, on their way out of a guest and into one.
 
+use coracle_contract::migration::Conversion;
 use coracle_contract::rows::Rows;
 use coracle_contract::{Sink, Source};
 
@@ -32,11 +33,19 @@ impl Sink for Buffer<'_> {
 }
 
 /// A state that is being read: these pieces, one after the other, and its rows.
-pub(super) struct Pieces<'a>(pub(super) Vec<&'a [u8]>, pub(super) Option<&'a Rows>);
+pub(super) struct Pieces<'a>(
+    pub(super) Vec<&'a [u8]>,
+    pub(super) Option<&'a Rows>,
+    pub(super) Conversion,
+);
 
 impl Source for Pieces<'_> {
     fn rows(&self) -> Option<&Rows> {
         self.1
+    }
+
+    fn conversion(&self) -> Conversion {
+        self.2
     }
 
     fn read(&mut self, max: usize) -> Result<Vec<u8>, String> {

@@ -2,6 +2,7 @@
 
 mod rows;
 
+use coracle_contract::migration::Conversion;
 use coracle_contract::rows::{Rows, StoreError};
 
 use super::super::header::SnapshotHeader;
@@ -74,6 +75,7 @@ impl RoundTrip<'_> {
             false => states[0] != states[1] && !states.iter().all(is_json),
         };
         if goes_through {
+            self.conversion = Conversion::Complete;
             self.rows = rows[older].take();
             let setting = self.setting(&header.spec, header.environment);
             let restored = self.restore(vec![&states[older]], &setting)?;

@@ -7,11 +7,14 @@
 use std::collections::BTreeSet;
 
 use coracle_contract::Digest;
+use coracle_contract::catalog::Catalog;
+use coracle_contract::migration::{Conversion, MigrationStatus};
 use coracle_contract::rows::Rows;
 use coracle_proto::GroupId;
 
 use super::super::options::WorkerContext;
 use super::super::shared::Published;
+use super::super::stop::Stop;
 use super::super::tally::Tally;
 use super::fields;
 use super::finding::{Objection, Unverified};
@@ -42,6 +45,10 @@ pub struct Handover {
     pub state_bytes: [u64; 2],
     pub memory_bytes: [u64; 2],
     pub store_bytes: [u64; 2],
+    /// The rows that the rehearsal had no fuel to convert. Unless this is 0, `store_bytes` counts the old rows.
+    pub unconverted_rows: u64,
+    /// The catalog after the plugin has started.
+    pub catalog: Catalog,
 }
 
 impl Handover {
@@ -108,6 +115,16 @@ impl<'a> Relay<'a> {
         })
     }
 
+    /// The rows that the next plugin would get.
+    pub fn rows(&self) -> Option<&Rows> {
+        self.trip.rows.as_ref()
+    }
+
+    /// Takes these rows instead. Until a converted table is written, a rollback finds the rows from before the upgrade.
+    pub fn set_rows(&mut self, rows: Option<Rows>) {
+        self.trip.rows = rows;
+    }
+
     /// Hands the state to a plugin, as an upgrade does.
     ///
     /// # Errors
@@ -119,11 +136,15 @@ impl<'a> Relay<'a> {
         let rows = restored.rows().cloned();
         let written = self.trip.write(restored, &self.setting.environment)?;
         let store_bytes = [&self.trip.rows, &rows].map(|it| it.as_ref().map_or(0, Rows::bytes));
+        let catalog = Catalog::read(&mut rows.clone().unwrap_or_default()).map_err(Stop::from)?;
+        let status = rows.as_ref().and_then(MigrationStatus::of);
         self.trip.rows = rows;
         let mut handover = Handover {
             state_bytes: [self.state.len() as u64, written.len() as u64],
             memory_bytes,
             store_bytes,
+            unconverted_rows: status.map_or(0, |status| status.remaining()),
+            catalog,
             ..Handover::default()
         };
         if let Some((given, written)) = Json::read(&self.state).zip(Json::read(&written)) {
@@ -139,6 +160,9 @@ impl<'a> Relay<'a> {
     /// # Errors
     /// Also if it refuses the state for another reason.
     pub fn back(mut self, plugin: Digest) -> Result<Handover, Objection> {
+        if let Conversion::Sample { is_rollback, .. } = &mut self.trip.conversion {
+            *is_rollback = true;
+        }
         // For the copy that is edited.
         self.trip.held += self.state.len() as u64;
         let (mut dropped, mut merged) = (Vec::new(), Vec::new());

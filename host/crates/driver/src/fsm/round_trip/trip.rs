@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use coracle_contract::migration::Conversion;
 use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Environment, Limits, MachineSpec, Machines, Sink as _};
 use coracle_proto::GroupId;
@@ -28,6 +29,9 @@ const UNKNOWN_FIELD: &[u8] = b"coracle_unknown_field";
 /// Fields of which it is tried whether another plugin ignores them. Each takes a restore.
 const MAX_PROBES: usize = 8;
 
+/// The fuel with which a rehearsal converts a sample of the rows. The upgrade itself checks them all.
+const SAMPLE_FUEL: u64 = 200_000_000;
+
 /// What a round trip has shown; `Ok` if the state is verified.
 pub type Finding = Result<(), Objection>;
 
@@ -43,8 +47,9 @@ pub struct RoundTrip<'a> {
     limits: Option<Limits>,
     /// Of the calls that have succeeded.
     needs: Needs,
-    /// The rows of the state that is restored next. They are never scanned.
+    /// The rows of the state that is restored next.
     pub(super) rows: Option<Rows>,
+    pub(super) conversion: Conversion,
 }
 
 /// What restores a state, and what that sees.
@@ -71,6 +76,10 @@ impl<'a> RoundTrip<'a> {
             limits: None,
             needs: Needs::default(),
             rows: None,
+            conversion: Conversion::Sample {
+                fuel: SAMPLE_FUEL,
+                is_rollback: false,
+            },
         }
     }
 
@@ -79,6 +88,16 @@ impl<'a> RoundTrip<'a> {
     pub fn under(self, limits: Limits) -> Self {
         let limits = Some(limits);
         Self { limits, ..self }
+    }
+
+    /// Sets the fuel with which rows of another schema are converted.
+    #[must_use]
+    pub fn with_conversion_fuel(self, fuel: u64) -> Self {
+        let conversion = Conversion::Sample {
+            fuel,
+            is_rollback: false,
+        };
+        Self { conversion, ..self }
     }
 
     /// Verifies the state in a snapshot file.
@@ -285,7 +304,7 @@ impl<'a> RoundTrip<'a> {
     ) -> Result<Instance, Objection> {
         (self.allowance)(self.held).map_err(Unverified::Host)?;
         let (spec, environment) = (&setting.spec, &setting.environment);
-        let mut source = Pieces(pieces, self.rows.as_ref());
+        let mut source = Pieces(pieces, self.rows.as_ref(), self.conversion);
         let restored = Instance::start(self.machines, spec, environment, Some(&mut source), false)?;
         self.needs.include(restored.needs());
         Ok(restored)

@@ -6,6 +6,7 @@ use coracle_proto::{GroupId, Index, Input, LogId, ProposalId, RefuseReason};
 use crate::Proposal;
 use crate::directory::DirectoryCommand;
 use crate::links::LinkEntry;
+use crate::migration::MigrationEntry;
 use crate::payload::{Body, encode_batch, encode_host};
 use crate::task::{Answer, Doubt, NotApplied, Task, WaiterId};
 
@@ -175,10 +176,16 @@ impl Group {
                 LinkEntry::Close { .. } | LinkEntry::CloseIfEmpty { .. } | LinkEntry::End { .. }
             )
         );
+        let deletes_tables = matches!(
+            entry,
+            Body::Migration(MigrationEntry::Abort { .. } | MigrationEntry::Release { .. })
+        );
         let full = match self.availability {
             _ if frees => None,
             Availability::NoRoom | Availability::Starved => self.refusal(),
-            _ => self.short_of_room(turn).filter(|_| !ends_link),
+            _ => self
+                .short_of_room(turn)
+                .filter(|_| !ends_link && !deletes_tables),
         };
         // A quarantine ends by a checkpoint of the others or with the fsm, and neither may wait for another leader.
         let cures = frees && (waiter.is_none() || *entry == Body::Retire);
@@ -196,7 +203,9 @@ impl Group {
         // These call methods, like the commands of clients.
         let calls = matches!(
             entry,
-            Body::Commands(_) | Body::Link(LinkEntry::Receipts { .. })
+            Body::Commands(_)
+                | Body::Link(LinkEntry::Receipts { .. })
+                | Body::Migration(MigrationEntry::Step { .. })
         );
         if calls && self.stamp(turn).is_none() {
             self.refuse_for_clock(turn, waiter.into_iter().collect());

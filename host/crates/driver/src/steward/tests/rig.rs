@@ -147,6 +147,8 @@ impl Rig {
             schema: None,
             tables: None,
             rows: None,
+            catalog: None,
+            migration: None,
             mode: Default::default(),
         };
         self.view.workers.insert(group, status);

@@ -147,6 +147,10 @@ impl Machine for FailingMachine {
         check(Place::AfterApply).map(|()| returned)
     }
 
+    fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
+        self.machine.replace_rows(rows)
+    }
+
     fn rows(&self) -> Option<&Rows> {
         self.machine.rows()
     }

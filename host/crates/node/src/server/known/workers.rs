@@ -180,6 +180,8 @@ mod tests {
             schema: None,
             tables: None,
             rows: None,
+            catalog: None,
+            migration: None,
         }
     }
 

@@ -215,6 +215,10 @@ impl Machine for Measured {
         self.instance.call(environment, frame, origin)
     }
 
+    fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
+        self.instance.replace_rows(rows)
+    }
+
     fn rows(&self) -> Option<&Rows> {
         self.instance.rows()
     }

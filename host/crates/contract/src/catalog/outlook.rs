@@ -1,0 +1,100 @@
+//! Predicts whether a code rollback will work after the new plugin has written rows.
+
+use super::{Catalog, Entry, Layout, row_type};
+
+/// What the tables mean for a later code rollback. Each item is a sentence for the operator.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RollbackOutlook {
+    /// Any write to one of these tables prevents the rollback.
+    pub closed_by_writes: Vec<String>,
+    /// Certain values prevent the rollback, for as long as a row has them.
+    pub closed_by_values: Vec<String>,
+    /// What a successful rollback loses.
+    pub losses: Vec<String>,
+}
+
+/// Compares the catalogs before and after an upgrade. `old_converts` tells whether the old plugin declares its tables.
+pub fn rollback_outlook(old: &Catalog, new: &Catalog, old_converts: bool) -> RollbackOutlook {
+    let mut outlook = RollbackOutlook::default();
+    for (table, after) in &new.entries {
+        match old.entries.get(table) {
+            Some(before) => outlook.compare(table, before, after, old_converts),
+            None => outlook
+                .closed_by_writes
+                .push(format!("the old plugin has no table `{table}`")),
+        }
+    }
+    for table in old
+        .entries
+        .keys()
+        .filter(|table| !new.entries.contains_key(*table))
+    {
+        outlook.losses.push(format!(
+            "the rows of the dropped table `{table}` do not come back"
+        ));
+    }
+    outlook
+}
+
+impl RollbackOutlook {
+    fn compare(&mut self, table: &str, before: &Entry, after: &Entry, old_converts: bool) {
+        let Some((old, new)) = written_layout(before).zip(written_layout(after)) else {
+            return;
+        };
+        if before.key != after.key {
+            return self.closed_by_writes.push(format!(
+                "the old plugin cannot read the new keys of `{table}`"
+            ));
+        }
+        if old.version != new.version {
+            let reason = format!(
+                "the old plugin cannot read version {} of `{table}`",
+                new.version
+            );
+            return self.closed_by_writes.push(reason);
+        }
+        let sdk = old
+            .sdk
+            .as_deref()
+            .or(new.sdk.as_deref())
+            .unwrap_or_default();
+        let [written, read] = [new, old].map(|layout| row_type::without_defaults(&layout.row_type));
+        let (dropped, fits) = row_type::check_dropping(&written, &read, sdk);
+        if old_converts {
+            self.losses.extend(
+                dropped
+                    .iter()
+                    .map(|field| format!("`{field}` is dropped from `{table}`")),
+            );
+            self.closed_by_values.extend(
+                fits.err()
+                    .map(|reason| format!("in the old plugin's `{table}`, {reason}")),
+            );
+            if row_type::is_opaque(&read) {
+                self.closed_by_values
+                    .push(format!("the row types of `{table}` cannot be compared"));
+            }
+        } else if !dropped.is_empty() || fits.is_err() {
+            self.closed_by_writes.push(format!(
+                "the old plugin was built with an SDK that cannot convert the new rows of `{table}`; to avoid this, \
+                 first deploy the old source with the new SDK"
+            ));
+        }
+        for (name, _) in before.indexes.iter().filter(|(_, index)| index.unique) {
+            if !after.indexes.get(name).is_some_and(|index| index.unique) {
+                self.closed_by_values.push(format!(
+                    "the old plugin allows no duplicates in `{table}.{name}`"
+                ));
+            }
+        }
+    }
+}
+
+/// The layout that the plugin writes. Plugins of release 0.3.0 do not record it, but give a new layout the highest number.
+fn written_layout(entry: &Entry) -> Option<&Layout> {
+    let newest = entry.layouts.values().next_back()?;
+    match newest.sdk {
+        Some(_) => entry.layouts.get(&entry.current).or(Some(newest)),
+        None => Some(newest),
+    }
+}

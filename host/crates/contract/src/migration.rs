@@ -1,0 +1,181 @@
+//! Schema changes: converts rows into shadow tables, and switches to them atomically (docs/design-tables.md).
+//!
+//! [`Target::step`] converts a batch while the old plugin serves, and [`Target::finish`] converts the rest and switches.
+//! [`start`] does both if nobody has, so no plugin ever starts on rows of another schema. All functions are
+//! deterministic. After an error the caller must discard the rows, which are cheap to copy beforehand.
+
+mod backfill;
+mod converter;
+mod error;
+mod legacy;
+mod operation;
+mod start;
+mod switch;
+#[cfg(test)]
+mod tests;
+
+use self::backfill::{Batch, Space};
+use self::converter::Converter;
+pub use self::converter::{CONVERT, Restore};
+pub use self::error::{Failure, MigrationError};
+pub use self::operation::{MigrationStatus, TableProgress, abort, begin, release};
+pub use self::start::{Conversion, start};
+pub use self::switch::reinstate;
+use crate::catalog::{Catalog, Plan};
+pub use crate::rows::Operation;
+use crate::rows::Rows;
+use crate::{Digest, Environment, MachineSpec, Schema};
+
+/// One step ends after this much fuel, however many rows the leader has asked for. Part of the semantics.
+const MAX_STEP_FUEL: u64 = 4_000_000_000;
+
+/// A blocking conversion may use this multiple of `state_fuel_per_mib` for each MiB of rows. Part of the semantics.
+const BLOCKING_FUEL_FACTOR: u64 = 32;
+
+/// The plugin that is to take over the tables.
+#[derive(Debug, Clone, Copy)]
+pub struct Target<'a> {
+    pub spec: &'a MachineSpec,
+    pub schema: Option<&'a Schema>,
+    /// The time and randomness that migrations and defaults see.
+    pub environment: &'a Environment,
+    /// Whether fields that the plugin does not know are dropped instead of refused.
+    pub is_rollback: bool,
+}
+
+/// What a plugin needs in order to take over these rows. The plan is empty unless the plugin declares its tables.
+///
+/// # Errors
+/// If the tables are incompatible with the plugin, or cannot be read.
+pub fn plan(
+    rows: &Rows,
+    plugin: Digest,
+    schema: Option<&Schema>,
+    is_rollback: bool,
+) -> Result<Plan, MigrationError> {
+    let Some(declaration) = schema.and_then(|schema| schema.tables.as_ref()) else {
+        return Ok(Plan::default());
+    };
+    let mut rows = rows.clone();
+    reinstate(&mut rows, plugin)?;
+    let stored = rows.summary().unwrap_or_default();
+    Plan::new(
+        Catalog::read(&mut rows)?,
+        &stored,
+        declaration,
+        plugin,
+        is_rollback,
+    )
+    .map_err(MigrationError::refusal)
+}
+
+impl Target<'_> {
+    /// See [`plan`].
+    ///
+    /// # Errors
+    /// If the tables are incompatible with the plugin, or cannot be read.
+    pub fn plan(&self, rows: &Rows) -> Result<Plan, MigrationError> {
+        plan(rows, self.spec.plugin, self.schema, self.is_rollback)
+    }
+
+    /// Converts at most `max_rows` rows into the shadow tables, and returns the fuel used. Nothing visible changes.
+    /// `state` is the running plugin's portable snapshot.
+    ///
+    /// # Errors
+    /// A [`Failure`] means that the operation must be aborted.
+    pub fn step(
+        &self,
+        rows: &mut Rows,
+        state: &[u8],
+        restore: Restore<'_>,
+        max_rows: u32,
+    ) -> Result<u64, MigrationError> {
+        // The plan is made for each step, because a table that was empty before may have rows now.
+        let plan = self.plan(rows)?;
+        self.convert(
+            rows,
+            &plan,
+            state,
+            restore,
+            (max_rows.into(), MAX_STEP_FUEL),
+        )
+    }
+
+    /// Converts all remaining rows, and replaces the tables with their shadows. If `old_plugin` is given, the replaced
+    /// tables are retained for it.
+    ///
+    /// # Errors
+    /// A [`Failure`] means that the plugin cannot take over.
+    pub fn finish(
+        &self,
+        rows: &mut Rows,
+        state: &[u8],
+        restore: Restore<'_>,
+        old_plugin: Option<Digest>,
+    ) -> Result<(), MigrationError> {
+        let max_fuel = self.blocking_fuel(rows);
+        match self.finish_within(rows, state, restore, old_plugin, max_fuel)? {
+            true => Ok(()),
+            false => Err(MigrationError::out_of_fuel(&self.spec.limits)),
+        }
+    }
+
+    /// Returns false, and does not switch, if the fuel is not enough.
+    fn finish_within(
+        &self,
+        rows: &mut Rows,
+        state: &[u8],
+        restore: Restore<'_>,
+        old_plugin: Option<Digest>,
+        max_fuel: u64,
+    ) -> Result<bool, MigrationError> {
+        let pending = rows.migration().pending.as_ref();
+        if pending.map(|pending| (pending.plugin, pending.is_rollback))
+            != Some((self.spec.plugin, self.is_rollback))
+        {
+            abort(rows, operation::INTERRUPTED);
+        }
+        reinstate(rows, self.spec.plugin)?;
+        let plan = self.plan(rows)?;
+        self.convert(rows, &plan, state, restore, (u64::MAX, max_fuel))?;
+        let is_complete = backfill::is_complete(rows);
+        if is_complete {
+            switch::swap(rows, &plan, old_plugin, self.spec.plugin)?;
+        }
+        Ok(is_complete)
+    }
+
+    fn convert(
+        &self,
+        rows: &mut Rows,
+        plan: &Plan,
+        state: &[u8],
+        restore: Restore<'_>,
+        (max_rows, max_fuel): (u64, u64),
+    ) -> Result<u64, MigrationError> {
+        backfill::follow_plan(rows, plan);
+        let space = &Space::new(rows, plan, &self.spec.limits);
+        if backfill::is_complete(rows) {
+            return space.check(rows).map(|()| 0);
+        }
+        let view = switch::converter_view(rows, plan, self.spec.plugin)?;
+        let mut converter = Converter::start(self, state, &view, restore)?;
+        let batch = Batch {
+            rows,
+            jobs: &plan.jobs,
+            converter: &mut converter,
+            space,
+        };
+        batch.run(max_rows, max_fuel)?;
+        space.check(rows)?;
+        converter.end()
+    }
+
+    fn blocking_fuel(&self, rows: &Rows) -> u64 {
+        let mib = (rows.bytes() >> 20) + 1;
+        self.spec
+            .limits
+            .state_fuel_per_mib
+            .saturating_mul(BLOCKING_FUEL_FACTOR * mib)
+    }
+}

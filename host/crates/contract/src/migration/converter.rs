@@ -1,0 +1,193 @@
+//! A temporary instance of the new plugin, which converts one row in each call.
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::start::{Conversion, SavedState};
+use super::{MigrationError, Target};
+use crate::catalog::Job;
+use crate::frame::Reader;
+use crate::rows::{MAX_VALUE_BYTES, Row, Rows};
+use crate::{
+    Ending, Environment, Fault, FrameError, Machine, MachineSpec, Origin, Sink, Source,
+    write_commands,
+};
+
+/// The command with which the host has a plugin convert a row.
+pub const CONVERT: &str = "coracle_convert";
+
+const DROPS_UNKNOWN_FIELDS: u8 = 1;
+const HAS_FORMER_KEY: u8 = 2;
+
+/// A conversion decodes and encodes a row several times, so it gets this multiple of `command_fuel`. Like the next
+/// constants, it is part of the semantics.
+const ROW_FUEL_FACTOR: u64 = 8;
+
+/// The fuel that stands for the host's own work on a row, and on each byte.
+pub(super) const HOST_ROW_FUEL: u64 = 100_000;
+const HOST_BYTE_FUEL: u64 = 64;
+
+/// Enough for the largest row with the most index entries.
+const REPLY_BYTES: u64 = 2 * MAX_VALUE_BYTES as u64;
+
+/// Starts an instance of the new plugin by `restore`.
+pub type Restore<'a> = &'a dyn Fn(&MachineSpec, &mut dyn Source) -> Result<Box<dyn Machine>, Fault>;
+
+#[derive(Debug)]
+pub(super) struct Converter<'a> {
+    target: &'a Target<'a>,
+    machine: Box<dyn Machine>,
+    calls: u32,
+    host_fuel: u64,
+    /// The hashes of the state and of the rows before the first migration ran.
+    before_migrations: Option<(u64, u64)>,
+}
+
+/// A row in the new schema.
+#[derive(Debug)]
+pub(super) struct Converted {
+    pub(super) key: Bytes,
+    pub(super) value: Bytes,
+    /// The row's entry in each declared index.
+    pub(super) entries: Vec<Bytes>,
+}
+
+impl<'a> Converter<'a> {
+    pub(super) fn start(
+        target: &'a Target<'a>,
+        state: &[u8],
+        view: &Rows,
+        restore: Restore<'_>,
+    ) -> Result<Self, MigrationError> {
+        let mut spec = target.spec.clone();
+        let limits = &mut spec.limits;
+        limits.command_fuel = limits.command_fuel.saturating_mul(ROW_FUEL_FACTOR);
+        limits.reply_bytes = limits.reply_bytes.max(REPLY_BYTES);
+        limits.group_reply_bytes = limits.group_reply_bytes.max(REPLY_BYTES);
+        let machine = restore(&spec, &mut SavedState::new(state, view, Conversion::Skip));
+        Ok(Self {
+            target,
+            machine: machine?,
+            calls: 0,
+            host_fuel: HOST_BYTE_FUEL * state.len() as u64,
+            before_migrations: None,
+        })
+    }
+
+    pub(super) fn fuel_used(&self) -> u64 {
+        self.machine.fuel_used().saturating_add(self.host_fuel)
+    }
+
+    pub(super) fn convert(
+        &mut self,
+        job: &Job,
+        key: &[u8],
+        row: &Row,
+    ) -> Result<Converted, MigrationError> {
+        let version = job.versions.get(&row.version());
+        let version =
+            *version.ok_or_else(|| MigrationError::refusal("its layout is not in the catalog"))?;
+        if version < job.table.version && self.before_migrations.is_none() {
+            self.before_migrations = Some(self.hashes()?);
+        }
+        let flags = (u8::from(self.target.is_rollback) * DROPS_UNKNOWN_FIELDS)
+            | (u8::from(job.changes_keys) * HAS_FORMER_KEY);
+        let mut command = [CONVERT.as_bytes(), &[b' ', flags], &version.to_le_bytes()].concat();
+        for part in [job.table.name.as_bytes(), key, row.value()] {
+            append(&mut command, part);
+        }
+        let reply = call_as_timer(
+            &mut *self.machine,
+            self.target.environment,
+            self.calls,
+            &command,
+        )?;
+        self.calls = self.calls.wrapping_add(1);
+        self.host_fuel += HOST_ROW_FUEL + HOST_BYTE_FUEL * (command.len() + reply.len()) as u64;
+        let converted = Converted::decode(&reply, job.table.indexes.len())
+            .ok()
+            .filter(|converted| {
+                (job.changes_keys || converted.key == key)
+                    && converted
+                        .entries
+                        .iter()
+                        .all(|entry| entry.ends_with(&converted.key))
+            });
+        converted.ok_or_else(|| {
+            MigrationError::refusal(format!(
+                "the result of `{CONVERT}` is malformed: update the plugin's SDK"
+            ))
+        })
+    }
+
+    /// Returns the fuel used. Fails if a migration has changed something that is lost with this instance.
+    pub(super) fn end(mut self) -> Result<u64, MigrationError> {
+        match self.before_migrations.take() {
+            Some(before) if before != self.hashes()? => Err(MigrationError::refusal(
+                "a table's migration changes the machine's state or other rows, and these changes would be lost: only \
+                 return the new row, and make other changes in a command",
+            )),
+            _ => Ok(self.fuel_used()),
+        }
+    }
+
+    fn hashes(&mut self) -> Result<(u64, u64), Fault> {
+        let mut state = HashingSink(Xxh3::new());
+        self.machine.snapshot(self.target.environment, &mut state)?;
+        Ok((state.0.digest(), self.machine.rows().map_or(0, Rows::sum)))
+    }
+}
+
+impl Converted {
+    fn decode(reply: &Bytes, indexes: usize) -> Result<Self, FrameError> {
+        let mut reader = Reader::new(reply);
+        let mut next = || reader.bytes().map(|bytes| reply.slice_ref(bytes));
+        let (key, value) = (next()?, next()?);
+        let entries = (0..indexes).map(|_| next()).collect::<Result<_, _>>()?;
+        reader.end().map(|()| Self {
+            key,
+            value,
+            entries,
+        })
+    }
+}
+
+struct HashingSink(Xxh3);
+
+impl Sink for HashingSink {
+    fn write(&mut self, chunk: &[u8]) -> Result<(), String> {
+        self.0.update(chunk);
+        Ok(())
+    }
+}
+
+/// Makes a call that no client can make, and returns its result. Its effects are dropped.
+pub(super) fn call_as_timer(
+    machine: &mut dyn Machine,
+    environment: &Environment,
+    stream: u32,
+    command: &[u8],
+) -> Result<Bytes, MigrationError> {
+    let mut frame = Vec::new();
+    write_commands(&mut frame, std::iter::once(command));
+    let mut returned = machine.call(
+        environment,
+        &frame,
+        Origin::of_timer(stream, environment.time.max(1)),
+    )?;
+    match returned.pop().map(|returned| returned.ending) {
+        Some(Ending::Ok(reply)) => Ok(reply),
+        Some(Ending::Refused(reason) | Ending::BadCall(reason)) => {
+            Err(MigrationError::refusal(String::from_utf8_lossy(&reason)))
+        }
+        Some(Ending::NotYet(_)) | None => Err(MigrationError::refusal(
+            "a migration cannot wait for an event",
+        )),
+    }
+}
+
+/// Appends bytes behind their length.
+pub(super) fn append(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.extend((bytes.len() as u32).to_le_bytes());
+    out.extend(bytes);
+}
