@@ -20,6 +20,7 @@ pub mod migration;
 mod printable;
 pub mod rows;
 mod schema;
+pub mod timer_values;
 mod well_formed;
 
 pub use digest::Digest;

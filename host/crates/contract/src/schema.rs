@@ -38,6 +38,9 @@ pub struct Schema {
     /// The topics that the machine declares. It may use others.
     #[serde(default)]
     pub events: Vec<Topic>,
+    /// The plugin asks the host to [compare its timers by value](crate::timer_values).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub timers_by_value: bool,
     /// The typed tables, unless the plugin has none or manages its catalog itself. Clients do not see them.
     #[serde(skip)]
     pub tables: Option<Declaration>,

@@ -71,6 +71,8 @@ features! {
     Messages = "messages",
     /// A node that names it retires an fsm that waits for its restore, if another asks. That writes nothing new.
     CancelRestore = "cancel-restore",
+    /// Fsms may run under the contract that [compares timers by value](coracle_contract::timer_values).
+    TimerValues = "timer-values",
     /// Plugins that declare their tables, [migration entries](crate::migration), and snapshots with internal tables.
     SchemaChanges = "schema-changes",
 }

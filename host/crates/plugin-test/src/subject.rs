@@ -259,6 +259,9 @@ impl Subject {
     /// Takes the effects of a call that is not undone.
     fn keep(&mut self, returned: Returned, by: Option<&Timer>) -> Result<Answer, Fault> {
         for effect in &returned.effects {
+            if let Some(schema) = self.schema.as_ref().filter(|schema| schema.timers_by_value) {
+                self.pending.timers.cancel_equal(effect, schema);
+            }
             match effect {
                 Effect::Send(message) => self.pending.outbox.push(message),
                 _ => self.pending.timers.take(effect, self.now, by),

@@ -1,8 +1,10 @@
 //! The timers of a machine with methods, in the order in which a node fires them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_contract::timer_values::TimerIndex;
 use coracle_contract::{Effect, FILL_INDEXES, MethodKind, Schema, method_of};
 use serde_json::Map;
 
@@ -48,6 +50,7 @@ pub(crate) struct Timers {
     pending: BTreeMap<Place, Timer>,
     set: u64,
     bytes: u64,
+    by_value: Option<TimerIndex>,
 }
 
 impl Timers {
@@ -76,6 +79,20 @@ impl Timers {
         }
     }
 
+    /// Cancels the timers whose arguments equal those of the timer that an effect sets or cancels.
+    pub(crate) fn cancel_equal(&mut self, effect: &Effect, schema: &Arc<Schema>) {
+        let (Effect::Set { command, .. } | Effect::Cancel { command }) = effect else {
+            return;
+        };
+        self.by_value.take_if(|index| !index.is_for(schema));
+        let build = || TimerIndex::new(schema, self.places.keys());
+        let index = self.by_value.get_or_insert_with(build);
+        let equal = index.key(command).map(|key| index.find(&key));
+        for other in equal.unwrap_or_default() {
+            self.cancel(&other);
+        }
+    }
+
     /// Sets a timer of the host for `now`.
     pub(crate) fn set(&mut self, command: &[u8], now: u64) {
         self.insert(command, now, now, 0);
@@ -85,6 +102,9 @@ impl Timers {
         self.cancel(command);
         // A copy, or it would keep all that the guest has answered.
         let command = Bytes::copy_from_slice(command);
+        if let Some(index) = &mut self.by_value {
+            index.insert(&command);
+        }
         self.set += 1;
         self.bytes += OVERHEAD + command.len() as u64;
         self.places.insert(command.clone(), (ready, self.set));
@@ -100,6 +120,9 @@ impl Timers {
         if let Some(place) = self.places.remove(command) {
             self.bytes -= OVERHEAD + command.len() as u64;
             self.pending.remove(&place);
+            if let Some(index) = &mut self.by_value {
+                index.remove(command);
+            }
         }
     }
 

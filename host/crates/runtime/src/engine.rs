@@ -25,7 +25,7 @@ use crate::process::Compiler;
 use crate::stage::{Caps, Plugin, StageError};
 
 /// The versions of the contract `coracle:fsm` that this crate serves, oldest first.
-pub const CONTRACTS: &[&str] = &["0.1.0"];
+pub const CONTRACTS: &[&str] = &["0.1.0", coracle_contract::timer_values::CONTRACT];
 
 /// Native stack that guest code may use: four times what the depth counter gives out before it trips
 /// ([`Epoch::stack_bytes`]), because its unit is an estimate of a native frame; and what `frames.rs` lets the

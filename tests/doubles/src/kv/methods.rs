@@ -21,6 +21,7 @@
 //!
 //! Only `get` and `take` check first, and only if nothing but notes come before them. Any other refusal spoils the key that
 //! its step names. With the setting `hooks` it has `on_start` and `on_members`, which emit their arguments under their names.
+//! The setting `schema` replaces the schema that it declares.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,6 +57,8 @@ pub(super) fn schema(spec: &MachineSpec) -> Option<Arc<Schema>> {
     let methods = Vec::from_iter(names.map(|it| format!(r#"{{"name":"{it}","kind":"timer"}}"#)));
     is_set("methods").then(|| {
         let text = format!(r#"{{"methods":[{}]}}"#, methods.join(","));
+        let given = spec.config.iter().find(|(key, _)| key == "schema");
+        let text = given.map_or(&text, |(_, schema)| schema);
         Arc::new(Schema::decode(text.as_bytes()).expect("invariant: it is a schema"))
     })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use coracle_client::FsmEvent;
+use coracle_contract::timer_values::TimerIndex;
 use coracle_contract::{Callback, Effect, Ending, Limits, Message, Returned, Schema, read_returns};
 use coracle_driver::events::Cursor;
 use coracle_fuzz::{Tape, input, within};
@@ -52,6 +53,27 @@ fn schemas() {
                 !format!("{method}{said}").contains(char::is_control),
                 "it stays text"
             );
+        }
+    });
+}
+
+#[test]
+fn timer_arguments() {
+    let formats = ["date-time", "seconds", "decimal", "byte", "other"];
+    let items = formats.map(|format| serde_json::json!({"format": format}));
+    let params = serde_json::json!([{"name": "a", "type": {"prefixItems": items}}]);
+    let schema = format!(r#"{{"methods":[{{"name":"ring","kind":"timer","params":{params}}}]}}"#);
+    let schema = Schema::decode(schema.as_bytes()).expect("a schema").into();
+    let commands = seeds([
+        r#"ring {"a":["2027-01-05T08:30:00.5+05:30",1.5,"1.50E+3",[0,255],6.02e23]}"#,
+        r#"ring {"a":[null,{"secs":1,"nanos":2},-0.0,"AP8=",{"\"é":[]}]}"#,
+    ]);
+    fuzz!(10_000, 200, |tape: &[u8]| {
+        let command = Bytes::from(input(&mut Tape::new(tape), &commands));
+        let most = SLACK + 1024 * command.len();
+        let index = within(most, || TimerIndex::new(&schema, [&command]));
+        if let Some(key) = index.key(&command) {
+            assert_eq!(index.find(&key), [command]);
         }
     });
 }

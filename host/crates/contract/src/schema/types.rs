@@ -233,7 +233,7 @@ impl Type {
 }
 
 impl Primitive {
-    fn has(self, value: &Value) -> bool {
+    pub(crate) fn has(self, value: &Value) -> bool {
         match self {
             Self::Null => value.is_null(),
             Self::Boolean => value.is_boolean(),

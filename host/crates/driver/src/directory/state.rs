@@ -120,6 +120,14 @@ impl DirectoryState {
         self.features.contains(feature.name())
     }
 
+    /// The version of the contract for an fsm that is created or upgraded now. Without a feature it is `fallback`.
+    pub fn contract_or(&self, fallback: &str) -> String {
+        match self.uses(Feature::TimerValues) {
+            true => coracle_contract::timer_values::CONTRACT.to_owned(),
+            false => fallback.to_owned(),
+        }
+    }
+
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
         let present = postcard::to_stdvec(self).expect("invariant: plain data encodes");

@@ -1,7 +1,9 @@
 //! The calls of one entry into a machine with methods. A call counts only if it is kept; any other is undone, by making
 //! the instance again from an image and the calls that were kept since.
 
-use coracle_contract::{Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned};
+use coracle_contract::{
+    Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned, timer_values,
+};
 
 use super::effects::{Failure, Spent};
 use super::guest::Guest;
@@ -9,6 +11,7 @@ use super::host_state::HostState;
 use super::instance::{Frozen, Instance};
 use super::sends::Sends;
 use super::stop::Stop;
+use super::timers::EqualTimers;
 use super::verdict::Call;
 
 /// The guest in the middle of an entry.
@@ -24,6 +27,7 @@ pub(super) struct Attempts<'a> {
     fuel: u64,
     spent: Spent,
     sends: Sends<'a>,
+    equal_timers: EqualTimers<'a>,
 }
 
 impl<'a> Attempts<'a> {
@@ -40,6 +44,7 @@ impl<'a> Attempts<'a> {
             fuel: 0,
             spent: Spent::default(),
             sends: Sends::new(host_state),
+            equal_timers: EqualTimers::new(host_state.timers()),
         }
     }
 
@@ -57,6 +62,11 @@ impl<'a> Attempts<'a> {
                 .sends
                 .check(&mut returned, schema.as_deref(), call.is_answer())
             else {
+                if let Some((base, schema)) = self.guest.base().zip(schema.as_ref())
+                    && timer_values::is_enabled(&base.spec, schema)
+                {
+                    self.equal_timers.add_cancellations(&mut returned, schema);
+                }
                 return Ok((returned, fuel));
             };
             self.guest.abandon();
@@ -83,6 +93,7 @@ impl<'a> Attempts<'a> {
         self.spent.kept += self.fuel;
         self.kept.push(call);
         self.sends.keep();
+        self.equal_timers.keep();
     }
 
     pub(super) fn undo(&mut self) {

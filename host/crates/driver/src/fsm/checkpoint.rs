@@ -217,6 +217,12 @@ impl Checkpoint<'_> {
         let schema = self.context.machines.schema(new);
         let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
         check_links(&next, schema.as_deref())?;
+        if let Some(state) = next.host_state()
+            && let Some(reason) =
+                state.misread_duration(new, self.guest.schema().as_deref(), schema.as_deref())
+        {
+            return Err(refusal(reason).into());
+        }
         let timers = next.host_state().map_or(0, |it| it.own_timers().count());
         if schema.is_none() && timers > 0 {
             return Err(has_timers(timers).into());

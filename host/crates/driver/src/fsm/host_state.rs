@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coracle_contract::{
-    Effect, Environment, FILL_INDEXES, LINK_TOPIC_PREFIX, Limits, MethodKind, ON_MEMBERS, ON_START,
-    Schema, answered_link, method_of, takes_answers,
+    Effect, Environment, FILL_INDEXES, LINK_TOPIC_PREFIX, Limits, MachineSpec, MethodKind,
+    ON_MEMBERS, ON_START, Schema, answered_link, method_of, takes_answers, timer_values,
 };
 use coracle_proto::{Configuration, Index, LogId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -149,14 +149,39 @@ impl HostState {
         Draft::new(&self.timers, self.timer_limit(limits))
     }
 
+    /// The callbacks of the messages that have no answer yet.
+    fn callbacks(&self) -> impl Iterator<Item = &[u8]> {
+        let queues = self.links.iter().flat_map(Links::all_outgoing);
+        let queued = queues.flat_map(|(_, queue)| queue.messages(0));
+        queued.filter_map(|(_, message)| Some(&message.callback.as_ref()?.command[..]))
+    }
+
+    /// The reason to refuse an upgrade to `spec`, if its plugin would read a pending duration in another unit.
+    pub(super) fn misread_duration(
+        &self,
+        spec: &MachineSpec,
+        old: Option<&Schema>,
+        new: Option<&Schema>,
+    ) -> Option<String> {
+        let (old, new) = (old?, new.filter(|new| timer_values::is_enabled(spec, new))?);
+        let commands = self
+            .own_timers()
+            .map(|command| &command[..])
+            .chain(self.callbacks());
+        let (method, path) = timer_values::misread_duration(old, new, commands)?;
+        Some(format!(
+            "it would read the duration `{path:.80}` of a pending call to `{method}` in another unit: \
+             declare a number instead, or upgrade after such timers and callbacks have run"
+        ))
+    }
+
     /// How many answers, come or to come, have no timer method in this schema, by the name that they call.
     pub(super) fn stranded_answers(&self, schema: Option<&Schema>) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
-        let Some(links) = &self.links else {
+        if self.links.is_none() {
             return counts;
-        };
-        let queued = links.all_outgoing().flat_map(|(_, it)| it.messages(0));
-        let awaited = queued.filter_map(|(_, it)| Some(&it.callback.as_ref()?.command[..]));
+        }
+        let awaited = self.callbacks();
         let timers = self.own_timers().map(|it| &it[..]);
         let calls = awaited.chain(timers.filter(|it| answered_link(it).is_some()));
         for call in calls.filter(|it| !takes_answers(schema, it)) {

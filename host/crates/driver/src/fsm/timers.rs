@@ -1,11 +1,15 @@
 //! The timers of an fsm: commands with a due time. The bytes of its command name a timer, so to set it again moves it.
 
+mod equal;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use coracle_contract::{Effect, Returned, answered_link, method_of};
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::equal::EqualTimers;
+use self::equal::LazyIndex;
 use super::options::{KEPT_TIMER_FAILURES, TIMER_OVERHEAD, TIMER_TEXT_BYTES};
 use crate::links::PendingAnswers;
 use crate::task::Outcome;
@@ -22,6 +26,7 @@ pub(super) struct Timers {
     answers: BTreeMap<String, PendingAnswers>,
     /// The dormant ones that wait for room on a link, with its name.
     blocked: BTreeMap<Bytes, String>,
+    by_value: LazyIndex,
 }
 
 /// A timer's place in the order of firing.
@@ -201,6 +206,7 @@ impl Timers {
         if !is_dormant {
             self.pending.insert(place, command.clone());
         }
+        self.by_value.update(|index| index.insert(&command));
         self.by_command.insert(command, place);
     }
 
@@ -208,6 +214,7 @@ impl Timers {
         if let Some(place) = self.by_command.remove(command) {
             self.bytes -= size(command);
             self.blocked.remove(command);
+            self.by_value.update(|index| index.remove(command));
             let was_dormant = self.pending.remove(&place).is_none();
             if let Some(link) = answered_link(command)
                 && let Some(answers) = self.answers.get_mut(link)

@@ -56,7 +56,8 @@ impl Steward {
             born,
             founders,
             directory.base_of(fsm.group),
-            (!directory.is_for_restore(fsm.group)).then(|| spec(&self.config, fsm, epoch)),
+            (!directory.is_for_restore(fsm.group))
+                .then(|| spec(&self.config, directory, fsm, epoch)),
         )
     }
 }
@@ -98,12 +99,12 @@ fn host(
 }
 
 /// What the first entry of the fsm's log says.
-fn spec(config: &StewardConfig, fsm: &Fsm, epoch: u32) -> MachineSpec {
+fn spec(config: &StewardConfig, directory: &DirectoryState, fsm: &Fsm, epoch: u32) -> MachineSpec {
     MachineSpec {
         plugin: fsm.plugin,
         config: fsm.config.clone(),
         limits: fsm.limits,
-        contract: config.contract.clone(),
+        contract: directory.contract_or(&config.contract),
         epoch,
     }
 }

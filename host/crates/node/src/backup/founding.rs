@@ -51,6 +51,7 @@ impl<'a> Founding<'a> {
             Feature::HostNames,
             Feature::Methods,
             Feature::TimerOrder,
+            Feature::TimerValues,
             Feature::Restores,
             Feature::VerifiedBackups,
         ];

@@ -23,6 +23,7 @@ mod rows;
 mod sessions;
 mod skips;
 mod solo;
+mod timer_values;
 mod timers;
 mod traps;
 mod undo;

@@ -92,6 +92,14 @@ impl Catalog {
                 .use_feature_soon(Feature::Store, deadline)
                 .await?;
         }
+        if added
+            .schema()
+            .is_some_and(|schema| coracle_contract::timer_values::is_needed(schema))
+        {
+            self.features
+                .use_feature_soon(Feature::TimerValues, deadline)
+                .await?;
+        }
         let plugin = Plugin {
             name: added.name().to_owned(),
             version: added.version().to_owned(),

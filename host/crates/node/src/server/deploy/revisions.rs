@@ -176,7 +176,7 @@ impl Revisions {
             plugin: fsm.plugin,
             config: fsm.config.clone(),
             limits: fsm.limits,
-            contract: CONTRACTS[0].to_owned(),
+            contract: directory.contract_or(CONTRACTS[0]),
             epoch: self.common_epoch()?,
         })
     }

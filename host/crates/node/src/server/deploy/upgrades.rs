@@ -208,13 +208,19 @@ impl Upgrades {
         let plan = DirectoryCommand::PlanUpgrade { group, plugin };
         self.router.prepare(plan, deadline).await?;
         let revisions = Arc::clone(&self.revisions);
+        let directory = self.known.directory();
         let upgrade = move |current: MachineSpec, seen, deadline| async move {
             let _held = held;
             let revision = Revision {
                 probation: probation.filter(|_| current.plugin != plugin),
                 ..revisions.draft(RevisionKind::Upgrade, by, (current.plugin, plugin), seen)
             };
-            let entry = Body::Activate(MachineSpec { plugin, ..current });
+            let contract = directory.contract_or(&current.contract);
+            let entry = Body::Activate(MachineSpec {
+                plugin,
+                contract,
+                ..current
+            });
             revisions.enter(group, revision, entry, deadline).await
         };
         let staged = self.library.stage_everywhere(plugin, deadline).await;

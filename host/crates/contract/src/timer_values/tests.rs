@@ -1,0 +1,164 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+fn schema(shape: &Value) -> Arc<Schema> {
+    let params = json!([{"name": "a", "type": shape}, {"name": "b", "type": {"type": "number"}}]);
+    let schema = json!({"methods": [{"name": "ring", "kind": "timer", "params": params}]});
+    Arc::new(Schema::decode(schema.to_string().as_bytes()).unwrap())
+}
+
+fn ring(json: &str) -> Bytes {
+    format!(r#"ring {{"a":{json}}}"#).into()
+}
+
+fn text_of(format: &str) -> Value {
+    json!({"type": "string", "format": format})
+}
+
+/// Each group lists the spellings of one value, separated by spaces.
+#[track_caller]
+fn assert_groups(shape: &Value, groups: &[&str]) {
+    let commands = |group: &&str| BTreeSet::from_iter(group.split(' ').map(ring));
+    let all = Vec::from_iter(groups.iter().flat_map(commands));
+    let mut index = TimerIndex::new(&schema(shape), &all);
+    for group in groups.iter().map(commands) {
+        let key = index.key(group.first().unwrap()).unwrap();
+        assert_eq!(BTreeSet::from_iter(index.find(&key)), group);
+        for command in &group {
+            index.remove(command);
+        }
+    }
+    assert!(index.commands.is_empty());
+}
+
+#[test]
+fn times_are_compared_as_instants() {
+    let groups = [
+        r#""2028-02-29T23:30:00Z" "2028-03-01T00:30:00.000+01:00[Europe/Oslo]" "2028-02-29T15:29:30-08:00:30""#,
+        r#""2027-01-05T08:30:00.5Z" {"secs_since_epoch":1799137800,"nanos_since_epoch":500000000}"#,
+        r#""2027-01-05T08:30:00.500000001Z""#,
+        r#""2027-01-05T08:30:00.5""#,
+        "null",
+    ];
+    assert_groups(
+        &json!({"anyOf": [text_of("date-time"), {"type": "null"}]}),
+        &groups,
+    );
+    assert_groups(
+        &json!({"properties": {"secs_since_epoch": {}, "nanos_since_epoch": {}}}),
+        &groups,
+    );
+    let coarse = [
+        r#""1969-12-31T23:59:59.999999Z" "1969-12-31T23:59:59.999Z""#,
+        r#""1970-01-01T00:00:00Z""#,
+    ];
+    assert_groups(
+        &json!({"format": "date-time", "x-fraction-digits": 3}),
+        &coarse,
+    );
+}
+
+#[test]
+fn durations_and_bytes_are_read_in_the_forms_of_all_sdks() {
+    let rust = r#"{"secs":1,"nanos":500000000}"#;
+    let seconds = format!("{rust} \"1.5\" \"1.5000009\" 1.5 1500000000\t");
+    assert_groups(&text_of("seconds"), &[&seconds, "1500000000", "-1.5"]);
+    assert_groups(
+        &text_of("nanoseconds"),
+        &[&format!(r#"{rust} "1.5" 1500000000"#), "1500000001"],
+    );
+    assert_groups(
+        &text_of("byte"),
+        &[r#""AP8=" [0,255]"#, r#""" []"#, "[255,0]", "[256]"],
+    );
+}
+
+#[test]
+fn numbers_are_never_rounded() {
+    let decimals = [
+        r#""1.5" "1.50" 1.5 "15E-1""#,
+        r#""15""#,
+        r#""150" "1.5e+02""#,
+        r#""0" "-0.00""#,
+        r#""NaN""#,
+    ];
+    assert_groups(&text_of("decimal"), &decimals);
+    let numbers = [
+        "1e-05 0.00001",
+        "6.02e+23 601999999999999995805696",
+        "601999999999999995805697",
+        "0.1",
+        "0.10000000000000000001",
+        "1e999",
+    ];
+    assert_groups(&json!({"type": "number"}), &numbers);
+}
+
+#[test]
+fn only_the_declared_type_makes_values_equal() {
+    let (decimal, text) = (text_of("decimal"), json!({"type": "string"}));
+    let texts = [r#""1.5""#, r#""1.50""#, r#""\"1""#, r#""\"2""#];
+    assert_groups(&text, &texts);
+    assert_groups(&json!({"anyOf": [decimal, text]}), &texts);
+    assert_groups(
+        &json!({"items": decimal}),
+        &[r#"["1","2.0"] ["1.0","2"]"#, r#"["2","1"]"#],
+    );
+    assert_groups(
+        &json!({"items": decimal, "x-set": true}),
+        &[r#"["1","2.0"] ["2","1"]"#],
+    );
+    assert_groups(
+        &json!({"propertyNames": decimal}),
+        &[r#"{"1":null} {"1.0":null}"#, "{}"],
+    );
+    let tagged = |tag, shape| json!({"properties": {"t": {"enum": [tag]}, "v": shape}});
+    let records = [
+        r#"{"t":"d","v":"1"} {"v":"1.0","t":"d"}"#,
+        r#"{"t":"s","v":"1"}"#,
+        r#"{"t":"s","v":"1.0"}"#,
+    ];
+    assert_groups(
+        &json!({"anyOf": [tagged("d", &decimal), tagged("s", &text)]}),
+        &records,
+    );
+}
+
+#[test]
+fn malformed_or_costly_arguments_have_no_key() {
+    let index = TimerIndex::new(
+        &schema(&json!({"items": {"anyOf": vec![json!({}); 1000]}})),
+        [],
+    );
+    assert!(index.key(&ring("[]")).is_some());
+    for json in ["[1]", "1-", "\\é", "\"", &"[".repeat(10_000)] {
+        assert_eq!(index.key(&ring(json)), None);
+    }
+}
+
+#[test]
+fn a_duration_that_would_change_its_unit_is_named() {
+    let [go, python] = ["nanoseconds", "seconds"]
+        .map(|unit| schema(&json!({"items": text_of(unit), "x-keys": text_of(unit)})));
+    for (json, path) in [
+        ("[0,5]", Some("a.1")),
+        (r#"{"5":1}"#, Some("a.5")),
+        ("[5\t,\"5\"]", None),
+    ] {
+        let found = path.map(|path| ("ring".to_owned(), path.to_owned()));
+        assert_eq!(misread_duration(&go, &python, [&*ring(json)]), found);
+        assert_eq!(misread_duration(&python, &go, [&*ring(json)]), found);
+        assert_eq!(misread_duration(&go, &go, [&*ring(json)]), None);
+    }
+}
+
+#[test]
+fn a_plugin_needs_the_contract_only_if_it_asks() {
+    let mut schema = Schema::clone(&schema(&json!({})));
+    assert!(!is_needed(&schema));
+    schema.timers_by_value = true;
+    assert!(is_needed(&schema));
+    schema.methods[0].kind = MethodKind::Command;
+    assert!(!is_needed(&schema));
+}
