@@ -15,6 +15,8 @@ struct WithTables<'a> {
     methods: Vec<&'a RawValue>,
     #[serde(default)]
     events: Vec<Topic>,
+    #[serde(default)]
+    timers_by_value: bool,
     #[serde(borrow)]
     tables: &'a RawValue,
 }
@@ -42,6 +44,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Schema, String> {
     Ok(Schema {
         methods: methods.collect::<Result<_, _>>()?,
         events: parts.events,
+        timers_by_value: parts.timers_by_value,
         tables: Some(tables),
     })
 }
