@@ -22,8 +22,6 @@ pub const MAX_KEY_BYTES: usize = 1 << 10;
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 /// A scan ends once its answer has so many bytes.
 pub(crate) const MAX_SCAN_BYTES: usize = 1 << 20;
-/// The most versions among the rows of one table.
-pub(crate) const MAX_VERSIONS: usize = 64;
 
 thread_local! {
     /// Whether the present command has written, so that its refusal needs the undo.

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{MAX_KEY_BYTES, MAX_SCAN_BYTES, MAX_VALUE_BYTES, MAX_VERSIONS, Row};
+use super::{MAX_KEY_BYTES, MAX_SCAN_BYTES, MAX_VALUE_BYTES, Row};
 
 const MAX_NAME_BYTES: usize = 128;
 const MAX_TABLES: usize = 256;
+/// The most versions among the rows of one table.
+const MAX_VERSIONS: usize = 64;
 
 thread_local! {
     /// The store of the machine that this thread has called last.
