@@ -3,7 +3,10 @@
 /** Strings, which are passed over, and numbers. */
 const LITERAL = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
-/** Stands before the digits of an integer while that is a string. No text can know it. */
+/** Under this key, an object from a generated client holds a float that must not be written as an integer. */
+const FLOAT = Symbol.for("coracle.float");
+
+/** Stands before the digits of a number while that is a string. No text can know it. */
 function newMark(): string {
   return `${Math.random()}${Math.random()}`.replaceAll(".", "n");
 }
@@ -31,9 +34,9 @@ export function toJson(value: object): string {
     if (kind === "Uint8Array") return toBase64(it);
     if (kind === "Set" || kind === "Map") it = kind === "Set" ? [...it] : membersOf(it, path);
     if (typeof it === "object") paths.set(it, path);
-    return typeof it === "bigint" ? `${(mark ??= newMark())}${it}` : it;
+    return typeof it === "bigint" ? `${(mark ??= newMark())}${this[name][FLOAT]?.toExponential() ?? it}` : it;
   });
-  return mark ? json.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : json;
+  return mark ? json.replace(new RegExp(`"${mark}([-+.e\\d]+)"`, "g"), "$1") : json;
 }
 
 function toBase64(bytes: Uint8Array): string {
