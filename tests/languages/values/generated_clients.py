@@ -13,7 +13,7 @@ from hosts import CallFailed
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-MODES = {"plain": [], "native": ["--native-types"]}
+MODES = {"plain": [], "native": ["--native-types"], "exact": ["--exact-types"]}
 
 BUILD_TYPESCRIPT = """
     cp "$ROOT/tests/clients/typescript/package.json" .
@@ -42,6 +42,12 @@ TOOLCHAINS = {
     "typescript": Toolchain("driver.js", "{0}.ts", BUILD_TYPESCRIPT, ["node", "driver.js"]),
     "go": Toolchain("driver.go.txt", "{0}/client.go", BUILD_GO, ["./driver"]),
 }
+# The program that uses exact types: its source, its place beside the generated clients, and the script that runs it.
+EXACT_PROGRAMS = {
+    "python": ("exact.py", "exact.py", "python3 -B exact.py; mypy --strict --follow-imports=silent *exact.py"),
+    "typescript": ("exact.ts.txt", "exact.ts", "node exact.js"),
+    "go": ("exact.go.txt", "exact/main.go", "CGO_ENABLED=0 go run -buildvcs=false ./exact; gofmt -d *exact"),
+}
 
 
 def environment(folder: Path) -> dict[str, str]:
@@ -61,16 +67,23 @@ def generate(folder: Path, fsm: str, language: str, file: str, *options: str) ->
 
 class Driver:
     def __init__(self, language: str, folder: Path) -> None:
-        self.language = language
+        self.language, self.folder = language, folder
         tools = TOOLCHAINS[language]
         for machine in LANGUAGES:
             for mode, flags in MODES.items():
                 package = ["--package", machine + mode] if language == "go" else []
                 generate(folder, machine, language, tools.generated_file.format(machine + mode), *flags, *package)
         shutil.copy(HERE / "clients" / tools.driver, folder / tools.driver.removesuffix(".txt"))
+        source, place, _ = EXACT_PROGRAMS[language]
+        (folder / place).parent.mkdir(exist_ok=True)
+        shutil.copy(HERE / "clients" / source, folder / place)
         env = environment(folder)
         subprocess.run(["sh", "-ec", tools.build], cwd=folder, env=env, check=True)
         self.process = subprocess.Popen(tools.run, cwd=folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def run_exact_program(self) -> subprocess.CompletedProcess[bytes]:
+        command = ["sh", "-ec", EXACT_PROGRAMS[self.language][-1]]
+        return subprocess.run(command, cwd=self.folder, env=environment(self.folder), check=False)
 
     def ask(self, verb: str, machine: str, mode: str, field: str, **others: Any) -> Any:
         assert self.process.stdin and self.process.stdout

@@ -1,4 +1,4 @@
-"""Takes each case through the generated clients of each machine, with plain and with native types.
+"""Takes each case through the generated clients of each machine, with plain, native and exact types.
 
 A driver in clients/ answers each line of JSON with one line. The request's `verb` is one of these:
 
@@ -11,7 +11,6 @@ A driver in clients/ answers each line of JSON with one line. The request's `ver
 import json
 import math
 import re
-from decimal import Decimal
 
 import pytest
 from cases import CASES, LANGUAGES, Case, meaning
@@ -46,9 +45,13 @@ NATIVE_TYPES = {
     "reals": ("list", "Array", r".*List\[float64\]"),
     "tags": ("list", "Array", r".*List\[string\]"),
     "pair": ("tuple", "Array", r".*Tuple2\[int64,int64\]"),
-    "counts": ("dict", "Object", r".*Map\[int64\]"),
-    "names": ("dict", "Object", r".*Map\[string\]"),
+    "counts": ("dict( of str)?", "Object", r".*Map\[int64\]"),
+    "names": ("dict of str", "Object", r".*Map\[string\]"),
     "line": (".*Line_?", "Object", ".*Line_?"),
+}
+EXACT_TYPES = NATIVE_TYPES | {
+    "tags": ("set", "Set", r".*List\[string\]"),
+    "names": ("dict of int", "Map of number", r".*MapOf\[int64,string\]"),
 }
 # Where a machine's schema declares a more general type.
 GENERAL_TYPES = {
@@ -80,7 +83,7 @@ def prepare(machine, case):
 
 
 def expected_value(client, machine, mode, case):
-    if mode == "native" and case.field == "real":
+    if mode != "plain" and case.field == "real":
         return float(case.expected(machine))
     # A duration in TypeScript is a float, which holds nanoseconds.
     if mode == "plain" or (client, case.field) == ("typescript", "duration"):
@@ -88,10 +91,10 @@ def expected_value(client, machine, mode, case):
     return case.expected(machine, "javascript" if client == "typescript" else client)
 
 
-def expected_type(client, machine, case):
+def expected_type(client, machine, mode, case):
     if client == "typescript" and case.field in ("integer", "big") and abs(int(case.json)) > 2**53:
         return "BigInt"
-    types = GENERAL_TYPES.get((machine, case.field), NATIVE_TYPES[case.field])
+    types = GENERAL_TYPES.get((machine, case.field), (EXACT_TYPES if mode == "exact" else NATIVE_TYPES)[case.field])
     return dict(zip(TOOLCHAINS, types))[client]
 
 
@@ -100,16 +103,6 @@ def exceeds_go_type(machine, mode, case):
         is_int64 = mode == "plain" or (machine, "big") in GENERAL_TYPES
         return is_int64 and abs(int(case.json)) >= 2**63
     return case.field == "real" and isinstance(json.loads(case.json), str)
-
-
-def is_refused_float(client, value):
-    if isinstance(value, list):
-        return any(is_refused_float(client, item) for item in value)
-    if not isinstance(value, float):
-        return False
-    # Go and JavaScript write these floats as integers with rounded digits, and machines refuse to round an integer.
-    is_rounded = client != "python" and 2**53 < abs(value) < 1e21 and Decimal(repr(value)) != Decimal(value)
-    return is_rounded or not math.isfinite(value)
 
 
 def check_unreadable(driver, machine, mode, case):
@@ -130,8 +123,8 @@ def test_result_event_and_argument(driver, machine, mode, case):
     for verb in "result", "event":
         answer = driver.ask(verb, machine, mode, case.field, index=node.index - 1)
         assert meaning(case.field, json.loads(answer["json"])) == expected
-        assert mode == "plain" or re.fullmatch(expected_type(driver.language, machine, case), answer["type"])
-    if is_refused_float(driver.language, expected):
+        assert mode == "plain" or re.fullmatch(expected_type(driver.language, machine, mode, case), answer["type"])
+    if isinstance(expected, float) and not math.isfinite(expected):
         with pytest.raises(CallFailed, match=rf"value\W+{case.field}\b"):
             driver.ask("argument", machine, mode, case.field)
         return
@@ -144,10 +137,14 @@ def test_result_event_and_argument(driver, machine, mode, case):
 def test_an_invalid_argument_is_named(driver, mode):
     for machine, case in INVALID:
         # The Go compiler rejects the other invalid values.
-        if driver.language != "go" or case.field in ("colour", "amount", "names"):
+        if driver.language != "go" or case.field in ("colour", "amount") or case.field == "names" and mode != "exact":
             with pytest.raises(CallFailed, match=rf"value\W+{case.field}\b"):
                 driver.ask("invalid", machine, mode, case.field, json=case.json)
                 pytest.fail(f"{machine} accepted {case}")
+
+
+def test_keys_and_sets_of_many_types(driver):
+    assert driver.run_exact_program().returncode == 0
 
 
 def test_a_value_that_json_cannot_represent_is_named(driver):

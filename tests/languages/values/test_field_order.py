@@ -93,6 +93,15 @@ def test_an_unkeyed_go_literal_compiles_and_fails_go_vet(folder):
     assert "first\n" in report.stderr and "Posting struct literal uses unkeyed fields" in report.stderr
 
 
+def test_with_exact_types_the_go_compiler_refuses_only_moved_fields(folder):
+    generate(folder, "books", "go", "books.go", "--schema", "schema.json", "--exact-types", "--package", "main")
+    literals = ['Posting{"a", "b"}', 'Posting{Debit: "a", Credit: "b"}', 'Job{"a", nil}']
+    (folder / "main.go").write_text("\nvar _ = ".join(["package main", *literals]))
+    command = ["sh", "-ec", BUILD_GO]
+    report = subprocess.run(command, cwd=folder, env=environment(folder), capture_output=True, text=True, check=False)
+    assert set(re.findall(r"\w+\.go:\d+", report.stderr)) == {"main.go:2"}, report
+
+
 @pytest.mark.parametrize("machine", LANGUAGES)
 def test_the_declared_order_passes_through_the_node(machine, folder):
     """The sample's fields are all optional, so `required` does not reveal their order."""

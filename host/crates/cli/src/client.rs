@@ -22,9 +22,9 @@ watch for each declared topic. It needs the client library of its language. Writ
 upgrade that changes the methods. See docs/generated-clients.md.
 
 Examples:
-  coracle client jobs --lang python --native-types --out jobs.py
-  coracle client jobs --lang go --native-types --out jobs/jobs.go
-  coracle client jobs --lang typescript --native-types --schema jobs.wasm")]
+  coracle client jobs --lang python --exact-types --out jobs.py
+  coracle client jobs --lang go --exact-types --out jobs/jobs.go
+  coracle client jobs --lang typescript --exact-types --schema jobs.wasm")]
 pub(super) struct Client {
     /// The fsm
     fsm: String,
@@ -34,6 +34,9 @@ pub(super) struct Client {
     /// Use the language's own types for times, durations, decimals, UUIDs, bytes and enums, and type events by topic
     #[arg(long)]
     native_types: bool,
+    /// Like --native-types, and also keep sets, the types of map keys and the range of integers. Best for new programs
+    #[arg(long)]
+    exact_types: bool,
     /// Write this file instead of stdout
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -66,6 +69,11 @@ impl Client {
         };
         let (fsm, package) = (&self.fsm, self.package.as_deref());
         let source = match (self.lang, self.native_types) {
+            (Language::Python, _) if self.exact_types => coracle_stubs::exact_python(fsm, &schema),
+            (Language::Typescript, _) if self.exact_types => {
+                coracle_stubs::exact_typescript(fsm, &schema)
+            }
+            (Language::Go, _) if self.exact_types => coracle_stubs::exact_go(fsm, &schema, package),
             (Language::Python, false) => coracle_stubs::python(fsm, &schema),
             (Language::Python, true) => coracle_stubs::native_python(fsm, &schema),
             (Language::Typescript, false) => coracle_stubs::typescript(fsm, &schema),

@@ -50,7 +50,8 @@ pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
     } else {
         ""
     };
-    let mut file = Scope::new(&format!("{TYPES} {more}"));
+    let exact = if model.is_exact { "JSONMap" } else { "" };
+    let mut file = Scope::new(&format!("{TYPES} {more} {exact}"));
     let class = file.take(&type_name(model.short_name()));
     let names = file.take_all(model.records.iter().map(|it| type_name(&it.name)));
     let records = model.records.iter().zip(names);
@@ -160,16 +161,24 @@ impl Writer<'_> {
         match shape {
             Shape::Any | Shape::Null => "any".into(),
             Shape::Boolean => "bool".into(),
-            Shape::Integer { unsigned: true } => "uint64".into(),
+            Shape::Integer { unsigned: true, .. } => "uint64".into(),
             Shape::Integer { .. } | Shape::Integers(_) => "int64".into(),
             Shape::Number => "float64".into(),
             Shape::Text | Shape::Words(_) => "string".into(),
             Shape::Enum(at) => self.enums[*at].clone(),
             Shape::Native(format) => self.native(*format).into(),
+            Shape::Keyed(key, value) if !self.is_comparable(key) => {
+                self.annotation(&Shape::Map(value.clone()), sent)
+            }
+            Shape::Keyed(key, value)
+                if matches!(**key, Shape::Boolean | Shape::Number | Shape::Tuple(_)) =>
+            {
+                format!("JSONMap[{}, {}]", inner(key), inner(value))
+            }
             Shape::Keyed(key, value) if sent => format!("MapOf[{}, {}]", inner(key), inner(value)),
             Shape::Keyed(key, value) => format!("map[{}]{}", inner(key), inner(value)),
-            Shape::List(item) if sent => format!("List[{}]", inner(item)),
-            Shape::List(item) => format!("[]{}", inner(item)),
+            Shape::List(item) | Shape::Set(item) if sent => format!("List[{}]", inner(item)),
+            Shape::List(item) | Shape::Set(item) => format!("[]{}", inner(item)),
             Shape::Map(value) if sent => format!("Map[{}]", inner(value)),
             Shape::Map(value) => format!("map[string]{}", inner(value)),
             Shape::Tuple(items) => {
@@ -190,9 +199,13 @@ impl Writer<'_> {
         }
     }
 
-    /// `go vet` reports an unkeyed literal. A field that made the compiler refuse one would break existing programs.
+    /// A blank field makes the compiler refuse an unkeyed literal. Without exact types, existing programs may have such
+    /// literals, which are left to `go vet`.
     fn record(&self, name: &str, record: &Record) -> String {
-        let structure = self.structure(name, &record.fields);
+        let mut structure = self.structure(name, &record.fields);
+        if self.model.is_exact && record.first_moved.is_some() {
+            structure = structure.replacen('\n', "\n\t_ struct{}\n\n", 1);
+        }
         match record.first_moved {
             Some(_) => format!(
                 "// {name} has its fields in a different order than the machine. Use keyed literals.\n{structure}"
@@ -240,7 +253,8 @@ impl Writer<'_> {
         let (declared, sent) = match (arguments, &method.params) {
             (None, _) => (String::new(), "struct{}{}"),
             (Some(it), None) => (format!("args {it}, "), "Map[any](args)"),
-            (Some(it), _) => (format!("args {it}, "), "args"),
+            (Some(name), _) if method.floats.is_empty() => (format!("args {name}, "), "args"),
+            (Some(name), _) => (format!("args {name}, "), "coracle.ExactFloats(args)"),
         };
         let (kind, call) = if method.is_query {
             ("query", "Query")
@@ -251,7 +265,7 @@ impl Writer<'_> {
         let params = method.params.as_deref().unwrap_or_default();
         let sent = self
             .record_form(params)
-            .map_or_else(|| sent.into(), |it| format!("converted{{args, {it}}}"));
+            .map_or_else(|| sent.into(), |it| format!("converted{{{sent}, {it}}}"));
         let form = self.form(&method.result);
         let target = form.map_or_else(
             || "&result".into(),

@@ -5,12 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_contract::{MethodKind, Primitive, Schema, Type};
 use serde_json::{Number, Value};
 
+use crate::exact::fits_float;
+use crate::floats::Floats;
 use crate::names::pascal;
 use crate::native::{Enum, Format};
 use crate::text::{joined, one_line};
 
 /// What is nested deeper has no type: parsers and type checkers have limits of their own.
 const MAX_DEPTH: usize = 16;
+
+/// How closely a client follows the machine's types. Programs rely on the types of each level, so those never change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Types {
+    Plain,
+    Native,
+    Exact,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Shape {
@@ -19,6 +29,8 @@ pub(crate) enum Shape {
     Boolean,
     Integer {
         unsigned: bool,
+        /// Set only with exact types, because records that differ in this are not merged.
+        fits_float: bool,
     },
     Number,
     Text,
@@ -30,8 +42,10 @@ pub(crate) enum Shape {
     Enum(usize),
     Native(Format),
     List(Box<Self>),
+    Set(Box<Self>),
     Map(Box<Self>),
-    /// A map whose keys are an enum of words, or of a format that [is a key](Format::is_key).
+    /// A map whose keys are an enum of words, or of a format that [is a key](Format::is_key). With exact types, the
+    /// keys may be of [more shapes](Self::is_key).
     Keyed(Box<Self>, Box<Self>),
     Tuple(Vec<Self>),
     /// By its place in [`Model::records`].
@@ -67,6 +81,7 @@ pub(crate) struct Method {
     pub(crate) doc: String,
     /// None if it takes any arguments.
     pub(crate) params: Option<Vec<Field>>,
+    pub(crate) floats: Floats,
     pub(crate) result: Shape,
 }
 
@@ -75,6 +90,8 @@ pub(crate) struct Model {
     pub(crate) fsm: String,
     /// Without it no shape is an enum, native or keyed.
     pub(crate) is_native: bool,
+    /// Implies `is_native`.
+    pub(crate) is_exact: bool,
     pub(crate) methods: Vec<Method>,
     pub(crate) topics: BTreeMap<String, Shape>,
     /// Each behind those that it uses.
@@ -106,7 +123,7 @@ impl Shape {
             return false;
         };
         let count = |test: fn(&&Self) -> bool| each.iter().filter(test).count();
-        let lists = count(|it| matches!(it, Self::List(_) | Self::Tuple(_)));
+        let lists = count(|it| matches!(it, Self::List(_) | Self::Set(_) | Self::Tuple(_)));
         let maps = count(|it| matches!(it, Self::Map(_) | Self::Keyed(..)));
         lists > 1 || maps > 0 && maps + count(|it| matches!(it, Self::Record(_))) > 1
     }
@@ -162,10 +179,11 @@ impl Shape {
 }
 
 impl Model {
-    pub(crate) fn new(fsm: &str, schema: &Schema, is_native: bool) -> Self {
+    pub(crate) fn new(fsm: &str, schema: &Schema, types: Types) -> Self {
         let mut model = Self {
             fsm: fsm.to_owned(),
-            is_native,
+            is_native: types != Types::Plain,
+            is_exact: types == Types::Exact,
             ..Self::default()
         };
         for method in schema.public() {
@@ -184,6 +202,7 @@ impl Model {
                 is_query: method.kind == MethodKind::Query,
                 doc: one_line(&method.doc),
                 params,
+                floats: Floats::of(method.params.as_deref().unwrap_or_default()),
                 result,
             });
         }
@@ -203,7 +222,9 @@ impl Model {
     pub(crate) fn origin(&self, language: &str) -> String {
         let mut fsm = self.fsm.clone();
         fsm.retain(|it| it.is_ascii_alphanumeric() || "/_-".contains(it));
-        let flag = if self.is_native {
+        let flag = if self.is_exact {
+            " --exact-types"
+        } else if self.is_native {
             " --native-types"
         } else {
             ""
@@ -244,7 +265,10 @@ impl Model {
     pub(crate) fn formats(&self, shape: &Shape) -> BTreeSet<Format> {
         match shape {
             Shape::Native(format) => [*format].into(),
-            Shape::List(inner) | Shape::Map(inner) | Shape::Keyed(_, inner) => self.formats(inner),
+            Shape::Keyed(key, value) if self.is_exact => &self.formats(key) | &self.formats(value),
+            Shape::List(inner) | Shape::Set(inner) | Shape::Map(inner) | Shape::Keyed(_, inner) => {
+                self.formats(inner)
+            }
             Shape::Tuple(each) | Shape::Union(each) => {
                 each.iter().flat_map(|it| self.formats(it)).collect()
             }
@@ -253,11 +277,28 @@ impl Model {
         }
     }
 
+    /// Whether a shape or a part of it passes a test. The keys of maps are not tested.
+    pub(crate) fn contains(&self, shape: &Shape, test: &dyn Fn(&Shape) -> bool) -> bool {
+        let contains = |part| self.contains(part, test);
+        match shape {
+            _ if test(shape) => true,
+            Shape::List(item) | Shape::Set(item) | Shape::Map(item) | Shape::Keyed(_, item) => {
+                contains(item)
+            }
+            Shape::Tuple(parts) | Shape::Union(parts) => parts.iter().any(contains),
+            Shape::Record(at) => {
+                let mut fields = self.records[*at].fields.iter();
+                fields.any(|field| contains(&field.shape))
+            }
+            _ => false,
+        }
+    }
+
     /// Whether a shape contains, at any depth, a float that cannot be mistaken for another alternative of a union.
     pub(crate) fn has_floats(&self, shape: &Shape) -> bool {
         match shape {
             Shape::Number => true,
-            Shape::List(inner) | Shape::Map(inner) | Shape::Keyed(_, inner) => {
+            Shape::List(inner) | Shape::Set(inner) | Shape::Map(inner) | Shape::Keyed(_, inner) => {
                 self.has_floats(inner)
             }
             Shape::Tuple(items) => items.iter().any(|item| self.has_floats(item)),
@@ -275,7 +316,9 @@ impl Model {
 
     /// `place` names a record that has no title.
     fn shape(&mut self, of: &Type, place: &str, depth: usize) -> Shape {
-        if let Some(format) = Format::of(of).filter(|_| self.is_native && of.any_of.is_empty()) {
+        let is_set = self.is_exact && of.is_set == Some(true);
+        let has_format = self.is_native && of.any_of.is_empty() && !is_set;
+        if let Some(format) = Format::of(of).filter(|_| has_format) {
             return Shape::Native(format);
         }
         let mut inner = |it: &Type| self.shape(it, place, depth + 1);
@@ -289,17 +332,22 @@ impl Model {
             Some(Primitive::Integer) => Shape::Integer {
                 unsigned: of.minimum.as_ref().is_some_and(Number::is_u64)
                     && !of.maximum.as_ref().is_some_and(Number::is_i64),
+                fits_float: self.is_exact && fits_float(of),
             },
             Some(Primitive::Number) => Shape::Number,
             Some(Primitive::String) => Shape::Text,
             Some(Primitive::Array) if of.prefix_items.is_empty() => {
-                Shape::List(of.items.as_deref().map_or(Shape::Any, inner).into())
+                let item = of.items.as_deref().map_or(Shape::Any, inner).into();
+                match is_set {
+                    true => Shape::Set(item),
+                    false => Shape::List(item),
+                }
             }
             Some(Primitive::Array) => Shape::Tuple(of.prefix_items.iter().map(inner).collect()),
             Some(Primitive::Object) => match of.additional_properties.as_deref() {
                 Some(values) if of.properties.is_empty() => {
                     let values = inner(values).into();
-                    match self.key(of, place) {
+                    match self.key(of, place, depth) {
                         Some(key) => Shape::Keyed(key.into(), values),
                         None => Shape::Map(values),
                     }
@@ -324,7 +372,12 @@ impl Model {
     }
 
     /// The shape of a map's keys, if they are more than text.
-    fn key(&mut self, map: &Type, place: &str) -> Option<Shape> {
+    fn key(&mut self, map: &Type, place: &str, depth: usize) -> Option<Shape> {
+        if self.is_exact {
+            let key = map.keys.as_ref().or(map.property_names.as_ref())?;
+            let key = self.shape(key, &format!("{place} key"), depth + 1);
+            return (key.is_key() && key != Shape::Text).then_some(key);
+        }
         let key = map.property_names.as_deref().filter(|_| self.is_native)?;
         match Format::of(key) {
             Some(format) => format.is_key().then_some(Shape::Native(format)),

@@ -89,7 +89,10 @@ impl Format {
         };
         let is_spelled =
             |it: &Shape| matches!(it, Shape::Words(_) | Shape::Enum(_) | Shape::Native(_));
-        let integer = Shape::Integer { unsigned: false };
+        let integer = Shape::Integer {
+            unsigned: false,
+            fits_float: false,
+        };
         let (clashes, plain) = match self {
             Self::Time(_) | Self::Date | Self::Decimal | Self::Uuid => (
                 others.any(|it| {

@@ -16,7 +16,9 @@ const RESERVED: &str = "False None True and as assert async await break class co
     builtins coracle_client dataclass object tuple";
 
 /// Names of types that a method, a field or a parameter may hide.
-const BUILTINS: [&str; 7] = ["bool", "bytes", "dict", "float", "int", "list", "str"];
+const BUILTINS: [&str; 8] = [
+    "bool", "bytes", "dict", "float", "int", "list", "set", "str",
+];
 
 /// Makes the following fields keyword-only for type checkers, while existing positional calls keep working.
 const KEYWORD_ONLY: &str = "    if _typing.TYPE_CHECKING:\n        _: _dataclasses.KW_ONLY\n";
@@ -69,7 +71,8 @@ pub(crate) fn write(model: &Model) -> String {
     } else {
         ""
     };
-    let mut file = Scope::new(&format!("{RESERVED} {more}"));
+    let exact = if model.is_exact { "TypeError" } else { "" };
+    let mut file = Scope::new(&format!("{RESERVED} {more} {exact}"));
     let class = pascal(model.short_name());
     let classes = HABITS.map(|it| file.take(&format!("{}{class}", it.prefix)));
     let fields = model.records.iter().flat_map(|it| &it.fields);
@@ -97,10 +100,14 @@ pub(crate) fn write(model: &Model) -> String {
         ),
         false => ("", include_str!("python/plain.txt").to_owned()),
     };
+    let mut imports = imports.to_owned();
+    if model.is_exact {
+        imports += "from json import loads as _loads\n";
+    }
     let mut parts = vec![format!(
         "# {}\n{}\n_TOPICS: list[str] = [{topics}]\n",
         model.origin("python"),
-        include_str!("python/head.txt").replace("$imports", imports),
+        include_str!("python/head.txt").replace("$imports", &imports),
     )];
     if model
         .records
@@ -115,6 +122,9 @@ pub(crate) fn write(model: &Model) -> String {
     let classes = classes.iter().zip(&HABITS);
     parts.extend(classes.map(|(name, habit)| writer.class(name, habit, &file)));
     parts.extend([include_str!("python/tail.txt").to_owned(), conversions]);
+    if model.is_exact {
+        parts.push(include_str!("python/exact.txt").to_owned());
+    }
     parts.join("\n\n")
 }
 
@@ -153,7 +163,12 @@ impl Writer<'_> {
                     self.annotation(value)
                 )
             }
-            Shape::List(item) => format!("{}[{}]", self.builtin("list"), self.annotation(item)),
+            Shape::Set(item) if self.is_hashable(item) => {
+                format!("{}[{}]", self.builtin("set"), self.annotation(item))
+            }
+            Shape::List(item) | Shape::Set(item) => {
+                format!("{}[{}]", self.builtin("list"), self.annotation(item))
+            }
             Shape::Map(value) => {
                 let (dict, text) = (self.builtin("dict"), self.builtin("str"));
                 format!("{dict}[{text}, {}]", self.annotation(value))
@@ -172,12 +187,18 @@ impl Writer<'_> {
             Shape::Native(format) => native::strict_reader(*format),
             Shape::Number if self.model.is_native => Some("_float".into()),
             Shape::Number => Some("_large_float".into()),
+            Shape::Keyed(key, value) if self.model.is_exact => {
+                Some(self.exact_map_reader(key, value))
+            }
             Shape::Keyed(key, value) => Some(format!(
                 "_keyed({}, {})",
                 self.some_reader(key),
                 self.some_reader(value)
             )),
-            Shape::List(item) => Some(format!("_list({})", self.reader(item)?)),
+            Shape::Set(item) if self.is_hashable(item) => {
+                Some(format!("_set({})", self.some_reader(item)))
+            }
+            Shape::List(item) | Shape::Set(item) => Some(format!("_list({})", self.reader(item)?)),
             Shape::Map(value) => Some(format!("_map({})", self.reader(value)?)),
             Shape::Tuple(items) => {
                 let readers = items.iter().map(|it| self.some_reader(it));
@@ -269,7 +290,7 @@ impl Writer<'_> {
             sent.push(value);
             let key = quoted(&field.name);
             let value = match self.reader(&field.shape) {
-                Some(reader) if !self.model.formats(&field.shape).is_empty() => {
+                Some(reader) if self.may_be_unreadable(&field.shape) => {
                     format!("_named({key}, {reader})(it[{key}])")
                 }
                 _ => self.read(&field.shape, &format!("it[{key}]")),

@@ -1,7 +1,9 @@
 //! TypeScript: interfaces and a class. Arguments are one object, so no name of a parameter can clash.
 
+mod exact;
 mod native;
 
+use crate::floats::Floats;
 use crate::model::{Field, Method, Model, Shape};
 use crate::names::{Scope, camel, pascal};
 use crate::text::{joined, script_quoted as quoted};
@@ -27,7 +29,8 @@ pub(crate) fn write(model: &Model) -> String {
     } else {
         ""
     };
-    let mut file = Scope::new(&format!("{TYPES} {more}"));
+    let exact = if model.is_exact { "Set" } else { "" };
+    let mut file = Scope::new(&format!("{TYPES} {more} {exact}"));
     let class = file.take(&pascal(model.short_name()));
     let writer = Writer {
         model,
@@ -45,6 +48,9 @@ pub(crate) fn write(model: &Model) -> String {
         let fields = record.fields.iter();
         let fields = joined(fields.map(|it| format!("  {};\n", writer.field(it))), "");
         parts.push(format!("export interface {name} {{\n{fields}}}\n"));
+    }
+    if model.methods.iter().any(|method| !method.floats.is_empty()) {
+        parts.push(include_str!("typescript/floats.txt").into());
     }
     let own = include_str!("typescript/class.txt");
     let own = if model.is_native {
@@ -92,10 +98,13 @@ impl Writer<'_> {
             Shape::Any => "unknown".into(),
             Shape::Null => "null".into(),
             Shape::Boolean => "boolean".into(),
+            _ if self.is_wide(shape) => "number | bigint".into(),
             Shape::Integer { .. } | Shape::Number => "number".into(),
             Shape::Text => "string".into(),
             Shape::Words(all) => joined(all.iter().map(|it| quoted(it)), " | "),
             Shape::Integers(all) => joined(all.iter().map(i64::to_string), " | "),
+            Shape::Set(item) => format!("Set<{}>", self.annotation(item)),
+            Shape::List(item) if self.is_wide(item) => format!("({})[]", self.annotation(item)),
             Shape::List(item) => match **item {
                 Shape::Words(_) | Shape::Integers(_) | Shape::Enum(_) | Shape::Union(_) => {
                     format!("({})[]", self.annotation(item))
@@ -106,6 +115,9 @@ impl Writer<'_> {
                 .clone()
                 .unwrap_or_else(|| self.annotation(&self.model.enums[*at].plain)),
             Shape::Native(format) => native::annotation(*format).into(),
+            Shape::Keyed(key, value) if self.is_map_key(key) => {
+                format!("Map<{}, {}>", self.annotation(key), self.annotation(value))
+            }
             Shape::Map(value) | Shape::Keyed(_, value) => {
                 format!("{{ [key: string]: {} }}", self.annotation(value))
             }
@@ -148,9 +160,15 @@ impl Writer<'_> {
             }
         };
         let params = method.params.as_deref().unwrap_or_default();
-        let arguments = self
+        let mut arguments = self
             .record_form(params)
             .map_or_else(|| arguments.into(), |it| format!("{it}.write(args)"));
+        if !method.floats.is_empty() {
+            arguments = format!(
+                "_exactFloats({arguments}, {})",
+                float_places(&method.floats)
+            );
+        }
         let (kind, options) = match method.is_query {
             true => ("query", "QueryOptions"),
             false => ("command", "CommandOptions"),
@@ -177,6 +195,20 @@ impl Writer<'_> {
             comment(&doc),
         )
     }
+}
+
+/// A literal of the type `_Floats` in `floats.txt`.
+fn float_places(floats: &Floats) -> String {
+    let others = floats.others.as_deref().filter(|others| !others.is_empty());
+    let mut members = Vec::from_iter(floats.is_float().then(|| "float: true".to_owned()));
+    for (name, part) in &floats.named {
+        if others.is_some() || !part.is_empty() {
+            let name = quoted(&format!(".{name}"));
+            members.push(format!("{name}: {}", float_places(part)));
+        }
+    }
+    members.extend(others.map(|others| format!("others: {}", float_places(others))));
+    format!("{{ {} }}", members.join(", "))
 }
 
 /// A tag such as `@deprecated` counts anywhere in a comment.

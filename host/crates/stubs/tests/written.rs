@@ -158,6 +158,50 @@ fn a_format_changes_a_type_only_on_request() {
 }
 
 #[test]
+fn sets_and_keys_change_only_exact_types() {
+    let small = json!({"type": "integer", "minimum": 0, "maximum": 255});
+    let list = json!({"type": "array", "items": small, "format": "octets"});
+    let plain = json!({"type": "object", "additionalProperties": list});
+    let mut noted = plain.clone();
+    noted["additionalProperties"]["x-set"] = true.into();
+    noted["x-keys"] = json!({"type": "integer"});
+    let [plain, noted] = [plain, noted].map(|result| described(&json!([]), &result));
+    let native = |schema| {
+        [
+            coracle_stubs::native_python("shop", schema),
+            coracle_stubs::native_typescript("shop", schema),
+            coracle_stubs::native_go("shop", schema, None),
+        ]
+    };
+    assert_eq!(all("shop", &plain), all("shop", &noted));
+    assert_eq!(native(&plain), native(&noted));
+    has(
+        &coracle_stubs::exact_python("shop", &noted),
+        &["-> dict[int, set[int]]:"],
+    );
+    has(
+        &coracle_stubs::exact_typescript("shop", &noted),
+        &["Promise<Map<number | bigint, Set<number>>>"],
+    );
+    has(
+        &coracle_stubs::exact_go("shop", &noted, None),
+        &["(result map[int64][]int64, "],
+    );
+}
+
+#[test]
+fn typescript_keeps_the_digits_of_what_may_not_be_a_float() {
+    let params = json!([
+        {"name": "rate", "type": {"type": "number"}},
+        {"name": "price", "type": {"type": "number", "format": "decimal"}},
+        {"name": "id", "type": {"anyOf": [{"type": "number"}, {"type": "integer"}]}},
+    ]);
+    let source = coracle_stubs::typescript("shop", &described(&params, &json!({})));
+    has(&source, &[r#"".rate": { float: true }"#]);
+    assert_eq!(source.matches("float: true").count(), 1);
+}
+
+#[test]
 fn a_note_of_another_form_is_passed_over() {
     let odd =
         json!({"type": "string", "format": 7, "x-fraction-digits": "all", "propertyNames": true});

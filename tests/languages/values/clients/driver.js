@@ -10,13 +10,16 @@ function printed(value) {
   // An exponent makes the test read the number as the float that it is.
   if (typeof value === "number" && !Number.isSafeInteger(value)) return value.toExponential();
   if (Array.isArray(value)) return `[${value.map(printed)}]`;
-  return JSON.stringify(value instanceof Uint8Array ? [...value] : value);
+  if (value instanceof Map) return JSON.stringify(Object.fromEntries(value));
+  return JSON.stringify(value instanceof Uint8Array || value instanceof Set ? [...value] : value);
 }
 
 function describe(sample, { field, module }) {
   const value = sample[field];
-  const isMilliseconds = field === "duration" && module.endsWith("native");
-  return { type: value.constructor.name, json: printed(isMilliseconds ? Math.round(value * 1e6) : value) };
+  const isMilliseconds = field === "duration" && !module.endsWith("plain");
+  const keys = value instanceof Map ? new Set([...value.keys()].map((key) => typeof key)) : [];
+  const type = [value.constructor.name, ...keys].join(" of ");
+  return { type, json: printed(isMilliseconds ? Math.round(value * 1e6) : value) };
 }
 
 async function run(client, request) {

@@ -18,14 +18,15 @@ def printable(value):
         return value // timedelta(microseconds=1) * 1000
     if isinstance(value, date):
         return value.isoformat()
-    if isinstance(value, bytes):
+    if isinstance(value, (bytes, set)):
         return list(value)
     return asdict(value) if is_dataclass(value) else str(value)
 
 
 def describe(sample, field):
     value = getattr(sample, field)
-    return {"type": type(value).__name__, "json": json.dumps(value, default=printable)}
+    keys = {type(key).__name__ for key in value} if isinstance(value, dict) else ()
+    return {"type": " of ".join([type(value).__name__, *keys]), "json": json.dumps(value, default=printable)}
 
 
 def run(client, request):

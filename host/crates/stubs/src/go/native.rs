@@ -63,6 +63,9 @@ impl Writer<'_> {
             parts.extend(both.map(|(name, form)| format!("var of{name} = {form}\n")));
         }
         parts.push(include_str!("native.txt").into());
+        if self.model.is_exact {
+            parts.push(include_str!("exact.txt").into());
+        }
         parts
     }
 
@@ -98,9 +101,9 @@ impl Writer<'_> {
         let or_nil = |it: Option<String>| it.unwrap_or_else(|| "nil".into());
         match shape {
             Shape::Native(format) => leaf(*format),
-            Shape::List(item) => Some(format!("asList({})", self.form(item)?)),
+            Shape::List(item) | Shape::Set(item) => Some(format!("asList({})", self.form(item)?)),
             Shape::Map(value) => Some(format!("asMap(nil, {})", self.form(value)?)),
-            Shape::Keyed(key, value) => match (self.form(key), self.form(value)) {
+            Shape::Keyed(key, value) => match (self.key_form(key), self.form(value)) {
                 (None, None) => None,
                 (key, value) => Some(format!("asMap({}, {})", or_nil(key), or_nil(value))),
             },
@@ -117,6 +120,21 @@ impl Writer<'_> {
                 .and(self.records[*at].as_ref())
                 .map(|it| format!("of{it}")),
             _ => Some(format!("asOptional({})", self.form(shape.nullable()?)?)),
+        }
+    }
+
+    /// Whether Go compares keys of this shape by value, which it cannot do for slices and `*big.Int`.
+    pub(super) fn is_comparable(&self, key: &Shape) -> bool {
+        let formats = self.model.formats(key);
+        !formats.contains(&Format::Base64) && !formats.contains(&Format::BigInt)
+    }
+
+    fn key_form(&self, key: &Shape) -> Option<String> {
+        match key {
+            _ if !self.is_comparable(key) => None,
+            Shape::Native(Format::Seconds) => Some("asSecondsKey".into()),
+            Shape::Tuple(_) => Some(format!("asJSONKey({})", self.form(key)?)),
+            _ => self.form(key),
         }
     }
 

@@ -1,7 +1,7 @@
 //! What Python gains with native types: enums, a class for each topic, and the names of the conversions in `native.txt`.
 
 use super::Writer;
-use crate::model::Field;
+use crate::model::{Field, Shape};
 use crate::names::{Scope, constant, pascal};
 use crate::native::Format;
 use crate::text::{joined, quoted, scalar};
@@ -79,6 +79,29 @@ impl Writer<'_> {
                 "_spelled({value}, _named({}, _in_turn({writers})))",
                 quoted(&field.name)
             ),
+        }
+    }
+
+    /// Whether values of the shape can be members of a `set`.
+    pub(super) fn is_hashable(&self, shape: &Shape) -> bool {
+        !self.model.contains(shape, &|part| match part {
+            Shape::Any | Shape::List(_) | Shape::Set(_) | Shape::Map(_) | Shape::Keyed(..) => true,
+            _ => part.is_ambiguous(),
+        })
+    }
+
+    /// Whether the shape's reader can raise an error, which then has to name the field.
+    pub(super) fn may_be_unreadable(&self, shape: &Shape) -> bool {
+        let has_keys = |part: &Shape| matches!(part, Shape::Set(_) | Shape::Keyed(..));
+        !self.model.formats(shape).is_empty()
+            || self.model.is_exact && self.model.contains(shape, &has_keys)
+    }
+
+    pub(super) fn exact_map_reader(&self, key: &Shape, value: &Shape) -> String {
+        let (read_key, read_value) = (self.some_reader(key), self.some_reader(value));
+        match self.model.is_string(key) {
+            true => format!("_distinct_keys({read_key}, {read_value})"),
+            false => format!("_distinct_keys(_json_key({read_key}), {read_value})"),
         }
     }
 

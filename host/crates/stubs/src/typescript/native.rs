@@ -77,6 +77,7 @@ impl Writer<'_> {
             vec!["/** A length of time. */\nexport type Milliseconds = number;\n".to_owned()];
         if shapes.any(|it| self.converts(it)) {
             parts.push(include_str!("forms.txt").into());
+            parts.extend(model.is_exact.then(|| include_str!("exact.txt").into()));
         }
         for (record, name) in model.records.iter().zip(&self.records) {
             parts.extend(
@@ -113,15 +114,15 @@ impl Writer<'_> {
     }
 
     fn converts(&self, shape: &Shape) -> bool {
-        self.has_native_form(shape) || self.model.is_native && self.model.has_floats(shape)
+        self.has_native_form(shape)
+            || self.model.is_native && self.model.has_floats(shape)
+            || self.model.contains(shape, &|part| self.is_wide(part))
     }
 
     /// Whether JSON has a part of it in another form.
     pub(super) fn has_native_form(&self, shape: &Shape) -> bool {
-        self.model
-            .formats(shape)
-            .into_iter()
-            .any(|it| leaf(it).is_some())
+        let mut formats = self.model.formats(shape).into_iter();
+        formats.any(|format| leaf(format).is_some()) || self.has_collection(shape)
     }
 
     /// What converts it from and to JSON, if anything has to.
@@ -130,6 +131,9 @@ impl Writer<'_> {
             _ if !self.converts(shape) || shape.is_ambiguous() => None,
             Shape::Native(format) => leaf(*format).map(str::to_owned),
             Shape::Number => Some("_as.float".into()),
+            Shape::Integer { .. } => Some("_exact.integer".into()),
+            Shape::Set(item) => Some(format!("_exact.set({})", self.some_form(item))),
+            Shape::Keyed(key, value) if self.is_map_key(key) => Some(self.map_form(key, value)),
             Shape::List(item) => Some(format!("_as.list({})", self.form(item)?)),
             Shape::Map(value) | Shape::Keyed(_, value) => {
                 Some(format!("_as.map({})", self.form(value)?))
@@ -147,7 +151,7 @@ impl Writer<'_> {
         }
     }
 
-    fn some_form(&self, shape: &Shape) -> String {
+    pub(super) fn some_form(&self, shape: &Shape) -> String {
         self.form(shape).unwrap_or_else(|| "_as.same".into())
     }
 
@@ -164,7 +168,9 @@ impl Writer<'_> {
     fn union_form(&self, each: &[Shape]) -> String {
         let (mut records, mut forms) = (Vec::new(), Vec::new());
         for shape in each {
-            if *shape == Shape::Number && each.iter().any(Shape::overlaps_floats) {
+            if *shape == Shape::Number && each.iter().any(Shape::overlaps_floats)
+                || self.is_wide(shape) && each.contains(&Shape::Number)
+            {
                 continue;
             }
             let Shape::Record(at) = shape else {
