@@ -94,6 +94,13 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("replay for a plan", "PLAN_TIME"),
         ("trial of a way back", "TRIAL_TIME"),
         ("bundles", "MAX_BUNDLES"),
+        ("concurrent [inspections]", "MAX_INSPECTIONS"),
+        ("rows or timers in", "MAX_PAGE_ITEMS"),
+        ("stored bytes after", "INSPECTED_PAGE_BYTES"),
+        ("views for table", "MAX_NODE_VIEWS"),
+        ("views of one", "MAX_TENANT_VIEWS"),
+        ("idle time of a view", "VIEW_IDLE_TIMEOUT"),
+        ("lifetime of a view", "MAX_VIEW_AGE"),
         ("concurrent requests for events", "MAX_REMOTE"),
     ]),
     ("host/crates/node/src/api/", &[

@@ -1,5 +1,6 @@
-//! The plain rows of a snapshot, which users bring.
+//! The plain rows of a snapshot, and the keys of tables, which users bring.
 
+use coracle_contract::catalog::key;
 use coracle_contract::rows::{MAX_VALUE_BYTES, Row, Rows};
 use coracle_doubles::store::MemoryStore;
 use coracle_fuzz::{Tape, input, within};
@@ -21,6 +22,22 @@ pub(crate) fn some() -> Rows {
         put.expect("the seed is sound");
     }
     rows
+}
+
+#[test]
+fn keys() {
+    let seeds = [
+        b"\x07a\0\xff\0\x01\x04\xff\0\0\0\0\0\0\x07\x06\0\x01\x01".to_vec(),
+        br#"["ann", -7, {"hex":"00ff"}, null]"#.to_vec(),
+    ];
+    fuzz!(10_000, 200, |tape: &[u8]| {
+        let bytes = input(&mut Tape::new(tape), &seeds);
+        let typed = key::parse(&String::from_utf8_lossy(&bytes)).unwrap_or_default();
+        for stored in [key::encode(&typed), bytes] {
+            let parts = key::parse(&key::display(&stored)).expect("a shown key can be typed");
+            assert_eq!(key::encode(&parts), stored);
+        }
+    });
 }
 
 #[test]
