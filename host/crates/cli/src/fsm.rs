@@ -5,20 +5,21 @@ mod deploy;
 mod many;
 mod place;
 mod unchanged;
+mod upgrade;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::Path;
 
 use clap::{Args, Subcommand};
-use coracle_client::{Checked, Client, CreateFsm, DigestHex, FsmInfo, Probation, Skip, Upgraded};
+use coracle_client::{Client, CreateFsm, DigestHex, FsmInfo, Skip};
 use coracle_contract as contract;
 
+pub(super) use self::upgrade::{Upgrade, upgrade};
 use super::restore::awaiting;
 use super::restore::links::warn_of_held;
 use super::{
-    Failure, Global, console, links, members, methods, placement, plan, plugin, progress, rollback,
-    times, verification,
+    Failure, Global, console, links, members, methods, placement, plugin, progress, rollback,
+    upgrade_status,
 };
 
 #[derive(Debug, Subcommand)]
@@ -90,49 +91,6 @@ impl Properties {
             limits: given_limits(&self.limits)?,
         })
     }
-}
-
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Returns when the new plugin serves, and prints the log index from which on it does. All nodes change
-at that index.
-
-The upgrade is rehearsed on a copy first, while commands go on. If the new plugin cannot restore the
-data, or is the same build and does not give it back as it was, nothing changes and the exit code is
-9. `coracle fsm rollback` undoes an upgrade. A file that was built from the same source as the
-running plugin counts as the same build, so the previous version stays available for a rollback.
-
-Examples:
-  coracle upgrade kv kv-v2.wasm --plan
-  coracle upgrade kv kv-v2.wasm
-  coracle upgrade jobs queue.wasm --probation 5% --probation-for 1h")]
-pub(super) struct Upgrade {
-    /// The fsm
-    fsm: String,
-    /// The new plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
-    plugin: PathBuf,
-    /// Do not rehearse it
-    #[arg(long)]
-    force: bool,
-    /// Only show what would change: methods, fields, use of limits, and the answers to the latest commands
-    #[arg(long, conflicts_with_all = ["force", "probation"])]
-    plan: bool,
-    /// Go back to the old code if more than this share of the calls trap or exceed a limit
-    #[arg(long, value_name = "PERCENT", value_parser = percent, conflicts_with = "force")]
-    probation: Option<u8>,
-    /// How long the probation lasts [default: 10m]
-    #[arg(long, value_name = "TIME", value_parser = times::lifetime, requires = "probation")]
-    probation_for: Option<Duration>,
-    /// The fewest calls on which the probation decides [default: 20]
-    #[arg(long, value_name = "N", requires = "probation")]
-    probation_calls: Option<u64>,
-}
-
-fn percent(text: &str) -> Result<u8, String> {
-    let share = text.strip_suffix('%').unwrap_or(text).parse().ok();
-    share
-        .filter(|it| *it < 100)
-        .ok_or_else(|| "want a whole number from 0% to 99%".into())
 }
 
 #[derive(Debug, Args)]
@@ -344,114 +302,6 @@ async fn resolve(client: &Client, plugin: &Path) -> Result<DigestHex, Failure> {
     }
 }
 
-impl Upgrade {
-    fn probation(&self) -> Option<Probation> {
-        let mut terms = Probation::new(self.probation?);
-        terms.min_calls = self.probation_calls.unwrap_or(terms.min_calls);
-        if let Some(time) = self.probation_for {
-            terms.duration_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        }
-        Some(terms)
-    }
-
-    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let client = global.replica_client(&self.fsm).await?;
-        let running = match client.get_fsm(&self.fsm).await {
-            Ok(fsm) => unchanged::running_plugin(&client, &fsm)
-                .await
-                .ok()
-                .or(Some(fsm.plugin)),
-            Err(_) => None,
-        };
-        if !self.plan {
-            coracle_client::check_fsm_name(&self.fsm).map_err(|e| Failure::usage(e.to_string()))?;
-        }
-        let plugin = unchanged::resolve_against(&client, &self.plugin, running).await?;
-        if self.plan {
-            return plan::show(&client, &self.fsm, plugin, global).await;
-        }
-        let upgrade = upgrade_with(&client, &self.fsm, plugin, self.force, self.probation());
-        let upgraded = with_warnings(&client, &self.fsm, running, upgrade).await?;
-        if self.probation.is_some() && running != Some(plugin) {
-            console::say(&format!(
-                "it is on probation: `coracle fsm history {}` says how that ends",
-                self.fsm
-            ));
-        }
-        if global.json() {
-            console::json(&upgraded)
-        } else {
-            let what = format!("{} runs the new plugin from", self.fsm);
-            console::index(upgraded.done.index, &what)
-        }
-    }
-}
-
-/// Runs an upgrade from the plugin `running`, and warns if it cannot be undone or may leave timers dormant.
-async fn with_warnings(
-    client: &Client,
-    fsm: &str,
-    running: Option<DigestHex>,
-    upgrade: impl Future<Output = Result<Checked<Upgraded>, Failure>>,
-) -> Result<Checked<Upgraded>, Failure> {
-    let before = methods::of(client, fsm).await;
-    let upgraded = upgrade.await?;
-    rollback::warn_if_unrecorded(client, fsm, running).await;
-    if let Some((old, _)) = before
-        && let Some((new, timers)) = methods::of(client, fsm).await
-        && timers.pending + timers.dormant > 0
-    {
-        for name in methods::stranded(&old, &new) {
-            console::say(&format!(
-                "warning: the timer method `{name}` is gone or takes other arguments. Timers that were set for it \
-                 may be dormant until an upgrade takes their arguments again; see `coracle status`"
-            ));
-        }
-    }
-    Ok(upgraded)
-}
-
-/// Uploads the plugin if it is a file, and has the fsm go on with it.
-pub(super) async fn upgrade(
-    client: &Client,
-    fsm: &str,
-    plugin: &Path,
-    force: bool,
-) -> Result<Checked<Upgraded>, Failure> {
-    coracle_client::check_fsm_name(fsm).map_err(|e| Failure::usage(e.to_string()))?;
-    let digest = resolve(client, plugin).await?;
-    upgrade_with(client, fsm, digest, force, None).await
-}
-
-async fn upgrade_with(
-    client: &Client,
-    fsm: &str,
-    digest: DigestHex,
-    force: bool,
-    probation: Option<Probation>,
-) -> Result<Checked<Upgraded>, Failure> {
-    let label = format!("upgrading {fsm}");
-    let upgraded = match probation {
-        Some(it) => progress::during(&label, client.upgrade_on_probation(fsm, digest, &it)).await?,
-        None => progress::during(&label, client.upgrade_checked(fsm, digest, force)).await?,
-    };
-    if let Some(why) = &upgraded.done.unsaved {
-        let why = console::printable_lines(why, "  ");
-        console::say(&format!(
-            "warning: the old plugin could not save its state: {why}\n\
-             The new one has repeated all commands since the last snapshot. Where it treats them otherwise, the state is another one."
-        ));
-    }
-    let verification = upgraded.verification.as_ref();
-    if !verification.is_some_and(|it| it.verified) {
-        console::say(&format!(
-            "{fsm} is upgraded, {}",
-            verification::words(verification)
-        ));
-    }
-    Ok(upgraded)
-}
-
 async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failure> {
     let info = client.exact().get_fsm(name).await?;
     if awaiting::is_awaiting(&info) {
@@ -471,8 +321,15 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
         Some(_) => client.links(name).await.ok().filter(|it| !it.is_empty()),
         None => None,
     };
+    let upgrade = match found {
+        Some(_) => client.upgrade_status(name).await.unwrap_or_default(),
+        None => coracle_client::UpgradeStatus::default(),
+    };
     if global.json() {
         let mut shown = serde_json::json!(info);
+        if upgrade.pending.is_some() || upgrade.aborted.is_some() {
+            shown["upgrade"] = serde_json::json!(upgrade);
+        }
         if let Some(links) = links {
             shown["links"] = serde_json::json!(links);
         }
@@ -499,6 +356,7 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
     };
     let mut lines = methods::lines(&schema);
     lines.extend(tables.iter().flatten().map(methods::table_line));
+    lines.extend(upgrade_status::lines(name, &upgrade));
     lines.push(methods::summary(&timers));
     lines.extend(methods::warning(&timers).map(|it| format!("warning: {it}")));
     let links = links.as_ref().and_then(links::listing::of_fsm);

@@ -55,13 +55,16 @@ mod slow;
 mod snapshot;
 mod start;
 mod status;
+mod table;
 mod tenant;
 mod test;
 mod ticket;
 mod time;
+mod timers;
 mod times;
 mod token;
 mod ui;
+mod upgrade_status;
 mod upload;
 mod verification;
 mod watch;
@@ -229,6 +232,11 @@ enum Command {
     Snapshot(snapshot::Snapshot),
     /// Show what an fsm was given: the entries of its log
     Log(log::Log),
+    /// Read or export the rows of an fsm's tables
+    #[command(subcommand)]
+    Table(table::Table),
+    /// List the pending timers of an fsm
+    Timers(timers::Timers),
     /// Give another build of a plugin what an fsm was given, and show where their answers differ
     Replay(replay::Replay),
     /// Repair a cluster that has lost the majority of its nodes for good
@@ -479,6 +487,8 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Restore(command) => command.run(global).await,
         Command::Snapshot(command) => command.run(global).await,
         Command::Log(command) => command.run(global).await,
+        Command::Table(command) => command.run(global).await,
+        Command::Timers(command) => command.run(global).await,
         Command::Replay(command) => command.run(global).await,
         Command::Recover(command) => command.run(global),
         Command::Leader(command) => command.run(global).await,

@@ -8,6 +8,8 @@ use coracle_contract::printable;
 use super::failure::Exit;
 use super::{Failure, Global, console, progress, verification};
 
+pub(super) const SAMPLED: &str = "only some rows were checked: another row, a duplicate or a lack of space can still abort the change";
+
 pub(super) async fn show(
     client: &Client,
     fsm: &str,
@@ -29,9 +31,8 @@ pub(super) async fn show(
 fn text(plan: &UpgradePlan) -> String {
     let limits = plan.limits.iter();
     let limits = limits.map(|it| {
-        // The plugin fills them after the upgrade, and the host cannot tell how large they get.
         let left_out = match it.name.as_str() {
-            "store_bytes" => ", without indexes that are still to be filled",
+            "store_bytes" if plan.sampled => ", without indexes and rows that were not checked",
             _ => "",
         };
         format!(
@@ -60,6 +61,16 @@ fn text(plan: &UpgradePlan) -> String {
     } else {
         "no change found"
     };
+    let tables = plan.tables.iter().map(|work| {
+        format!(
+            "{} ({} rows): {}",
+            work.table,
+            work.rows,
+            work.actions.join(", ")
+        )
+    });
+    let tables = tables.chain(plan.sampled.then(|| SAMPLED.to_owned()));
+    let ways = std::iter::once(&plan.way_back).chain(&plan.way_back_by_replay);
     sections(&[
         (
             "plugin",
@@ -73,10 +84,11 @@ fn text(plan: &UpgradePlan) -> String {
             or(signed(&plan.removed_fields, &plan.added_fields), fields),
         ),
         ("values", changed_values(plan.changed_values.as_ref())),
+        ("tables", tables.collect()),
         ("limits", or(limits.collect(), "unknown")),
         ("rehearsal", vec![rehearsal]),
         ("replay", replay.collect()),
-        ("way back", vec![way(&plan.way_back)]),
+        ("way back", ways.flat_map(way).collect()),
     ])
 }
 
@@ -110,12 +122,19 @@ pub(super) fn plugin(plugin: &PluginName) -> String {
     printable(words.trim_start()).into_owned()
 }
 
-pub(super) fn way(way: &WayBack) -> String {
-    match &way.reason {
+pub(super) fn way(way: &WayBack) -> Vec<String> {
+    let state = match &way.reason {
         Some(why) if way.untried => format!("{} was not tried: {why}", way.way),
         Some(why) => format!("{} is closed: {why}", way.way),
-        None => format!("{} is open", way.way),
-    }
+        None if way.closes_when.is_empty() => format!("{} is open", way.way),
+        None => format!("{} is open for now, but", way.way),
+    };
+    let events = way
+        .closes_when
+        .iter()
+        .map(|event| format!("  closes when {event}"));
+    let losses = way.losses.iter().map(|loss| format!("  loss: {loss}"));
+    std::iter::once(state).chain(events).chain(losses).collect()
 }
 
 pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
@@ -219,7 +238,7 @@ mod tests {
     fn the_need_of_the_tables_says_what_it_leaves_out() {
         for (name, expected) in [("store_bytes", true), ("memory_bytes", false)] {
             let (mut plan, mut used) = (UpgradePlan::default(), LimitUse::default());
-            used.name = name.into();
+            (used.name, plan.sampled) = (name.into(), true);
             plan.limits.push(used);
             assert_eq!(text(&plan).contains("without indexes"), expected);
         }

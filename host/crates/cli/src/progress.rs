@@ -160,16 +160,33 @@ fn line(label: &str, unit: Unit, done: u64, total: Option<u64>, elapsed: Duratio
 
 /// Says that something takes its time while it does.
 pub(super) async fn during<T>(label: &str, work: impl Future<Output = T>) -> T {
+    with_status(label, work, || std::future::ready(None)).await
+}
+
+/// Like [`during`], and shows the text that `status` returns.
+pub(super) async fn with_status<T, F: Future<Output = Option<String>>>(
+    label: &str,
+    work: impl Future<Output = T>,
+    status: impl Fn() -> F,
+) -> T {
     if console::is_watched() {
         let spinner = ProgressBar::new_spinner().with_message(label.to_owned());
         spinner.enable_steady_tick(TICK);
-        let result = work.await;
+        let show = |text: Option<String>| {
+            spinner.set_message(
+                text.map_or_else(|| label.to_owned(), |text| format!("{label}: {text}")),
+            );
+        };
+        let result = asking(work, ASK_INTERVAL, async || status().await, show).await;
         spinner.finish_and_clear();
         return result;
     }
     let started = Instant::now();
-    let show = |_| console::say(&format!("{label}: {}", HumanDuration(started.elapsed())));
-    asking(work, LINE_INTERVAL, async || None, show).await
+    let show = |text: Option<String>| {
+        let text = text.unwrap_or_else(|| HumanDuration(started.elapsed()).to_string());
+        console::say(&format!("{label}: {text}"));
+    };
+    asking(work, LINE_INTERVAL, async || status().await, show).await
 }
 
 /// Shows a spinner during work that blocks. Only a terminal is told.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::failure::Exit;
 use super::plan::{self, plugin, replay_lines, sections};
 use super::times::{moment, span};
-use super::{Failure, Global, console, progress};
+use super::{Failure, Global, console, progress, upgrade_status};
 
 /// The time for a question that only serves a warning.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,7 +61,8 @@ impl Rollback {
             false => ask(&self.plan(client, way).await?).await?,
         };
         let label = format!("rolling {} back", self.name);
-        let done = progress::during(&label, client.roll_back(&self.name, &order)).await?;
+        let done = client.roll_back(&self.name, &order);
+        let done = upgrade_status::during(client, &self.name, &label, done).await?;
         if global.json() {
             return console::json(&done);
         }
@@ -111,7 +112,11 @@ impl Rollback {
         if plans.is_empty() {
             return Err(Failure::new(Exit::Conflict, "no way back is open"));
         }
-        console::say("nothing has changed: choose a way with --code or --replay");
+        let flags = Vec::from_iter(plans.iter().map(|plan| format!("--{}", plan.way)));
+        console::say(&format!(
+            "nothing has changed: choose a way with {}",
+            flags.join(" or ")
+        ));
         Ok(())
     }
 }
@@ -129,7 +134,7 @@ async fn is_kept_elsewhere(client: &Client, fsm: &str) -> bool {
             let nodes = Vec::from_iter(kept.nodes.iter().map(|node| format!("n{node}")));
             console::say(&format!(
                 "warning: n{} lacks the state from before the upgrade, so a replay looks for {}; if it only waits, give \
-                 that node's --endpoint, or use --code",
+                 that node's --endpoint",
                 status.node,
                 nodes.join(" or ")
             ));
@@ -170,6 +175,12 @@ fn text(plan: &RollbackPlan) -> String {
             "{old} with the state of index {upgrade} and the commands since; watchers are reset"
         ),
     }];
+    lines.extend(plan.sampled.then(|| plan::SAMPLED.to_owned()));
+    lines.extend(
+        plan.closes_when
+            .iter()
+            .map(|event| format!("closes when {event}")),
+    );
     lines.extend(plan::changed_values(plan.changed_values.as_ref()));
     lines.extend(plan.replay.iter().flat_map(replay_lines));
     let losses = match plan.losses.is_empty() {
@@ -206,7 +217,7 @@ pub(super) async fn history(client: &Client, fsm: &str, global: &Global) -> Resu
             it.bytes, it.max_bytes
         )
     });
-    let ways = history.ways.iter().map(plan::way);
+    let ways = history.ways.iter().flat_map(plan::way);
     let below = sections(&[("kept", kept.collect()), ("ways back", ways.collect())]);
     console::data(&format!("{}\n\n{below}", console::table(&rows)))
 }

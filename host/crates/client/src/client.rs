@@ -12,6 +12,7 @@ pub(crate) mod events;
 mod exact;
 mod history;
 mod https;
+mod inspection;
 mod leaders;
 mod links;
 mod members;
@@ -30,6 +31,7 @@ mod snapshots;
 mod tenants;
 mod time;
 mod tries;
+mod upgrades;
 mod verification;
 mod waiter;
 mod watch;
@@ -151,6 +153,9 @@ impl ClientBuilder {
     }
 
     /// Time for uploads, creation, upgrades and snapshots. Default 5 minutes.
+    ///
+    /// Unless retries are off, an upgrade or rollback that converts tables times out only after this long without
+    /// progress.
     #[must_use]
     pub fn admin_timeout(mut self, timeout: Duration) -> Self {
         self.admin_timeout = timeout;
@@ -536,13 +541,8 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn upgrade(&self, name: &str, plugin: DigestHex) -> Result<Upgraded, ClientError> {
-        self.send_json_within(
-            self.inner.admin_timeout,
-            Method::POST,
-            fsm_path(name, "/upgrade")?,
-            &Upgrade { plugin },
-        )
-        .await
+        let (path, body) = (fsm_path(name, "/upgrade")?, Upgrade { plugin });
+        Ok(self.send_upgrade(name, plugin, path, &body).await?.done)
     }
 
     /// Changes limits of a running fsm, by name; returns when they are in force. [`get_fsm`](Self::get_fsm) shows all of

@@ -6,7 +6,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Verification;
+use crate::{TableWork, Verification};
 
 /// A way back from an upgrade.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -102,6 +102,12 @@ pub struct WayBack {
     /// Why not, for people.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Future events that prevent this rollback, such as the first write to a table.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closes_when: Vec<String>,
+    /// The data that this rollback drops after the new plugin has written rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<String>,
 }
 
 /// An upgrade is undone with the old code if too many calls trap or exceed a limit, or if a timer becomes dormant.
@@ -177,6 +183,15 @@ pub struct UpgradePlan {
     pub no_replay: Option<String>,
     /// Whether the old code could take the state back at once, as a probation requires.
     pub way_back: WayBack,
+    /// Whether a rollback by replay is possible after the upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub way_back_by_replay: Option<WayBack>,
+    /// The tables that the upgrade converts, indexes or drops.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<TableWork>,
+    /// Whether the rehearsal checked only some of the rows. Any other row can still abort the upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sampled: bool,
 }
 
 /// A method, a topic or a type that differs between two plugins.
@@ -316,6 +331,12 @@ pub struct RollbackPlan {
     pub replay: Option<Replayed>,
     /// All that has to be accepted, for people.
     pub losses: Vec<String>,
+    /// Future events that prevent this rollback, such as the first write to a table.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closes_when: Vec<String>,
+    /// Whether the trial checked only some of the rows. Any other row can still abort the rollback.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sampled: bool,
 }
 
 /// Body of `POST /v1/fsms/{fsm}/rollback`.
@@ -372,8 +393,8 @@ impl WayBack {
         Self {
             way,
             open: reason.is_none(),
-            untried: false,
             reason,
+            ..Self::default()
         }
     }
 

@@ -57,6 +57,7 @@ mod grant;
 pub mod header;
 mod health;
 mod history;
+mod inspection;
 mod key;
 mod limit_overrides;
 mod links;
@@ -73,6 +74,7 @@ mod snapshots;
 mod tenants;
 mod time;
 mod unfit;
+mod upgrades;
 mod verification;
 pub mod wire;
 mod zones;
@@ -104,6 +106,7 @@ pub use history::{
     PluginName, Probation, ProbationInfo, Replayed, Rollback, RollbackPlan, RolledBack,
     UpgradePlan, Way, WayBack,
 };
+pub use inspection::{PendingTimer, RowPage, ScanOptions, StoredRow, TableList, TimerPage};
 pub use key::random_key;
 #[allow(deprecated, reason = "programs of the first release use it")]
 pub use limit_overrides::LimitOverrides;
@@ -134,5 +137,8 @@ pub use snapshots::{
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 pub use time::{ClockInfo, ClocksAccepted, Rewound, TimeAhead};
 pub use unfit::UnfitReason;
+pub use upgrades::{
+    AbortedUpgrade, PendingUpgrade, PluginChange, PluginSwitch, TableWork, UpgradeStatus,
+};
 pub use verification::{Checked, StatusReport, Unexportable, Verification};
 pub use zones::{VoterZone, ZoneStatus};

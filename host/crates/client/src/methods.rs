@@ -18,6 +18,8 @@ pub mod exact_code {
     pub const RESET: &str = "reset";
     /// The events that a watcher would get next are no longer kept. It must query again.
     pub const COMPACTED: &str = "compacted";
+    /// The request timed out, but its upgrade or rollback continues. The problem's `index` is the operation's id.
+    pub const UPGRADE_PENDING: &str = "upgrade-pending";
 }
 
 /// An event of an fsm.

@@ -59,6 +59,7 @@ mod replay;
 mod requests;
 mod rollback;
 mod saved_text;
+mod schema_changes;
 mod scripts;
 mod sessions;
 mod shutdown;

@@ -9,7 +9,8 @@ use coracle_contract::Limits;
 use coracle_node::config::new_fsm_limits;
 use serde_json::json;
 
-use super::{Properties, resolve, unchanged, upgrade_with, with_warnings};
+use super::upgrade::{upgrade_with, with_warnings};
+use super::{Properties, resolve, unchanged};
 use crate::failure::Exit;
 use crate::restore::awaiting;
 use crate::{Failure, Global, console, progress};

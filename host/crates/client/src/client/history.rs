@@ -48,6 +48,21 @@ impl Client {
             .await
     }
 
+    /// Returns the parts of a [plan](Self::plan_upgrade) that follow from the plugins' declarations, without a
+    /// rehearsal: methods, table work, and the events that prevent a rollback.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn outline_upgrade(
+        &self,
+        fsm: &str,
+        plugin: DigestHex,
+    ) -> Result<UpgradePlan, ClientError> {
+        let body = json!({ "plugin": plugin, "outline": true });
+        self.plan(fsm_path(fsm, "/upgrade/plan")?, body).await
+    }
+
     /// An [`upgrade`](Self::upgrade) that the cluster undoes if too many calls fail.
     ///
     /// # Errors
@@ -59,10 +74,9 @@ impl Client {
         plugin: DigestHex,
         probation: &Probation,
     ) -> Result<Checked<Upgraded>, ClientError> {
-        let (limit, path) = (self.inner.admin_timeout, fsm_path(fsm, "/upgrade")?);
+        let path = fsm_path(fsm, "/upgrade")?;
         let body = json!({ "plugin": plugin, "probation": probation });
-        self.send_json_within(limit, Method::POST, path, &body)
-            .await
+        self.send_upgrade(fsm, plugin, path, &body).await
     }
 
     /// What a way back from the last upgrade would lose.
@@ -86,8 +100,11 @@ impl Client {
         rollback: &Rollback,
     ) -> Result<RolledBack, ClientError> {
         let (limit, path) = (self.inner.admin_timeout, fsm_path(fsm, "/rollback")?);
-        self.send_json_within(limit, Method::POST, path, rollback)
-            .await
+        let sent = self.send_json_within(limit, Method::POST, path, rollback);
+        match sent.await {
+            Err(error) if rollback.way == Way::Code => self.follow_rollback(fsm, error).await,
+            result => result,
+        }
     }
 
     async fn plan<T: DeserializeOwned>(&self, path: String, body: Value) -> Result<T, ClientError> {

@@ -20,8 +20,8 @@ impl Client {
         plugin: DigestHex,
         force: bool,
     ) -> Result<Checked<Upgraded>, ClientError> {
-        let (limit, path) = (self.inner.admin_timeout, forced(name, "/upgrade", force)?);
-        self.send_json_within(limit, Method::POST, path, &Upgrade { plugin })
+        let path = forced(name, "/upgrade", force)?;
+        self.send_upgrade(name, plugin, path, &Upgrade { plugin })
             .await
     }
 

@@ -23,6 +23,10 @@ pub enum Tried {
     Closed(String),
     /// The trial has not ended, or not begun.
     Untried,
+    /// The way is open until one of these events.
+    OpenUntil(Vec<String>),
+    /// The trial has passed, but has checked only some of the rows.
+    Sampled,
 }
 
 /// A way back from an upgrade, with the state after the entry `applied`.

@@ -12,10 +12,11 @@ use coracle_client::{
     DigestHex, Drained, EventFilter, FsmHistory, FsmInfo, Health, Leaders, Leadership, LimitsSet,
     PluginInfo, Probation, QueryOptions, Releases, Removed, Rollback, RollbackPlan, RolledBack,
     SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, StatusReport, TakeSnapshot,
-    Trust, Trusted, UpgradePlan, Upgraded, Version, Way,
+    Trust, Trusted, UpgradePlan, UpgradeStatus, Upgraded, Version, Way,
 };
 use tokio::time::Instant;
 
+use super::inspection::Inspection;
 use super::methods::NoMethods;
 use super::observe::{ObserveService, Unobserved};
 use super::placement::{NoPlacement, PlacementService};
@@ -199,6 +200,16 @@ pub trait Service:
         Arc::new(NoPlacement)
     }
 
+    /// Reads rows or timers of an fsm, and returns the reply as JSON.
+    fn inspect(
+        self: Arc<Self>,
+        fsm: String,
+        inspection: Inspection,
+        deadline: Instant,
+    ) -> Future<String> {
+        not_served()
+    }
+
     /// What serves links and hooks.
     fn links(self: Arc<Self>) -> Arc<dyn super::LinkService> {
         Arc::new(super::links::NoLinks)
@@ -370,6 +381,31 @@ pub trait Service:
             Care::Probation(_) => not_served(),
             care => self.upgrade(name, plugin, care == Care::Forced, deadline),
         }
+    }
+
+    /// The progress of an upgrade or code rollback that converts tables.
+    fn upgrade_status(
+        self: Arc<Self>,
+        caller: Caller,
+        name: String,
+        deadline: Instant,
+    ) -> Future<UpgradeStatus> {
+        not_served()
+    }
+
+    /// Cancels the pending upgrade or code rollback.
+    fn cancel_upgrade(self: Arc<Self>, name: String, deadline: Instant) -> Future<UpgradeStatus> {
+        not_served()
+    }
+
+    /// The parts of an upgrade's plan that need no rehearsal.
+    fn outline_upgrade(
+        self: Arc<Self>,
+        name: String,
+        plugin: DigestHex,
+        deadline: Instant,
+    ) -> Future<UpgradePlan> {
+        not_served()
     }
 
     /// What an upgrade would change.

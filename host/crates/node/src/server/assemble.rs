@@ -285,6 +285,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
         tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
         tokio::spawn(Retention::new(parts, &owners.revisions).run()),
+        tokio::spawn(Arc::clone(&owners.backfills).run()),
         tokio::spawn(Probations::new(parts, &owners.revisions, &owners.rollbacks).run()),
         tokio::spawn(Arc::clone(&owners.tokens).learn_access()),
         tokio::spawn(Arc::clone(&owners.tokenless).watch_tokenless()),

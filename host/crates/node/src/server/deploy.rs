@@ -8,6 +8,8 @@ mod declarations;
 mod differences;
 pub(super) mod histories;
 pub(super) mod lifecycle;
+pub(super) mod migrations;
+mod outlook;
 pub(super) mod plans;
 pub(super) mod probations;
 pub(super) mod replays;

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use coracle_client::{Happening, RecoveredInfo};
 use coracle_contract::Gate;
+use coracle_contract::migration::{MigrationStatus, Operation};
 use coracle_driver::LeaderChange;
 use coracle_driver::directory::{DirectoryHandle, DirectoryState, Fsm, NodeRole, Refusal};
 use coracle_driver::divergence::Quarantine;
@@ -298,6 +299,16 @@ impl Known {
     /// The workers that [stand still](workers::stands_still), ascending by group. The others cost nothing.
     pub(super) fn standing_still(&self) -> Vec<Arc<WorkerStatus>> {
         self.workers().standing_still()
+    }
+
+    /// The schema changes of the replica here, if it has any to report.
+    pub(super) fn migration(&self, group: GroupId) -> Option<Arc<MigrationStatus>> {
+        self.worker(group)?.migration.clone()
+    }
+
+    /// The upgrade or code rollback for which the replica here is converting tables.
+    pub(super) fn pending_migration(&self, group: GroupId) -> Option<Operation> {
+        self.migration(group)?.pending.clone()
     }
 
     /// Whether the replica here leads its group.

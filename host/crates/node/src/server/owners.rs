@@ -11,6 +11,7 @@ use crate::server::configurator::Configurator;
 use crate::server::couriers::Couriers;
 use crate::server::data::commands::Commands;
 use crate::server::data::feeds::Feeds;
+use crate::server::data::inspection::Inspector;
 use crate::server::data::meter::Meter;
 use crate::server::data::methods::Methods;
 use crate::server::data::queries::Queries;
@@ -22,6 +23,9 @@ use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::deploy::creation::Creator;
 use crate::server::deploy::histories::Histories;
 use crate::server::deploy::lifecycle::Lifecycle;
+use crate::server::deploy::migrations::Migrations;
+use crate::server::deploy::migrations::backfill::Backfills;
+use crate::server::deploy::migrations::status::UpgradeTracker;
 use crate::server::deploy::plans::Plans;
 use crate::server::deploy::replays::Replays;
 use crate::server::deploy::restores::Restores;
@@ -71,6 +75,7 @@ pub(crate) struct Owners {
     pub(crate) rewinds: Arc<Rewinds>,
     pub(crate) commands: Arc<Commands>,
     pub(crate) queries: Arc<Queries>,
+    pub(crate) inspector: Arc<Inspector>,
     pub(crate) methods: Arc<Methods>,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) waits: Arc<Waits>,
@@ -103,6 +108,9 @@ pub(crate) struct Owners {
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) checkpoints: Arc<Checkpoints>,
     pub(crate) upgrades: Arc<Upgrades>,
+    pub(crate) migrations: Arc<Migrations>,
+    pub(crate) backfills: Arc<Backfills>,
+    pub(crate) upgrade_tracker: Arc<UpgradeTracker>,
     pub(crate) revisions: Arc<Revisions>,
     pub(crate) histories: Arc<Histories>,
     pub(crate) plans: Arc<Plans>,
@@ -141,8 +149,20 @@ impl Owners {
         let revisions = Revisions::new(&parts, &features, &turns);
         let histories = Histories::new(&parts);
         let replays = Replays::new(&parts);
-        let plans = Plans::new(&parts, &verifier, &replays, &checkpoints, &snapshots);
-        let rollbacks = Rollbacks::new(&parts, &revisions, &histories, &plans, &replays, &couriers);
+        let migrations = Migrations::new(&parts, &revisions);
+        let upgrade_tracker = UpgradeTracker::new(&parts, &migrations);
+        let online = (&migrations, &upgrade_tracker);
+        let plans = Plans::new(
+            &parts,
+            &features,
+            &verifier,
+            &replays,
+            &checkpoints,
+            &snapshots,
+        );
+        let rollbacks = Rollbacks::new(
+            &parts, &revisions, &histories, &plans, &replays, &couriers, online,
+        );
         let monitor = Monitor::new(&parts, &clocks, &couriers);
         let leaderships = Leaderships::new(&parts);
         let placements = Placements::new(&parts, &features);
@@ -155,6 +175,7 @@ impl Owners {
             rewinds: Rewinds::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle, &meter),
             queries: Queries::new(&parts, &throttle, &meter),
+            inspector: Inspector::new(&parts, &throttle),
             links: Links::new(&parts, &features, &methods, &couriers, &link_reader),
             methods,
             slow: SlowLog::new(&parts, noticed),
@@ -178,7 +199,10 @@ impl Owners {
             mover,
             starts,
             creator,
-            upgrades: Upgrades::new(&parts, &features, &revisions, &verifier, &plans),
+            upgrades: Upgrades::new(&parts, &features, &revisions, &verifier, &plans, online),
+            backfills: Backfills::new(&parts, &throttle, &turns, &migrations),
+            migrations,
+            upgrade_tracker,
             restores: Restores::new(&parts, &features, &turns, &revisions),
             trials: Trials::new(&parts, &histories, &plans, &rollbacks),
             rollbacks,

@@ -18,7 +18,9 @@ use coracle_client::{
 };
 use coracle_client::{BackupOf, BackupSchedule, BackupStatus};
 use coracle_client::{ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, ReplicaRule};
-use coracle_client::{FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, Way};
+use coracle_client::{
+    FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, UpgradeStatus, Way,
+};
 use coracle_client::{FsmLinks, HookHosts, SetLink};
 use coracle_client::{FsmTimers, SlowCommands};
 use coracle_contract::Digest;
@@ -33,6 +35,7 @@ use tokio::time::Instant;
 use crate::api::Care;
 use crate::api::access::AccessList;
 use crate::api::backups::BackupService;
+use crate::api::inspection::Inspection;
 use crate::api::observe::{
     FsmOutput, LogPage, NodeList, ObserveService, PluginUses, Selection, Stats,
 };
@@ -71,6 +74,8 @@ impl Service for Owners {
         ) -> Answers = queries.query_all(&caller, &fsm, queries, options, deadline);
         fn query(fsm: String, query: Message, options: QueryOptions, deadline: Instant) -> Queried
             = queries.query(&fsm, query, options, deadline);
+        fn inspect(fsm: String, inspection: Inspection, deadline: Instant) -> String
+            = inspector.inspect(&fsm, inspection, deadline);
         fn barrier(fsm: String, deadline: Instant) -> Barrier = queries.barrier(fsm, deadline);
         fn put_plugin(
             caller: Caller, digest: DigestHex, bytes: Bytes, deadline: Instant
@@ -96,6 +101,12 @@ impl Service for Owners {
         fn upgrade_by(
             caller: Caller, name: String, plugin: DigestHex, care: Care, deadline: Instant
         ) -> Checked<Upgraded> = upgrades.upgrade(caller.author(), name, plugin, care, deadline);
+        fn upgrade_status(caller: Caller, name: String, deadline: Instant) -> UpgradeStatus
+            = upgrade_tracker.show(&caller, name, deadline);
+        fn cancel_upgrade(name: String, deadline: Instant) -> UpgradeStatus
+            = upgrade_tracker.cancel(&name, deadline);
+        fn outline_upgrade(name: String, plugin: DigestHex, deadline: Instant) -> UpgradePlan
+            = plans.outline(&name, Digest(plugin.0), deadline);
         fn plan_upgrade(name: String, plugin: DigestHex, deadline: Instant) -> UpgradePlan
             = plans.of_upgrade(&name, Digest(plugin.0), deadline);
         fn history(caller: Caller, name: String, deadline: Instant) -> FsmHistory

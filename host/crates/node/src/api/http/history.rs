@@ -1,18 +1,18 @@
-//! Below `/v1/fsms/{fsm}`: its history, plans, and rollbacks.
+//! Below `/v1/fsms/{fsm}`: its history, plans, pending upgrade, and rollbacks.
 
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Consistency, DigestHex, FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, Way,
-    header,
+    Consistency, DigestHex, FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan,
+    UpgradeStatus, Way, header,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::fsm::{ADMIN_TIMEOUT, Name};
-use super::operation::{DEPLOY, Operation, READ, get, post};
+use super::operation::{DEPLOY, Operation, READ, delete, get, post};
 use super::{Api, request};
 use crate::api::{ApiError, Caller};
 
@@ -22,6 +22,9 @@ use crate::api::{ApiError, Caller};
 struct PlanUpgrade {
     /// The new plugin; it must have been uploaded.
     plugin: DigestHex,
+    /// Only compare the declarations of the plugins, without a rehearsal or a replay.
+    #[serde(default)]
+    outline: bool,
 }
 
 /// Body of `POST /v1/fsms/{fsm}/rollback/plan`.
@@ -44,6 +47,24 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .open()
         .answers::<FsmHistory>(),
+        get(
+            READ,
+            "/v1/fsms/{fsm}/upgrade",
+            upgrade_status,
+            "getUpgrade",
+            "The progress of an upgrade or code rollback that converts tables.",
+        )
+        .open()
+        .answers::<UpgradeStatus>(),
+        delete(
+            DEPLOY,
+            "/v1/fsms/{fsm}/upgrade",
+            cancel_upgrade,
+            "cancelUpgrade",
+            "Cancels the upgrade or code rollback that is converting tables.",
+        )
+        .headers(TIMEOUT)
+        .answers::<UpgradeStatus>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/upgrade/plan",
@@ -93,6 +114,28 @@ async fn history(
     time.read(found).await.map(Json)
 }
 
+async fn upgrade_status(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    name: Name,
+    headers: HeaderMap,
+) -> Result<Json<UpgradeStatus>, ApiError> {
+    let (name, time) = (request::fsm_name(name)?, api.time(&headers)?);
+    let status = api.service().upgrade_status(caller, name, time.deadline());
+    time.read(status).await.map(Json)
+}
+
+async fn cancel_upgrade(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+) -> Result<Json<UpgradeStatus>, ApiError> {
+    let name = request::fsm_name(name)?;
+    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let cancelled = api.service().cancel_upgrade(name, time.deadline());
+    time.act(cancelled).await.map(Json)
+}
+
 async fn plan_upgrade(
     State(api): State<Api>,
     name: Name,
@@ -101,8 +144,11 @@ async fn plan_upgrade(
 ) -> Result<Json<UpgradePlan>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let PlanUpgrade { plugin } = request::json(&body)?;
-    let planned = api.service().plan_upgrade(name, plugin, time.deadline());
+    let PlanUpgrade { plugin, outline } = request::json(&body)?;
+    let planned = match outline {
+        true => api.service().outline_upgrade(name, plugin, time.deadline()),
+        false => api.service().plan_upgrade(name, plugin, time.deadline()),
+    };
     time.read(planned).await.map(Json)
 }
 

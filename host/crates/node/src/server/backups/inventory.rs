@@ -105,9 +105,14 @@ impl Inventories {
             inventory.tokens = tokens(&directory);
             inventory.settings = self.chosen_settings();
             inventory.features = directory.features.clone();
-        } else if let Some(store) = directory.features.get(Feature::Store.name()) {
-            // Nothing else tells that a plugin without rows may import the store.
-            inventory.features.insert(store.clone());
+        } else {
+            // Nothing else tells that a plugin without rows may import the store or declare tables.
+            let used = [Feature::Store, Feature::SchemaChanges]
+                .into_iter()
+                .filter(|feature| directory.uses(*feature));
+            inventory
+                .features
+                .extend(used.map(|feature| feature.name().to_owned()));
         }
         Ok(inventory)
     }

@@ -100,6 +100,11 @@ impl Catalog {
                 .use_feature_soon(Feature::TimerValues, deadline)
                 .await?;
         }
+        if added.schema().is_some_and(|schema| schema.tables.is_some()) {
+            self.features
+                .use_feature_soon(Feature::SchemaChanges, deadline)
+                .await?;
+        }
         let plugin = Plugin {
             name: added.name().to_owned(),
             version: added.version().to_owned(),

@@ -90,8 +90,8 @@ pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
         .deliveries
         .map(|it| format!("outcomes of messages received would differ: {it}"));
     let all = Vec::from_iter(sends.chain(deliveries)).join("; ");
-    (!all.is_empty())
-        .then(|| format!("{all}; others may have acted on them, so go back with `--code`"))
+    let hint = "`coracle fsm history` shows whether `--code` is open";
+    (!all.is_empty()).then(|| format!("{all}; others may have acted on them; {hint}"))
 }
 
 pub(super) fn loss(what: &str, found: &Differences) -> Option<String> {

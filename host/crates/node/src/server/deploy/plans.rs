@@ -1,26 +1,28 @@
 //! What another plugin would make of an fsm, found out beside it on the node that was asked.
 
+mod outline;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coracle_client::{Code, LimitUse, TakeSnapshot, UpgradePlan, Verification, Way, WayBack};
-use coracle_contract::{Digest, MachineSpec, Schema, takes_answers};
+use coracle_contract::{Digest, MachineSpec, Schema, migration, takes_answers};
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::tenant_of;
 use coracle_driver::fsm::{
     Handover, Objection, Relay, RoundTrip, stranded_answers, stranded_timers,
 };
+use coracle_driver::task::Step;
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
 use crate::api::ApiError;
 use crate::server::deploy::checkpoints::Checkpoints;
-use crate::server::deploy::declarations;
 use crate::server::deploy::differences;
-use crate::server::deploy::histories::plugin_name;
 use crate::server::deploy::replays::Replays;
 use crate::server::deploy::snapshots::Snapshots;
 use crate::server::deploy::verifier::Verifier;
+use crate::server::features::Features;
 use crate::server::fsms::Fsms;
 use crate::server::fsms::checks::Checks;
 use crate::server::known::Known;
@@ -30,6 +32,10 @@ use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
+use crate::server::settings::Settings;
+
+/// The fuel with which a plan converts rows, which takes a second or two.
+const PLAN_FUEL: u64 = 4_000_000_000;
 
 /// Counts the calls in a file that a plugin has no method for.
 type Count = fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<String, u64>, String>;
@@ -38,6 +44,8 @@ type Count = fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<Str
 #[derive(Debug)]
 pub(super) struct ThereAndBack {
     there: Option<Handover>,
+    /// Why the new plugin cannot take over the rows.
+    refusal: Option<String>,
     /// Why the old plugin would not get its state back.
     pub(super) no_way_back: Option<String>,
 }
@@ -51,6 +59,8 @@ pub(crate) struct Plans {
     library: Arc<Library>,
     checks: Arc<Checks>,
     fsms: Arc<Fsms>,
+    settings: Arc<Settings>,
+    features: Arc<Features>,
     verifier: Arc<Verifier>,
     replays: Arc<Replays>,
     checkpoints: Arc<Checkpoints>,
@@ -60,6 +70,7 @@ pub(crate) struct Plans {
 impl Plans {
     pub(crate) fn new(
         parts: &Parts,
+        features: &Arc<Features>,
         verifier: &Arc<Verifier>,
         replays: &Arc<Replays>,
         checkpoints: &Arc<Checkpoints>,
@@ -72,6 +83,8 @@ impl Plans {
             library: Arc::clone(&parts.library),
             checks: Arc::clone(&parts.checks),
             fsms: Arc::clone(&parts.fsms),
+            settings: Arc::clone(&parts.settings),
+            features: Arc::clone(features),
             verifier: Arc::clone(verifier),
             replays: Arc::clone(replays),
             checkpoints: Arc::clone(checkpoints),
@@ -90,7 +103,7 @@ impl Plans {
             .usage
             .check(tenant_of(name))
             .map_err(Failure::from)?;
-        let mut plan = UpgradePlan::default();
+        let mut plan = self.outline(name, plugin, deadline).await?;
         plan.rehearsal = Some(
             match self
                 .verifier
@@ -120,14 +133,7 @@ impl Plans {
                 other => other?,
             },
         );
-        let directory = self.known.directory();
-        (plan.from, plan.to) = (
-            plugin_name(&directory, runs.plugin),
-            plugin_name(&directory, plugin),
-        );
-        let (old, new) = (self.schema(runs.plugin).await?, self.schema(plugin).await?);
-        [plan.methods, plan.events, plan.types] =
-            declarations::changes(old.as_deref(), new.as_deref());
+        let new = self.schema(plugin).await?;
         if let (None, timers @ 1..) = (new, self.timers(group)) {
             plan.refusal.get_or_insert(format!(
                 "the plugin has no methods, and the fsm has {timers} timers"
@@ -148,7 +154,24 @@ impl Plans {
             plan.refusal.get_or_insert(format!("the tables have {rows} bytes, and `store_bytes` is {most}: raise it with `coracle fsm limits`"));
         }
         let tried = self.there_and_back(name, plugin, deadline).await?;
-        plan.way_back = WayBack::new(Way::Code, tried.no_way_back);
+        plan.refusal = plan.refusal.or(tried.refusal);
+        if tried.no_way_back.is_some() {
+            plan.way_back = WayBack::new(Way::Code, tried.no_way_back);
+        } else if plan.way_back.untried {
+            (
+                plan.way_back.open,
+                plan.way_back.untried,
+                plan.way_back.reason,
+            ) = (true, false, None);
+        }
+        let is_converted = tried
+            .there
+            .as_ref()
+            .map_or(plan.tables.is_empty(), |there| there.unconverted_rows == 0);
+        plan.sampled = tried
+            .there
+            .as_ref()
+            .map_or(!is_converted && plan.refusal.is_none(), is_sampled);
         if let Some(there) = tried.there {
             plan.limits = vec![
                 limit_use("memory_bytes", runs.limits.memory_bytes, there.memory_bytes),
@@ -164,6 +187,11 @@ impl Plans {
             }
             plan.changed_values = Some(differences::values(&there.changed));
             (plan.added_fields, plan.removed_fields) = (there.added, there.removed);
+        }
+        if !is_converted {
+            plan.no_replay =
+                Some("skipped, because a replay must first convert all rows".to_owned());
+            return Ok(plan);
         }
         match self
             .replays
@@ -212,12 +240,27 @@ impl Plans {
         deadline: Instant,
     ) -> Result<ThereAndBack, Failure> {
         let (group, MachineSpec { plugin: old, .. }) = self.current(name, deadline).await?;
-        let both = self.relay(group, deadline, move |mut it| {
-            Ok((it.forward(new)?, it.back(old)))
+        let schema = self.schema(new).await?;
+        let both = self.relay(group, deadline, move |mut relay| {
+            let retained = relay.rows().cloned().filter(|rows| {
+                migration::plan(rows, new, schema.as_deref(), false)
+                    .is_ok_and(|plan| !plan.jobs.is_empty())
+            });
+            let there = relay.forward(new)?;
+            if retained.is_some() {
+                relay.set_rows(retained);
+            }
+            Ok((there, relay.back(old)))
         });
         let (there, back) = match both.await {
             Ok((there, back)) => (Some(there), back),
             Err(objection) => (None, Err(objection)),
+        };
+        let refusal = match (&there, &back) {
+            (None, Err(Objection::Failed(call))) if call.step == Step::Restore => {
+                Some(call.to_string())
+            }
+            _ => None,
         };
         let no_way_back = match (back, self.known.directory().check_upgrade(name, old)) {
             _ if old == new => Some("the fsm runs this plugin already".to_owned()),
@@ -225,7 +268,11 @@ impl Plans {
             (Err(objection), _) => Some(objection.to_string()),
             (Ok(back), _) => lost_for_good(&back.added),
         };
-        Ok(ThereAndBack { there, no_way_back })
+        Ok(ThereAndBack {
+            there,
+            refusal,
+            no_way_back,
+        })
     }
 
     /// Works on the state that an fsm has now.
@@ -237,7 +284,8 @@ impl Plans {
     ) -> Result<T, Objection> {
         let now = self.known.time.now();
         let done = self.checks.beside(group, deadline, move |it| {
-            let trip = RoundTrip::new(&*it.context.machines, None, it.allowance);
+            let trip = RoundTrip::new(&*it.context.machines, None, it.allowance)
+                .with_conversion_fuel(PLAN_FUEL);
             work(Relay::begin(trip, it.context, (group, it.published), now)?)
         });
         done.await?
@@ -324,6 +372,11 @@ impl Plans {
         let read = blocking(move || count(file.as_mut(), schema.as_deref())).await;
         read.map_err(|reason| ApiError::new(Code::Internal, reason))
     }
+}
+
+/// Whether a rehearsal has left rows unconverted or unindexed.
+pub(super) fn is_sampled(handover: &Handover) -> bool {
+    handover.unconverted_rows > 0 || handover.catalog.has_filling_index()
 }
 
 /// Why no probation goes back to a plugin that would begin these fields anew. They were renamed or dropped.

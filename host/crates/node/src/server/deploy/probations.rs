@@ -114,6 +114,15 @@ impl Probations {
                     .roll_back(Author::Probation, name, &order, deadline);
                 back.await?;
             }
+            // A restarted leader has forgotten the failed calls for which the rollback began.
+            Duty::End(ProbationEnd::Passed)
+                if self
+                    .known
+                    .pending_migration(group)
+                    .is_some_and(|pending| pending.is_rollback) =>
+            {
+                return Err(Failure::from(Why::Busy).into());
+            }
             Duty::End(end) => {
                 let step = HistoryStep::EndProbation(upgrade, end.clone());
                 self.revisions.note(group, step).await?;

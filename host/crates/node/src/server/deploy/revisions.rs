@@ -148,14 +148,31 @@ impl Revisions {
         let _turn = self.turns.turn(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
         let runs = self.spec_of(group).ok_or(Why::NotHosted)?.plugin;
-        if runs == plugin || !self.is_planned(group, plugin) {
+        let pending = self.known.pending_migration(group);
+        let needed = pending.map_or(runs, |operation| operation.plugin);
+        if needed == plugin || !self.is_planned(group, plugin) {
             return Ok(());
         }
         let plan = DirectoryCommand::PlanUpgrade {
             group,
-            plugin: runs,
+            plugin: needed,
         };
         self.router.prepare(plan, deadline).await
+    }
+
+    /// Records in the directory that the nodes must keep this plugin for the group.
+    pub(super) async fn ensure_planned(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        if self.is_planned(group, plugin) {
+            return Ok(());
+        }
+        self.router
+            .prepare(DirectoryCommand::PlanUpgrade { group, plugin }, deadline)
+            .await
     }
 
     fn is_planned(&self, group: GroupId, plugin: Digest) -> bool {
@@ -219,17 +236,30 @@ impl Revisions {
         entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
+        self.enter_in_term((group, self.known.term(group)), revision, entry, deadline)
+            .await
+    }
+
+    /// Like [`enter`](Self::enter), for an entry that rests on a check which the caller made in `term`.
+    pub(super) async fn enter_in_term(
+        &self,
+        (group, term): (GroupId, Option<u64>),
+        revision: Revision,
+        entry: Body,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
         // Its plan was made before its turn, so another change may have taken that back.
-        let plugin = revision.to;
-        if revision.from != plugin && !self.is_planned(group, plugin) {
-            let plan = DirectoryCommand::PlanUpgrade { group, plugin };
-            self.router.prepare(plan, deadline).await?;
+        if revision.from != revision.to {
+            self.ensure_planned(group, revision.to, deadline).await?;
+        }
+        if self.known.term(group) != term {
+            return Err(Why::NotLeader.into());
         }
         // Only a node that has seen the feature in use names an author.
         if revision.by == Author::Unknown && !self.known.directory().uses(Feature::History) {
             return self.replicas.host_entry(group, entry, deadline).await;
         }
-        let (revising, begin) = Revising::begin(revision, self.known.term(group));
+        let (revising, begin) = Revising::begin(revision, term);
         // The note of a deposed leader would take the place of its successor's.
         self.replicas.check_leads(group)?;
         self.note(group, begin).await?;
@@ -261,6 +291,25 @@ impl Revisions {
     pub(super) async fn settle_left(&self, group: GroupId) -> Result<(), Failure> {
         let _turn = self.turns.turn(group, Instant::now()).await?;
         self.settle(group, Instant::now() + NOTE_TIMEOUT).await
+    }
+
+    /// Waits until this node's history has every revision that the replica here has applied.
+    pub(super) async fn wait_settled(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        if directory
+            .histories
+            .get(group)
+            .is_none_or(|history| history.pending.is_none())
+        {
+            return Ok(());
+        }
+        let _turn = self.turns.turn(group, deadline).await?;
+        self.settle(group, deadline).await
     }
 
     /// Completes the history of a revision that was left pending. The caller has the turn.

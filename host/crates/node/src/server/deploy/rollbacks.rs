@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
-use coracle_client::{Code, Rollback as Order, RollbackPlan, RolledBack, Way};
-use coracle_contract::{Digest, MachineSpec};
+use coracle_client::{Code, PluginChange, Rollback as Order, RollbackPlan, RolledBack, Way};
+use coracle_contract::{Digest, MachineSpec, migration};
 use coracle_driver::directory::{
     Author, DirectoryCommand, Dropped, Revision, RevisionKind, tenant_of,
 };
@@ -23,7 +23,11 @@ use crate::api::ApiError;
 use crate::server::couriers::{Couriers, MAX_PAUSE, Pause};
 use crate::server::deploy::differences::{self, short};
 use crate::server::deploy::histories::{Histories, plugin_name, way_of};
-use crate::server::deploy::plans::{Plans, lost_for_good};
+use crate::server::deploy::migrations::Migrations;
+use crate::server::deploy::migrations::intent::{Change, Intent};
+use crate::server::deploy::migrations::status::UpgradeTracker;
+use crate::server::deploy::outlook::{Outlook, declared_catalog, dropped_from_rows};
+use crate::server::deploy::plans::{Plans, is_sampled, lost_for_good};
 use crate::server::deploy::replays::{Backward, Replays, body, read_log};
 use crate::server::deploy::revisions::Revisions;
 use crate::server::known::Known;
@@ -33,13 +37,16 @@ use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Done, Failure, Why, request};
 
 /// Dropped fields and timers that the history names for one rollback.
 const MAX_DROPPED: usize = 16;
 
 /// How long couriers may take to come to rest. A sender without a leader delivers nothing either.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a probation waits for the tables of its rollback. Each timeout uses up one of its tries.
+const PROBATION_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// Why a way back is gone beside the fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +70,8 @@ pub(crate) struct Rollbacks {
     plans: Arc<Plans>,
     replays: Arc<Replays>,
     couriers: Arc<Couriers>,
+    migrations: Arc<Migrations>,
+    tracker: Arc<UpgradeTracker>,
 }
 
 impl Rollbacks {
@@ -73,6 +82,7 @@ impl Rollbacks {
         plans: &Arc<Plans>,
         replays: &Arc<Replays>,
         couriers: &Arc<Couriers>,
+        (migrations, tracker): (&Arc<Migrations>, &Arc<UpgradeTracker>),
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -84,6 +94,8 @@ impl Rollbacks {
             plans: Arc::clone(plans),
             replays: Arc::clone(replays),
             couriers: Arc::clone(couriers),
+            migrations: Arc::clone(migrations),
+            tracker: Arc::clone(tracker),
         })
     }
 
@@ -175,6 +187,16 @@ impl Rollbacks {
         let fields = plan.dropped_fields.iter().map(short).map(Dropped::Field);
         let timers = plan.dropped_timers.keys().map(short).map(Dropped::Timers);
         let dropped = fields.chain(timers).take(MAX_DROPPED).collect();
+        if order.way != Way::Replay {
+            self.plans
+                .check_refill((name, group), entry.plugin, true, deadline)
+                .await?;
+        }
+        let until = if by == Author::Probation {
+            deadline + PROBATION_WAIT
+        } else {
+            deadline
+        };
         let asked = request::RollBack {
             group,
             name: name.into(),
@@ -186,10 +208,11 @@ impl Rollbacks {
         let entered = self
             .router
             .change(asked, deadline, |it| self.roll_back_here(it, deadline));
-        let index = entered
-            .await
-            .map_err(|failure| failure.of(name, &self.known.hints))?
-            .reply()
+        let entered = entered.await.map(Done::reply);
+        let index = self
+            .tracker
+            .wait((name, group), PluginChange::Rollback, entered, until)
+            .await?
             .index;
         self.replicas.follow(group, index, deadline).await;
         let mut done = RolledBack::default();
@@ -215,9 +238,14 @@ impl Rollbacks {
             plugin_name(&directory, runs.plugin),
             plugin_name(&directory, plugin),
         );
-        for needed in [upgrade.from, upgrade.to] {
-            self.plans.schema(needed).await?;
-        }
+        let (old, new) = (
+            self.plans.schema(upgrade.from).await?,
+            self.plans.schema(upgrade.to).await?,
+        );
+        let outlook = Outlook {
+            old: old.as_deref(),
+            new: new.as_deref(),
+        };
         self.check_answers((name, group), plugin, purpose, deadline)
             .await?;
         let state = if order.way == Way::Replay {
@@ -239,21 +267,17 @@ impl Rollbacks {
             if let Some(why) = differences::irrevocable(&replayed) {
                 return Err(ApiError::new(Code::Conflict, why));
             }
+            if runs.plugin != plugin {
+                plan.closes_when = outlook.replay(directory.is_linked(group)).closes_when;
+            }
             StateAfter::Replayed {
                 image,
                 after: plan.replay.insert(replayed).through,
             }
         } else {
-            let back = self.plans.relay(group, deadline, move |it| it.back(plugin));
-            let back = back.await.map_err(no_handover)?;
-            plan.dropped_fields = back
-                .dropped
-                .iter()
-                .map(Field::to_string)
-                .chain(back.removed)
-                .collect();
-            plan.reset_fields = back.added;
-            plan.changed_values = Some(differences::values(&back.changed));
+            let dropped = self
+                .try_code((group, plugin), outlook, &mut plan, deadline)
+                .await?;
             if purpose != Purpose::Trial {
                 plan.dropped_timers = self
                     .plans
@@ -261,12 +285,48 @@ impl Rollbacks {
                     .await?;
             }
             StateAfter::Present {
-                dropped: back.dropped,
+                dropped,
                 drops_timers: order.accept_losses,
             }
         };
         plan.losses = losses(&plan);
         Ok((group, plan, Rollback { plugin, state }))
+    }
+
+    /// Hands a copy of the state and rows to the old plugin, and notes the results in `plan`. Returns the fields of the
+    /// state that the old plugin does not know.
+    async fn try_code(
+        &self,
+        (group, plugin): (GroupId, Digest),
+        outlook: Outlook<'_>,
+        plan: &mut RollbackPlan,
+        deadline: Instant,
+    ) -> Result<Vec<Field>, Failure> {
+        let schema = outlook.old.cloned();
+        let tried = self.plans.relay(group, deadline, move |relay| {
+            // If no plan can be made, the handover fails for the same reason.
+            let tables = relay
+                .rows()
+                .and_then(|rows| migration::plan(rows, plugin, schema.as_ref(), true).ok());
+            Ok((relay.back(plugin)?, tables.unwrap_or_default()))
+        });
+        let (back, tables) = tried.await.map_err(no_handover)?;
+        plan.sampled = is_sampled(&back);
+        let fields = back
+            .dropped
+            .iter()
+            .map(Field::to_string)
+            .chain(back.removed);
+        plan.dropped_fields = fields.chain(dropped_from_rows(&tables)).collect();
+        plan.reset_fields = back.added;
+        plan.changed_values = Some(differences::values(&back.changed));
+        let old = declared_catalog(plugin, outlook.old).unwrap_or(back.catalog);
+        let new = self
+            .known
+            .worker(group)
+            .and_then(|status| status.catalog.clone());
+        plan.closes_when = outlook.code(&old, &new.unwrap_or_default()).closes_when;
+        Ok(back.dropped)
     }
 
     /// Closes both ways while the old plugin lacks the method of an answer. That may be a refund, so nobody can accept its loss.
@@ -368,14 +428,33 @@ impl Rollbacks {
             dropped,
             ..
         } = asked;
-        let (way, kind) = match &mut entry.state {
-            StateAfter::Present { .. } => (Way::Code, RevisionKind::RollbackCode),
+        match &mut entry.state {
+            StateAfter::Present {
+                dropped: fields,
+                drops_timers,
+            } => {
+                let change = Change::Rollback {
+                    upgrade,
+                    fields: std::mem::take(fields),
+                    drops_timers: *drops_timers,
+                    dropped,
+                };
+                let intent = Intent {
+                    change,
+                    plugin: entry.plugin,
+                    by,
+                };
+                return self
+                    .migrations
+                    .change_plugin(group, intent, (runs, seen), deadline)
+                    .await;
+            }
             StateAfter::Replayed { after, .. } => {
                 self.check_quiet(group, (*after, seen)).await?;
                 *after = seen;
-                (Way::Replay, RevisionKind::RollbackReplay)
             }
-        };
+        }
+        let (way, kind) = (Way::Replay, RevisionKind::RollbackReplay);
         undoable(&self.known.directory(), group, way_of(way), Some(upgrade))?;
         let revision = Revision {
             dropped,

@@ -26,7 +26,9 @@ use crate::server::rpc::{Failure, request};
 const TRIAL_TIME: Duration = Duration::from_secs(5);
 
 /// In the place of a guest's words, for those who may only read the fsm.
-const FAILS: &str = "it fails on a copy; `coracle fsm rollback` says why";
+const FAILS: &str = "it fails on a copy; the reason requires the role `deploy`";
+
+const SAMPLED: &str = "a sample of the rows passed, but only the rollback itself checks all rows";
 
 #[derive(Debug)]
 pub(crate) struct Trials {
@@ -99,13 +101,18 @@ impl Trials {
                 way: way_of(shown.way),
                 wait_ms: (until - Instant::now()).as_millis() as u32,
             };
-            let reason = match self.ask(node, asked, until).await {
+            *shown = match self.ask(node, asked, until).await {
                 None | Some(Tried::Untried) => continue,
-                Some(Tried::Open) => None,
-                Some(Tried::Closed(why)) if may_deploy => Some(why),
-                Some(Tried::Closed(_)) => Some(FAILS.to_owned()),
+                Some(Tried::Open) => WayBack::new(shown.way, None),
+                Some(Tried::OpenUntil(events)) => {
+                    let mut open = WayBack::new(shown.way, None);
+                    open.closes_when = events;
+                    open
+                }
+                Some(Tried::Sampled) => WayBack::untried(shown.way, SAMPLED.to_owned()),
+                Some(Tried::Closed(why)) if may_deploy => WayBack::new(shown.way, Some(why)),
+                Some(Tried::Closed(_)) => WayBack::new(shown.way, Some(FAILS.to_owned())),
             };
-            *shown = WayBack::new(shown.way, reason);
         }
         Ok(history)
     }
@@ -145,7 +152,8 @@ impl Trials {
         let (began, directory) = (self.started.elapsed(), self.known.directory());
         let known = self.made().poll(began, &directory, trial);
         // A file can be damaged without any entry.
-        let rests_on_file = way == rollback::Way::Replay && known == Some(Tried::Open);
+        let rests_on_file = way == rollback::Way::Replay
+            && matches!(known, Some(Tried::Open | Tried::OpenUntil(_)));
         if known.is_some() && !(rests_on_file && self.rollbacks.finds_damage(group).await) {
             return known;
         }
@@ -159,6 +167,10 @@ impl Trials {
             .rollbacks
             .prepare(&name, &order, Purpose::Trial, deadline);
         let tried = match timeout_at(deadline, prepared).await {
+            Ok(Ok((_, plan, _))) if plan.sampled => Tried::Sampled,
+            Ok(Ok((_, plan, _))) if !plan.closes_when.is_empty() => {
+                Tried::OpenUntil(plan.closes_when)
+            }
             Ok(Ok(_)) => Tried::Open,
             Ok(Err(error)) if error.problem().code == Code::Conflict => {
                 Tried::Closed(error.problem().detail.clone())

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_client::{Checked, Code, DigestHex, LimitsSet, Outcome, Upgraded};
+use coracle_client::{Checked, Code, DigestHex, LimitsSet, Outcome, PluginChange, Upgraded};
 use coracle_contract::{Digest, Limits, MachineSpec};
-use coracle_driver::directory::{Author, DirectoryCommand, Probation, Revision, RevisionKind};
+use coracle_driver::directory::{Author, DirectoryCommand, Probation};
 use coracle_driver::features::Feature;
 use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, Index, ReadMode};
@@ -14,6 +14,9 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::api::{ApiError, Care};
+use crate::server::deploy::migrations::intent::{Change, Intent};
+use crate::server::deploy::migrations::status::UpgradeTracker;
+use crate::server::deploy::migrations::{Migrations, in_progress};
 use crate::server::deploy::plans::Plans;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::verifier::{Verifier, forced};
@@ -24,7 +27,7 @@ use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
-use crate::server::rpc::{Failure, request};
+use crate::server::rpc::{Done, Failure, request};
 use crate::server::settings::Settings;
 
 /// Changes the plugin and the limits of fsms.
@@ -39,6 +42,8 @@ pub(crate) struct Upgrades {
     revisions: Arc<Revisions>,
     plans: Arc<Plans>,
     verifier: Arc<Verifier>,
+    migrations: Arc<Migrations>,
+    tracker: Arc<UpgradeTracker>,
 }
 
 impl Upgrades {
@@ -48,6 +53,7 @@ impl Upgrades {
         revisions: &Arc<Revisions>,
         verifier: &Arc<Verifier>,
         plans: &Arc<Plans>,
+        (migrations, tracker): (&Arc<Migrations>, &Arc<UpgradeTracker>),
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -59,6 +65,8 @@ impl Upgrades {
             revisions: Arc::clone(revisions),
             plans: Arc::clone(plans),
             verifier: Arc::clone(verifier),
+            migrations: Arc::clone(migrations),
+            tracker: Arc::clone(tracker),
         })
     }
 
@@ -92,6 +100,12 @@ impl Upgrades {
             Care::Probation(terms) => Some(self.probation(&upgrade, &terms, deadline).await?),
             _ => None,
         };
+        // The leader checks this too, unless it runs an earlier release.
+        if !self.known.leads(group) {
+            self.plans
+                .check_refill((&name, group), plugin, false, deadline)
+                .await?;
+        }
         let upgraded = if self.revisions.are_noted(is_other, deadline).await {
             let here = |it| self.upgrade_here_by(it, deadline);
             self.router
@@ -101,9 +115,11 @@ impl Upgrades {
             let here = |it| self.upgrade_here(it, deadline);
             self.router.change(upgrade, deadline, here).await
         };
-        let Entered { index, unsaved } = upgraded
-            .map_err(|failure| failure.of(&name, &self.known.hints))?
-            .reply();
+        let change = PluginChange::Upgrade(DigestHex(plugin.0));
+        let switched =
+            self.tracker
+                .wait((&name, group), change, upgraded.map(Done::reply), deadline);
+        let Entered { index, unsaved } = switched.await?;
         let unsaved = unsaved.map(|why| why.to_string());
         self.replicas.follow(group, index, deadline).await;
         Ok(Checked::new(
@@ -202,26 +218,27 @@ impl Upgrades {
         self.replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
+        let intent = Intent {
+            change: Change::Upgrade { probation },
+            plugin,
+            by,
+        };
+        // This comes before the plan below, which would replace that of a pending operation.
+        self.migrations.check_compatible(group, &intent)?;
+        self.plans
+            .check_refill((&name, group), plugin, false, deadline)
+            .await?;
         // A later plan can make the directory forget the plugin before a slow disk has the entry that names it.
         let held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
         // From now on it stays on every node that has it.
         let plan = DirectoryCommand::PlanUpgrade { group, plugin };
         self.router.prepare(plan, deadline).await?;
-        let revisions = Arc::clone(&self.revisions);
-        let directory = self.known.directory();
-        let upgrade = move |current: MachineSpec, seen, deadline| async move {
+        let migrations = Arc::clone(&self.migrations);
+        let upgrade = move |current, seen, deadline| async move {
             let _held = held;
-            let revision = Revision {
-                probation: probation.filter(|_| current.plugin != plugin),
-                ..revisions.draft(RevisionKind::Upgrade, by, (current.plugin, plugin), seen)
-            };
-            let contract = directory.contract_or(&current.contract);
-            let entry = Body::Activate(MachineSpec {
-                plugin,
-                contract,
-                ..current
-            });
-            revisions.enter(group, revision, entry, deadline).await
+            migrations
+                .change_plugin(group, intent, (current, seen), deadline)
+                .await
         };
         let staged = self.library.stage_everywhere(plugin, deadline).await;
         let changed = match staged.map(drop) {
@@ -259,6 +276,10 @@ impl Upgrades {
         changes: &BTreeMap<String, u64>,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
+        // New limits restart the plugin, which would discard the converted rows.
+        if let Some(pending) = self.known.pending_migration(group) {
+            return Err(in_progress(&self.known, group, &pending));
+        }
         let had = current.limits;
         let bad = |wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}"));
         let limits = had.with(changes).map_err(|error| bad(error.to_string()))?;

@@ -178,7 +178,7 @@ impl Topic {
             Self::Probation(AutomaticRollback::Failed) => (
                 Degraded,
                 "an upgrade has failed its probation, and could not be rolled back".into(),
-                "`coracle fsm history` says why; see `coracle fsm rollback`, or upgrade to a mended plugin",
+                "`coracle fsm history` says why and lists any open rollback; otherwise upgrade to a fixed plugin",
             ),
         };
         Finding::new(condition, format!("{}: {what}", listed(names)), remedy)

@@ -18,6 +18,7 @@ pub(crate) enum Subscriber {
     Health,
     Divergence,
     Load,
+    Backfill,
     Sleep,
 }
 

@@ -333,6 +333,8 @@ pub(crate) enum Why {
         #[serde(with = "inner")]
         why: Box<Self>,
     },
+    #[error("the change is still converting tables, and continues without this request")]
+    UpgradePending { id: Index },
 }
 
 impl Why {
@@ -374,6 +376,7 @@ impl Why {
             | Self::Stopped
             | Self::Nonsense
             | Self::Unfinished
+            | Self::UpgradePending { .. }
             | Self::HaltedAtOnce { .. }
             | Self::Again { .. } => Code::OutcomeUnknown,
             Self::NoFsm { .. } | Self::NoSnapshot { .. } | Self::NoPlugin { .. } => Code::NotFound,
@@ -611,6 +614,9 @@ impl From<Failure> for ApiError {
                 .with_exact_code(exact_code::NOT_YET),
             Why::BadCall { .. } => error.with_exact_code(exact_code::BAD_CALL),
             Why::NoMethods => error.with_exact_code(exact_code::NO_METHODS),
+            Why::UpgradePending { id } => error
+                .with_index(id)
+                .with_exact_code(exact_code::UPGRADE_PENDING),
             Why::Reset => error.with_exact_code(exact_code::RESET),
             Why::Compacted => error.with_exact_code(exact_code::COMPACTED),
             Why::HostEntry { message, .. } if !message.is_empty() => error.with_reply(message),
@@ -663,6 +669,8 @@ fn host_entry(step: Step, class: Option<FailureClass>, message: &[u8]) -> String
         (Step::Snapshot, Some(FailureClass::BadResult)) => {
             "the snapshot is too large: it may have `snapshot_bytes`, and four times the fsm's memory".into()
         }
+        // A failed conversion names its table and key.
+        (Step::Restore, Some(_)) if !message.is_empty() => printable(&String::from_utf8_lossy(message)).into_owned(),
         (step, Some(class)) => format!("`{step}` of {plugin} failed: {}", how(class)),
         (step, None) => {
             let message = String::from_utf8_lossy(message);

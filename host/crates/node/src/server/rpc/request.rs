@@ -15,6 +15,7 @@ use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::api::inspection::Inspection;
 use crate::join::wire::Admission;
 use crate::server::rpc::Hidden;
 use crate::server::rpc::reply::{
@@ -36,9 +37,11 @@ impl Question for OpenSession {}
 impl Question for Events {}
 impl Question for Describe {}
 impl Question for CertifyClient {}
+impl Question for Inspect {}
 impl Question for Recall {}
 impl Question for LinkEnds {}
 impl Question for PauseCourier {}
+impl Question for UpgradeStatus {}
 
 macro_rules! calls {
     ($($request:ident -> $reply:ty,)*) => {
@@ -128,6 +131,10 @@ calls! {
     PauseCourier -> (),
     CancelRestore -> (),
     RemoveRetired -> (),
+    UpgradeStatus -> reply::Observed,
+    CancelUpgrade -> (),
+    CheckRoom -> (),
+    Inspect -> reply::Observed,
 }
 
 /// Apply a command at the leader of the group.
@@ -585,6 +592,33 @@ pub(crate) struct RemoveRetired {
     pub(crate) group: GroupId,
 }
 
+/// The progress of a table conversion: at the leader of the group. Needs `schema-changes`, like the next two.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct UpgradeStatus {
+    pub(crate) group: GroupId,
+}
+
+/// Cancel the table conversion that began at the index `id`: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CancelUpgrade {
+    pub(crate) group: GroupId,
+    pub(crate) id: Index,
+}
+
+/// Fails with `DiskFull` unless the node has room for this many more bytes.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CheckRoom {
+    pub(crate) bytes: u64,
+}
+
+/// Read rows or timers: at the leader of the group, or at the node that keeps the view. A release before 0.4.0 cannot
+/// read this request.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Inspect {
+    pub(crate) group: GroupId,
+    pub(crate) inspection: Inspection,
+}
+
 impl Call {
     /// Whether the call changes nothing that lasts.
     pub(crate) fn is_read(&self) -> bool {
@@ -595,6 +629,8 @@ impl Call {
                 | Self::OpenSession(_)
                 | Self::Events(_)
                 | Self::Describe(_)
+                | Self::Inspect(_)
+                | Self::UpgradeStatus(_)
                 | Self::Recall(_)
                 | Self::LinkEnds(_)
                 | Self::PauseCourier(_)
@@ -608,6 +644,7 @@ impl Call {
             | Self::Try(Try(Apply { group, .. }))
             | Self::Events(Events { group, .. })
             | Self::Describe(Describe { group })
+            | Self::Inspect(Inspect { group, .. })
             | Self::Run(Run { group, .. })
             | Self::OpenSession(OpenSession { group })
             | Self::Query(Query { group, .. })
@@ -630,6 +667,8 @@ impl Call {
             | Self::LinkEnds(LinkEnds { group, .. })
             | Self::PauseCourier(PauseCourier { group, .. })
             | Self::CancelRestore(CancelRestore { group })
+            | Self::UpgradeStatus(UpgradeStatus { group })
+            | Self::CancelUpgrade(CancelUpgrade { group, .. })
             | Self::Export(Export { group })
             | Self::Checkpoint(Checkpoint { group }) => Some(*group),
             Self::Directory(_)
@@ -667,6 +706,7 @@ impl Call {
             | Self::Started(_)
             | Self::Load(_)
             | Self::Leading(_)
+            | Self::CheckRoom(_)
             | Self::Stage(_) => None,
         }
     }
@@ -678,6 +718,7 @@ impl Call {
             Self::Query(_)
             | Self::Events(_)
             | Self::Describe(_)
+            | Self::Inspect(_)
             | Self::ReadPoint(_)
             | Self::Run(_)
             | Self::OpenSession(_)
@@ -718,6 +759,9 @@ impl Call {
             | Self::Deliver(_)
             | Self::LinkEnds(_)
             | Self::PauseCourier(_)
+            | Self::UpgradeStatus(_)
+            | Self::CancelUpgrade(_)
+            | Self::CheckRoom(_)
             | Self::CancelRestore(_)
             | Self::RemoveRetired(_)
             | Self::Named(_)

@@ -18,6 +18,7 @@ use coracle_proto::{GroupId, NodeId};
 use serde_json::json;
 
 use super::*;
+use crate::api::inspection::{Inspection, Scan, Source};
 use crate::join::wire::Admission;
 use crate::server::rpc::reply::{Identity, RunReply};
 use crate::server::rpc::{Hidden, Why, request};
@@ -288,6 +289,21 @@ fn calls() -> Vec<Call> {
         }),
         C::CancelRestore(request::CancelRestore { group }),
         C::RemoveRetired(request::RemoveRetired { group }),
+        C::UpgradeStatus(request::UpgradeStatus { group }),
+        C::CancelUpgrade(request::CancelUpgrade { group, id: 9 }),
+        C::CheckRoom(request::CheckRoom { bytes: 300 }),
+        C::Inspect(request::Inspect {
+            group,
+            inspection: Inspection::Rows(Scan {
+                table: "t".into(),
+                after: Some("7".into()),
+                limit: 300,
+                source: Source::View {
+                    node: NodeId(300),
+                    id: 5,
+                },
+            }),
+        }),
     ]
 }
 
@@ -584,6 +600,7 @@ fn reasons() -> Vec<Why> {
                 words: cause(),
             }),
         },
+        W::UpgradePending { id: 9 },
     ]
 }
 
@@ -601,7 +618,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "../../golden/calls.v10.hex",
+        "../../golden/calls.v11.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -625,6 +642,8 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("calls.v9.hex").starts_with(&kept("calls.v8.hex")));
     assert!(kept("calls.v10.hex").starts_with(&kept("calls.v9.hex")));
     assert!(kept("replies.v5.hex").starts_with(&kept("replies.v4.hex")));
+    assert!(kept("failure-reasons.v4.hex").starts_with(&kept("failure-reasons.v3.hex")));
+    assert!(kept("calls.v11.hex").starts_with(&kept("calls.v10.hex")));
     let reasons = kept("failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("failure-reasons.v1.hex")));
     assert!(kept("replies.v2.hex").starts_with(&kept("replies.v1.hex")));
@@ -641,7 +660,7 @@ fn every_reply_has_its_golden_bytes() {
 fn every_failure_has_its_golden_bytes() {
     let reason = |bytes: &[u8]| decode(bytes).map(|(why, _): (Why, _)| why);
     check_variants(
-        "../../golden/failure-reasons.v3.hex",
+        "../../golden/failure-reasons.v4.hex",
         reasons(),
         encode,
         reason,

@@ -1,0 +1,217 @@
+//! `coracle upgrade`: replaces the plugin of a running fsm.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use coracle_client::{Checked, Client, Code, DigestHex, Probation, Upgraded};
+use coracle_contract::printable;
+
+use super::{resolve, unchanged};
+use crate::{
+    Failure, Global, console, methods, plan, rollback, times, upgrade_status, verification,
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Returns when the new plugin serves, and prints the log index from which on it does. All nodes change
+at that index.
+
+The upgrade is rehearsed on a copy first, while commands go on. If the new plugin cannot restore the
+data, or is the same build and does not give it back as it was, nothing changes and the exit code is
+9. --plan shows which rollbacks remain possible. A file that was built from the same source as the
+running plugin counts as the same build, so the previous version stays available for a rollback.
+
+If tables change, the old plugin serves until all rows are converted and all indexes are built. The
+cluster continues that work if this command is interrupted. `coracle fsm show` reports the progress,
+and --cancel stops the upgrade. --timeout then limits only the time without progress.
+
+Examples:
+  coracle upgrade kv kv-v2.wasm --plan
+  coracle upgrade kv kv-v2.wasm
+  coracle upgrade jobs queue.wasm --probation 5% --probation-for 1h")]
+pub(crate) struct Upgrade {
+    /// The fsm
+    fsm: String,
+    /// The new plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
+    #[arg(required_unless_present = "cancel")]
+    plugin: Option<PathBuf>,
+    /// Cancel the upgrade or code rollback that is converting tables
+    #[arg(long, conflicts_with_all = ["plugin", "force", "plan", "probation"])]
+    cancel: bool,
+    /// Do not rehearse it
+    #[arg(long)]
+    force: bool,
+    /// Only show what would change: methods, fields, use of limits, and the answers to the latest commands
+    #[arg(long, conflicts_with_all = ["force", "probation"])]
+    plan: bool,
+    /// Go back to the old code if more than this share of the calls trap or exceed a limit
+    #[arg(long, value_name = "PERCENT", value_parser = percent, conflicts_with = "force")]
+    probation: Option<u8>,
+    /// How long the probation lasts [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = times::lifetime, requires = "probation")]
+    probation_for: Option<Duration>,
+    /// The fewest calls on which the probation decides [default: 20]
+    #[arg(long, value_name = "N", requires = "probation")]
+    probation_calls: Option<u64>,
+}
+
+fn percent(text: &str) -> Result<u8, String> {
+    let share = text.strip_suffix('%').unwrap_or(text).parse().ok();
+    share
+        .filter(|it| *it < 100)
+        .ok_or_else(|| "want a whole number from 0% to 99%".into())
+}
+
+impl Upgrade {
+    fn probation(&self) -> Option<Probation> {
+        let mut terms = Probation::new(self.probation?);
+        terms.min_calls = self.probation_calls.unwrap_or(terms.min_calls);
+        if let Some(time) = self.probation_for {
+            terms.duration_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        }
+        Some(terms)
+    }
+
+    pub(crate) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let (Some(plugin), false) = (&self.plugin, self.cancel) else {
+            return upgrade_status::cancel(&global.client()?, &self.fsm, global).await;
+        };
+        let client = global.replica_client(&self.fsm).await?;
+        let running = match client.get_fsm(&self.fsm).await {
+            Ok(fsm) => unchanged::running_plugin(&client, &fsm)
+                .await
+                .ok()
+                .or(Some(fsm.plugin)),
+            Err(_) => None,
+        };
+        if !self.plan {
+            coracle_client::check_fsm_name(&self.fsm).map_err(|e| Failure::usage(e.to_string()))?;
+        }
+        let plugin = unchanged::resolve_against(&client, plugin, running).await?;
+        if self.plan {
+            return plan::show(&client, &self.fsm, plugin, global).await;
+        }
+        if self.probation.is_some() {
+            warn_about_probation(&client, &self.fsm, plugin).await;
+        }
+        let upgrade = upgrade_with(&client, &self.fsm, plugin, self.force, self.probation());
+        let upgraded = with_warnings(&client, &self.fsm, running, upgrade).await?;
+        if self.probation.is_some() && running != Some(plugin) {
+            console::say(&format!(
+                "it is on probation: `coracle fsm history {}` says how that ends",
+                self.fsm
+            ));
+        }
+        if global.json() {
+            console::json(&upgraded)
+        } else {
+            let what = format!("{} runs the new plugin from", self.fsm);
+            console::index(upgraded.done.index, &what)
+        }
+    }
+}
+
+/// Warns about the events after which a failed probation cannot roll back.
+async fn warn_about_probation(client: &Client, fsm: &str, plugin: DigestHex) {
+    match client.outline_upgrade(fsm, plugin).await {
+        Ok(plan) => {
+            for event in &plan.way_back.closes_when {
+                console::say(&format!(
+                    "warning: the probation cannot roll back when {}",
+                    printable(event)
+                ));
+            }
+        }
+        // Older nodes reject the request, and the upgrade itself reports a missing fsm or permission.
+        Err(error)
+            if matches!(
+                error.code(),
+                Some(Code::BadRequest | Code::NotFound | Code::Forbidden | Code::Unauthorized)
+            ) => {}
+        Err(error) => console::say(&format!(
+            "warning: cannot check whether the probation can roll back: {error}"
+        )),
+    }
+}
+
+/// Runs an upgrade from the plugin `running`, and warns if it cannot be undone or may leave timers dormant.
+pub(super) async fn with_warnings(
+    client: &Client,
+    fsm: &str,
+    running: Option<DigestHex>,
+    upgrade: impl Future<Output = Result<Checked<Upgraded>, Failure>>,
+) -> Result<Checked<Upgraded>, Failure> {
+    let before = methods::of(client, fsm).await;
+    let upgraded = upgrade.await?;
+    rollback::warn_if_unrecorded(client, fsm, running).await;
+    if let Some((old, _)) = before
+        && let Some((new, timers)) = methods::of(client, fsm).await
+        && timers.pending + timers.dormant > 0
+    {
+        for name in methods::stranded(&old, &new) {
+            console::say(&format!(
+                "warning: the timer method `{name}` is gone or takes other arguments. Timers that were set for it \
+                 may be dormant until an upgrade takes their arguments again; see `coracle status`"
+            ));
+        }
+    }
+    Ok(upgraded)
+}
+
+/// Uploads the plugin if it is a file, and has the fsm go on with it.
+pub(crate) async fn upgrade(
+    client: &Client,
+    fsm: &str,
+    plugin: &Path,
+    force: bool,
+) -> Result<Checked<Upgraded>, Failure> {
+    coracle_client::check_fsm_name(fsm).map_err(|e| Failure::usage(e.to_string()))?;
+    let digest = resolve(client, plugin).await?;
+    upgrade_with(client, fsm, digest, force, None).await
+}
+
+pub(super) async fn upgrade_with(
+    client: &Client,
+    fsm: &str,
+    digest: DigestHex,
+    force: bool,
+    probation: Option<Probation>,
+) -> Result<Checked<Upgraded>, Failure> {
+    let label = format!("upgrading {fsm}");
+    let upgraded = match probation {
+        Some(it) => {
+            upgrade_status::during(
+                client,
+                fsm,
+                &label,
+                client.upgrade_on_probation(fsm, digest, &it),
+            )
+            .await?
+        }
+        None => {
+            upgrade_status::during(
+                client,
+                fsm,
+                &label,
+                client.upgrade_checked(fsm, digest, force),
+            )
+            .await?
+        }
+    };
+    if let Some(why) = &upgraded.done.unsaved {
+        let why = console::printable_lines(why, "  ");
+        console::say(&format!(
+            "warning: the old plugin could not save its state: {why}\n\
+             The new one has repeated all commands since the last snapshot. Where it treats them otherwise, the state is another one."
+        ));
+    }
+    let verification = upgraded.verification.as_ref();
+    if !verification.is_some_and(|it| it.verified) {
+        console::say(&format!(
+            "{fsm} is upgraded, {}",
+            verification::words(verification)
+        ));
+    }
+    Ok(upgraded)
+}

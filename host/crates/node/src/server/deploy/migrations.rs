@@ -1,0 +1,339 @@
+//! Begins and aborts upgrades and code rollbacks that convert tables while the old plugin serves.
+//!
+//! An operation is stored in the fsm's replicated state, so any leader can finish it. Every entry of an operation is
+//! proposed during the fsm's turn. That prevents a switch after an abort, which would convert all rows by itself.
+
+pub(crate) mod backfill;
+pub(crate) mod intent;
+pub(crate) mod status;
+
+use std::sync::Arc;
+
+use coracle_client::Code;
+use coracle_contract::catalog::{Job, Plan};
+use coracle_contract::migration::Operation;
+use coracle_contract::rows::RowsSummary;
+use coracle_contract::{Digest, FILL_INDEXES, MachineSpec, Schema};
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::WorkerStatus;
+use coracle_driver::migration::MigrationEntry;
+use coracle_driver::payload::Body;
+use coracle_proto::{GroupId, Index};
+use futures_util::future::join_all;
+use tokio::sync::Notify;
+use tokio::time::{Duration, Instant};
+use tracing::info;
+
+use self::intent::Intent;
+use crate::server::deploy::revisions::Revisions;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::rpc::reply::Entered;
+use crate::server::rpc::{Failure, Why, request};
+
+/// The stored reason that distinguishes a cancellation from a failure. The text must never change.
+const CANCELLED: &str = "cancelled by an operator";
+
+const SUPERSEDED: &str = "the previous upgrade is being rolled back";
+
+/// A replica that does not report its free space within this time does not hold up the operation.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The assumed size of an index entry, and of the record that tracks a converted row.
+const ENTRY_BYTES: u64 = 64;
+
+/// Changes the plugins of the fsms that this node leads.
+#[derive(Debug)]
+pub(crate) struct Migrations {
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    library: Arc<Library>,
+    revisions: Arc<Revisions>,
+    /// Wakes the backfill task.
+    begun: Notify,
+}
+
+impl Migrations {
+    pub(crate) fn new(parts: &Parts, revisions: &Arc<Revisions>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            library: Arc::clone(&parts.library),
+            revisions: Arc::clone(revisions),
+            begun: Notify::new(),
+        })
+    }
+
+    /// Switches to the plugin at once if no table needs work. Otherwise begins an operation, or joins an equal one, and
+    /// returns [`Why::UpgradePending`]. Call this within [`Revisions::change`], which provides `runs` and `seen`.
+    pub(super) async fn change_plugin(
+        &self,
+        group: GroupId,
+        intent: Intent,
+        (runs, seen): (MachineSpec, Index),
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        intent.check(&self.known.directory(), group)?;
+        self.check_compatible(group, &intent)?;
+        if let Some(Operation {
+            id, is_rollback, ..
+        }) = self.known.pending_migration(group)
+        {
+            if is_rollback == intent.is_rollback() {
+                return Err(Why::UpgradePending { id }.into());
+            }
+            let reason = SUPERSEDED.to_owned();
+            self.propose(group, MigrationEntry::Abort { id, reason }, deadline)
+                .await?;
+        }
+        if runs.plugin == intent.plugin || !self.prepare(group, &intent, deadline).await? {
+            return self
+                .switch(
+                    (group, self.known.term(group)),
+                    intent,
+                    (runs, seen),
+                    deadline,
+                )
+                .await;
+        }
+        let id = self.propose(group, intent.begin(), deadline).await?.index;
+        info!(%group, id, plugin = %intent.plugin, "a table conversion has begun");
+        self.begun.notify_one();
+        Err(Why::UpgradePending { id }.into())
+    }
+
+    /// Refuses an upgrade unless it can join the pending operation. A rollback takes precedence over an upgrade.
+    pub(super) fn check_compatible(&self, group: GroupId, intent: &Intent) -> Result<(), Failure> {
+        match self.known.pending_migration(group) {
+            Some(pending) if !intent.is_rollback() && !intent.joins(&pending) => {
+                Err(in_progress(&self.known, group, &pending))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the change needs an operation, and checks that the replicas have room for the operation.
+    async fn prepare(
+        &self,
+        group: GroupId,
+        intent: &Intent,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let Some(rows) = &status.rows else {
+            return Ok(false);
+        };
+        let Some(schema) = self.schema(intent.plugin).await? else {
+            return Ok(false);
+        };
+        if schema.tables.is_none() {
+            return Ok(
+                fills_own_indexes(&schema) && self.known.directory().uses(Feature::SchemaChanges)
+            );
+        }
+        // Retained tables are missing from the status, so only a step can tell what remains to be converted.
+        if status
+            .migration
+            .as_ref()
+            .and_then(|migration| migration.retained_for)
+            == Some(intent.plugin)
+        {
+            return Ok(true);
+        }
+        // Without a plan the tables are incompatible, and the switch reports why.
+        let plan =
+            table_plan(&status, intent.plugin, &schema, intent.is_rollback()).unwrap_or_default();
+        if plan.jobs.is_empty() {
+            return Ok(false);
+        }
+        let bytes = plan
+            .jobs
+            .iter()
+            .map(|job| shadow_bytes(job, rows))
+            .fold(0, u64::saturating_add);
+        self.check_room(group, bytes, deadline).await?;
+        Ok(true)
+    }
+
+    async fn schema(&self, plugin: Digest) -> Result<Option<Arc<Schema>>, Failure> {
+        let nodes = self.known.all_nodes();
+        Ok(self
+            .library
+            .stage_here(plugin, &nodes)
+            .await?
+            .schema()
+            .cloned())
+    }
+
+    /// Refuses if a reachable replica lacks disk space for this many more bytes.
+    async fn check_room(
+        &self,
+        group: GroupId,
+        bytes: u64,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.library.room.check_copy(bytes, 0)?;
+        let members = self
+            .known
+            .worker(group)
+            .ok_or(Why::NotHosted)?
+            .configuration
+            .members();
+        let deadline = deadline.min(Instant::now() + ROOM_TIMEOUT);
+        let mut nodes = Vec::from_iter(members.iter().map(|member| member.node));
+        let with_state = self.known.all_nodes();
+        nodes.retain(|node| {
+            *node != self.known.node && with_state.contains(node) && self.peers.reaches(*node)
+        });
+        let asked = nodes
+            .into_iter()
+            .map(|node| self.peers.ask(node, request::CheckRoom { bytes }, deadline));
+        let mut failures = join_all(asked).await.into_iter().filter_map(Result::err);
+        failures
+            .find(|failure| failure.code() == Code::DiskFull)
+            .map_or(Ok(()), Err)
+    }
+
+    /// Proposes the switch and records it in the history, provided that the group is still in the given term.
+    async fn switch(
+        &self,
+        (group, term): (GroupId, Option<u64>),
+        intent: Intent,
+        (runs, seen): (MachineSpec, Index),
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let is_rollback = intent.is_rollback();
+        let contract = self.known.directory().contract_or(&runs.contract);
+        let spec = MachineSpec { contract, ..runs };
+        let (revision, entry) = intent.into_switch(&self.revisions, spec, seen);
+        let entered = self
+            .revisions
+            .enter_in_term((group, term), revision, entry, deadline)
+            .await?;
+        if is_rollback {
+            info!(%group, index = entered.index, way = %"code", "an upgrade was rolled back");
+        }
+        Ok(entered)
+    }
+
+    /// Cancels an operation; this node must lead the group.
+    pub(crate) async fn cancel_here(
+        self: &Arc<Self>,
+        asked: request::CancelUpgrade,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.abort(asked.group, asked.id, CANCELLED.to_owned(), deadline)
+            .await
+    }
+
+    /// Ends an operation without a switch. Also succeeds if the operation has already been aborted.
+    async fn abort(
+        self: &Arc<Self>,
+        group: GroupId,
+        id: Index,
+        reason: String,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let this = Arc::clone(self);
+        let abort = move |_, index, deadline| async move {
+            let status = this.known.migration(group).unwrap_or_default();
+            if status
+                .pending
+                .as_ref()
+                .is_some_and(|pending| pending.id == id)
+            {
+                return this
+                    .propose(group, MigrationEntry::Abort { id, reason }, deadline)
+                    .await;
+            }
+            if status
+                .aborted
+                .as_ref()
+                .is_some_and(|(aborted, _)| aborted.id == id)
+            {
+                return Ok(Entered {
+                    index,
+                    unsaved: None,
+                });
+            }
+            Err(Failure::not_applied(
+                Code::Conflict,
+                "the upgrade or rollback has already ended: see `coracle fsm history`",
+            ))
+        };
+        let name = self.known.name_of(group).unwrap_or_default();
+        self.revisions
+            .change(group, &name, deadline, abort)
+            .await
+            .map(drop)
+    }
+
+    /// Proposes an entry, and waits until the worker's status reflects the entry.
+    async fn propose(
+        &self,
+        group: GroupId,
+        entry: MigrationEntry,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let entered = self
+            .replicas
+            .host_entry(group, Body::Migration(entry), deadline)
+            .await?;
+        self.replicas
+            .wait_applied(group, entered.index, deadline)
+            .await
+            .map_err(Failure::in_doubt)?;
+        Ok(entered)
+    }
+}
+
+/// The refusal of a change that would discard the pending operation.
+pub(super) fn in_progress(known: &Known, group: GroupId, pending: &Operation) -> Failure {
+    let (name, plugin) = (
+        known.name_of(group).unwrap_or_default(),
+        pending.plugin.to_string(),
+    );
+    let operation = if pending.is_rollback {
+        "a rollback"
+    } else {
+        "an upgrade"
+    };
+    let text = format!(
+        "{operation} of {name} to plugin {plugin:.12} is in progress: follow it with `coracle fsm show {name}`, or \
+         stop it with `coracle upgrade {name} --cancel`"
+    );
+    Failure::not_applied(Code::Conflict, text)
+}
+
+/// Whether the plugin builds its indexes itself, as the SDKs of release 0.3.0 do.
+pub(super) fn fills_own_indexes(schema: &Schema) -> bool {
+    schema.tables.is_none() && schema.method(FILL_INDEXES.as_bytes()).is_some()
+}
+
+/// The work on a replica's tables. Returns `None` if the plugin declares no tables, or incompatible ones.
+pub(super) fn table_plan(
+    status: &WorkerStatus,
+    plugin: Digest,
+    schema: &Schema,
+    is_rollback: bool,
+) -> Option<Plan> {
+    let catalog = status.catalog.as_deref().cloned().unwrap_or_default();
+    let rows = status.rows.clone().unwrap_or_default();
+    Plan::new(catalog, &rows, schema.tables.as_ref()?, plugin, is_rollback).ok()
+}
+
+/// Estimates the disk space that a job needs until the switch.
+fn shadow_bytes(job: &Job, rows: &RowsSummary) -> u64 {
+    let rewritten = rows
+        .visible()
+        .find(|table| job.rewrites && table.name == job.table.name);
+    let entries = job
+        .rows
+        .saturating_mul(ENTRY_BYTES * (job.indexes.len() as u64 + 1));
+    entries.saturating_add(rewritten.map_or(0, |table| table.bytes))
+}

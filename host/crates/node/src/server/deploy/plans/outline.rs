@@ -1,0 +1,145 @@
+//! Compares the methods and tables of a plugin with those of an fsm, without converting any rows.
+
+use std::sync::Arc;
+
+use coracle_client::{UpgradePlan, Way, WayBack};
+use coracle_contract::Digest;
+use coracle_contract::catalog::Catalog;
+use coracle_driver::features::Feature;
+use coracle_proto::GroupId;
+use tokio::time::Instant;
+
+use super::Plans;
+use crate::server::deploy::declarations;
+use crate::server::deploy::histories::plugin_name;
+use crate::server::deploy::migrations::{fills_own_indexes, in_progress, table_plan};
+use crate::server::deploy::outlook::{Outlook, declared_catalog};
+use crate::server::rpc::{Failure, Why};
+
+impl Plans {
+    /// The parts of a plan that follow from the declarations of the two plugins.
+    pub(crate) async fn outline(
+        &self,
+        name: &str,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<UpgradePlan, Failure> {
+        let (group, runs) = self.current(name, deadline).await?;
+        let (directory, mut plan) = (self.known.directory(), UpgradePlan::default());
+        directory
+            .check_upgrade(name, plugin)
+            .map_err(Why::Directory)?;
+        (plan.from, plan.to) = (
+            plugin_name(&directory, runs.plugin),
+            plugin_name(&directory, plugin),
+        );
+        let (old, new) = (self.schema(runs.plugin).await?, self.schema(plugin).await?);
+        let outlook = Outlook {
+            old: old.as_deref(),
+            new: new.as_deref(),
+        };
+        [plan.methods, plan.events, plan.types] = declarations::changes(outlook.old, outlook.new);
+        let pending = self
+            .known
+            .pending_migration(group)
+            .filter(|pending| pending.is_rollback || pending.plugin != plugin);
+        plan.refusal = pending.map(|pending| in_progress(&self.known, group, &pending).to_string());
+        let status = self
+            .known
+            .worker(group)
+            .ok_or_else(|| self.replicas.not_hosted(group))?;
+        if let Some(tables) = outlook
+            .new
+            .and_then(|schema| table_plan(&status, plugin, schema, false))
+        {
+            plan.tables = outlook.table_work(&tables, &status.rows.clone().unwrap_or_default());
+        }
+        if self.settings.file.snapshot.rollback_ms == 0 {
+            let closed = |way| WayBack::new(way, Some("`snapshot.rollback_ms` is 0".to_owned()));
+            (plan.way_back, plan.way_back_by_replay) =
+                (closed(Way::Code), Some(closed(Way::Replay)));
+            return Ok(plan);
+        }
+        let before = status.catalog.clone().unwrap_or_default();
+        let after = self.catalog_under(group, plugin, deadline).await?;
+        plan.way_back = outlook.code(&before, after.as_ref().unwrap_or(&before));
+        (plan.way_back.open, plan.way_back.untried) = (false, true);
+        plan.way_back.reason = Some("an outline has no rehearsal".to_owned());
+        plan.way_back_by_replay =
+            (runs.plugin != plugin).then(|| outlook.replay(directory.is_linked(group)));
+        Ok(plan)
+    }
+
+    /// The catalog after an upgrade. A plugin of release 0.3.0 reveals its catalog only by starting, which may fail.
+    async fn catalog_under(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<Option<Catalog>, Failure> {
+        let staged = self
+            .library
+            .stage_here(plugin, &self.known.all_nodes())
+            .await?;
+        let declared = declared_catalog(plugin, staged.schema().map(Arc::as_ref));
+        if declared.is_some() || !staged.imports_store() {
+            return Ok(Some(declared.unwrap_or_default()));
+        }
+        let started = self.relay(group, deadline, move |mut relay| relay.forward(plugin));
+        Ok(started.await.ok().map(|handover| handover.catalog))
+    }
+
+    /// Refuses a plugin of release 0.3.0 that would serve calls with an incomplete index. The host prevents that with the
+    /// feature `schema-changes`, which this brings into use if all nodes allow it.
+    pub(crate) async fn check_refill(
+        &self,
+        (name, group): (&str, GroupId),
+        plugin: Digest,
+        is_rollback: bool,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let status = self
+            .known
+            .worker(group)
+            .filter(|status| status.rows.is_some());
+        if status
+            .and_then(|status| Some(status.spec.as_ref()?.plugin))
+            .is_none_or(|running| running == plugin)
+            || self.router.uses(Feature::SchemaChanges, deadline).await?
+        {
+            return Ok(());
+        }
+        self.known
+            .directory()
+            .check_upgrade(name, plugin)
+            .map_err(Why::Directory)?;
+        if !self
+            .schema(plugin)
+            .await?
+            .as_deref()
+            .is_some_and(fills_own_indexes)
+        {
+            return Ok(());
+        }
+        let Err(unavailable) = self
+            .features
+            .use_feature(Feature::SchemaChanges, deadline)
+            .await
+        else {
+            return Ok(());
+        };
+        let started = self.relay(group, deadline, move |mut relay| match is_rollback {
+            true => relay.back(plugin),
+            false => relay.forward(plugin),
+        });
+        if started
+            .await
+            .is_ok_and(|handover| handover.catalog.has_filling_index())
+        {
+            let text =
+                format!("the plugin must build an index before it serves calls, but {unavailable}");
+            return Err(Failure::not_applied(unavailable.code(), text));
+        }
+        Ok(())
+    }
+}
