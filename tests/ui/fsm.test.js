@@ -190,11 +190,34 @@ test("timers are counted, and one that failed is named", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   await ui.go("fsms/probe/timers");
   await ui.sees(/Pending 3 Next is due in [\d.]+ h Dormant 1.* boom trap/);
+  await ui.sees(/dormant boom .*7.* pending ring/, ui.part("Pending timers"));
   await ui.inspect("timers");
   for (const tab of ["timers", "events"]) {
     await ui.go(`fsms/kv/${tab}`);
     await ui.sees("Only an fsm with methods");
   }
+});
+
+test("a table is paged, and a row is found by its key", async (t) => {
+  await cluster.run("fsm create depot", join(import.meta.dirname, "../releases/642a4fd/plugins/depot-3.wasm"));
+  await cluster.run("call depot add count=30");
+  await cluster.run("call depot label hall=east level=9223372036854775807", `label=${MARKUP}`);
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/depot/tables");
+  await ui.sees("town-24", ui.part("Rows"));
+  await ui.press("Next");
+  await ui.sees("town-29", ui.part("Rows"));
+  await ui.inspect("tables");
+  await ui.press("Previous");
+  await ui.sees("town-0", ui.part("Rows"));
+  await ui.page.getByRole("combobox").selectOption("shelves");
+  await ui.sees('["east",9223372036854775807]', ui.part("Rows"));
+  await ui.fill({ Key: '"east", 1' });
+  await ui.press("Get row");
+  await ui.sees("no row", ui.page.getByRole("alert"));
+  await ui.fill({ Key: '"east", 9223372036854775807' });
+  await ui.press("Get row");
+  await ui.sees(MARKUP, ui.page.getByRole("dialog"));
 });
 
 test("a link is listed at both of its ends", async (t) => {

@@ -21,6 +21,7 @@ import { logTab } from "./log.js";
 import { methodsTab } from "./methods.js";
 import { outputTab } from "./output.js";
 import { replicasTab } from "./replicas.js";
+import { tablesTab } from "./tables.js";
 import { timersTab } from "./timers.js";
 import { upgradeTab } from "./upgrade.js";
 
@@ -28,6 +29,7 @@ import { upgradeTab } from "./upgrade.js";
 const TABS = [
   { id: "methods", title: "Methods", role: "read", make: methodsTab },
   { id: "events", title: "Events", role: "read", make: eventsTab },
+  { id: "tables", title: "Tables", role: "deploy", make: tablesTab },
   { id: "timers", title: "Timers", role: "read", make: timersTab },
   { id: "links", title: "Links", role: "read", make: linksTab },
   { id: "output", title: "Output", role: "deploy", make: outputTab },

@@ -19,7 +19,9 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "For those who deploy fsms",
-        &["fsm", "upgrade", "plugin", "snapshot", "log", "replay"],
+        &[
+            "fsm", "upgrade", "plugin", "snapshot", "table", "timers", "log", "replay",
+        ],
     ),
     (
         "For operators who run a cluster",

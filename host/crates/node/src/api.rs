@@ -8,6 +8,7 @@ pub mod backups;
 pub mod error;
 mod exchange;
 pub mod http;
+pub mod inspection;
 pub mod links;
 pub mod members;
 pub mod methods;

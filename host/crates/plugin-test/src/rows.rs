@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use coracle_contract::catalog::CATALOG;
+use coracle_contract::catalog::key::{self, Part};
 use coracle_contract::rows::{Range, Row, Rows, StoreError, TableSummary};
 use serde::de::IgnoredAny;
 
 use crate::history::brief;
 use crate::states::{Difference, MAX_DIFFERENCES, json_differences, keep};
-
-/// The table in which SDKs list the others (docs/contract-tables.md).
-const CATALOG: &str = ".catalog";
 
 /// What each table adds up to. An SDK's own notes are left out, because a restore may rewrite them.
 pub(crate) fn tables(rows: &Rows) -> Vec<TableSummary> {
@@ -112,24 +111,14 @@ fn of_row(at: String, values: [Option<&[u8]>; 2]) -> Vec<Difference> {
 }
 
 /// The parts of a key that an SDK has written, with commas between them.
-fn parts_of(mut key: &[u8]) -> Option<String> {
-    let mut parts = Vec::new();
-    while let Some((tag, rest)) = key.split_first() {
-        let (part, bytes) = match tag {
-            2 | 3 => ((*tag == 3).to_string(), 0),
-            4 => (i64::from_be_bytes(*rest.first_chunk()?).to_string(), 8),
-            5 => (u64::from_be_bytes(*rest.first_chunk()?).to_string(), 8),
-            6 | 7 => {
-                let end = rest.windows(2).position(|it| it == [0, 1])?;
-                let plain = (0..end).filter(|at| !rest[..*at].ends_with(&[0]));
-                (brief(&Vec::from_iter(plain.map(|at| rest[at]))), end + 2)
-            }
-            _ => return None,
-        };
-        parts.push(part);
-        key = &rest[bytes..];
-    }
-    Some(parts.join(","))
+fn parts_of(key: &[u8]) -> Option<String> {
+    let parts = key::decode(key).into_iter().map(|part| match part {
+        Part::String(text) => Some(brief(text.as_bytes())),
+        Part::Bytes(bytes) => Some(brief(&bytes)),
+        Part::Raw(_) => None,
+        other => Some(other.to_string()),
+    });
+    Some(parts.collect::<Option<Vec<_>>>()?.join(","))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ const ADD: &str = "POST /v1/fsms/probe/call/add";
 const FSMS: [&str; 2] = ["a", "b"];
 
 /// Moves an fsm, and waits until the other nodes have no replica.
-fn place(cluster: &Cluster, fsm: &str, nodes: &[u64]) {
+pub(crate) fn place(cluster: &Cluster, fsm: &str, nodes: &[u64]) {
     let wanted = PlaceFsm {
         nodes: Some(nodes.to_vec()),
     };
@@ -27,7 +27,7 @@ fn place(cluster: &Cluster, fsm: &str, nodes: &[u64]) {
     }
 }
 
-fn let_lead(cluster: &Cluster, fsm: &str, node: u64) {
+pub(crate) fn let_lead(cluster: &Cluster, fsm: &str, node: u64) {
     let order = LeaderOrder {
         fsm: Some(fsm.into()),
         to: Some(node),

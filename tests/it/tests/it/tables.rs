@@ -1,6 +1,7 @@
 //! Tables on real processes, judged by their rows.
 
 mod copies;
+mod inspection;
 mod replicas;
 mod upgrades;
 

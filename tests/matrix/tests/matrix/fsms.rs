@@ -8,6 +8,7 @@ pub(crate) const COMMANDS: &str = "commands";
 /// The fsm that nothing changes while the node is asked.
 pub(crate) const READS: &str = "reads";
 pub(crate) const TIMERS: &str = "timers";
+pub(crate) const TABLES: &str = "tables";
 pub(crate) const EVENTS: &str = "events";
 pub(crate) const UPGRADE: &str = "upgrade";
 pub(crate) const UPGRADE_PLAN: &str = "upgrade-plan";
@@ -74,12 +75,14 @@ pub(crate) const ROLLBACKS: &[&str] = &[ROLLBACK_CODE, ROLLBACK_REPLAY, ROLLBACK
 
 /// Returns all fsms that a new stage has.
 pub(crate) fn all() -> Vec<&'static str> {
-    [BANKS, &[UPGRADED]].concat()
+    [BANKS, &[UPGRADED, TABLES]].concat()
 }
 
 /// A plugin whose journal notes each command, with its caller.
 pub(crate) static BANK: LazyLock<Plugin> = LazyLock::new(|| Plugin::read("bank"));
 pub(crate) static BANK_V2: LazyLock<Plugin> = LazyLock::new(|| Plugin::read("bank-v2"));
+/// A plugin that writes rows.
+pub(crate) static ROW_STORE: LazyLock<Plugin> = LazyLock::new(|| Plugin::read("rows"));
 /// A plugin that has no methods, and asks for no caller.
 pub(crate) static PLAIN: LazyLock<Plugin> = LazyLock::new(|| Plugin::read("probe-plain"));
 /// A plugin that has methods, and asks for the caller.

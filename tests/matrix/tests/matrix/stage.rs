@@ -8,7 +8,7 @@ use coracle_client::FsmState;
 use coracle_it::{Cluster, TOKEN, eventually, eventually_for};
 use serde_json::{Value, json};
 
-use crate::fsms::{self, BANK, BANK_V2, PLAIN, PROBE};
+use crate::fsms::{self, BANK, BANK_V2, PLAIN, PROBE, ROW_STORE};
 use crate::http::{Pending, Request};
 use crate::judge::CALLER;
 use crate::leader::{Leader, Saved, transfer};
@@ -86,7 +86,7 @@ impl Stage {
 
     fn create_fsms(&mut self) {
         let leader = &self.leader;
-        for plugin in [&BANK, &BANK_V2, &PLAIN, &PROBE] {
+        for plugin in [&BANK, &BANK_V2, &PLAIN, &PROBE, &ROW_STORE] {
             let line = format!("PUT /v1/plugins/{}", plugin.digest);
             leader.must(Request::new(&line).bytes(plugin.bytes.clone()));
         }
@@ -97,6 +97,7 @@ impl Stage {
             leader.call(fsm, "transfer", &transfer("first"));
         });
         self.create(fsms::UPGRADED, &PLAIN.digest);
+        self.create(fsms::TABLES, &ROW_STORE.digest);
         for link in links::FIRST {
             self.link(fsms::SENDER, link);
         }
@@ -160,6 +161,8 @@ impl Stage {
             "subscribe",
             &json!({"id": "paper", "from": 1}),
         );
+        let row = json!({"table": "notes", "key": "latest", "value": "text"});
+        leader.call(fsms::TABLES, "put", &row);
         let limits = json!({"limits": {"log_bytes": 1000}});
         leader.change(&format!("PATCH /v1/fsms/{}/limits", fsms::READS), &limits);
         // An upgrade may wait for a node that is unwell for most of its time. Here a second one does no harm.

@@ -20,6 +20,8 @@ pub(super) struct Timers {
     by_command: BTreeMap<Bytes, Place>,
     /// All but the dormant ones.
     pending: BTreeMap<Place, Bytes>,
+    /// The dormant ones, so that listing a page takes no pass over all timers.
+    dormant: BTreeMap<Place, Bytes>,
     bytes: u64,
     log: TimerLog,
     /// The counts of the timers that bring the answer to a message, by its link.
@@ -37,7 +39,7 @@ pub(super) struct Place {
     pub(super) ready: u64,
     pub(super) due: u64,
     /// Of timers that are due together, that which was set first comes first.
-    number: u64,
+    pub(super) number: u64,
 }
 
 impl Place {
@@ -125,6 +127,14 @@ impl Timers {
         all.map(|(command, place)| (command, *place, self.pending.get(place) != Some(command)))
     }
 
+    /// The commands of either the dormant or the pending timers, in firing order.
+    pub(super) fn by_place(&self, are_dormant: bool) -> &BTreeMap<Place, Bytes> {
+        match are_dormant {
+            true => &self.dormant,
+            false => &self.pending,
+        }
+    }
+
     /// The commands of the dormant timers, each with what its time was set to.
     pub(super) fn dormant(&self) -> impl Iterator<Item = (&Bytes, u64)> {
         let dormant = self.all().filter(|(.., is_dormant)| *is_dormant);
@@ -205,6 +215,8 @@ impl Timers {
         }
         if !is_dormant {
             self.pending.insert(place, command.clone());
+        } else {
+            self.dormant.insert(place, command.clone());
         }
         self.by_value.update(|index| index.insert(&command));
         self.by_command.insert(command, place);
@@ -214,6 +226,7 @@ impl Timers {
         if let Some(place) = self.by_command.remove(command) {
             self.bytes -= size(command);
             self.blocked.remove(command);
+            self.dormant.remove(&place);
             self.by_value.update(|index| index.remove(command));
             let was_dormant = self.pending.remove(&place).is_none();
             if let Some(link) = answered_link(command)
@@ -294,6 +307,7 @@ impl Timers {
     /// Another plugin or other limits may mend what has failed: the dormant timers are due again.
     pub(super) fn revive(&mut self) {
         if self.pending.len() < self.by_command.len() {
+            self.dormant.clear();
             let all = self.by_command.iter();
             self.pending = all
                 .map(|(command, place)| (*place, command.clone()))

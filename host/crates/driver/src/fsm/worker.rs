@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use coracle_contract::Digest;
+use coracle_contract::rows::Rows;
 use coracle_proto::{GroupId, Index};
 
 use super::applier::Applier;
@@ -15,6 +16,7 @@ use super::saver::Saver;
 use super::shared::Published;
 use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::Stop;
+use super::timer_list::{self, ListedTimer, TimerPosition};
 use crate::divergence::{Quarantine, Ruling};
 use crate::task::{Answer, Doubt, Progress, Report, Task, WaiterId};
 use crate::{Floor, SnapshotRef};
@@ -215,6 +217,20 @@ impl Worker {
     /// A picture of it.
     pub fn status(&self) -> WorkerStatus {
         self.applier.status(self.state())
+    }
+
+    /// Returns the applied index and a copy of the rows, in constant time. `None` unless the fsm is running and awake.
+    pub fn rows(&self) -> Option<(Index, Rows)> {
+        let rows = self.applier.guest().live()?.rows().cloned();
+        let is_running = self.state() == WorkerState::Running;
+        is_running.then(|| (self.applier.applied(), rows.unwrap_or_default()))
+    }
+
+    /// Returns at most `limit` timers that follow `after`, in firing order. `None` unless the fsm is running.
+    pub fn timers(&self, after: Option<TimerPosition>, limit: usize) -> Option<Vec<ListedTimer>> {
+        let host_state = self.applier.replicated().host_state();
+        let listed = host_state.map(|state| timer_list::list(state.timers(), after, limit));
+        (self.state() == WorkerState::Running).then(|| listed.unwrap_or_default())
     }
 
     fn state(&self) -> WorkerState {

@@ -51,6 +51,9 @@ const MAX_UPLOADS: usize = 4;
 /// snapshot has replaced it.
 const MAX_DOWNLOADS: usize = 64;
 
+/// Slots for reads of rows and timers. Each takes a thread and the memory of a page.
+const MAX_INSPECTIONS: usize = 32;
+
 /// Slots for requests that look at all fsms or ask all nodes.
 const MAX_SURVEYS: usize = 64;
 
@@ -170,6 +173,7 @@ pub(crate) struct Admission {
     requests: Arc<Slots>,
     uploads: Arc<Slots>,
     downloads: Arc<Slots>,
+    inspections: Arc<Slots>,
     surveys: Arc<Slots>,
     watchers: Arc<Slots>,
     lasting: LastingConnections,
@@ -198,6 +202,7 @@ impl Admission {
             requests: Arc::default(),
             uploads: Arc::default(),
             downloads: Arc::default(),
+            inspections: Arc::default(),
             surveys: Arc::default(),
             watchers: Arc::default(),
             lasting: LastingConnections::default(),
@@ -297,6 +302,17 @@ impl Admission {
         let slot = self.take(&self.surveys, &beside_fsms(caller), 0, MAX_SURVEYS);
         slot.ok_or_else(|| {
             ApiError::new(Code::Busy, "too many requests for counters are in progress")
+        })
+    }
+
+    /// A slot for reading the rows or timers of this fsm.
+    pub(crate) fn inspection_slot(&self, fsm: &str) -> Result<Slot, ApiError> {
+        let slot = self.take(&self.inspections, fsm, 0, MAX_INSPECTIONS);
+        slot.ok_or_else(|| {
+            ApiError::new(
+                Code::Busy,
+                "too many reads of rows or timers are in progress",
+            )
         })
     }
 

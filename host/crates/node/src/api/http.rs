@@ -39,6 +39,7 @@ pub mod fuzzing;
 mod gate;
 mod half_closed;
 mod history;
+mod inspection;
 mod leader;
 mod links;
 mod members;
@@ -116,6 +117,7 @@ fn operations() -> Vec<Operation> {
         fsm::operations(),
         history::operations(),
         methods::operations(),
+        inspection::operations(),
         links::operations(),
         snapshots::operations(),
         plugin::operations(),

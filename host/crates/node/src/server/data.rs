@@ -2,6 +2,7 @@
 
 pub(super) mod commands;
 pub(super) mod feeds;
+pub(super) mod inspection;
 pub(super) mod meter;
 pub(super) mod methods;
 mod pulses;

@@ -14,7 +14,7 @@ use coracle_client::Code;
 use coracle_contract::Reply;
 use coracle_driver::divergence::Testimony;
 use coracle_driver::events::Feed;
-use coracle_driver::fsm::{Needs, Published, QueryError, Trap};
+use coracle_driver::fsm::{Needs, Published, QueryError, Trap, Worker};
 use coracle_driver::links::LinkView;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
@@ -27,7 +27,7 @@ use self::pool::{Pool, Threads};
 use self::readers::{Counted, Load, MUCH, Query, ReaderActor};
 use self::record::{Flaw, Record};
 use self::savers::{SaverActor, Savers};
-use self::workers::WorkerActor;
+use self::workers::{Mail, WorkerActor};
 use crate::server::alarm::Alarm;
 use crate::server::rpc::{Failure, Why};
 
@@ -152,9 +152,40 @@ impl Fsms {
 
     /// Gives the worker of a group something to do; gives it back if the group is not here.
     pub(super) fn tell(&self, group: GroupId, task: Task) -> Option<Task> {
+        match self
+            .workers(group)
+            .tell(group, Mail::Task(task), MAX_WAITING_TASKS)
+        {
+            Err(Mail::Task(task)) => Some(task),
+            _ => None,
+        }
+    }
+
+    /// Runs `read` on the worker's thread between two entries, so it must be quick. `wakes`: wake a sleeping fsm first.
+    pub(super) async fn visit<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        wakes: bool,
+        read: impl FnOnce(&Worker) -> T + Send + 'static,
+        deadline: Instant,
+    ) -> Result<T, Failure> {
+        if wakes && let Some(hosted) = self.hosted().get_mut(&group) {
+            hosted.idle.queried();
+        }
+        let (sender, receiver) = oneshot::channel();
+        let read = Box::new(move |worker: &Worker| {
+            if !sender.is_closed() {
+                let _gone = sender.send(read(worker));
+            }
+        });
+        let visit = Mail::Visit { wakes, read };
         self.workers(group)
-            .tell(group, task, MAX_WAITING_TASKS)
-            .err()
+            .tell(group, visit, MAX_WAITING_QUERIES)
+            .map_err(|_| Why::Busy)?;
+        let answer = timeout_at(deadline, receiver)
+            .await
+            .map_err(|_| Why::Late)?;
+        Ok(answer.map_err(|_| Why::NotHosted)?)
     }
 
     /// What the replica of a group says of its chain at this index.

@@ -15,7 +15,7 @@ use super::{
 use crate::metrics::sum;
 use crate::rollback::crash;
 
-fn metric(cluster: &Cluster, node: u64, name: &str) -> Result<f64, String> {
+pub(super) fn metric(cluster: &Cluster, node: u64, name: &str) -> Result<f64, String> {
     let text = cluster.run(cluster.client_of(&[node]).metrics());
     Ok(sum(&text.map_err(|it| it.to_string())?, name))
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::Serves::{Everything, ItsState, Queries, TheCluster};
 use super::{Row, commands::CALL, row};
-use crate::fsms::{CREATED, PROBE, READS, REMOVED, TIMERS, UPGRADED};
+use crate::fsms::{CREATED, PROBE, READS, REMOVED, TABLES, TIMERS, UPGRADED};
 use crate::http::{Request, Response};
 use crate::judge::Freshness::{self, Latest, Stale};
 use crate::judge::{self, CALLER};
@@ -38,6 +38,10 @@ pub(super) const ROWS: &[Row] = &[
     row("GET /v1/fsms/{fsm}/openapi.json", "behind an upgrade", UPGRADED, TheCluster, |it| same(it, &["paths", "components"])),
     row("GET /v1/fsms/{fsm}/history", "behind an upgrade", UPGRADED, TheCluster, history),
     row("GET /v1/fsms/{fsm}/timers", "one has failed", TIMERS, TheCluster, |it| same(it, &[])),
+    row("GET /v1/fsms/{fsm}/timers/pending", "all have fired", TIMERS, TheCluster, |trial| same(trial, &[])),
+    row("GET /v1/fsms/{fsm}/tables", "a new table", TABLES, TheCluster, |trial| same(trial, &[])),
+    row("GET /v1/fsms/{fsm}/tables/{table}/row", "a new row", TABLES, TheCluster, stored_row),
+    row("GET /v1/fsms/{fsm}/tables/{table}/rows", "a new row", TABLES, TheCluster, stored_rows),
     row("GET /v1/fsms/{fsm}/replicas", "a new fsm", CREATED, TheCluster, |it| same(it, &["replicas", "rule"])),
     row("GET /v1/fsms/{fsm}/replicas", "a removed fsm", REMOVED, TheCluster, |it| it.send(&it.request()).refused_with("not-found").into()),
     row(SHOW, "behind an upgrade", UPGRADED, TheCluster, |it| same(it, SHOWN)),
@@ -55,6 +59,16 @@ fn with(trial: &Trial<'_>, consistency: &str) -> Request {
 
 fn same(trial: &Trial<'_>, fields: &[&str]) -> Vec<Answer> {
     trial.compare(trial.request(), fields).into()
+}
+
+fn stored_row(trial: &Trial<'_>) -> Vec<Answer> {
+    let request = trial.request().fill("table", "notes");
+    trial.compare(request.query("key=latest"), &[]).into()
+}
+
+fn stored_rows(trial: &Trial<'_>) -> Vec<Answer> {
+    let request = trial.request().fill("table", "notes");
+    trial.compare(request, &["total", "rows"]).into()
 }
 
 /// A busy node may not get to try a way, and says so. What both have tried must be the same.

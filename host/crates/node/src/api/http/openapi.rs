@@ -157,6 +157,7 @@ fn in_path(name: &str) -> Value {
     let pattern = match name {
         "fsm" | "sender" => FSM_NAME_PATTERN,
         "link" => "^[A-Za-z0-9_.-]{1,64}$",
+        "table" => "^[^.].{0,127}$",
         "tenant" => NAME_PATTERN,
         "method" => "^[A-Za-z_][A-Za-z0-9_]{0,63}$",
         "sha256" | "digest" => "^[0-9a-f]{64}$",

@@ -355,7 +355,7 @@ impl<A: Actor> Turns<A> {
 }
 
 /// What this thread has used so far. Time in which others had the processor does not count.
-pub(super) fn processor_time() -> Duration {
+pub(in crate::server) fn processor_time() -> Duration {
     let used = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(used.tv_sec as u64, used.tv_nsec as u32)
 }

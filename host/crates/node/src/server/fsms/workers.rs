@@ -83,6 +83,16 @@ impl Reports {
     }
 }
 
+/// A message for a group's worker.
+pub(crate) enum Mail {
+    Task(Task),
+    /// Read the worker's state at the end of its turn.
+    Visit {
+        wakes: bool,
+        read: Box<dyn FnOnce(&Worker) + Send>,
+    },
+}
+
 /// A group's worker.
 pub(crate) struct WorkerActor {
     group: GroupId,
@@ -366,16 +376,27 @@ impl WorkerActor {
 }
 
 impl Actor for WorkerActor {
-    type Message = Task;
+    type Message = Mail;
 
     /// Who waits for an entry is of no interest before that entry is to be applied.
-    fn can_wait(task: &Task) -> bool {
-        matches!(task, Task::Expect { .. })
+    fn can_wait(mail: &Mail) -> bool {
+        matches!(mail, Mail::Task(Task::Expect { .. }))
     }
 
-    fn handle(&mut self, tasks: &mut VecDeque<Task>) -> bool {
-        for task in tasks.drain(..) {
-            self.worker.push(task);
+    fn handle(&mut self, mailbox: &mut VecDeque<Mail>) -> bool {
+        let (mut visits, mut must_wake) = (Vec::new(), false);
+        for mail in mailbox.drain(..) {
+            match mail {
+                Mail::Task(task) => self.worker.push(task),
+                Mail::Visit { wakes, read } => {
+                    must_wake |= wakes;
+                    visits.push(read);
+                }
+            }
+        }
+        // This comes last so that it cancels a `Sleep` of the same turn.
+        if must_wake {
+            self.worker.push(Task::Wake);
         }
         let options = self.reports.settings.worker_options();
         self.worker.set_options(options);
@@ -439,15 +460,18 @@ impl Actor for WorkerActor {
         if changed {
             self.reports.known.announce();
         }
+        visits.into_iter().for_each(|read| read(&self.worker));
         more
     }
 
-    fn end(&mut self, tasks: VecDeque<Task>) {
+    fn end(&mut self, mailbox: VecDeque<Mail>) {
         if let Err(error) = self.reports.quarantines.forget(self.group) {
             warn!(group = %self.group, %error, "the quarantine of a removed fsm stays on the disk");
         }
-        for task in tasks {
-            self.worker.push(task);
+        for mail in mailbox {
+            if let Mail::Task(task) = mail {
+                self.worker.push(task);
+            }
         }
         for report in self.worker.end() {
             self.deliver(report);

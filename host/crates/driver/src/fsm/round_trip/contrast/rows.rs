@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use coracle_contract::catalog::{CATALOG, key};
 use coracle_contract::rows::{ROW_OVERHEAD, Range, Row, Rows, StoreError};
 
 use super::super::gaps::{self, UNCOMPARED, shown};
@@ -13,9 +14,6 @@ pub(super) const MAX_COMPARED_BYTES: u64 = 256 << 20;
 
 /// Bytes of rows that are read at once.
 const PAGE_BYTES: u64 = 256 << 10;
-
-/// Where SDKs describe their tables (docs/contract-tables.md).
-const CATALOG: &str = ".catalog";
 
 type Found = Tally<String, String>;
 
@@ -172,30 +170,11 @@ fn size(key: &[u8], row: &Row) -> u64 {
 
 /// The parts of a key that an SDK has written, or else its bytes.
 fn key_text(key: &[u8]) -> String {
-    let text = parts(key).map_or_else(|| key.escape_ascii().to_string(), |it| it.join(", "));
+    let text = match key::is_valid(key) {
+        true => key::display(key),
+        false => key.escape_ascii().to_string(),
+    };
     shown(text.as_bytes())
-}
-
-fn parts(mut key: &[u8]) -> Option<Vec<String>> {
-    let mut parts = Vec::new();
-    while let Some((tag, rest)) = key.split_first() {
-        let (text, length) = match tag {
-            2 | 3 => ((*tag == 3).to_string(), 0),
-            4 => (i64::from_be_bytes(*rest.first_chunk()?).to_string(), 8),
-            5 => (u64::from_be_bytes(*rest.first_chunk()?).to_string(), 8),
-            7 => {
-                let end = rest.windows(2).position(|it| it == [0, 1])?;
-                (
-                    format!("\"{}\"", str::from_utf8(&rest[..end]).ok()?),
-                    end + 2,
-                )
-            }
-            _ => return None,
-        };
-        parts.push(text);
-        key = &rest[length..];
-    }
-    Some(parts)
 }
 
 #[cfg(test)]

@@ -1,0 +1,55 @@
+//! `coracle timers`: lists the pending timers of an fsm.
+
+use clap::Args;
+
+use super::times::moment;
+use super::{Failure, Global, console};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Timers are listed in firing order. A dormant timer waits for an upgrade, new limits or room on a link. Long arguments
+are shortened, except with `-o json`.
+
+Example:
+  coracle timers billing --limit 10")]
+pub(super) struct Timers {
+    /// The fsm
+    fsm: String,
+    /// Continue after an earlier page, which prints this value
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<String>,
+    /// The maximum number of timers
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    limit: u16,
+}
+
+impl Timers {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let client = global.client()?;
+        let page = client
+            .pending_timers(&self.fsm, self.after.as_deref(), self.limit)
+            .await?;
+        if global.json() {
+            return console::json(&page);
+        }
+        let mut lines = vec![
+            ["DUE", "STATE", "METHOD", "ARGUMENTS"]
+                .map(str::to_owned)
+                .to_vec(),
+        ];
+        for timer in page.timers {
+            let state = if timer.dormant { "dormant" } else { "pending" };
+            lines.push(vec![
+                moment(timer.due_ms / 1000),
+                state.to_owned(),
+                timer.method,
+                timer.arguments,
+            ]);
+        }
+        console::data(&console::table(&lines))?;
+        if let Some(next) = page.next {
+            console::say(&format!("more timers follow; continue with --after {next}"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,50 @@
+//! Lists the timers of an fsm in pages, for operators.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::timers::{Place, Timers};
+
+/// A timer's position in the firing order. A page resumes after such a position, even if that timer is gone.
+pub type TimerPosition = [u64; 3];
+
+/// A timer that is set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedTimer {
+    pub position: TimerPosition,
+    /// Nanoseconds since the Unix epoch.
+    pub due: u64,
+    /// The method and its arguments.
+    pub command: Bytes,
+    pub is_dormant: bool,
+}
+
+/// Returns at most `limit` timers that follow `after`, in firing order.
+pub(super) fn list(
+    timers: &Timers,
+    after: Option<TimerPosition>,
+    limit: usize,
+) -> Vec<ListedTimer> {
+    let after = after.map(|[ready, due, number]| Place::new(ready, due, number));
+    let range = (
+        after.map_or(Bound::Unbounded, Bound::Excluded),
+        Bound::Unbounded,
+    );
+    let mut page = Vec::new();
+    for is_dormant in [false, true] {
+        let first = timers.by_place(is_dormant).range(range).take(limit);
+        page.extend(first.map(|(place, command)| (place, command, is_dormant)));
+    }
+    page.sort_unstable();
+    page.truncate(limit);
+    let listed = page
+        .into_iter()
+        .map(|(place, command, is_dormant)| ListedTimer {
+            position: [place.ready, place.due, place.number],
+            due: place.due,
+            command: command.clone(),
+            is_dormant,
+        });
+    listed.collect()
+}
