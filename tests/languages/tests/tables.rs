@@ -1,5 +1,7 @@
 //! Tables in every language, and what `coracle test` and `coracle dev` make of them.
 
+mod conversions;
+
 use std::fs;
 
 use coracle_it::{Cluster, eventually};

@@ -7,7 +7,7 @@ use std::thread;
 
 use bytes::Bytes;
 use clap::Args;
-use coracle_contract::{Digest, Limits, MachineSpec, printable};
+use coracle_contract::{Limits, MachineSpec, printable};
 use coracle_plugin_build::Project;
 use coracle_plugin_test::{Check, Finding, Flaw, Lab, Script, examine_joined};
 use coracle_runtime::{CONTRACTS, STACK_BYTES};
@@ -212,7 +212,7 @@ impl Subject {
             let plugin =
                 plugin.map_err(|error| Failure::other(format!("it cannot be used: {error}")))?;
             let spec = MachineSpec {
-                plugin: Digest([0; 32]),
+                plugin: plugin::digest(bytes),
                 config: self.settings.clone(),
                 limits: self.limits,
                 contract: CONTRACTS.last().copied().unwrap_or_default().to_owned(),

@@ -41,7 +41,7 @@ pub(crate) fn differences(first: &State, second: &State) -> Result<Vec<Differenc
     differences_since(first, second, &State::default())
 }
 
-/// The [`differences`] without the values of the rows that `second` still has from `older`, which are migrated only when read.
+/// The [`differences`] without the values of the rows that `second` still has from `older`.
 pub(crate) fn differences_since(
     first: &State,
     second: &State,

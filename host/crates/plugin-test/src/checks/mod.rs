@@ -1,5 +1,6 @@
 //! The checks, in the order in which they are made.
 
+mod conversion;
 mod disk;
 mod groups;
 mod input;

@@ -1,14 +1,15 @@
 //! Lets an older build answer the first calls, and this one the rest, from every point on.
 
-use coracle_contract::Fault;
+use coracle_contract::{Environment, Fault};
 
+use super::conversion::Conversion;
 use super::play::{of_guest, of_timer};
 use super::{Finding, places};
 use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Difference, History, Kind};
 use crate::states::{self, State};
-use crate::subject::{Lab, Pending, mishap};
+use crate::subject::{Lab, Pending, Subject, mishap};
 
 /// Most points at which an upgrade is tried.
 const MAX_UPGRADES: usize = 50;
@@ -31,18 +32,23 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
             if event.call.kind == Kind::Query {
                 continue;
             }
-            let parting = match event.run(&mut subject, 0) {
-                Ok(older) => parting(&older, answer),
-                Err(fault) => of_guest(fault).map(|_| Some(ACCEPTS))?,
+            let (parting, is_accepted) = match event.run(&mut subject, 0) {
+                Ok(older) => (parting(&older, answer), older.is_ok()),
+                Err(fault) => of_guest(fault).map(|_| (Some(ACCEPTS), false))?,
             };
             if let Some(parting) = parting {
                 if let Some(flaw) = subject.pending().outbox.stranded(lab.schema()) {
                     let call = Some(event.call.clone());
                     return Ok(Finding::Flawed(vec![Flaw { call, ..flaw }]));
                 }
+                let warning = match is_accepted {
+                    true => blocking_rows(lab, &mut subject, event.at(0))?,
+                    false => String::new(),
+                };
                 // From here on the two have another history, so another state is no wonder.
                 return Ok(Finding::Good(format!(
-                    "the older build's state is taken over at {tried} points; {parting} {}, so the rest is not compared",
+                    "the older build's state is taken over at {tried} points; {parting} {}, so the rest is not \
+                     compared{warning}",
                     event.call
                 )));
             }
@@ -73,6 +79,9 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
                     "; some answers differ, because `{field}` is new and begins at the upgrade"
                 )
             }
+            Taken::Varying(field) => {
+                note = format!("; `{field}` is random or depends on the time of the upgrade");
+            }
             Taken::Badly(mut flaw) => {
                 let since = match place.checked_sub(1) {
                     Some(last) => format!("The upgrade was after {}. ", history.events[last].call),
@@ -87,6 +96,22 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
     Ok(Finding::Good(format!(
         "the older build's state is taken over at each of {tried} points{note}"
     )))
+}
+
+/// A warning if the older build has just written rows that would abort the upgrade, such as a duplicate. This is not a
+/// flaw, because a script must be able to test that the new build refuses such rows.
+fn blocking_rows(lab: &Lab, older: &mut Subject, at: Environment) -> Result<String, Fault> {
+    let upgraded = older.snapshot(&at).and_then(|state| {
+        let conversion = Conversion::plan(lab, (&state, older.pending()), at)?;
+        conversion.has_rows().then(|| conversion.run()).transpose()
+    });
+    Ok(match upgraded {
+        Ok(_) => String::new(),
+        Err(fault) => format!(
+            "; an upgrade after that call would abort: {}",
+            of_guest(fault)?
+        ),
+    })
 }
 
 /// Why the rest of the script means something else to two builds that have answered a call like this.
@@ -107,6 +132,8 @@ enum Taken {
     ButFor(String),
     /// This field is gone, and the new build does not miss it.
     Without(String),
+    /// The conversion gives this field of a row a random or time-dependent value. All other values are right.
+    Varying(String),
     Badly(Flaw),
 }
 
@@ -122,8 +149,22 @@ fn take_over(
     if let Some(flaw) = stranded(lab, pending) {
         return Ok(Taken::Badly(flaw));
     }
-    let mut upgraded = lab.restore(state, pending, &at)?;
-    let changes = states::differences(state, &upgraded.snapshot(&at)?)?;
+    let conversion = Conversion::plan(lab, (state, pending), at)?;
+    let mut upgraded = conversion.run()?;
+    let converted = upgraded.snapshot(&at)?;
+    // A migration changes rows on purpose, so only the answers can show that it is wrong.
+    let (migrated, changes): (Vec<_>, Vec<_>) = states::differences(state, &converted)?
+        .into_iter()
+        .partition(|change| conversion.covers(change));
+    let unless_varying = |flaw: Flaw| -> Result<Taken, Fault> {
+        if migrated.is_empty() {
+            return Ok(Taken::Badly(flaw));
+        }
+        let expected = history.replay(lab, place, 0)?.snapshot(&at)?;
+        let new_fields = Vec::from_iter(states::added(&changes));
+        let field = conversion.varying_field(&converted, &expected, &new_fields)?;
+        Ok(field.map_or(Taken::Badly(flaw), Taken::Varying))
+    };
     let difference = history.compare(&mut upgraded, place..count, Answer::is_like)?;
     if let Some(Difference { place, found }) = &difference
         && let Some(flaw) = of_timer(found, history.events[*place].call.clone())
@@ -135,7 +176,14 @@ fn take_over(
     }
     let end = upgraded.snapshot(&history.after(count))?;
     let gone = states::gone(&changes);
-    let at_end = states::differences_since(wanted, &end, state)?;
+    let inherited = State {
+        bytes: state.bytes.clone(),
+        rows: match migrated.is_empty() {
+            true => state.rows.clone(),
+            false => converted.rows.clone(),
+        },
+    };
+    let at_end = states::differences_since(wanted, &end, &inherited)?;
     // A build that converts a field, or has no use for it, ends as if it had always run.
     let lost = gone.filter(|_| !at_end.is_empty());
     let lost = lost.map(|field| format!("The state has lost `{field}`."));
@@ -146,13 +194,15 @@ fn take_over(
     });
     let Some(difference) = difference else {
         return Ok(match lost {
-            Some(_) => Taken::Badly(flaw(lost)),
+            Some(_) => unless_varying(flaw(lost))?,
             None => gone.map_or(Taken::Well, |field| Taken::Without(field.to_owned())),
         });
     };
+    // A renamed field of a row must not pass for a new field, whose value may differ.
+    let known = states::gone(&migrated).map_or(state, |_| &inherited);
     if gone.is_none()
         && !states::differences(wanted, &end)?.is_empty()
-        && states::agree(state, &end, wanted)?
+        && states::agree(known, &end, wanted)?
     {
         let field = match states::added(&changes).next() {
             Some(field) => Some(field.to_owned()),
@@ -163,17 +213,17 @@ fn take_over(
         }
     }
     let (first, second) = history.answers[difference.place].beside(&difference.found);
-    Ok(Taken::Badly(Flaw {
+    unless_varying(Flaw {
         call: Some(history.events[difference.place].call.clone()),
         values: Some(Values {
             first: ("new build from the beginning", first),
             second: ("new build after the upgrade", second),
         }),
         ..flaw(lost)
-    }))
+    })
 }
 
-/// A table or a field of a row that the new build would have at this place, and the older one lacks. No restore adds those.
+/// A table or a field of a row that the new build would have at this place, and the older one lacks.
 fn new_in_rows(
     lab: &Lab,
     history: &History,
