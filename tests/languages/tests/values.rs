@@ -64,7 +64,7 @@ fn a_value_means_the_same_on_every_path() {
             cluster.coracle_ok(&["fsm", "link", sender, receiver]);
         }
     }
-    let token = cluster.coracle_ok(&["token", "create", "access", "values", "--role", "write"]);
+    let token = cluster.coracle_ok(&["token", "create", "access", "values", "--role", "admin"]);
     let tested = Command::new("pytest")
         .args(["-q", "--tb=short", "-p", "no:cacheprovider"])
         .current_dir(matrix())

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum, IntEnum
-from typing import get_args, get_origin
+from typing import cast, get_args, get_origin
 from uuid import UUID
 
 from coracle import (
@@ -131,6 +131,15 @@ class Values:
     @command
     def unschedule(self, value: Sample) -> None:
         cancel(self.ring, value)
+
+    @command
+    def schedule_present(self, value: Sample, seconds: float) -> None:
+        """Omits the empty fields, as the machines in the other languages do."""
+        after(seconds, self.ring, cast(Sample, present(value)))
+
+    @command
+    def unschedule_present(self, value: Sample) -> None:
+        cancel(self.ring, cast(Sample, present(value)))
 
     @timer
     def ring(self, value: Sample) -> None:
