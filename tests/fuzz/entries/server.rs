@@ -139,8 +139,10 @@ pub fn answers() -> Vec<Vec<u8>> {
 
 /// Reads an answer.
 pub fn read_answer(bytes: &[u8]) -> Vec<u8> {
+    let _ = super::deploy::migrations::intent::Intent::decode(bytes);
     let answer = decode_result(bytes);
     if let Ok(CallReply::Health { json }) = &answer {
+        let _ = serde_json::from_str::<coracle_client::UpgradeStatus>(json);
         let _ = serde_json::from_str::<super::health::Report>(json);
         let _ = serde_json::from_str::<super::observe::stats::Counted>(json);
         let _ = serde_json::from_str::<super::observe::slow::Timings>(json);

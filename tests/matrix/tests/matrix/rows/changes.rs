@@ -27,6 +27,7 @@ pub(super) const ROWS: &[Row] = &[
     row("PATCH /v1/fsms/{fsm}/limits", "one limit", fsms::LIMITS, TheCluster, limit),
     row("POST /v1/fsms/{fsm}/upgrade", "verified", fsms::UPGRADE, ItsState, upgrade),
     row("POST /v1/fsms/{fsm}/upgrade/plan", "one more field", fsms::UPGRADE_PLAN, ItsState, plan_upgrade),
+    row("DELETE /v1/fsms/{fsm}/upgrade", "none is pending", fsms::UPGRADE_PLAN, TheCluster, cancel_upgrade),
     row(ROLLBACK, "code", fsms::ROLLBACK_CODE, ItsState, roll_back),
     row(ROLLBACK, "replay", fsms::ROLLBACK_REPLAY, ItsState, roll_back),
     row("POST /v1/fsms/{fsm}/rollback/plan", "replay", fsms::ROLLBACK_PLAN, ItsState, plan_rollback),
@@ -83,6 +84,14 @@ fn roll_back(trial: &Trial<'_>) -> Vec<Answer> {
 fn restore(trial: &Trial<'_>) -> Vec<Answer> {
     let body = json!({"upload": trial.stage.saved[fsms::RESTORE].digest});
     change(trial, &body, "restore", ("bank", false))
+}
+
+fn cancel_upgrade(trial: &Trial<'_>) -> Vec<Answer> {
+    let answer = trial.send(&trial.request()).refused_with("conflict");
+    answer
+        .leaves(recorded(trial.row.fsm, "upgrade"))
+        .never()
+        .into()
 }
 
 fn cancel_restore(trial: &Trial<'_>) -> Vec<Answer> {

@@ -36,6 +36,7 @@ pub(super) const ROWS: &[Row] = &[
     row("POST /v1/fsms/{fsm}/barrier", "and a stale query", READS, ItsState, barrier),
     row("GET /v1/fsms/{fsm}/schema", "behind an upgrade", UPGRADED, TheCluster, |it| same(it, &[])),
     row("GET /v1/fsms/{fsm}/openapi.json", "behind an upgrade", UPGRADED, TheCluster, |it| same(it, &["paths", "components"])),
+    row("GET /v1/fsms/{fsm}/upgrade", "behind an upgrade", UPGRADED, TheCluster, |trial| same(trial, &[])),
     row("GET /v1/fsms/{fsm}/history", "behind an upgrade", UPGRADED, TheCluster, history),
     row("GET /v1/fsms/{fsm}/timers", "one has failed", TIMERS, TheCluster, |it| same(it, &[])),
     row("GET /v1/fsms/{fsm}/timers/pending", "all have fired", TIMERS, TheCluster, |trial| same(trial, &[])),
