@@ -30,7 +30,7 @@ Prints the value as it is stored, without calling the plugin. The exit code is 5
 
 Examples:
   coracle table get shop customers ann
-  coracle table get shop orders '\"ann\", 7'
+  coracle table get shop orders '\"ann\",7'
   coracle table get shop 'orders[\"ann\", 7]'")]
 pub(super) struct Get {
     /// The fsm
@@ -48,7 +48,7 @@ Each page shows the current state. Long values are shortened, except with `-o js
 
 Examples:
   coracle table scan shop orders
-  coracle table scan shop orders --after '\"ann\", 7' --limit 10")]
+  coracle table scan shop orders --after '\"ann\",7' --limit 10")]
 pub(super) struct Scan {
     /// The fsm
     fsm: String,
