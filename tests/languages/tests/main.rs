@@ -19,6 +19,7 @@ mod quickjs;
 mod relay;
 mod repository;
 mod reproducible;
+mod schema;
 mod sdk_update;
 mod state_go;
 mod state_javascript;

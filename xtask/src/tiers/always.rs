@@ -85,6 +85,7 @@ pub(crate) const EXTENDED: Tier = Tier {
         ("tests/it", "command_line::people::a_terminal_"),
         ("tests/it", "command_line::the_demo_works_on_a_terminal"),
         ("tests/it", "manual::"),
+        ("tests/languages", "schema::rust_"),
         ("tests/matrix", ""),
         ("tests/mutants", ""),
         ("tests/releases", "folder_642a4fd::the_backup_"),

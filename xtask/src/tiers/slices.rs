@@ -221,6 +221,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "schema",
+        about: "schema changes, cancellations and rollbacks under load agree with a model, in four languages",
+        minutes: 20,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "schema::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "deployments",
         about: "reproducible builds, the manual's deployment script, and updates of a project's SDK",
         minutes: 8,
