@@ -70,6 +70,30 @@ test("an upgrade is planned and made, and the old code comes back once its losse
   assert.equal((await cluster.get("/v1/fsms/notes")).plugin, before);
 });
 
+test("an upgrade that converts a table shows its progress, can be cancelled, and reports its failure", async (t) => {
+  await cluster.run("tenant create shop");
+  await cluster.run("fsm create shop/depot", plugin("depot"));
+  await cluster.run("call shop/depot add count=800");
+  await cluster.run("call shop/depot weigh id=799 kilograms=7");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/shop%2Fdepot/upgrade");
+  await ui.field("File").setInputFiles(plugin("depot-v2"));
+  await ui.press("Show the plan");
+  await ui.sees(/Only some rows were checked.*Closes when an answer is pending.*convert the rows/);
+  // With a quota of 0 the upgrade stays pending.
+  await cluster.run("tenant quota shop commands_per_second=0");
+  await ui.press("Upgrade now");
+  await ui.sees(/Upgrading to depot-v2.*no estimate yet/);
+  await ui.inspect("upgrade-progress");
+  await ui.press("Cancel the upgrade\u2026");
+  await ui.press("Stop the upgrade");
+  await ui.sees("upgrade was cancelled");
+  await cluster.run("tenant quota shop commands_per_second=1000");
+  await ui.press("Upgrade now");
+  await ui.sees(/The change to depot-v2.*was aborted.*799/);
+  await cluster.run("fsm remove shop/depot");
+});
+
 test("a rollback by replay shows the answers that differ, and only the plan that was shown is carried out", async (t) => {
   await cluster.run("fsm create store", plugin("kv"));
   await cluster.run("upgrade store", plugin("kv-v2"));

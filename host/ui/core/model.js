@@ -242,7 +242,15 @@
  * @property {string} [no_state]
  */
 
-/** @typedef {{way: "code" | "replay", open: boolean, untried?: boolean, reason?: string}} Way */
+/**
+ * @typedef {object} Way
+ * @property {"code" | "replay"} way
+ * @property {boolean} open
+ * @property {boolean} [untried]
+ * @property {string} [reason]
+ * @property {string[]} [closes_when]
+ * @property {string[]} [losses]
+ */
 
 /** @typedef {{percent: number, duration_ms: number, state: string, reason?: string}} Probation */
 
@@ -280,6 +288,24 @@
  * @property {Replay} [replay]
  * @property {string} [no_replay]
  * @property {Way} way_back
+ * @property {Way} [way_back_by_replay]
+ * @property {{table: string, rows: number, actions: string[]}[]} [tables]
+ * @property {boolean} [sampled]
+ */
+
+/**
+ * @typedef {object} PendingUpgrade
+ * @property {Plugin} to
+ * @property {boolean} rollback
+ * @property {number} rows_done
+ * @property {number} rows_total
+ * @property {number} [remaining_ms]
+ */
+
+/**
+ * @typedef {object} UpgradeStatus
+ * @property {PendingUpgrade} [pending]
+ * @property {{to: Plugin, cancelled: boolean, reason?: string}} [aborted]
  */
 
 /**
@@ -290,6 +316,7 @@
  * @property {Differences} [changed_values]
  * @property {Replay} [replay]
  * @property {string[]} losses
+ * @property {boolean} [sampled]
  */
 
 /** @typedef {{to: string, every_seconds: number, keep: number, key_file: string | null, verify_every_seconds?: number}} Schedule */

@@ -10,6 +10,8 @@ import { ask, button, choice } from "../parts/controls.js";
 import { live } from "../parts/live.js";
 import { pluginName } from "../parts/plugin.js";
 import { table } from "../parts/table.js";
+import { outlook, sampleNotice } from "./outlook.js";
+import { changePlugin } from "./progress.js";
 import { differing, replayReport } from "./replay.js";
 
 const WAYS = {
@@ -75,8 +77,9 @@ function notes({ probation, dropped }) {
   ];
 }
 
-/** @param {string} fsm @param {Way} way */
-function wayCard(fsm, { way, open, untried, reason }) {
+/** @param {string} fsm @param {Way} option */
+function wayCard(fsm, option) {
+  const { way, open, untried, reason } = option;
   const [title, meaning] = WAYS[way];
   const action =
     (open || untried) &&
@@ -86,7 +89,8 @@ function wayCard(fsm, { way, open, untried, reason }) {
       "",
       button("Roll back\u2026", () => rollBack(fsm, way)),
     );
-  const body = h("div", "stack padded", h("p", "muted", meaning), reason && h("p", "", prose(reason)), action);
+  const details = [reason && h("p", "", prose(reason)), outlook(option)];
+  const body = h("div", "stack padded", h("p", "muted", meaning), details, action);
   return card(title, body, open ? badge("open", "good") : badge(untried ? "not tried" : "closed"));
 }
 
@@ -99,6 +103,7 @@ async function rollBack(fsm, way) {
   const body = [
     h("p", "", pluginName(from), " \u2192 ", pluginName(to)),
     h("p", "muted", WAYS[way][1]),
+    plan.sampled && sampleNotice(),
     differing("Values of the state", plan.changed_values),
     replay && replayReport(replay),
     losses.length === 0
@@ -118,13 +123,9 @@ async function rollBack(fsm, way) {
   ];
   const act = async () => {
     // `upgrade` and `through` have the node refuse anything but the plan that was shown.
-    await send(
-      "POST",
-      path`/v1/fsms/${fsm}/rollback`,
-      { way, upgrade, through: replay?.through, accept_losses: accepted.checked },
-      LONG,
-    );
-    return `Rolled ${fsm} back.`;
+    const order = { way, upgrade, through: replay?.through, accept_losses: accepted.checked };
+    const done = await changePlugin(path`/v1/fsms/${fsm}/rollback`, order);
+    return done ? `Rolled ${fsm} back.` : `The rollback of ${fsm} continues.`;
   };
   ask(`Roll ${fsm} back?`, body, "Roll back", act, { danger: true });
 }

@@ -20,6 +20,7 @@ import { linksTab } from "./links.js";
 import { logTab } from "./log.js";
 import { methodsTab } from "./methods.js";
 import { outputTab } from "./output.js";
+import { upgradeProgress } from "./progress.js";
 import { replicasTab } from "./replicas.js";
 import { tablesTab } from "./tables.js";
 import { timersTab } from "./timers.js";
@@ -57,6 +58,7 @@ export function fsmPage(signal, name) {
   };
   return [
     heading(name, about),
+    upgradeProgress(signal, name),
     polled(signal, figures, update, 1000),
     navigation(
       signal,

@@ -3,11 +3,13 @@
 /** @import { Plan } from "../core/model.js" */
 import { LONG, path, send } from "../core/api.js";
 import { h, put } from "../core/dom.js";
-import { NONE, amount } from "../core/format.js";
+import { NONE, amount, counted } from "../core/format.js";
 import { card, empty, fsmAddress, notice, prose } from "../parts/blocks.js";
 import { choice, field, form, toast } from "../parts/controls.js";
 import { pluginName, pluginPicker } from "../parts/plugin.js";
 import { table } from "../parts/table.js";
+import { outlook, sampleNotice } from "./outlook.js";
+import { changePlugin } from "./progress.js";
 import { differing, replayReport } from "./replay.js";
 
 /** @param {AbortSignal} signal @param {string} fsm */
@@ -43,18 +45,17 @@ export function upgradeTab(signal, fsm) {
 
 /** @param {Plan} plan */
 function report(plan) {
-  const { refusal, rehearsal, replay, way_back } = plan;
+  const { refusal, rehearsal, replay, tables = [] } = plan;
   const outcomes = refusal
     ? notice("bad", "The upgrade would be refused", prose(refusal))
     : [
         rehearsal.verified
           ? notice("good", "Rehearsal: the new plugin takes over the state")
           : notice("warn", "Rehearsal: the state is not verified", rehearsal.reason),
+        plan.sampled && sampleNotice(),
         differing("After the takeover, values", plan.changed_values),
         replay ? replayReport(replay) : notice("info", "Replay: not possible", plan.no_replay),
-        way_back.open
-          ? notice("good", "Way back: the old code can read the new state", way_back.reason)
-          : notice("warn", "Way back: not with the new state, so no probation", way_back.reason),
+        rollbackNotices(plan),
       ];
   const limits = table(
     plan.limits,
@@ -79,10 +80,23 @@ function report(plan) {
         ...plan.removed_fields.map((before) => ({ before })),
         ...plan.added_fields.map((after) => ({ after })),
       ]),
+    tables.map((work) =>
+      h("p", "", prose(`\`${work.table}\` (${counted(work.rows, "row")}): ${work.actions.join(", ")}`)),
+    ),
     plan.limits.length > 0 && h("div", "card", limits),
-    plan.limits.some((it) => it.name === "store_bytes") &&
-      h("p", "muted", "store_bytes leaves out indexes that are still to be filled."),
+    plan.sampled && h("p", "muted", "store_bytes leaves out indexes and rows that were not checked."),
   );
+}
+
+/** @param {Plan} plan */
+function rollbackNotices({ way_back: code, way_back_by_replay: replay }) {
+  const openCode = code.closes_when
+    ? notice("warn", "Way back: a code rollback, also by probation, can become impossible", outlook(code))
+    : notice("good", "Way back: the old code can read the new state", outlook(code));
+  return [
+    code.open ? openCode : notice("warn", "Way back: not with the new state, so no probation", code.reason),
+    replay && notice("info", `Rollback by replay: ${replay.open ? "open" : "closed"}`, replay.reason, outlook(replay)),
+  ];
 }
 
 /** @param {string} title @param {{before?: string, after?: string}[]} changes */
@@ -120,9 +134,8 @@ function confirmation(signal, fsm, plan) {
     const probation = wanted.checked
       ? { percent: percent.valueAsNumber, duration_ms: minutes.valueAsNumber * 60_000 }
       : undefined;
-    /** @type {{index: number}} */
-    const { index } = await send("POST", path`/v1/fsms/${fsm}/upgrade`, { plugin: plan.to.digest, probation }, LONG);
-    toast(`Upgraded ${fsm} at index ${index}.`);
+    const done = await changePlugin(path`/v1/fsms/${fsm}/upgrade`, { plugin: plan.to.digest, probation });
+    toast(done ? `Upgraded ${fsm} at index ${done.index}.` : `The upgrade of ${fsm} continues.`);
     if (!signal.aborted) location.hash = fsmAddress(fsm, "history");
   });
 }

@@ -1,0 +1,17 @@
+// The limits of a plan: what closes a rollback option later, and what a trial has not checked.
+
+/** @import { Way } from "../core/model.js" */
+import { h } from "../core/dom.js";
+import { notice, prose } from "../parts/blocks.js";
+
+/** @param {Way} way */
+export function outlook({ closes_when = [], losses = [] }) {
+  const lines = [...closes_when.map((event) => `Closes when ${event}.`), ...losses.map((loss) => `Loss: ${loss}.`)];
+  const items = lines.map((line) => h("li", "", prose(line)));
+  return items.length > 0 && h("ul", "", items);
+}
+
+export function sampleNotice() {
+  const risk = "Another row, a duplicate or a lack of space can still abort the change.";
+  return notice("warn", "Only some rows were checked", risk);
+}

@@ -1,0 +1,74 @@
+// The progress of an upgrade or code rollback that converts tables, and the last failure.
+
+/** @import { PendingUpgrade, UpgradeStatus } from "../core/model.js" */
+import { LONG, get, is, path, send } from "../core/api.js";
+import { h, patch } from "../core/dom.js";
+import { duration, whole } from "../core/format.js";
+import { repeat } from "../core/poll.js";
+import { may } from "../core/session.js";
+import { notice, prose } from "../parts/blocks.js";
+import { ask, button } from "../parts/controls.js";
+import { pluginName } from "../parts/plugin.js";
+
+const PAUSE_MS = 2000;
+
+/** @param {AbortSignal} signal @param {string} fsm */
+export function upgradeProgress(signal, fsm) {
+  const body = h("div", "contents");
+  let wasPending = false;
+  repeat(signal, PAUSE_MS, async () => {
+    try {
+      /** @type {UpgradeStatus} */
+      const { pending, aborted } = await get(path`/v1/fsms/${fsm}/upgrade`, signal);
+      wasPending = pending !== undefined;
+      patch(body, pending ? pendingNotice(fsm, pending) : failureNotice(aborted));
+    } catch {
+      // The page already reports an unavailable fsm.
+      patch(body, wasPending && notice("warn", "The progress of the upgrade is unavailable"));
+    }
+  });
+  return body;
+}
+
+/**
+ * Sends an upgrade or a rollback. Returns null if the operation continues after the request has timed out.
+ * @param {string} url @param {object} order @returns {Promise<{index: number} | null>}
+ */
+export async function changePlugin(url, order) {
+  try {
+    return await send("POST", url, order, LONG);
+  } catch (error) {
+    if (is(error, "upgrade-pending")) return null;
+    throw error;
+  }
+}
+
+/** @param {string} fsm @param {PendingUpgrade} pending */
+function pendingNotice(fsm, { to, rollback, rows_done, rows_total, remaining_ms }) {
+  const estimate = remaining_ms === undefined ? "no estimate yet" : `about ${duration(remaining_ms)} left`;
+  const operation = rollback ? "rollback" : "upgrade";
+  const cancel = button(`Cancel the ${operation}\u2026`, () => confirmCancel(fsm, operation));
+  return notice(
+    "info",
+    [rollback ? "Rolling back to " : "Upgrading to ", pluginName(to)],
+    `${whole(rows_done)} of ${whole(rows_total)} rows, ${estimate}. The current plugin serves until the switch.`,
+    may("deploy") && cancel,
+  );
+}
+
+/** @param {UpgradeStatus["aborted"]} aborted */
+function failureNotice(aborted) {
+  if (!aborted || aborted.cancelled) return null;
+  const title = ["The change to ", pluginName(aborted.to), " was aborted"];
+  return notice("warn", title, aborted.reason && prose(aborted.reason));
+}
+
+/** @param {string} fsm @param {string} operation */
+function confirmCancel(fsm, operation) {
+  const act = async () => {
+    await send("DELETE", path`/v1/fsms/${fsm}/upgrade`, undefined, LONG);
+    return `Cancelled the ${operation} of ${fsm}.`;
+  };
+  const body = h("p", "", "The fsm keeps its plugin and its rows. Another attempt starts from the first row.");
+  ask(`Cancel the ${operation} of ${fsm}?`, body, `Stop the ${operation}`, act, { danger: true });
+}
