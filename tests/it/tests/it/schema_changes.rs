@@ -62,7 +62,13 @@ fn status_when(cluster: &Cluster, is_wanted: impl Fn(&UpgradeStatus) -> bool) ->
     })
 }
 
+/// Compiles a plugin in advance, so that the compilation does not count against a later wait.
+fn upload(cluster: &Cluster, name: &str) {
+    cluster.coracle_ok(&["plugin", "add", plugin(name).to_str().unwrap()]);
+}
+
 fn spawn_upgrade(cluster: &Cluster, flags: &[&str]) -> Child {
+    upload(cluster, "depot-v2");
     let mut command = cluster.command(&["upgrade", FSM]);
     command.arg(plugin("depot-v2")).args(flags);
     command

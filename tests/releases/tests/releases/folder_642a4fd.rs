@@ -117,12 +117,20 @@ fn the_folder_opens_with_its_rows_backfill_backlogs_and_placement() {
     let late = ok(&cluster, "call depot shelves_in hall=west");
     assert_eq!(late, r#"[{"label":"late"}]"#);
 
-    // The same source, built with today's SDK, continues the backfill and receives the old messages.
+    // The same source, built with today's SDK, builds the whole index and receives the old messages.
     fs::copy(
         plugin("release-642a4fd"),
         cluster.folder().join("next.wasm"),
     )
     .unwrap();
+    let refused = run(&cluster, "upgrade depot next.wasm");
+    let reason = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && reason.contains("store_bytes"),
+        "{reason}"
+    );
+    check_rows(&cluster);
+    ok(&cluster, "fsm limits depot store_bytes=1000000");
     ok(&cluster, "upgrade depot next.wasm");
     finish_backfill(&cluster);
     drain_held_link(&cluster);

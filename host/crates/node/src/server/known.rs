@@ -311,6 +311,12 @@ impl Known {
         self.migration(group)?.pending.clone()
     }
 
+    /// Whether the replica here is converting tables for a code rollback.
+    pub(super) fn is_rolling_back(&self, group: GroupId) -> bool {
+        self.pending_migration(group)
+            .is_some_and(|pending| pending.is_rollback)
+    }
+
     /// Whether the replica here leads its group.
     pub(super) fn leads(&self, group: GroupId) -> bool {
         self.leaders().get(&group).is_some_and(|it| it.leads)

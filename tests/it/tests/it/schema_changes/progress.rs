@@ -69,7 +69,7 @@ fn an_upgrade_outlives_its_command_and_later_requests_join_it() {
     let target = pending.to.digest.parse().unwrap();
     let builder = Client::builder(vec![cluster.http(1).parse().unwrap()]).token(TOKEN);
     let client = builder
-        .admin_timeout(Duration::from_secs(2))
+        .admin_timeout(Duration::from_secs(5))
         .build()
         .unwrap();
     let error = cluster

@@ -5,7 +5,8 @@ use std::process::Stdio;
 use coracle_it::{Cluster, plugin};
 
 use super::{
-    CONFLICT, FEW, FSM, MANY, assert_parcels, call, depot, resume, runs_v2, status_when, with_depot,
+    CONFLICT, FEW, FSM, MANY, assert_parcels, call, depot, resume, runs_v2, status_when, upload,
+    with_depot,
 };
 use crate::backups::{has, ok};
 use crate::rollback::{crash, expect, history_when};
@@ -97,6 +98,7 @@ fn a_rollback_supersedes_a_pending_upgrade() {
     let cluster = depot(1, FEW);
     expect(&cluster, "upgrade shop/depot @depot-v2", 0, &[]);
     call(&cluster, "weigh id=0 kilograms=5000");
+    upload(&cluster, "release-642a4fd");
     let mut upgrade = cluster.command(&["upgrade", FSM]);
     upgrade
         .arg(plugin("release-642a4fd"))

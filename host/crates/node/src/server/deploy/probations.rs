@@ -115,12 +115,7 @@ impl Probations {
                 back.await?;
             }
             // A restarted leader has forgotten the failed calls for which the rollback began.
-            Duty::End(ProbationEnd::Passed)
-                if self
-                    .known
-                    .pending_migration(group)
-                    .is_some_and(|pending| pending.is_rollback) =>
-            {
+            Duty::End(ProbationEnd::Passed) if self.known.is_rolling_back(group) => {
                 return Err(Failure::from(Why::Busy).into());
             }
             Duty::End(end) => {

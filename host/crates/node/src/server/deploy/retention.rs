@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coracle_client::Code;
 use coracle_driver::SnapshotStore as _;
+use coracle_driver::directory::HistoryStep;
 use coracle_driver::rollback::retention::{self, Chore, Stretch};
 use tokio::time::{Duration, Instant, sleep};
 use tracing::{debug, warn};
@@ -78,6 +79,8 @@ impl Retention {
     async fn carry_out(&mut self, chore: Chore) -> Result<(), Failure> {
         match chore {
             Chore::Settle(group) => self.revisions.settle_left(group).await?,
+            // A rollback that began in time may finish.
+            Chore::Note(group, HistoryStep::Expire(_)) if self.known.is_rolling_back(group) => {}
             Chore::Note(group, step) => self.revisions.note(group, step).await?,
             Chore::Measure(stretch) => {
                 let library = Arc::clone(&self.library);

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_client::{Code, FsmHistory, Rollback, Way, WayBack};
 use coracle_driver::directory::{Role, Scope, tenant_of};
+use coracle_driver::features::Feature;
 use coracle_driver::rollback;
 use coracle_driver::rollback::trials::{self, Trial, Tried};
 use coracle_proto::NodeId;
@@ -125,8 +126,16 @@ impl Trials {
         serde_json::from_str(&json).ok()?
     }
 
-    pub(crate) async fn try_here(&self, asked: request::TryWay) -> Observed {
-        let json = serde_json::to_string(&self.trial(asked).await);
+    pub(crate) async fn try_here(&self, from: NodeId, asked: request::TryWay) -> Observed {
+        let peer = self.peers.introduction(from);
+        let is_older =
+            peer.is_none_or(|peer| !peer.features.contains(Feature::SchemaChanges.name()));
+        let tried = self.trial(asked).await.map(|tried| match tried {
+            Tried::OpenUntil(_) if is_older => Tried::Open,
+            Tried::Sampled if is_older => Tried::Untried,
+            tried => tried,
+        });
+        let json = serde_json::to_string(&tried);
         Observed(json.expect("invariant: plain data encodes"))
     }
 

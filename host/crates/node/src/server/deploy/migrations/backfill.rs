@@ -107,7 +107,8 @@ impl Backfills {
             return;
         };
         let (code, deadline) = (failure.code(), Instant::now() + NOTE_TIMEOUT);
-        if is_transient(&failure) {
+        // A probation does not repeat an aborted rollback, so a rollback waits for disk space.
+        if is_transient(&failure) || (operation.is_rollback && code == Code::DiskFull) {
             return debug!(%group, id, ?code, "a table conversion is interrupted");
         }
         if migrations
@@ -132,6 +133,15 @@ impl Backfills {
         let schema = self.migrations.schema(operation.plugin).await?;
         // Any other plugin builds its indexes within the switch.
         if schema.is_some_and(|schema| schema.tables.is_some()) {
+            if self
+                .known
+                .migration(group)
+                .is_some_and(|status| status.remaining() > 0)
+            {
+                self.migrations
+                    .check_room(group, 0, Instant::now() + NOTE_TIMEOUT)
+                    .await?;
+            }
             tokio::select! {
                 converted = self.convert(group, operation) => converted?,
                 failure = self.supervise(group, operation) => return Err(failure),

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use coracle_client::{UpgradePlan, Way, WayBack};
+use coracle_client::{Code, UpgradePlan, Way, WayBack};
 use coracle_contract::Digest;
 use coracle_contract::catalog::Catalog;
 use coracle_driver::features::Feature;
+use coracle_driver::fsm::Objection;
+use coracle_driver::task::Step;
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
@@ -14,6 +16,7 @@ use crate::server::deploy::declarations;
 use crate::server::deploy::histories::plugin_name;
 use crate::server::deploy::migrations::{fills_own_indexes, in_progress, table_plan};
 use crate::server::deploy::outlook::{Outlook, declared_catalog};
+use crate::server::replicas::halfway;
 use crate::server::rpc::{Failure, Why};
 
 impl Plans {
@@ -89,8 +92,8 @@ impl Plans {
         Ok(started.await.ok().map(|handover| handover.catalog))
     }
 
-    /// Refuses a plugin of release 0.3.0 that would serve calls with an incomplete index. The host prevents that with the
-    /// feature `schema-changes`, which this brings into use if all nodes allow it.
+    /// Refuses a plugin of release 0.3.0 that would serve calls with an incomplete index. The feature `schema-changes`
+    /// prevents that, but also prevents a downgrade of the nodes, so the feature comes into use only where needed.
     pub(crate) async fn check_refill(
         &self,
         (name, group): (&str, GroupId),
@@ -121,25 +124,33 @@ impl Plans {
         {
             return Ok(());
         }
-        let Err(unavailable) = self
-            .features
-            .use_feature(Feature::SchemaChanges, deadline)
-            .await
-        else {
-            return Ok(());
+        let started = self.relay(
+            group,
+            halfway(deadline),
+            move |mut relay| match is_rollback {
+                true => relay.back(plugin),
+                false => relay.forward(plugin),
+            },
+        );
+        let is_certain = match started.await {
+            Ok(handover) if !handover.catalog.has_filling_index() => return Ok(()),
+            // The switch fails in the same way, and reports why.
+            Err(Objection::Failed(call)) if call.step == Step::Restore => return Ok(()),
+            started => started.is_ok(),
         };
-        let started = self.relay(group, deadline, move |mut relay| match is_rollback {
-            true => relay.back(plugin),
-            false => relay.forward(plugin),
-        });
-        if started
-            .await
-            .is_ok_and(|handover| handover.catalog.has_filling_index())
-        {
-            let text =
-                format!("the plugin must build an index before it serves calls, but {unavailable}");
-            return Err(Failure::not_applied(unavailable.code(), text));
-        }
-        Ok(())
+        let used = self.features.use_feature(Feature::SchemaChanges, deadline);
+        used.await.map_err(|failure| {
+            // A probation gives up after a conflict, although the missing node may return.
+            let code = if is_certain && !is_rollback {
+                failure.code()
+            } else {
+                Code::Unavailable
+            };
+            let need = if is_certain { "must" } else { "may have to" };
+            Failure::not_applied(
+                code,
+                format!("the plugin {need} build an index before it serves calls, but {failure}"),
+            )
+        })
     }
 }
