@@ -141,6 +141,7 @@ impl<M: Default + Serialize> Tables<M> {
                 store: Store::current(),
                 declared: Declared::new(name, table)?,
                 layout: catalog::current_layout(name)?,
+                has_warned: false.into(),
                 pending: Default::default(),
             };
             table.slot().get_or_init(|| open);

@@ -1,6 +1,6 @@
 //! A table that is connected with its rows. It knows them only as JSON, and keeps the indexes in step.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
@@ -18,6 +18,8 @@ pub struct Open {
     pub(super) declared: Declared,
     /// The layout of all rows.
     pub(super) layout: u32,
+    /// Whether the log has the warning about a range of values that sort as text.
+    pub(super) has_warned: Cell<bool>,
     pub(super) pending: RefCell<Pending>,
 }
 

@@ -231,6 +231,24 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: Wanted, part: 
     );
 }
 
+/// Only warns, because values of a fixed width do sort correctly.
+fn warn_of_text_order(open: &Open, table: &str) {
+    if open.has_warned.replace(true) {
+        return;
+    }
+    let warning = format!(
+        "a range of `{table}` compares decimals or durations as text, so 10 sorts before 9: store an integer instead"
+    );
+    #[cfg(target_family = "wasm")]
+    crate::Environment::HOST.log(crate::Level::Warn, warning);
+    // The test runner would hide the output of `eprintln!` in a test that passes.
+    #[cfg(not(target_family = "wasm"))]
+    drop(std::io::Write::write_fmt(
+        &mut std::io::stderr(),
+        format_args!("warning: {warning}\n"),
+    ));
+}
+
 impl Range {
     fn pages(&self, open: &Open, index: Option<&Index>) -> Result<Pages, String> {
         let fields = index.iter().flat_map(|it| &it.fields);
@@ -265,12 +283,11 @@ impl Range {
         for (bound, value) in &self.bounds {
             let rest = parts(value, values.len());
             for (part, position) in rest.iter().zip(values.len()..) {
-                assert!(
-                    !kinds[position].is_unordered
-                        || !matches!((bound, part), (Bound::Start | Bound::End, Value::Text(_))),
-                    "`{table}` cannot have the bound {:.80}: decimals and durations sort as text, so store an integer",
-                    key::json(part)
-                );
+                if kinds[position].is_unordered
+                    && matches!((bound, part), (Bound::Start | Bound::End, Value::Text(_)))
+                {
+                    warn_of_text_order(open, &table);
+                }
                 // A cursor comes from a stored row, whose year may be above 9999.
                 let is_cursor = matches!((bound, part), (Bound::After, Value::Text(text)) if text.starts_with('+'));
                 if !is_cursor && !matches!(bound, Bound::Prefix) {

@@ -218,8 +218,9 @@ fn times_with_zones_sort_chronologically() {
 }
 
 #[test]
-#[should_panic(expected = "sort as text")]
-fn a_range_of_decimals_is_refused() {
-    let harness = table!(#[index(at)] <u32, At<rust_decimal::Decimal>>, [(1, At { at: "10" })]);
-    harness.state().rows.iter().index("at").start("9").to_vec();
+fn a_range_of_decimals_with_a_fixed_width_works() {
+    let rows = [(1, At { at: "0.25" }), (2, At { at: "0.75" })];
+    let harness = table!(#[index(at)] <u32, At<rust_decimal::Decimal>>, rows);
+    let range = harness.state().rows.iter().index("at").start("0.50");
+    assert!(range.map(|(key, _)| key).eq([2]));
 }
