@@ -7,8 +7,9 @@
 //! `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault`, `apply=trap`, `version=TEXT` (a prefix
 //! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it), `memory_mib=NUMBER` (what it says that it has),
 //! `methods` (it has methods, timers and events: see `kv/methods.rs`), `rows` (and tables: see `kv/rows.rs`),
-//! `messages` (and sends: see `kv/messages.rs`).
+//! `messages` (and sends: see `kv/messages.rs`), `declared` (and declares tables: see `kv/declared.rs`).
 
+pub mod declared;
 mod messages;
 mod methods;
 mod rows;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use coracle_contract::rows::{Rows, Store};
 use coracle_contract::{
     Digest, Draws, Environment, FailureClass, Fault, Image, Limits, Machine, MachineSpec, Machines,
-    Origin, Pages, Reply, Returned, Schema, Sink, Source, read_commands,
+    Origin, Pages, Reply, Returned, Schema, Sink, Source, migration, read_commands,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -118,6 +119,7 @@ impl NativeKvs {
             map: BTreeMap::new(),
             rows: has_rows.then(|| Rows::new(self.store())),
             schema: methods::schema(spec),
+            variant: methods::variant(spec),
             settings: spec.config.iter().cloned().collect(),
             history: [0; 32],
             fuel: 0,
@@ -147,6 +149,7 @@ pub struct NativeKv {
     map: BTreeMap<String, String>,
     rows: Option<Rows>,
     schema: Option<Arc<Schema>>,
+    variant: Option<declared::Variant>,
     settings: BTreeMap<String, String>,
     /// Everything this instance went through, one after the other.
     history: [u8; 32],
@@ -216,10 +219,41 @@ impl Machines for NativeKvs {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
+        let Some(schema) = methods::variant(spec).and_then(|_| methods::schema(spec)) else {
+            let rows = source.as_ref().and_then(|source| source.rows()).cloned();
+            return Ok(Box::new(self.begin(
+                spec,
+                environment,
+                rows.as_ref(),
+                source,
+                slack,
+            )?));
+        };
+        let machine = migration::start(
+            (spec, Some(&schema)),
+            environment,
+            self.store(),
+            source,
+            |spec, rows, source| self.begin(spec, environment, Some(rows), source, slack),
+        );
+        Ok(Box::new(machine?))
+    }
+}
+
+impl NativeKvs {
+    fn begin(
+        &self,
+        spec: &MachineSpec,
+        environment: &Environment,
+        rows: Option<&Rows>,
+        source: Option<&mut dyn Source>,
+        slack: bool,
+    ) -> Result<NativeKv, Fault> {
         let mut machine = self.instantiate(spec, slack)?;
+        machine.take_rows(rows)?;
+        machine.open_legacy_tables()?;
         match source {
             Some(source) => {
-                machine.take_rows(source.rows())?;
                 machine.write_first_rows(true)?;
                 machine.fail_if_set("restore")?;
                 let state = read_all(source)?;
@@ -234,7 +268,7 @@ impl Machines for NativeKvs {
                 machine.went_through(environment, b"init");
             }
         }
-        Ok(Box::new(machine))
+        Ok(machine)
     }
 }
 
@@ -286,6 +320,10 @@ impl Machine for NativeKv {
 
     fn rows(&self) -> Option<&Rows> {
         self.rows.as_ref()
+    }
+
+    fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
+        self.take_rows(Some(&rows))
     }
 
     fn drawn(&self) -> Draws {

@@ -1,4 +1,4 @@
-//! A store whose trees are in memory. They have no files, so snapshots hold plain rows.
+//! A store whose trees are in memory. Snapshots hold plain rows, unless the store is [linked](MemoryStore::linked).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,12 +18,14 @@ const MAX_DEAD: usize = 64;
 #[derive(Debug)]
 pub struct MemoryStore {
     flush_bytes: u64,
+    is_linked: bool,
     full: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Clone)]
 struct MemoryTree {
     places: BTreeMap<Bytes, Option<Bytes>>,
+    is_linked: bool,
     full: Arc<AtomicBool>,
 }
 
@@ -31,7 +33,29 @@ impl MemoryStore {
     /// Makes a store in which a flush is due at so many bytes. With 1, each write flushes the one before it.
     pub fn new(flush_bytes: u64) -> Arc<Self> {
         let full = Arc::default();
-        Arc::new(Self { flush_bytes, full })
+        Arc::new(Self {
+            flush_bytes,
+            is_linked: false,
+            full,
+        })
+    }
+
+    /// Makes a store whose snapshots hold linked rows, which schema changes need. A tree's manifest has all its
+    /// contents, and its only file does not exist.
+    pub fn linked(flush_bytes: u64) -> Arc<Self> {
+        Arc::new(Self {
+            flush_bytes,
+            is_linked: true,
+            full: Arc::default(),
+        })
+    }
+
+    fn tree(&self, places: BTreeMap<Bytes, Option<Bytes>>) -> Arc<dyn Tree> {
+        Arc::new(MemoryTree {
+            places,
+            is_linked: self.is_linked,
+            full: Arc::clone(&self.full),
+        })
     }
 
     /// Makes every flush fail for lack of room from now on, or ends that.
@@ -46,16 +70,24 @@ impl Store for MemoryStore {
     }
 
     fn create(&self) -> Result<Arc<dyn Tree>, StoreError> {
-        Ok(Arc::new(MemoryTree {
-            places: BTreeMap::new(),
-            full: Arc::clone(&self.full),
-        }))
+        Ok(self.tree(BTreeMap::new()))
     }
 
     /// A tree without files can only be empty.
-    fn open(&self, _: &[u8], files: &[TreeFile]) -> Result<Arc<dyn Tree>, StoreError> {
+    fn open(&self, manifest: &[u8], files: &[TreeFile]) -> Result<Arc<dyn Tree>, StoreError> {
         match files {
             [] => self.create(),
+            _ if self.is_linked => {
+                let places: Vec<(&[u8], Option<&[u8]>)> = postcard::from_bytes(manifest)
+                    .map_err(|error| StoreError::Damaged(error.to_string()))?;
+                let copy = Bytes::copy_from_slice;
+                Ok(self.tree(
+                    places
+                        .into_iter()
+                        .map(|(place, row)| (copy(place), row.map(copy)))
+                        .collect(),
+                ))
+            }
             _ => Err(io::Error::from(io::ErrorKind::Unsupported).into()),
         }
     }
@@ -93,9 +125,23 @@ impl Tree for MemoryTree {
     }
 
     fn files(&self) -> Result<TreeFiles, StoreError> {
+        let (mut manifest, mut files) = (Vec::new(), Vec::new());
+        if self.is_linked {
+            let places = self
+                .places
+                .iter()
+                .map(|(place, row)| (&place[..], row.as_deref()));
+            manifest = postcard::to_stdvec(&Vec::from_iter(places))
+                .expect("invariant: plain data encodes");
+            files.push(TreeFile {
+                path: "in memory".into(),
+                bytes: 0,
+                checksum: 0,
+            });
+        }
         Ok(TreeFiles {
-            manifest: Vec::new(),
-            files: Vec::new(),
+            manifest,
+            files,
             pin: Arc::new(()),
         })
     }

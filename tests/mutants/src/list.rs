@@ -31,6 +31,8 @@ mod operations;
 mod placement;
 #[path = "list/rows.rs"]
 mod rows;
+#[path = "list/schema_changes.rs"]
+mod schema_changes;
 
 pub use self::form::{Area, Change};
 

@@ -6,7 +6,7 @@ use std::fmt;
 
 use crate::{Area, Mutant};
 use coracle_sim::plan::Storage;
-use coracle_sim::{Plan, links, rollbacks};
+use coracle_sim::{Plan, links, rollbacks, schema_changes};
 
 pub use shape::Shape;
 
@@ -35,6 +35,8 @@ pub enum Search {
     Rollbacks,
     /// A bank over linked fsms in the simulator.
     Links,
+    /// Online schema changes in the simulator.
+    SchemaChanges,
     /// Simulated schedules of several clusters on one repository.
     Backups,
     /// Frames, sound and damaged, and two nodes on loopback.
@@ -74,6 +76,7 @@ impl Search {
                 Area::Shares => return Self::Shares,
                 Area::Rollbacks => return Self::Rollbacks,
                 Area::Messages => return Self::Links,
+                Area::SchemaChanges => return Self::SchemaChanges,
                 Area::Backups => return Self::Backups,
             },
         };
@@ -90,6 +93,7 @@ impl Search {
             | Self::Shares
             | Self::Rollbacks
             | Self::Links
+            | Self::SchemaChanges
             | Self::Backups
             | Self::Wire => Box::new(0..),
         }
@@ -115,6 +119,11 @@ impl Search {
                 return links::run(seed, false)
                     .map(drop)
                     .map_err(|it| it.to_string());
+            }
+            Self::SchemaChanges => {
+                return schema_changes::run(seed, false)
+                    .map(drop)
+                    .map_err(|violation| violation.to_string());
             }
             Self::Backups => return coracle_sim::backups::run(seed),
             Self::Wire => return wire::run(seed),
@@ -152,6 +161,7 @@ impl fmt::Display for Search {
             Self::Shares => "tenants on a busy node",
             Self::Rollbacks => "simulator: rollbacks",
             Self::Links => "simulator: links",
+            Self::SchemaChanges => "simulator: schema changes",
             Self::Backups => "simulator: schedules of backups",
             Self::Wire => "frames and loopback",
         })

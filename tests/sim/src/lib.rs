@@ -31,6 +31,7 @@ pub mod plan;
 mod process;
 mod random;
 pub mod rollbacks;
+pub mod schema_changes;
 pub mod settings;
 pub mod speed;
 mod survive;

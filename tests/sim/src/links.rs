@@ -9,7 +9,7 @@ mod cuts;
 mod fsm;
 mod hook;
 mod operator;
-mod replica;
+pub(crate) mod replica;
 mod step;
 mod traffic;
 

@@ -18,7 +18,7 @@ use coracle_sim::links::{self, LINKS_FROM};
 use coracle_sim::plan::Storage;
 use coracle_sim::{
     CutShort, Plan, Summary, Tape, Total, Violation, prepare, recorded, replay, rollbacks, run,
-    speed, survive, witness,
+    schema_changes, speed, survive, witness,
 };
 use terminal::{data, failed, say};
 
@@ -176,6 +176,7 @@ fn attempt(seed: u64, trace: bool, twice: bool) -> Result<Result<Summary, CutSho
             return links::run(seed, trace && !again).map(Ok);
         }
         rollbacks::run(seed, trace && !again)?;
+        schema_changes::run(seed, trace && !again)?;
         judged(move || run(Plan::of(seed), trace && !again))
     })
 }

@@ -18,19 +18,17 @@ use self::backfill::{Batch, Space};
 use self::converter::Converter;
 pub use self::converter::{CONVERT, Restore};
 pub use self::error::{Failure, MigrationError};
-pub use self::operation::{MigrationStatus, TableProgress, abort, begin, release};
+pub use self::legacy::require_indexes;
+pub use self::operation::{MigrationStatus, TableProgress, abort, begin, interrupt, release};
 pub use self::start::{Conversion, start};
 pub use self::switch::reinstate;
 use crate::catalog::{Catalog, Plan};
 pub use crate::rows::Operation;
-use crate::rows::Rows;
+use crate::rows::{Rows, TableSummary};
 use crate::{Digest, Environment, MachineSpec, Schema};
 
 /// One step ends after this much fuel, however many rows the leader has asked for. Part of the semantics.
 const MAX_STEP_FUEL: u64 = 4_000_000_000;
-
-/// A blocking conversion may use this multiple of `state_fuel_per_mib` for each MiB of rows. Part of the semantics.
-const BLOCKING_FUEL_FACTOR: u64 = 32;
 
 /// The plugin that is to take over the tables.
 #[derive(Debug, Clone, Copy)]
@@ -171,11 +169,16 @@ impl Target<'_> {
         converter.end()
     }
 
+    /// A blocking conversion may use one command's fuel for each row, and the fuel of a restore for each MiB. Part of the
+    /// semantics.
     fn blocking_fuel(&self, rows: &Rows) -> u64 {
-        let mib = (rows.bytes() >> 20) + 1;
-        self.spec
-            .limits
+        let (limits, tables) = (&self.spec.limits, rows.summary().unwrap_or_default().tables);
+        let for_rows = limits
+            .command_fuel
+            .saturating_mul(tables.iter().map(TableSummary::rows).sum());
+        let for_bytes = limits
             .state_fuel_per_mib
-            .saturating_mul(BLOCKING_FUEL_FACTOR * mib)
+            .saturating_mul((rows.bytes() >> 20) + 1);
+        for_rows.saturating_add(for_bytes)
     }
 }

@@ -9,12 +9,12 @@
 //! frame:             see `coracle_contract::write_commands`
 //! Create, Activate:  a MachineSpec in postcard
 //! Checkpoint, Export, Retire, Rewind, RewindWithHooks, Start: nothing
-//! CreateFrom:        digest of the image [32] and a MachineSpec, in postcard
+//! CreateFrom:        digest of the image [32] and a MachineSpec, in postcard | u8 1 if it fills indexes
 //! Delivery:          a DeliveryHeader in postcard | frame           the messages of a link, which are commands
 //! Link:              a LinkEntry in postcard
 //! Migration:         a MigrationEntry in postcard
 //! Epoch:             epoch u32
-//! Restore:           digest of the image [32] | fresh u8
+//! Restore:           digest of the image [32] | fresh u8 | u8 1 if it fills indexes
 //! Rollback:          a Rollback in postcard
 //! Skip:              index u64
 //! Timers:            n u8 | n x node u64
@@ -134,6 +134,8 @@ pub enum Body {
         image: Digest,
         /// Only if nothing was applied yet.
         fresh: bool,
+        /// A plugin of release 0.3.0 builds its indexes within this entry. Only with the feature `schema-changes`.
+        fills_indexes: bool,
     },
     /// An earlier entry has no effect.
     Skip {
@@ -167,6 +169,8 @@ pub enum Body {
         /// Digest of the image's file.
         image: Digest,
         spec: MachineSpec,
+        /// As for [`Restore`](Self::Restore).
+        fills_indexes: bool,
     },
     /// Set the timer of `on_start`, for a state that was restored without an entry. Only with the feature `restores`.
     Start,
@@ -177,6 +181,20 @@ pub enum Body {
 }
 
 impl Body {
+    /// Whether this is a restore during which the plugin builds its indexes.
+    pub(crate) fn fills_indexes(&self) -> bool {
+        matches!(
+            self,
+            Self::Restore {
+                fills_indexes: true,
+                ..
+            } | Self::CreateFrom {
+                fills_indexes: true,
+                ..
+            }
+        )
+    }
+
     /// The entry that has an fsm with this spec write a portable snapshot. Before images every checkpoint did that, and
     /// a node of that time cannot read [`Body::Export`].
     pub fn export(spec: Option<&MachineSpec>) -> Self {
@@ -519,11 +537,11 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Commands(batch) => put_batch(&mut out, batch),
         Body::Create(spec) | Body::Activate(spec) => put_record(&mut out, spec),
         Body::Rollback(rollback) => put_record(&mut out, rollback),
-        Body::CreateFrom { image, spec } => put_record(&mut out, &(image, spec)),
+        Body::CreateFrom { image, spec, .. } => put_record(&mut out, &(image, spec)),
         Body::Link(entry) => put_record(&mut out, entry),
         Body::Migration(entry) => put_record(&mut out, entry),
         Body::Epoch(epoch) => out.put_u32_le(*epoch),
-        Body::Restore { image, fresh } => {
+        Body::Restore { image, fresh, .. } => {
             out.put_slice(&image.0);
             out.put_u8(u8::from(*fresh));
         }
@@ -542,6 +560,9 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         | Body::Rewind
         | Body::RewindWithHooks
         | Body::Start => {}
+    }
+    if body.fills_indexes() {
+        out.put_u8(1);
     }
     out.into()
 }
@@ -637,7 +658,11 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         REWIND_WITH_HOOKS => Body::RewindWithHooks,
         CREATE_FROM => {
             let (image, spec) = reader.record()?;
-            Body::CreateFrom { image, spec }
+            Body::CreateFrom {
+                image,
+                spec,
+                fills_indexes: reader.trailing_flag(),
+            }
         }
         START => Body::Start,
         MIGRATION => Body::Migration(reader.record()?),

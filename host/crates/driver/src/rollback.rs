@@ -32,7 +32,7 @@ pub enum StateAfter {
     Present {
         /// Without these.
         dropped: Vec<Field>,
-        /// Whether timers may go for which the plugin has no method. Otherwise they make the entry fail.
+        /// Whether timers without a method, and fields of rows, may be dropped. Otherwise they make the entry fail.
         drops_timers: bool,
     },
     /// State and timers of an upload, which one node has computed.

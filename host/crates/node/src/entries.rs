@@ -42,7 +42,7 @@ fn of_body(body: Body) -> Content {
     Content::Other(match body {
         Body::Commands(batch) => return Content::Commands(batch),
         Body::Create(spec) => format!("(created with plugin {})", short(&spec.plugin)),
-        Body::CreateFrom { image, spec } => format!(
+        Body::CreateFrom { image, spec, .. } => format!(
             "(asked to begin with plugin {} and snapshot {})",
             short(&spec.plugin),
             short(&image)

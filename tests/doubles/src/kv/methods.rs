@@ -27,13 +27,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use coracle_contract::migration::CONVERT;
 use coracle_contract::{
-    Draws, Effect, Ending, Environment, FailureClass, Fault, MachineSpec, ON_MEMBERS, ON_START,
-    Origin, Reply, Returned, Schema, read_commands,
+    Draws, Effect, Ending, Environment, FILL_INDEXES, FailureClass, Fault, MachineSpec, ON_MEMBERS,
+    ON_START, Origin, Reply, Returned, Schema, read_commands,
 };
 use sha2::{Digest as _, Sha256};
 
 use super::NativeKv;
+use super::declared::Variant;
 use super::messages::{self, ANSWER, DEAF_PLUGIN};
 
 /// One call, as far as it has come.
@@ -48,6 +50,11 @@ struct Call<'a> {
     effects: Vec<Effect>,
 }
 
+pub(super) fn variant(spec: &MachineSpec) -> Option<Variant> {
+    let is_declared = spec.config.iter().any(|(key, _)| key == "declared");
+    is_declared.then(|| Variant::of(spec.plugin))
+}
+
 /// The methods of a machine with this spec. It declares only its timer methods, for the host looks at no others.
 pub(super) fn schema(spec: &MachineSpec) -> Option<Arc<Schema>> {
     let is_set = |name: &str| spec.config.iter().any(|(key, _)| key == name);
@@ -57,6 +64,7 @@ pub(super) fn schema(spec: &MachineSpec) -> Option<Arc<Schema>> {
     let methods = Vec::from_iter(names.map(|it| format!(r#"{{"name":"{it}","kind":"timer"}}"#)));
     is_set("methods").then(|| {
         let text = format!(r#"{{"methods":[{}]}}"#, methods.join(","));
+        let text = variant(spec).map_or(text, Variant::schema);
         let given = spec.config.iter().find(|(key, _)| key == "schema");
         let text = given.map_or(&text, |(_, schema)| schema);
         Arc::new(Schema::decode(text.as_bytes()).expect("invariant: it is a schema"))
@@ -101,7 +109,17 @@ impl NativeKv {
         for (position, place) in commands.into_iter().enumerate() {
             let client = origin.client(position);
             self.caller = client.map(|name| String::from_utf8_lossy(name).into_owned());
-            all.push(self.method(&mut call, &String::from_utf8_lossy(&frame[place]))?);
+            let command = &frame[place];
+            all.push(
+                match self.variant.zip(command.strip_prefix(CONVERT.as_bytes())) {
+                    Some((variant, [b' ', request @ ..])) => Returned {
+                        ending: variant.convert(request, environment, stream),
+                        needs_undo: false,
+                        effects: Vec::new(),
+                    },
+                    _ => self.method(&mut call, &String::from_utf8_lossy(command))?,
+                },
+            );
             if all[position].needs_undo {
                 break;
             }
@@ -174,6 +192,9 @@ impl NativeKv {
                 if self.rows.is_some() =>
             {
                 return Ok(Ending::Ok(self.step_on_rows(name, rest)?.into()));
+            }
+            "insert" | "delete" | "swap" | "truncate" | FILL_INDEXES if self.variant.is_some() => {
+                return self.step_on_declared(name, rest);
             }
             "burn" => {
                 let left = call.fuel_left.checked_sub(number(rest));

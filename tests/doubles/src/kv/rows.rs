@@ -55,7 +55,7 @@ impl NativeKv {
         self.on_rows(|rows, limit| step(rows, name, rest, limit))
     }
 
-    fn on_rows<T>(
+    pub(super) fn on_rows<T>(
         &mut self,
         work: impl FnOnce(&mut Rows, u64) -> Result<T, RowsError>,
     ) -> Result<T, Fault> {

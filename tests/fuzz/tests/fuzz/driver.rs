@@ -8,6 +8,7 @@ use coracle_driver::directory::{
     Role, Scope,
 };
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
+use coracle_driver::migration::MigrationEntry;
 use coracle_driver::payload::{self, Body};
 use coracle_driver::recording;
 use coracle_driver::rollback::{Field, Rollback, StateAfter};
@@ -52,6 +53,7 @@ fn payloads() -> Vec<Vec<u8>> {
         Body::CreateFrom {
             image: Digest([4; 32]),
             spec: spec(),
+            fills_indexes: false,
         },
         Body::Start,
         Body::Epoch(2),
@@ -59,6 +61,7 @@ fn payloads() -> Vec<Vec<u8>> {
         Body::Restore {
             image: Digest([4; 32]),
             fresh: true,
+            fills_indexes: false,
         },
         Body::Skip { index: 5 },
         Body::Rollback(Rollback {
@@ -67,6 +70,24 @@ fn payloads() -> Vec<Vec<u8>> {
                 dropped: vec![Field(vec![None, Some(b"age".to_vec())])],
                 drops_timers: true,
             },
+        }),
+        Body::Migration(MigrationEntry::Begin {
+            plugin: Digest([4; 32]),
+            is_rollback: true,
+            dropped: vec![Field(vec![None, Some(b"age".to_vec())])],
+            request: vec![1, 2],
+        }),
+        Body::Migration(MigrationEntry::Step {
+            id: 5,
+            plugin: Digest([4; 32]),
+            rows: 300,
+        }),
+        Body::Migration(MigrationEntry::Abort {
+            id: 5,
+            reason: "cancelled".into(),
+        }),
+        Body::Migration(MigrationEntry::Release {
+            plugin: Digest([4; 32]),
         }),
         Body::Timers {
             founders: vec![NodeId(1), NodeId(300)],

@@ -35,6 +35,8 @@ pub enum Area {
     Placement,
     /// The rows of tables.
     Rows,
+    /// Write tracking, the backfill and the switch.
+    SchemaChanges,
     /// Links, couriers and hooks.
     Messages,
 }

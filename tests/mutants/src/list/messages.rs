@@ -1,4 +1,4 @@
-//! The mutants of messages, which follow those of rows.
+//! The mutants of messages, which follow those of schema changes.
 
 macro_rules! mutants_with_messages {
     ($($others:tt)*) => { form::mutants! { $($others)* Messages {

@@ -1,7 +1,7 @@
 //! The mutants of rows, which follow those of placement.
 
 macro_rules! mutants_with_rows {
-    ($($others:tt)*) => { messages::mutants_with_messages! { $($others)* Rows {
+    ($($others:tt)*) => { schema_changes::mutants_with_schema_changes! { $($others)* Rows {
         DeletedRowReturns "deleted-row-returns"
             "The deletion of a row that is in the tree leaves no trace."
             "host/crates/contract/src/rows/recent.rs":
@@ -13,7 +13,8 @@ macro_rules! mutants_with_rows {
         ClearedRowsReturn "cleared-rows-return"
             "A new table gets the id of one that was cleared."
             "host/crates/contract/src/rows.rs":
-                "Table::new(self.next_id)" => "Table::new(self.tables.size() as u64)"
+                "check_name(name).map(|()| Table::new(self.next_id))"
+                    => "check_name(name).map(|()| Table::new(self.tables.size() as u64))"
         GapHidesRow "gap-hides-row"
             "A scan jumps over a row that was written among deleted ones."
             "host/crates/contract/src/rows.rs":

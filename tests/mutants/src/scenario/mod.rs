@@ -12,6 +12,7 @@ mod reads;
 mod replication;
 mod rollbacks;
 mod rows;
+mod schema_changes;
 mod snapshot;
 mod steward;
 mod transport;
@@ -120,6 +121,20 @@ pub fn play(mutant: Mutant) -> Outcome {
             rows::snapshots()
         }
         Mutant::RestoreKeepsRows | Mutant::ReplayKeepsRows => rows::uploads(),
+        Mutant::WriteNotTracked
+        | Mutant::DeletionNotTracked
+        | Mutant::TrackingEndsWithScan
+        | Mutant::ClearKeepsShadows
+        | Mutant::SwitchWithoutDrain
+        | Mutant::OutdatedEntryKept
+        | Mutant::SwapIsDuplicate
+        | Mutant::ShadowAdmitsDuplicate
+        | Mutant::RetainedAfterWrite
+        | Mutant::ReplacedTableDeleted
+        | Mutant::RetainedBeyondLimit
+        | Mutant::UndoForgetsBackfill
+        | Mutant::CheckpointEndsBackfill
+        | Mutant::LegacyIndexUnfilled => schema_changes::story(mutant),
         Mutant::RepeatApplied
         | Mutant::OutcomesNotSaved
         | Mutant::QueueNotSaved

@@ -75,7 +75,11 @@ pub(super) fn uploads() -> Outcome {
     let image = rig.export().map_err(|error| format!("harness: {error}"))?;
     rig.batch(&["count t b 1"]);
     let (fresh, plugin) = (false, with_rows().plugin);
-    rig.host(&Body::Restore { image, fresh });
+    rig.host(&Body::Restore {
+        image,
+        fresh,
+        fills_indexes: false,
+    });
     rule(has_first_row(&mut rig), "rows: a restore leaves later ones")?;
     let after = rig.batch(&["count t b 1"]);
     let state = StateAfter::Replayed { image, after };

@@ -283,6 +283,7 @@ fn a_restored_image_takes_back_what_came_after_it_and_what_is_remembered_of_that
     let restore = Body::Restore {
         image,
         fresh: false,
+        fills_indexes: false,
     };
     commit_payload(&mut world, encode_host(0, [0; 32], &restore)).unwrap();
     assert!(world.is_restored(GROUP));
@@ -297,6 +298,7 @@ fn a_restored_image_takes_back_what_came_after_it_and_what_is_remembered_of_that
     let unknown = Body::Restore {
         image: Digest([6; 32]),
         fresh: false,
+        fills_indexes: false,
     };
     let unknown = commit_payload(&mut world, encode_host(0, [0; 32], &unknown));
     assert_violates(unknown, "exactly once");

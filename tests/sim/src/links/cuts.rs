@@ -83,7 +83,17 @@ impl World {
                     .expect("invariant: this disk has no faults");
             }
             let (image, fresh) = (saved.file.digest, false);
-            self.commit(fsm, Proposed::Host(Body::Restore { image, fresh }, None))?;
+            self.commit(
+                fsm,
+                Proposed::Host(
+                    Body::Restore {
+                        image,
+                        fresh,
+                        fills_indexes: false,
+                    },
+                    None,
+                ),
+            )?;
             self.bank.books[fsm] = saved.book;
             // The model has no place for requests of the history that has ended. Its parcels and entries still come.
             self.elect(fsm, self.fsms[fsm].leader)?;

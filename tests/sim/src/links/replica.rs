@@ -20,10 +20,10 @@ use super::bank::ACCOUNTS;
 
 /// The committed entries from the first on.
 #[derive(Debug, Default)]
-pub(super) struct Log(Mutex<Vec<Entry>>);
+pub(crate) struct Log(Mutex<Vec<Entry>>);
 
 impl Log {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Vec<Entry>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<Entry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -175,7 +175,7 @@ impl Replica {
     }
 }
 
-fn floor(snapshot: Option<SnapshotRef>) -> Floor {
+pub(crate) fn floor(snapshot: Option<SnapshotRef>) -> Floor {
     Floor {
         last: snapshot.as_ref().map_or(LogId::default(), |it| it.last),
         configuration: Configuration::initial([NodeId(1)]),

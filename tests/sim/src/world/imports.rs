@@ -86,6 +86,7 @@ impl World {
         let entry = Body::Restore {
             image: digest,
             fresh: false,
+            fills_indexes: false,
         };
         let event = Event::ProposeHost {
             group,

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use coracle_sim::links::{self, LINKS_FROM};
 use coracle_sim::plan::{METHODS_FROM, REPLICAS_FROM, ROWS_FROM, Storage};
-use coracle_sim::{Plan, Summary, Tape, record, replay, run};
+use coracle_sim::{Plan, Summary, Tape, record, replay, run, schema_changes};
 
 /// Seeds of the first test, in two halves that run side by side.
 const SEEDS: u64 = 240;
@@ -28,6 +28,9 @@ const WITH_ROWS: u64 = 60;
 
 /// Seeds whose fsms have links.
 const WITH_LINKS: u64 = 100;
+
+/// Seeds of online schema changes.
+const WITH_SCHEMA_CHANGES: u64 = 60;
 
 /// Seeds that are run twice.
 const TWICE: u64 = 20;
@@ -119,6 +122,61 @@ fn a_bank_over_links_keeps_every_invariant() {
         "upgrades refused for answers",
     ] {
         assert!(seen.contains(what), "no {what}");
+    }
+}
+
+#[test]
+fn online_schema_changes_match_their_model() {
+    let run = |seed| {
+        schema_changes::run(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}"))
+    };
+    let seen = BTreeSet::from_iter((0..WITH_SCHEMA_CHANGES).flat_map(run));
+    for what in [
+        "backups during a backfill",
+        "blocking upgrades",
+        "code rollbacks",
+        "colliding keys",
+        "duplicates",
+        "incompatible schemas",
+        "lack of space",
+        "online upgrades",
+        "paced switches",
+        "restores",
+        "rollbacks by replay",
+        "rollbacks that drop a field",
+        "rollbacks to retained tables",
+        "rows that cannot be migrated",
+        "snapshots sent during a backfill",
+        "upgrades to legacy plugins",
+    ] {
+        assert!(seen.contains(what), "no {what}");
+    }
+}
+
+#[test]
+fn a_restore_fills_the_indexes_of_a_legacy_plugin_or_fails() {
+    use coracle_doubles::kv::declared::Variant;
+    use schema_changes::Step::{Backup, Command, Crash, Fill, Restore, Switch, Upgrade};
+
+    let legacy = Variant {
+        has_index: true,
+        is_unique: true,
+        is_legacy: true,
+        ..Variant::default()
+    };
+    // The number 1 is a duplicate, so the model expects that restore to fail.
+    for number in [50, 1] {
+        let insert = Command(0, schema_changes::Write::Insert('a', number));
+        schema_changes::play(&[
+            insert,
+            Backup,
+            Fill(2),
+            Upgrade(legacy),
+            Switch,
+            Restore,
+            Crash(0),
+        ])
+        .unwrap();
     }
 }
 

@@ -61,6 +61,12 @@ impl RollbackOutlook {
         let [written, read] = [new, old].map(|layout| row_type::without_defaults(&layout.row_type));
         let (dropped, fits) = row_type::check_dropping(&written, &read, sdk);
         if old_converts {
+            if new.sdk.is_some()
+                && let Err(reason) = row_type::check_defaults(&new.row_type, &old.row_type, sdk)
+            {
+                self.closed_by_writes
+                    .push(format!("in the old plugin's `{table}`, {reason}"));
+            }
             self.losses.extend(
                 dropped
                     .iter()

@@ -269,7 +269,12 @@ impl Planner<'_> {
         if self.is_rollback {
             job.dropped_fields
                 .extend(row_type::check_dropping(old, new, self.sdk).0);
-            return Ok(());
+            // Without recorded defaults, there is nothing to compare.
+            let checked = layout
+                .sdk
+                .as_ref()
+                .map_or(Ok(()), |_| row_type::check_defaults(old, new, self.sdk));
+            return checked.map_err(|reason| Incompatible::RowType { table, reason });
         }
         let checked = match layout.sdk {
             Some(_) => row_type::check(old, new, self.sdk),

@@ -14,6 +14,9 @@ const OPTIONAL: &str = "x-optional";
 const DEFAULT: &str = "x-default";
 const OPAQUE: &str = "x-opaque";
 
+const CHANGED_DEFAULT: &str =
+    "has a different default, which would change the rows that omit the field";
+
 /// Members of a type that only people and generated clients read.
 const REMARKS: [&str; 4] = ["title", "doc", "description", "x-enum-varnames"];
 
@@ -90,20 +93,30 @@ pub(super) fn check_dropping(
     new: &Value,
     reader_sdk: &str,
 ) -> (Vec<String>, Result<(), String>) {
+    let loss = compare(old, new, reader_sdk);
+    (Vec::from_iter(loss.dropped), loss.error.map_or(Ok(()), Err))
+}
+
+/// The only part of [`check`] that converting the rows cannot replace: an omitted field must keep its default.
+pub(super) fn check_defaults(old: &Value, new: &Value, reader_sdk: &str) -> Result<(), String> {
+    let path = compare(old, new, reader_sdk).changed_default;
+    path.map_or(Ok(()), |path| Err(format!("`{path}` {CHANGED_DEFAULT}")))
+}
+
+fn compare(old: &Value, new: &Value, reader_sdk: &str) -> Loss {
     if are_equal(old, new) {
-        return (Vec::new(), Ok(()));
+        return Loss::default();
     }
     let mut comparison = Comparison {
         reader_sdk,
         steps: 0,
     };
-    match comparison.types(old, new, "row") {
-        Ok(loss) => (Vec::from_iter(loss.dropped), loss.error.map_or(Ok(()), Err)),
-        Err(TooComplex) => (
-            Vec::new(),
-            Err("`row` has too many alternatives to compare".to_owned()),
-        ),
-    }
+    comparison
+        .types(old, new, "row")
+        .unwrap_or_else(|TooComplex| Loss {
+            error: Some("`row` has too many alternatives to compare".to_owned()),
+            ..Loss::default()
+        })
 }
 
 /// The fields that a type lacks, and the first of its other incompatibilities.
@@ -111,6 +124,7 @@ pub(super) fn check_dropping(
 struct Loss {
     dropped: BTreeSet<String>,
     error: Option<String>,
+    changed_default: Option<String>,
 }
 
 impl Loss {
@@ -128,6 +142,7 @@ impl Loss {
     fn add(&mut self, other: Self) {
         self.dropped.extend(other.dropped);
         self.error = self.error.take().or(other.error);
+        self.changed_default = self.changed_default.take().or(other.changed_default);
     }
 
     fn severity(&self) -> (bool, usize) {
@@ -278,10 +293,8 @@ impl Comparison<'_> {
             };
             loss.add(self.types(before, after, &path)?);
             if before[OPTIONAL] == true && before[DEFAULT] != after[DEFAULT] {
-                loss.refuse(
-                    &path,
-                    "has a different default, which would change the rows that omit the field",
-                );
+                loss.refuse(&path, CHANGED_DEFAULT);
+                loss.changed_default.get_or_insert(path);
             }
         }
         for name in list(&new["required"]) {

@@ -57,7 +57,8 @@ impl MigrationError {
         )
     }
 
-    pub(super) fn out_of_space(limits: &Limits) -> Self {
+    /// The tables would exceed `store_bytes` after the change.
+    pub fn out_of_space(limits: &Limits) -> Self {
         let limit = Some(HitLimit::new(limits, "store_bytes", None));
         let reason = format!(
             "the new tables and indexes need more than {} bytes: delete rows, or raise `store_bytes`",

@@ -1,9 +1,23 @@
 //! Builds the indexes of a plugin of release 0.3.0 before that plugin serves any call.
 
 use super::converter::{HOST_ROW_FUEL, call_as_timer};
-use super::{MigrationError, Target};
+use super::{MigrationError, Operation, Target, begin};
 use crate::catalog::{Catalog, IndexState};
-use crate::{FILL_INDEXES, Machine};
+use crate::rows::Rows;
+use crate::{Digest, Environment, FILL_INDEXES, Machine};
+
+/// Marks restored rows, so that this plugin builds its indexes when it starts on them.
+pub fn require_indexes(rows: &mut Rows, plugin: Digest, environment: &Environment) {
+    let operation = Operation {
+        id: environment.index,
+        began: environment.time,
+        plugin,
+        is_rollback: false,
+        dropped_fields: Vec::new(),
+        request: Vec::new(),
+    };
+    begin(rows, operation);
+}
 
 /// Calls the plugin's own backfill until all indexes are ready.
 pub(super) fn fill_indexes(

@@ -84,6 +84,19 @@ pub fn abort(rows: &mut Rows, reason: &str) {
     }
 }
 
+/// Aborts the pending operation unless its target is `plugin`, which is about to start with new code or settings.
+pub fn interrupt(rows: &mut Rows, plugin: Digest) {
+    rows.migration_mut().aborted = None;
+    if !is_pending_for(rows, plugin) {
+        abort(rows, INTERRUPTED);
+    }
+}
+
+pub(super) fn is_pending_for(rows: &Rows, plugin: Digest) -> bool {
+    let pending = rows.migration().pending.as_ref();
+    pending.is_some_and(|pending| pending.plugin == plugin)
+}
+
 /// Discards the shadow tables, and returns the operation that was pending.
 pub(super) fn end(rows: &mut Rows) -> Option<Operation> {
     for table in Vec::from_iter(rows.migration().backfills.keys().cloned()) {

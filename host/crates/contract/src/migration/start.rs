@@ -59,7 +59,11 @@ pub fn start<M: Machine + 'static>(
     let source = match source {
         Some(source) if !plan.jobs.is_empty() => source,
         source => {
-            let was_prepared = end_operation(&mut rows, spec);
+            // A checkpoint without an image restarts the running plugin, and must not end the operation.
+            let was_prepared = operation::is_pending_for(&rows, spec.plugin);
+            if was_prepared || conversion != Conversion::Complete {
+                operation::end(&mut rows);
+            }
             switch::reinstate(&mut rows, spec.plugin)?;
             switch::adopt(&mut rows, &plan, &spec.limits)?;
             let mut machine = instantiate(spec, &rows, source)?;
@@ -102,21 +106,6 @@ fn rows_for_plugin(
         true => switch::adopt(&mut rows, &plan, &target.spec.limits).map(|()| rows),
         false => switch::converter_view(&rows, &plan, target.spec.plugin),
     }
-}
-
-/// Ends the pending operation, and returns whether its target was this plugin.
-fn end_operation(rows: &mut Rows, spec: &MachineSpec) -> bool {
-    let is_target = rows
-        .migration()
-        .pending
-        .as_ref()
-        .is_some_and(|pending| pending.plugin == spec.plugin);
-    rows.migration_mut().aborted = None;
-    match is_target {
-        true => drop(operation::end(rows)),
-        false => operation::abort(rows, operation::INTERRUPTED),
-    }
-    is_target
 }
 
 fn read_all(source: &mut dyn Source) -> Result<Vec<u8>, Fault> {

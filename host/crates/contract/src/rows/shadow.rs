@@ -185,3 +185,45 @@ impl Rows {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_migration_state_has_its_golden_bytes() {
+        let (old_plugin, new_plugin) = (Digest([1; 32]), Digest([2; 32]));
+        let operation = Operation {
+            id: 300,
+            began: 7,
+            plugin: new_plugin,
+            is_rollback: true,
+            dropped_fields: vec![vec![None, Some(b"age".into())]],
+            request: vec![1, 2],
+        };
+        let backfill = Backfill {
+            shadows: vec!["users.mail".into()],
+            layout: 2,
+            cursor: Some(vec![5]),
+        };
+        let retained = Retained {
+            old_plugin,
+            new_plugin,
+            replaced: vec!["orders".into()],
+            catalog_entry: b"{}".into(),
+        };
+        let state = MigrationState {
+            pending: Some(operation.clone()),
+            conversions: 9,
+            backfills: [("users".into(), backfill)].into(),
+            retained: [("orders".into(), retained)].into(),
+            aborted: Some((operation, "cancelled".into())),
+        };
+        coracle_golden::check(
+            "golden/migration-state.v1.hex",
+            &[("state", state)],
+            |state| postcard::to_stdvec(state).unwrap(),
+            |bytes| postcard::from_bytes(bytes).unwrap(),
+        );
+    }
+}

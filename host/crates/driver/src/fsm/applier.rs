@@ -488,6 +488,9 @@ impl Applier {
         };
         if conclusion.saved.is_some() && replaces_state(body) {
             self.totals.replaced = position.index;
+            if body.fills_indexes() {
+                self.snapshots.make_urgent();
+            }
         }
         let link = conclusion
             .saved

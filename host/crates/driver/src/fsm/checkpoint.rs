@@ -4,7 +4,7 @@
 //! An fsm that is imaged freezes its instance and goes on with it. Otherwise, and for another plugin, the logical form
 //! goes into a file and a fresh instance comes out of that.
 
-use coracle_contract::migration::{MigrationError, Target, reinstate};
+use coracle_contract::migration::{MigrationError, Target, interrupt, reinstate, require_indexes};
 use coracle_contract::rows::Rows;
 use coracle_contract::{
     Digest, Environment, Explanation, FailureClass, HitLimit, MachineSpec, Schema,
@@ -56,7 +56,7 @@ pub(super) struct Checkpoint<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Upgrade,
-    CodeRollback,
+    CodeRollback { accepts_losses: bool },
     Restore,
 }
 
@@ -94,8 +94,12 @@ impl Checkpoint<'_> {
     pub(super) fn apply(mut self, body: &Body) -> Result<Conclusion, Stop> {
         let Some(spec) = self.replicated.spec().cloned() else {
             return match body {
-                Body::CreateFrom { image, spec } if *self.replicated.phase() == Phase::Empty => {
-                    self.create_from(spec, *image)
+                Body::CreateFrom {
+                    image,
+                    spec,
+                    fills_indexes,
+                } if *self.replicated.phase() == Phase::Empty => {
+                    self.create_from(spec, *image, *fills_indexes)
                 }
                 _ => Ok(self.replicated.refusal().into()),
             };
@@ -114,8 +118,12 @@ impl Checkpoint<'_> {
             Body::Restore { fresh: true, .. } if !self.replicated.is_fresh() => {
                 self.conclude(Err(in_use().into()))
             }
-            Body::Restore { image, .. } => {
-                let tried = self.restore(&spec, *image);
+            Body::Restore {
+                image,
+                fills_indexes,
+                ..
+            } => {
+                let tried = self.restore(&spec, *image, *fills_indexes);
                 self.conclude_upload(tried)
             }
             Body::Rollback(rollback) => {
@@ -127,7 +135,12 @@ impl Checkpoint<'_> {
     }
 
     /// Creates the state machine and restores it in one step. If either fails there is still none, so nobody sees it empty.
-    fn create_from(&mut self, spec: &MachineSpec, image: Digest) -> Result<Conclusion, Stop> {
+    fn create_from(
+        &mut self,
+        spec: &MachineSpec,
+        image: Digest,
+        fills_indexes: bool,
+    ) -> Result<Conclusion, Stop> {
         let empty = self.replicated.clone();
         // Only an instance can say whether it has methods and is imaged.
         let begun = self.guest.begin(Base::new(spec, self.environment, None));
@@ -135,7 +148,7 @@ impl Checkpoint<'_> {
             self.replicated
                 .begin(self.environment, self.guest.schema().as_deref());
             self.replicated.run(spec);
-            self.restore(spec, image)
+            self.restore(spec, image, fills_indexes)
         });
         if tried.is_err() {
             *self.replicated = empty;
@@ -217,12 +230,7 @@ impl Checkpoint<'_> {
         let schema = self.context.machines.schema(new);
         let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
         check_links(&next, schema.as_deref())?;
-        if let Some(state) = next.host_state()
-            && let Some(reason) =
-                state.misread_duration(new, self.guest.schema().as_deref(), schema.as_deref())
-        {
-            return Err(refusal(reason).into());
-        }
+        self.check_durations(&next, new, schema.as_deref())?;
         let timers = next.host_state().map_or(0, |it| it.own_timers().count());
         if schema.is_none() && timers > 0 {
             return Err(has_timers(timers).into());
@@ -240,6 +248,20 @@ impl Checkpoint<'_> {
             }
             saved => saved.map(Into::into),
         }
+    }
+
+    /// Refuses a plugin that would read the duration in a pending timer or callback in another unit.
+    fn check_durations(
+        &self,
+        next: &Replicated,
+        spec: &MachineSpec,
+        schema: Option<&Schema>,
+    ) -> Result<(), GuestFailure> {
+        let running = self.guest.schema();
+        let reason = next
+            .host_state()
+            .and_then(|state| state.misread_duration(spec, running.as_deref(), schema));
+        reason.map_or(Ok(()), |reason| Err(refusal(reason)))
     }
 
     /// Returns true if the image can go on as `new`, so that the guest need not be asked.
@@ -279,7 +301,12 @@ impl Checkpoint<'_> {
 
     /// Replaces state and idempotency keys by those of an upload; plugin, config and limits stay. The bytes become a
     /// checkpoint of this group, so that whoever comes later never needs the upload.
-    fn restore(&mut self, spec: &MachineSpec, digest: Digest) -> Result<ChainLink, StepError> {
+    fn restore(
+        &mut self,
+        spec: &MachineSpec,
+        digest: Digest,
+        fills_indexes: bool,
+    ) -> Result<ChainLink, StepError> {
         let mut upload = Upload::open(&*self.context.snapshots, digest, spec)?;
         self.save_until(0)?;
         let mut next = self.replicated.clone();
@@ -308,11 +335,14 @@ impl Checkpoint<'_> {
         next.begin(self.environment, self.guest.schema().as_deref());
         let is_imaged = self.guest.mode() != Mode::Logical;
         let machines = &*self.context.machines;
-        let rows = upload.rows(machines, spec)?;
+        let mut rows = upload.rows(machines, spec)?;
         if let Some(image) = upload.only_image(machines, spec, is_imaged, rows.as_ref())? {
             let frozen = Frozen::behind(self.environment, image);
             let save = self.save_of(spec, frozen, next, Ancestry::default());
             return self.begin_from_image(save);
+        }
+        if let Some(rows) = rows.as_mut().filter(|_| fills_indexes) {
+            require_indexes(rows, spec.plugin, self.environment);
         }
         let (header, limit) = (self.header(&next, spec), spec.limits.snapshot_bytes);
         let snapshot = self.write_logical(&header, (&next, rows), Cause::Restore, |_, file| {
@@ -353,13 +383,19 @@ impl Checkpoint<'_> {
             } if stranded > 0 => {
                 return Err(refusal(format!("it has no method for {stranded} timers")).into());
             }
-            StateAfter::Present { dropped, .. } => {
+            StateAfter::Present {
+                dropped,
+                drops_timers,
+            } => {
+                self.check_durations(&back, &spec, schema)?;
                 back.activate(entry, &spec);
                 let rows = self.guest.rows().cloned();
                 self.write_logical(
                     &header,
                     (&back, rows),
-                    Cause::CodeRollback,
+                    Cause::CodeRollback {
+                        accepts_losses: *drops_timers,
+                    },
                     |guest, file| {
                         let mut state = Dropping::new(dropped, file);
                         guest.write_state(entry, &spec, &mut state)?;
@@ -427,10 +463,30 @@ impl Checkpoint<'_> {
             spec: &header.spec,
             schema: schema.as_deref(),
             environment: self.environment,
-            is_rollback: cause == Cause::CodeRollback,
+            is_rollback: matches!(cause, Cause::CodeRollback { .. }),
         };
-        reinstate(&mut rows, header.spec.plugin)?;
-        if target.plan(&rows)?.jobs.is_empty() {
+        let (spec, bytes_before) = (&header.spec, rows.bytes());
+        let is_same = |old: &MachineSpec| old.plugin == spec.plugin && old.config == spec.config;
+        if !self.replicated.spec().is_some_and(is_same) {
+            interrupt(&mut rows, spec.plugin);
+        }
+        reinstate(&mut rows, spec.plugin)?;
+        let plan = target.plan(&rows)?;
+        // The first write to a table can come after the operator has seen a plan without losses.
+        if cause
+            == (Cause::CodeRollback {
+                accepts_losses: false,
+            })
+            && let Some(job) = plan.jobs.iter().find(|job| !job.dropped_fields.is_empty())
+        {
+            let table = &job.table.name;
+            return Err(refusal(format!("the rows of `{table}` would lose fields: run the rollback again, and accept its losses")).into());
+        }
+        if plan.jobs.is_empty() {
+            // Retained tables can be larger than their successors, and no backup above the limit can be restored.
+            if rows.bytes() > spec.limits.store_bytes.max(bytes_before) {
+                return Err(MigrationError::out_of_space(&spec.limits).into());
+            }
             return self
                 .snapshots
                 .write(header, (next, Some(rows)), |file| state(self.guest, file));

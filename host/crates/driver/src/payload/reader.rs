@@ -131,7 +131,18 @@ impl<'a> Reader<'a> {
 
     pub(super) fn restore(&mut self) -> Result<Body, PayloadError> {
         let (image, fresh) = (Digest(self.array()?), self.flag()?);
-        Ok(Body::Restore { image, fresh })
+        Ok(Body::Restore {
+            image,
+            fresh,
+            fills_indexes: self.trailing_flag(),
+        })
+    }
+
+    /// Reads a last flag, which is written only if it is set.
+    pub(super) fn trailing_flag(&mut self) -> bool {
+        let is_set = self.data.get(self.at..) == Some(&[1]);
+        self.at += usize::from(is_set);
+        is_set
     }
 
     pub(super) fn founders(&mut self) -> Result<Vec<NodeId>, PayloadError> {

@@ -45,6 +45,7 @@ fn every_payload_has_its_golden_bytes() {
     let restore = |fresh| Body::Restore {
         image: Digest([4; 32]),
         fresh,
+        fills_indexes: false,
     };
     let payload = |body| Payload {
         time: 0x0102,
@@ -148,9 +149,45 @@ fn the_entries_of_the_feature_schema_changes_have_their_golden_bytes() {
 }
 
 #[test]
+fn restores_that_fill_indexes_have_their_golden_bytes() {
+    let (image, fills_indexes) = (Digest([4; 32]), true);
+    coracle_golden::check(
+        "golden/payload-restores.v2.hex",
+        &[
+            (
+                "restore",
+                Body::Restore {
+                    image,
+                    fresh: false,
+                    fills_indexes,
+                },
+            ),
+            (
+                "create-from",
+                Body::CreateFrom {
+                    image,
+                    spec: spec(),
+                    fills_indexes,
+                },
+            ),
+        ],
+        |body| encode_host(0x0102, [9; 32], body).to_vec(),
+        |bytes| {
+            decode(&Bytes::copy_from_slice(bytes))
+                .expect("decodes")
+                .body
+        },
+    );
+}
+
+#[test]
 fn the_entries_of_the_feature_restores_have_their_golden_bytes() {
     let (image, spec) = (Digest([4; 32]), spec());
-    let create = Body::CreateFrom { image, spec };
+    let create = Body::CreateFrom {
+        image,
+        spec,
+        fills_indexes: false,
+    };
     let named = attachment_of(&encode_host(0, [0; 32], &create));
     assert_eq!(named, Some(Attachment::Image(image)));
     coracle_golden::check(

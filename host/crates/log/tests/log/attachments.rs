@@ -26,6 +26,7 @@ fn naming(term: Term, index: Index, attachment: Attachment) -> Entry {
         Attachment::Image(image) => Body::Restore {
             image,
             fresh: false,
+            fills_indexes: false,
         },
     };
     Entry {

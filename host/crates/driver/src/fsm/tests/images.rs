@@ -345,7 +345,11 @@ fn an_image_is_restored_by_its_own_plugin_and_an_export_by_any() {
         rig.snapshots.add_image(&file);
 
         let (image, fresh) = (file.digest, false);
-        let restored = outcome(rig.host(Body::Restore { image, fresh }));
+        let restored = outcome(rig.host(Body::Restore {
+            image,
+            fresh,
+            fills_indexes: false,
+        }));
 
         assert_eq!(restored == Outcome::Done, is_restored, "{restored:?}");
         assert_eq!(rig.ask("get n"), if is_restored { "9" } else { "1" });
@@ -378,7 +382,11 @@ fn an_image_that_was_converted_is_restored_by_another_plugin_with_its_keys() {
     let (image, fresh) = (converted(&source, &rig, Limits::default()).unwrap(), false);
 
     assert_eq!(
-        outcome(rig.host(Body::Restore { image, fresh })),
+        outcome(rig.host(Body::Restore {
+            image,
+            fresh,
+            fills_indexes: false
+        })),
         Outcome::Done
     );
     rig.keyed(&[("add n 9", Some("k"))]);

@@ -138,6 +138,7 @@ impl Rig {
         outcome(self.host(Body::Restore {
             image: snapshot.digest,
             fresh: false,
+            fills_indexes: false,
         }))
     }
 

@@ -22,6 +22,7 @@ fn restore(image: &SnapshotRef) -> Body {
     Body::Restore {
         image: image.digest,
         fresh: false,
+        fills_indexes: false,
     }
 }
 
@@ -64,6 +65,7 @@ fn a_replica_knows_that_a_refused_restore_has_replaced_nothing_until_a_snapshot_
     let refused = Body::Restore {
         image: image.digest,
         fresh: true,
+        fills_indexes: false,
     };
     assert_ne!(outcome(rig.host(refused)), Outcome::Done);
     assert_eq!(replaced(&rig), 0);
@@ -152,6 +154,7 @@ fn a_fresh_start_from_an_image_is_refused_once_a_command_was_applied() {
     let fresh = || Body::Restore {
         image: image.digest,
         fresh: true,
+        fills_indexes: false,
     };
     assert!(matches!(
         outcome(rig.host(fresh())),
@@ -180,6 +183,7 @@ fn an_fsm_that_is_created_from_an_image_has_that_state_or_takes_no_command() {
     let create = |config| Body::CreateFrom {
         image: saved.digest,
         spec: spec(config),
+        fills_indexes: false,
     };
     let mut rig = Rig::empty(WorkerOptions::default());
     first.snapshots.copy_to(&rig.snapshots);
@@ -215,6 +219,7 @@ fn nothing_is_restored_before_creation_or_after_the_end() {
     let image = Body::Restore {
         image: Digest([1; 32]),
         fresh: false,
+        fills_indexes: false,
     };
     let mut rig = Rig::created(&[]);
     rig.host(Body::Retire);

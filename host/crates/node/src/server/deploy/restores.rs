@@ -20,6 +20,7 @@ use tracing::{info, warn};
 
 use crate::api::{ApiError, Caller};
 use crate::backup::links::QUEUE_OVERSHOOT;
+use crate::server::deploy::migrations::fills_own_indexes;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::turns::Turns;
 use crate::server::features::Features;
@@ -170,13 +171,23 @@ impl Restores {
             Some(turn) => turn,
             None => self.turns.turn(group, deadline).await?,
         };
+        let fills_indexes = self.may_lack_indexes(group, &file.header)
+            && self.can_fill_indexes(group, deadline).await?;
         let (revisions, replicas) = (Arc::clone(&self.revisions), Arc::clone(&self.replicas));
         let enter = move |runs: MachineSpec, seen, deadline| async move {
             let revision =
                 revisions.draft(RevisionKind::Restore, by, (runs.plugin, runs.plugin), seen);
             let entry = match replicas.check_filled(group) {
-                Ok(()) => Body::Restore { image, fresh },
-                Err(_) => Body::CreateFrom { image, spec: runs },
+                Ok(()) => Body::Restore {
+                    image,
+                    fresh,
+                    fills_indexes,
+                },
+                Err(_) => Body::CreateFrom {
+                    image,
+                    spec: runs,
+                    fills_indexes,
+                },
             };
             revisions.enter(group, revision, entry, deadline).await
         };
@@ -194,6 +205,41 @@ impl Restores {
             }
         }
         restored
+    }
+
+    /// Whether the file has rows that another plugin has written.
+    fn may_lack_indexes(&self, group: GroupId, header: &[u8]) -> bool {
+        let both = SnapshotHeader::decode(header)
+            .ok()
+            .zip(self.revisions.spec_of(group));
+        both.is_some_and(|(header, runs)| {
+            header.rows.is_some() && header.spec.plugin != runs.plugin
+        })
+    }
+
+    /// Whether the fsm's plugin builds its own indexes, and the cluster can make calls wait for them.
+    ///
+    /// Restores must work while nodes are down or older, so a missing feature only causes a warning.
+    async fn can_fill_indexes(&self, group: GroupId, deadline: Instant) -> Result<bool, Failure> {
+        let plugin = self.revisions.spec_of(group).ok_or(Why::NotHosted)?.plugin;
+        let staged = self
+            .library
+            .stage_here(plugin, &self.known.all_nodes())
+            .await?;
+        if !staged
+            .schema()
+            .is_some_and(|schema| fills_own_indexes(schema))
+        {
+            return Ok(false);
+        }
+        let used = self
+            .features
+            .use_feature(Feature::SchemaChanges, deadline)
+            .await;
+        if let Err(failure) = &used {
+            warn!(%group, %failure, "the restored fsm may serve calls while it builds indexes");
+        }
+        Ok(used.is_ok())
     }
 
     /// This file if the fsm can load its image, or else a converted one. No upgrade comes between for as long as the turn is kept.

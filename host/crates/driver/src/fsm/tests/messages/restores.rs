@@ -23,6 +23,7 @@ fn copy_of(rig: &mut Rig) -> Rig {
     copy.done(Body::CreateFrom {
         image: saved.digest,
         spec: sending(),
+        fills_indexes: false,
     });
     copy
 }
