@@ -249,7 +249,15 @@ mod tests {
             payload: match index == restored {
                 true => {
                     let (image, fresh) = (Digest([1; 32]), false);
-                    encode_host(0, [0; 32], &Body::Restore { image, fresh })
+                    encode_host(
+                        0,
+                        [0; 32],
+                        &Body::Restore {
+                            image,
+                            fresh,
+                            fills_indexes: false,
+                        },
+                    )
                 }
                 false => encode_host(0, [0; 32], &Body::Checkpoint),
             },
