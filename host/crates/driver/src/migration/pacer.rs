@@ -15,9 +15,15 @@ const MAX_STEP_ROWS: u32 = 1 << 16;
 const PROBE_INTERVAL: u64 = 16;
 const KEPT_PROBES: usize = 3;
 
+/// Other work only ever slows a step down, so the largest of this many recent estimates gives the next step's size.
+const KEPT_ESTIMATES: usize = 6;
+
 /// The time that a step may spend on rows, however small its fixed cost is.
 const MIN_CONVERSION_TIME: Duration = Duration::from_millis(15);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+/// The required progress: the remaining rows must fall by one for every so many conversions.
+const CONVERSIONS_PER_ROW: u64 = 4;
 
 /// The pressure rises while writes outpace the backfill. Each level halves the pause, and each level above the first
 /// constant also doubles the step. At the second constant the switch converts the rest, so every operation ends.
@@ -39,7 +45,11 @@ pub struct Pacer {
     /// The rows of a step that is not a probe.
     rows: u32,
     probes: VecDeque<Duration>,
+    /// For each recent step, the rows that would have fitted into the allowed time.
+    estimates: VecDeque<u32>,
     pressure: u32,
+    /// The rows by which the backfill is behind its required progress.
+    deficit: u64,
     /// The conversions made and remaining after the last step.
     last: Option<(u64, u64)>,
 }
@@ -54,7 +64,9 @@ impl Default for Pacer {
             steps: 0,
             rows: 2 * PROBE_ROWS,
             probes: VecDeque::new(),
+            estimates: VecDeque::new(),
             pressure: 0,
+            deficit: 0,
             last: None,
         }
     }
@@ -68,16 +80,19 @@ impl Pacer {
     /// Records a step: the time from its proposal to its answer, and the status after it.
     pub fn stepped(&mut self, took: Duration, status: &MigrationStatus) {
         let remaining = status.remaining();
-        match self.last.replace((status.conversions, remaining)) {
-            Some((conversions, remained)) if !self.is_probing() => {
-                let converted = status.conversions.saturating_sub(conversions);
-                self.adapt(took, converted, remained.saturating_sub(remaining));
-            }
-            _ => {
-                self.probes.push_front(took);
-                self.probes.truncate(KEPT_PROBES);
-            }
+        let now = (status.conversions, remaining);
+        let (conversions, remained) = self.last.replace(now).unwrap_or(now);
+        let converted = status.conversions.saturating_sub(conversions);
+        let deficit = (self.deficit + converted.div_ceil(CONVERSIONS_PER_ROW) + remaining)
+            .saturating_sub(remained);
+        if self.is_probing() {
+            self.probes.push_front(took);
+            self.probes.truncate(KEPT_PROBES);
+        } else {
+            self.resize(took, converted);
+            self.adjust_pressure(deficit);
         }
+        self.deficit = deficit;
         self.steps += 1;
         self.next = if remaining <= u64::from(self.rows / 2) || self.pressure >= MAX_PRESSURE {
             Next::Switch
@@ -98,7 +113,7 @@ impl Pacer {
         self.steps == 0 || self.steps % PROBE_INTERVAL == 1
     }
 
-    fn adapt(&mut self, took: Duration, converted: u64, progress: u64) {
+    fn resize(&mut self, took: Duration, converted: u64) {
         let mut probes = Vec::from_iter(self.probes.iter().copied());
         probes.sort_unstable();
         let fixed = probes[(probes.len() - 1) / 2];
@@ -109,14 +124,23 @@ impl Pacer {
         let fitting = u128::from(converted) * allowed.as_nanos()
             / took.saturating_sub(fixed).as_nanos().max(1);
         let fitting = u32::try_from(fitting).unwrap_or(u32::MAX);
-        let rows = fitting
-            .clamp(self.rows / 2, self.rows * 2)
-            .clamp(PROBE_ROWS, MAX_STEP_ROWS);
-        let is_ramping_up = self.pressure == 0 && rows == self.rows * 2;
-        self.rows = rows;
-        if progress > converted / 8 {
+        self.estimates.push_front(fitting.min(self.rows * 2));
+        self.estimates.truncate(KEPT_ESTIMATES);
+        self.rows = self
+            .estimates
+            .iter()
+            .copied()
+            .fold(PROBE_ROWS, u32::max)
+            .min(MAX_STEP_ROWS);
+    }
+
+    /// The pressure falls only after the whole deficit is made up. Otherwise it could oscillate without any progress.
+    fn adjust_pressure(&mut self, deficit: u64) {
+        // The first steps are still growing to their size.
+        let has_settled = self.steps > PROBE_INTERVAL;
+        if deficit == 0 {
             self.pressure = self.pressure.saturating_sub(1);
-        } else if !is_ramping_up {
+        } else if deficit >= self.deficit && has_settled {
             self.pressure += 1;
         }
     }
@@ -162,6 +186,29 @@ mod tests {
                 "{fixed:?}: {longest:?}, {share}"
             );
         }
+    }
+
+    #[test]
+    fn delays_from_other_work_do_not_shrink_the_steps() {
+        let (mut pacer, mut status) = (Pacer::default(), MigrationStatus::default());
+        for step in 0..200 {
+            let Next::Step { rows, .. } = pacer.next() else {
+                panic!("the switch is too early");
+            };
+            let delay_ms = if pacer.is_probing() || step % 3 == 0 {
+                5
+            } else {
+                80
+            };
+            status.conversions += u64::from(rows);
+            status.tables = vec![TableProgress {
+                table: "t".into(),
+                rows: 0,
+                remaining: 1_000_000 - status.conversions,
+            }];
+            pacer.stepped(Duration::from_millis(delay_ms) + ROW * rows, &status);
+        }
+        assert!(pacer.rows > 250, "{}", pacer.rows);
     }
 
     #[test]
