@@ -23,6 +23,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("largest queue", "MAX_QUEUE_BYTES"),
     ]),
     ("host/crates/contract/src/schema.rs", &[("bytes of a method's", "MAX_NAME_BYTES")]),
+    ("host/crates/contract/src/schema/types.rs", &[("parts of an argument", "MAX_STEPS")]),
     ("host/crates/driver/src/fsm/options.rs", &[("fuel between", "checkpoint_fuel")]),
     ("host/crates/runtime/src/stage.rs", &[("memories", "memories"), ("functions", "functions")]),
     ("host/crates/node/src/output/", &[("log output that a node", "MAX_WAITING_BYTES")]),
@@ -30,7 +31,6 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ("host/crates/node/src/api/native.rs", &[("concurrent requests on a native", "MAX_REQUESTS")]),
     ("host/crates/contract/src/", &[
         ("size of a schema", "MAX_SCHEMA_BYTES"),
-        ("parts of an argument", "MAX_STEPS"),
         ("bytes of a topic", "MAX_TOPIC_BYTES"),
     ]),
     ("host/crates/driver/src/", &[

@@ -25,6 +25,7 @@ mod links;
 mod log_records;
 mod log_store;
 mod methods;
+mod migration;
 mod native;
 mod plugins;
 mod proto;

@@ -66,7 +66,7 @@ fn timer_arguments() {
     let schema = Schema::decode(schema.as_bytes()).expect("a schema").into();
     let commands = seeds([
         r#"ring {"a":["2027-01-05T08:30:00.5+05:30",1.5,"1.50E+3",[0,255],6.02e23]}"#,
-        r#"ring {"a":[null,{"secs":1,"nanos":2},-0.0,"AP8=",{"\"é":[]}]}"#,
+        r#"ring {"a":[null,{"secs":1,"nanos":2},-0.0,"AP8=",{"\"\u00e9":[]}]}"#,
     ]);
     fuzz!(10_000, 200, |tape: &[u8]| {
         let command = Bytes::from(input(&mut Tape::new(tape), &commands));

@@ -132,7 +132,7 @@ fn malformed_or_costly_arguments_have_no_key() {
         [],
     );
     assert!(index.key(&ring("[]")).is_some());
-    for json in ["[1]", "1-", "\\é", "\"", &"[".repeat(10_000)] {
+    for json in ["[1]", "1-", "\\\u{e9}", "\"", &"[".repeat(10_000)] {
         assert_eq!(index.key(&ring(json)), None);
     }
 }

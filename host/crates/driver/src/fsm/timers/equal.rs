@@ -10,8 +10,8 @@ use bytes::Bytes;
 use coracle_contract::timer_values::{TimerIndex, TimerKey};
 use coracle_contract::{Effect, Returned, Schema};
 
-use super::Timers;
 use crate::fsm::lock::locked;
+use crate::fsm::timers::Timers;
 
 /// An index that is built at its first use with a schema. It is derived data, and is neither saved nor compared.
 #[derive(Debug, Default)]
