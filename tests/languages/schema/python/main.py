@@ -57,15 +57,15 @@ class Club:
 
     @timer
     def ring(self, number: int) -> None:
-        self.rung += [number for _ in self.users.by(INDEX, "anchor").values()]
+        self.rung += [number for _ in self.users.by(INDEX, "anchor")]
 
     @command
     def receive(self, number: int) -> None:
-        self.received += [number for _ in self.users.by(INDEX, "anchor").values()]
+        self.received += [number for _ in self.users.by(INDEX, "anchor")]
 
     @query
     def rows(self, indexed: bool) -> list[User]:
-        return list((self.users.by(INDEX) if indexed else self.users).values())
+        return [user for _, user in (self.users.by(INDEX) if indexed else self.users.items())]
 
     @query
     def arrivals(self) -> list[list[int]]:
