@@ -1,37 +1,60 @@
 //! The accounts in a table. Each is the sum of several padded rows, so that most of the money is on disk at any time.
+//!
+//! The second version adds a field and replaces the index, so upgrades and code rollbacks convert the table. Balances
+//! are read through the index, so a lost row or entry shows as lost money.
 
-use coracle_guest::store;
+use coracle_guest::Table;
+use serde::{Deserialize, Serialize};
 
 use crate::{Balances, Bank};
 
-const TABLE: &str = "accounts";
+const INDEX: &str = if cfg!(feature = "second") {
+    "account,slot"
+} else {
+    "account"
+};
 
 /// All rows together are larger than the smallest `store.flush_bytes`.
 const ROWS_PER_ACCOUNT: usize = 16;
 const ROW_BYTES: usize = 384;
 
-fn amount_of(value: &[u8]) -> i64 {
-    i64::from_le_bytes(*value.first_chunk().expect("a row begins with its amount"))
+pub(crate) type Shares = Table<(usize, usize), Share>;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Share {
+    account: usize,
+    slot: usize,
+    amount: i64,
+    padding: String,
+    #[cfg(feature = "second")]
+    last_change: Option<i64>,
 }
 
 impl Bank {
     pub(crate) fn balances(&self) -> Balances {
         let mut balances = Balances::default();
-        for row in store::scan(TABLE, b"", b"", false, u32::MAX) {
-            balances[usize::from(row.key[0])] += amount_of(&row.value);
+        for (_, share) in self.accounts.iter().index(INDEX) {
+            balances[share.account] += share.amount;
         }
         balances
     }
 
     pub(crate) fn add(&mut self, account: usize, amount: i64) {
-        let key = [account as u8, (self.journal.len() % ROWS_PER_ACCOUNT) as u8];
-        let sum = amount + store::get(TABLE, &key).map_or(0, |row| amount_of(&row.value));
+        let slot = self.journal.len() % ROWS_PER_ACCOUNT;
+        let key = (account, slot);
+        let sum = amount + self.accounts.get(&key).map_or(0, |share| share.amount);
         if sum == 0 {
-            store::remove(TABLE, &key);
+            self.accounts.remove(&key);
         } else {
-            let mut value = sum.to_le_bytes().to_vec();
-            value.resize(ROW_BYTES, 0);
-            store::put(TABLE, &key, 1, &value);
+            let share = Share {
+                account,
+                slot,
+                amount: sum,
+                padding: " ".repeat(ROW_BYTES),
+                #[cfg(feature = "second")]
+                last_change: Some(amount),
+            };
+            self.accounts.insert(key, share);
         }
     }
 }

@@ -54,18 +54,16 @@ struct Statement {
     plugin: &'static str,
 }
 
-methods! {
+/// Declares the bank with additional fields, because `methods!` supports no `cfg` in a struct that has tables.
+macro_rules! bank { ($($fields:tt)*) => { methods! {
     pub struct Bank {
-        #[cfg(not(feature = "tables"))]
-        balances: Balances,
+        $($fields)*
         journal: Vec<Entry>,
         cheques: BTreeMap<String, i64>,
         /// When the next timer of each subscription is due, and when its last.
         subscriptions: BTreeMap<String, (u64, u64)>,
         /// The length of the journal when a query first wrote here.
         scribbled_at: Cell<Option<usize>>,
-        #[cfg(feature = "second")]
-        turnover: i64,
     }
 
     impl Bank {
@@ -170,7 +168,19 @@ methods! {
     }
 
     events { "entry": Entry, "cheque/": i64 }
-}
+} } }
+
+#[cfg(all(not(feature = "tables"), not(feature = "second")))]
+bank! { balances: Balances, }
+
+#[cfg(all(not(feature = "tables"), feature = "second"))]
+bank! { balances: Balances, turnover: i64, }
+
+#[cfg(all(feature = "tables", not(feature = "second")))]
+bank! { #[index(account)] accounts: accounts::Shares, }
+
+#[cfg(all(feature = "tables", feature = "second"))]
+bank! { #[unique(account, slot)] accounts: accounts::Shares, turnover: i64, }
 
 #[cfg(not(feature = "tables"))]
 impl Bank {
