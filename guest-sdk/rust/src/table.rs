@@ -10,6 +10,7 @@ mod instant; // times as ordered texts
 pub(crate) mod key; // keys as ordered bytes
 pub(crate) mod open; // a table without its types
 pub(crate) mod scan; // ranges of rows
+pub(crate) mod unwritten; // names that a row type only reads
 
 use std::borrow::Borrow;
 use std::cell::{OnceCell, RefCell};
@@ -287,6 +288,16 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
     }
 
     fn convert_key(&self, declared: &Declared, request: &Request<'_>) -> Result<Vec<u8>, String> {
+        if request.has_former_key
+            && let Some(time) = declared.keys.zoned_time(request.key)
+            && (request.version >= self.version
+                || catalog::had_version(declared.name, self.version))
+        {
+            return Err(format!(
+                "time keys are stored in UTC, so {time:?} would lose its offset or zone: to keep it, make the key a \
+                 `String`; to discard it, raise the table's version, with a migration that returns `row.read()`"
+            ));
+        }
         let key = match request.has_former_key {
             true => declared.keys.assemble::<K>(&key::decode(request.key)),
             false => declared.keys.decode(request.key),
@@ -316,9 +327,9 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
 
     fn echo(&self, example: &Shape) -> Option<Echo> {
         let row: V = state::read_row(example.to_string().as_bytes(), false).ok()?;
-        let mut json = Vec::new();
-        Writer::answer(&row, &mut json).ok()?;
+        let (json, skipped) = Writer::with_skipped(&row).ok()?;
         Some(Echo {
+            skipped,
             written: serde_json::from_slice(&json).ok()?,
             debug: (self.debug)(&row).map_or_else(String::new, |row| format!("{row:?}")),
         })

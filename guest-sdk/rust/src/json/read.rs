@@ -128,9 +128,7 @@ impl<'de, 't> Reader<'de, 't> {
         if !self.scanner.is_at_end() {
             return Err(Error::new("more follows the value"));
         }
-        if self.drops_unknown_fields {
-            return Ok(());
-        }
+        // This also applies to a rollback: the host cannot list a hidden field among the losses.
         self.findings.verdict(self.scanner.text, self.dialect)
     }
 

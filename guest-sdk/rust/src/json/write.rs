@@ -34,6 +34,8 @@ pub(crate) struct Writer<'s> {
     is_table: bool,
     pub(crate) needs_mark: bool,
     pub(crate) has_skipped: bool,
+    /// The names of the skipped fields, if the caller needs them.
+    skipped: Option<Vec<&'static str>>,
 }
 
 impl<'s> Writer<'s> {
@@ -56,6 +58,7 @@ impl<'s> Writer<'s> {
             is_table: false,
             needs_mark: false,
             has_skipped: false,
+            skipped: None,
         }
     }
 
@@ -73,6 +76,14 @@ impl<'s> Writer<'s> {
         let written = value.serialize(&mut writer);
         *out = writer.out;
         written
+    }
+
+    /// Returns the bare form of a value, and the names of the fields that `skip_serializing_if` has omitted.
+    pub(crate) fn with_skipped<T: Serialize>(value: &T) -> Result<(Vec<u8>, Vec<&'static str>)> {
+        let mut writer = Self::new(Vec::new(), None);
+        writer.skipped = Some(Vec::new());
+        value.serialize(&mut writer)?;
+        Ok((writer.out, writer.skipped.unwrap_or_default()))
     }
 
     #[inline]
@@ -552,8 +563,11 @@ macro_rules! fields {
                 self.field(name, value)
             }
 
-            fn skip_field(&mut self, _: &'static str) -> Result<()> {
+            fn skip_field(&mut self, name: &'static str) -> Result<()> {
                 self.writer.has_skipped = true;
+                if let Some(skipped) = &mut self.writer.skipped {
+                    skipped.push(name);
+                }
                 Ok(())
             }
 

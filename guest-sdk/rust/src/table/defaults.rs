@@ -6,6 +6,7 @@
 use serde_json::{Map, json};
 
 use super::fields::Typed;
+use super::unwritten;
 use crate::methods::Shape;
 use crate::methods::known::{GUESSES, known_by_name};
 use crate::methods::shape::{OPAQUE, RUST_TYPE, choices, list};
@@ -23,31 +24,43 @@ pub struct Echo {
     pub(super) written: Shape,
     /// The `Debug` output of the whole row, if its type has any.
     pub(super) debug: String,
+    /// The fields that `skip_serializing_if` has omitted anywhere in the row.
+    pub(super) skipped: Vec<&'static str>,
+}
+
+impl Echo {
+    pub(super) fn may_write(&self, field: &str) -> bool {
+        self.written.get(field).is_some() || self.skipped.contains(&field)
+    }
 }
 
 /// Puts a value at one position of an example row, and returns what is written at that position.
-type Probe<'a> = &'a dyn Fn(Shape) -> Option<Echo>;
+pub(super) type Probe<'a> = &'a dyn Fn(Shape) -> Option<Echo>;
 
 pub(super) fn annotate(row: &mut Shape, table: &dyn Typed) {
-    walk(row, &|example| table.echo(&example));
+    if has_defaults_or_variants(row) {
+        walk(row, &|example| table.echo(&example));
+    }
 }
 
-fn has_defaults(shape: &Shape) -> bool {
+fn has_defaults_or_variants(shape: &Shape) -> bool {
     let fields = shape["properties"].as_object().map_or(0, Map::len);
     match shape {
-        Shape::Array(parts) => parts.iter().any(has_defaults),
+        Shape::Array(parts) => parts.iter().any(has_defaults_or_variants),
         Shape::Object(members) => {
-            fields > list(&shape["required"]).len() || members.values().any(has_defaults)
+            fields > list(&shape["required"]).len()
+                || shape["enum"].is_array()
+                || shape["anyOf"].is_array()
+                || members.values().any(has_defaults_or_variants)
         }
         _ => false,
     }
 }
 
 fn walk(shape: &mut Shape, probe: Probe<'_>) {
-    if !has_defaults(shape) {
-        return;
-    }
-    if let Some(Shape::Array(alternatives)) = shape.get_mut("anyOf") {
+    if shape["enum"].is_array() {
+        unwritten::mark_variants(shape, probe);
+    } else if let Some(Shape::Array(alternatives)) = shape.get_mut("anyOf") {
         alternatives.iter_mut().for_each(|part| walk(part, probe));
     } else if let Some(items) = shape.get_mut("items") {
         walk(items, &|item| part(probe, &json!([null]), 0, item));
@@ -90,10 +103,11 @@ fn walk_members(shape: &mut Shape, probe: Probe<'_>) {
                 field[DEFAULT] = if is_short { default } else { unknown() };
             }
         }
+        unwritten::mark_fields(shape, &base, &echo, probe);
     }
 }
 
-fn with(base: &Shape, position: impl serde_json::value::Index, value: Shape) -> Shape {
+pub(super) fn with(base: &Shape, position: impl serde_json::value::Index, value: Shape) -> Shape {
     let mut changed = base.clone();
     changed[position] = value;
     changed
@@ -158,7 +172,7 @@ fn empty(shape: &Shape) -> Shape {
 }
 
 /// A small value that has only the required fields, and `text` for the strings of unknown types.
-fn example(shape: &Shape, text: &str) -> Shape {
+pub(super) fn example(shape: &Shape, text: &str) -> Shape {
     let alternatives = list(&shape["anyOf"]);
     let null = alternatives.iter().find(|part| part["type"] == "null");
     if let Some(alternative) = null.or(alternatives.first()) {

@@ -47,6 +47,14 @@ fn spelled(text: &str) -> Option<String> {
     Some(formatted([year, month, day], clock, fraction))
 }
 
+/// Whether a text ends in an offset or a zone other than UTC, which the stored instant does not keep.
+pub(super) fn has_zone(text: &str) -> bool {
+    let text = text.strip_suffix("[UTC]").unwrap_or(text);
+    let time = text.split_once(['T', 't', ' ']).unwrap_or_default().1;
+    let offset = time.split_once(['+', '-']).unwrap_or_default().1;
+    text.ends_with(']') || offset.contains(|letter| !matches!(letter, '0' | ':'))
+}
+
 fn formatted(
     [year, month, day]: [i64; 3],
     [hour, minute, second]: [i64; 3],

@@ -197,6 +197,15 @@ impl Keys {
         }
     }
 
+    /// The first time in a key of the former encoding that has an offset or a zone other than UTC.
+    pub(super) fn zoned_time(&self, former_key: &[u8]) -> Option<String> {
+        self.instants(&mut decode(former_key))
+            .find_map(|(part, _)| match part {
+                Value::Text(text) if instant::has_zone(text) => Some(text.clone()),
+                _ => None,
+            })
+    }
+
     fn instants<'p>(
         &self,
         parts: &'p mut [Value],

@@ -3,6 +3,7 @@
 use crate::methods::Shape;
 use crate::methods::shape::{OPAQUE, choices, list, member};
 use crate::table::defaults::{DEFAULT, OPTIONAL};
+use crate::table::unwritten::UNWRITTEN;
 
 /// Says what `new` would lose or misread of the value at `path`.
 pub(super) fn check(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
@@ -16,7 +17,7 @@ pub(super) fn check(old: &Shape, new: &Shape, path: &str) -> Result<(), String> 
 
 fn check_one(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
     let takes_all = match (old["type"].as_str(), new["type"].as_str()) {
-        _ if old[OPAQUE] == true => true,
+        _ if old[OPAQUE] == true || is_unwritten_variant(old) => true,
         (_, None) | (Some("integer"), Some("number")) => true,
         (Some("object"), Some("object")) => return check_fields(old, new, path),
         (Some("array"), Some("array")) => return check_items(old, new, path),
@@ -24,6 +25,15 @@ fn check_one(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
         _ => old["format"] == "date-time" && new["title"] == "SystemTime",
     };
     takes_all.then_some(()).ok_or_else(|| narrower(path))
+}
+
+fn writes(shape: &Shape, name: &str) -> bool {
+    shape[UNWRITTEN].get(name).is_none()
+}
+
+/// A variant with data is a record whose only required field is the variant's name.
+fn is_unwritten_variant(shape: &Shape) -> bool {
+    matches!(list(&shape["required"]), [Shape::String(name)] if !writes(shape, name))
 }
 
 fn narrower(path: &str) -> String {
@@ -35,7 +45,13 @@ fn is_as_wide(old: &Shape, new: &Shape) -> bool {
     let most = |it: &Shape| it["maximum"].as_f64().unwrap_or(f64::MAX);
     let has_names = match (list(&old["enum"]), list(&new["enum"])) {
         (_, []) => true,
-        (before, after) => !before.is_empty() && before.iter().all(|it| after.contains(it)),
+        (before, after) => {
+            let is_alias = |name: &Shape| name.as_str().is_some_and(|name| !writes(old, name));
+            !before.is_empty()
+                && before
+                    .iter()
+                    .all(|name| after.contains(name) || is_alias(name))
+        }
     };
     let was_bytes = matches!(old["format"].as_str(), Some("byte" | "base64"));
     has_names
@@ -69,7 +85,7 @@ fn check_fields(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
     let Some(fields) = old["properties"].as_object() else {
         return Ok(());
     };
-    for (name, before) in fields {
+    for (name, before) in fields.iter().filter(|(name, _)| writes(old, name)) {
         let path = format!("{path}.{name}");
         let after = member(new, name).ok_or_else(|| format!("`{path}` is gone"))?;
         check(before, after, &path)?;
@@ -85,7 +101,7 @@ fn check_fields(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
             .get(*name)
             .is_none_or(|field| field[OPTIONAL] == true)
     }) {
-        Some(name) if fields.contains_key(name) => {
+        Some(name) if fields.contains_key(name) && writes(old, name) => {
             Err(format!("`{path}.{name}` is no longer optional"))
         }
         Some(name) => Err(format!(

@@ -127,7 +127,9 @@ fn take_over(table: &dyn Typed, declared: &Declared, old: &Entry) -> Result<(), 
             stored.ok_or("its rows are not in the catalog: give the typed table another name")?;
         check_layout(declared, &old.key, stored, &layout.shape)?;
     }
-    let current = old.current + u32::from(old.layouts.get(&old.current) != Some(&layout));
+    // The catalog of release 0.3.0 has layouts, but no `current`.
+    let last = old.layouts.keys().max().copied().unwrap_or(0);
+    let current = last + u32::from(old.layouts.get(&old.current) != Some(&layout));
     let indexes = declared.indexes.iter();
     let new = Entry {
         key: declared.keys.kinds.clone(),
@@ -145,6 +147,9 @@ fn take_over(table: &dyn Typed, declared: &Declared, old: &Entry) -> Result<(), 
             .collect(),
     };
     if new != *old || declared.is_opaque {
+        // A node also lists the earlier layouts during a conversion.
+        let view = serde_json::json!({"current": current, "layouts": old.layouts}).to_string();
+        store::put(CATALOG, declared.name.as_bytes(), 0, view.as_bytes());
         convert_rows(table, declared, old, current)?;
     }
     let json = serde_json::to_vec(&new).expect("an entry is plain JSON");

@@ -165,7 +165,7 @@ fn only_a_rollback_drops_unknown_fields() {
             .map(|part| format!("{}\0\0\0{part}", char::from(part.len() as u8)))
             .concat()
     };
-    let row = r#"{"a":[1],"id":7,"inner":{"at":1,"b":2},"c":3}"#;
+    let row = r#"{"a":[1],"id":7,"inner":{"at":1      },"c":3}"#;
     let command = |flags| {
         format!(
             "coracle_convert {flags}\x01\0\0\0{}",
@@ -179,6 +179,9 @@ fn only_a_rollback_drops_unknown_fields() {
         "\x05\0\0\0\0\0\0\0\x07\x03",
     ];
     assert_eq!(host.fire(&command('\x01')), Ending::Ok(sized(result)));
+    // The host cannot tell the operator about the loss of a flattened field.
+    let hidden = command('\x01').replace("      ", r#","b":2"#);
+    assert!(matches!(host.fire(&hidden), Ending::Refused(why) if why.contains("b`")));
     assert!(matches!(host.fire(&command('\0')), Ending::Refused(why) if why.contains("`a`")));
     assert!(matches!(
         host.fire("coracle_convert \0"),
@@ -223,4 +226,61 @@ fn a_range_of_decimals_with_a_fixed_width_works() {
     let harness = table!(#[index(at)] <u32, At<rust_decimal::Decimal>>, rows);
     let range = harness.state().rows.iter().index("at").start("0.50");
     assert!(range.map(|(key, _)| key).eq([2]));
+}
+
+#[derive(Serialize, Deserialize)]
+struct AliasedUser {
+    #[serde(alias = "mail", alias = "address")]
+    email: String,
+    #[serde(alias = "tel", skip_serializing_if = "Option::is_none")]
+    phone: Option<String>,
+    #[serde(default, skip_serializing)]
+    _fax: serde::de::IgnoredAny,
+}
+
+#[derive(Serialize, Deserialize)]
+struct User {
+    email: String,
+    phone: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct UserWithoutPhone {
+    email: String,
+}
+
+#[test]
+fn field_names_that_are_never_written_can_be_removed() {
+    let users = table!(<u32, Vec<AliasedUser>>, json!([[1, [{"mail": "a", "_fax": 1}]]]));
+    let entry = coracle_guest::store::get(".catalog", b"rows").unwrap();
+    assert_eq!(refusal!(users, <u32, Vec<User>>), None);
+    let error = refusal!(users, <u32, Vec<UserWithoutPhone>>).unwrap();
+    assert!(error.contains("`row[].phone` is gone"), "{error}");
+    let entry: serde_json::Value = serde_json::from_slice(&entry.value).unwrap();
+    assert_eq!(
+        entry["layouts"]["1"]["type"]["items"]["x-unwritten"],
+        json!({"mail": "email", "address": "email", "tel": "phone", "_fax": null})
+    );
+}
+
+#[derive(Serialize, Deserialize)]
+enum AliasedPayment {
+    #[serde(alias = "Due")]
+    Open,
+    #[serde(alias = "Done")]
+    Paid(u32),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Payment<T> {
+    Open,
+    Paid(T),
+}
+
+#[test]
+fn the_aliases_of_variants_can_be_removed() {
+    let rows = json!([[1, {"at": "Due"}], [2, {"at": {"Done": 5}}]]);
+    let payments = table!(<u32, At<AliasedPayment>>, rows);
+    assert_eq!(refusal!(payments, <u32, At<Payment<u32>>>), None);
+    assert!(refusal!(payments, <u32, At<Payment<u8>>>).is_some());
 }

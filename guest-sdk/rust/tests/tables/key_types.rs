@@ -3,10 +3,11 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use coracle_guest::table::OldRow;
 use coracle_guest::testing::{Harness, Value, json};
-use coracle_guest::{Table, methods, store};
+use coracle_guest::{Error, Table, methods, store};
 use data_encoding::HEXLOWER as HEX;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::mocks::chrono::{DateTime, NaiveDate};
 use crate::mocks::uuid::Uuid;
@@ -317,13 +318,75 @@ fn a_second_lookup_does_not_replace_the_first() {
         .to_vec();
 }
 
+fn unchanged<T: DeserializeOwned>(_: u32, row: OldRow<'_>) -> Result<T, Error> {
+    row.read()
+}
+
+methods! {
+    struct UtcBilling {
+        #[index(status)]
+        #[unique(due)]
+        #[version(2, unchanged)]
+        rows: Table<(u8, DateTime), Invoice>,
+    }
+
+    impl UtcBilling {}
+}
+
+methods! {
+    struct UtcTimes {
+        #[version(2, unchanged)]
+        rows: Table<DateTime, u8>,
+    }
+
+    impl UtcTimes {}
+}
+
+#[test]
+fn a_key_loses_its_offset_or_zone_only_with_a_higher_version() {
+    let names = |zone| with_keys::<Names>([format!("2026-01-01T12:00:00{zone}")]);
+    for zone in ["+05:00", "-00:30", "+00:00[Europe/London]"] {
+        let error = names(zone).upgrade::<Times>().unwrap_err().to_string();
+        assert!(error.contains(zone) && error.contains("raise"), "{error}");
+        names(zone).upgrade::<UtcTimes>().unwrap();
+    }
+    for zone in ["Z", ".500+00:00", "+00:00[UTC]"] {
+        names(zone).upgrade::<Times>().unwrap();
+    }
+}
+
+#[test]
+fn a_version_that_an_earlier_plugin_raised_does_not_discard_an_offset() {
+    methods! {
+        struct Lazy { rows: Table<String, u8> }
+
+        impl Lazy {
+            #[command]
+            fn fill(&mut self) {
+                self.rows.insert(SENT[1].to_owned(), 0);
+                let layouts = json!({"1": {"version": 1, "type": {}}, "2": {"version": 2, "type": {}}});
+                let entry = json!({"key": ["string"], "current": 2, "layouts": layouts});
+                store::put(".catalog", b"rows", 0, entry.to_string().as_bytes());
+            }
+        }
+    }
+    let mut old = Harness::<Lazy>::new();
+    old.call("fill", ()).unwrap();
+    let error = old.upgrade::<UtcTimes>().unwrap_err().to_string();
+    assert!(error.contains("would lose its offset"), "{error}");
+}
+
 #[test]
 fn an_upgrade_converts_the_time_keys_of_release_0_3_0() {
-    Harness::<Billing>::new().call("fill", ()).unwrap();
+    let mut fresh = Harness::<Billing>::new();
+    fresh.call("fill", ()).unwrap();
+    let _fresh = fresh.upgrade::<UtcBilling>().unwrap();
     let expected = dump();
     let mut old = Harness::<Billing>::new();
     old.call("load", ()).unwrap();
-    let new = old.upgrade::<Billing>().unwrap();
+    let error = old.upgrade::<Billing>().unwrap_err().to_string();
+    assert!(error.contains("would lose its offset"), "{error}");
+    let new = old.upgrade::<UtcBilling>().unwrap();
     assert_eq!(dump(), expected);
     let rows = &new.state().rows;
     assert!(rows.contains_key(&(1, time(SENT[1]))));
@@ -336,6 +399,6 @@ fn an_upgrade_converts_the_time_keys_of_release_0_3_0() {
 #[test]
 fn two_text_keys_for_the_same_instant_stop_an_upgrade() {
     let names = with_keys::<Names>([SENT[1], "2026-01-01T07:00:00Z"]);
-    let error = names.upgrade::<Times>().unwrap_err().to_string();
+    let error = names.upgrade::<UtcTimes>().unwrap_err().to_string();
     assert!(error.contains("two rows get the key"), "{error}");
 }

@@ -8,6 +8,7 @@ const SCHEMA: i64 = 1;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct User {
     id: i64,
+    // in 2: #[serde(alias = "mail")]
     // in 23: email: String,
     // in 23: score: i64,
     // in 23: #[serde(default = "random_token")] token: i64,
@@ -25,9 +26,7 @@ struct User {
 // in 2: fn default_currency() -> String { "EUR".into() }
 // in 3: fn default_currency() -> String { "USD".into() }
 // in 2: fn migrate(_: u32, row: coracle_guest::table::OldRow) -> Result<User, coracle_guest::Error> {
-// in 2:     #[derive(Deserialize)] struct Old { id: i64, mail: String, score: i64 }
-// in 2:     let Old { id, mail, score } = row.read()?;
-// in 2:     Ok(User { id, email: mail, score, token: random_token(), currency: default_currency() })
+// in 2:     Ok(row.read()?)
 // in 2: }
 
 const INDEX: &str = "mail"; // only 1

@@ -13,6 +13,8 @@ mod tests;
 const OPTIONAL: &str = "x-optional";
 const DEFAULT: &str = "x-default";
 const OPAQUE: &str = "x-opaque";
+/// Maps each name that is read but never written to the name that is written instead, or to null.
+const UNWRITTEN: &str = "x-unwritten";
 
 const CHANGED_DEFAULT: &str =
     "has a different default, which would change the rows that omit the field";
@@ -80,20 +82,21 @@ fn visit(shape: &mut Value, action: &mut impl FnMut(&mut Map<String, Value>)) {
 
 /// Says what a plugin of `reader_sdk` with the type `new` would lose or misread of an `old` row.
 pub(super) fn check(old: &Value, new: &Value, reader_sdk: &str) -> Result<(), String> {
-    let (dropped, result) = check_dropping(old, new, reader_sdk);
-    match dropped.first() {
+    let loss = compare(old, new, reader_sdk);
+    match loss.dropped.first() {
         Some(path) => Err(format!("`{path}` is gone")),
-        None => result,
+        None => loss.error.map_or(Ok(()), Err),
     }
 }
 
-/// Like [`check`], but lists the paths of all fields that `new` lacks instead of refusing them.
+/// Like [`check`], but lists the paths of all fields that `new` lacks or discards instead of refusing them.
 pub(super) fn check_dropping(
     old: &Value,
     new: &Value,
     reader_sdk: &str,
 ) -> (Vec<String>, Result<(), String>) {
-    let loss = compare(old, new, reader_sdk);
+    let mut loss = compare(old, new, reader_sdk);
+    loss.dropped.append(&mut loss.discarded);
     (Vec::from_iter(loss.dropped), loss.error.map_or(Ok(()), Err))
 }
 
@@ -123,6 +126,8 @@ fn compare(old: &Value, new: &Value, reader_sdk: &str) -> Loss {
 #[derive(Default)]
 struct Loss {
     dropped: BTreeSet<String>,
+    /// Fields that the type reads but never writes, which is how an author drops a field on purpose.
+    discarded: BTreeSet<String>,
     error: Option<String>,
     changed_default: Option<String>,
 }
@@ -141,6 +146,7 @@ impl Loss {
 
     fn add(&mut self, other: Self) {
         self.dropped.extend(other.dropped);
+        self.discarded.extend(other.discarded);
         self.error = self.error.take().or(other.error);
         self.changed_default = self.changed_default.take().or(other.changed_default);
     }
@@ -198,12 +204,14 @@ impl Comparison<'_> {
             match list(&old["enum"]) {
                 [] if old[OPAQUE] == true && old["type"].is_null() => {}
                 [] if old["type"] == "null" && constants.contains("null") => {}
+                [] if is_unwritten_variant(old) => {}
                 [] => loss.add(self.best_reader(old, &readers, path)?),
                 values => {
                     for value in values {
                         let text = value.to_string();
                         self.step(&text)?;
-                        if !constants.contains(&text) {
+                        let is_stored = value.as_str().is_none_or(|name| writes(old, name));
+                        if is_stored && !constants.contains(&text) {
                             loss.add(self.best_reader(&type_of(value), &readers, path)?);
                         }
                     }
@@ -287,6 +295,12 @@ impl Comparison<'_> {
         for (name, before) in fields_of(old) {
             let path = format!("{path}.{name}");
             self.step(&path)?;
+            if !writes(old, name) {
+                continue;
+            }
+            if new[UNWRITTEN].get(name).is_some_and(Value::is_null) {
+                loss.discarded.insert(path.clone());
+            }
             let Some(after) = new["properties"].get(name).or_else(|| map_values(new)) else {
                 loss.dropped.insert(path);
                 continue;
@@ -301,7 +315,7 @@ impl Comparison<'_> {
             let name = name.as_str().unwrap_or_default();
             let path = format!("{path}.{name}");
             self.step(&path)?;
-            match old["properties"].get(name) {
+            match old["properties"].get(name).filter(|_| writes(old, name)) {
                 None => loss.refuse(&path, "is new and has no default"),
                 Some(before) if before[OPTIONAL] == true => {
                     loss.refuse(&path, "is no longer optional")
@@ -336,6 +350,16 @@ impl Comparison<'_> {
 
 fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Whether stored values of a record or an enum can have this field or variant.
+fn writes(shape: &Value, name: &str) -> bool {
+    shape[UNWRITTEN].get(name).is_none()
+}
+
+/// A variant with data is a record whose only required field is the variant's name.
+fn is_unwritten_variant(shape: &Value) -> bool {
+    matches!(list(&shape["required"]), [Value::String(name)] if !writes(shape, name))
 }
 
 fn fields_of(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

@@ -193,3 +193,30 @@ fn the_work_for_large_unions_is_limited() {
     let error = check(&row("string"), &row("integer"), "go").unwrap_err();
     assert_eq!(error, "`row` has too many alternatives to compare");
 }
+
+#[test]
+fn names_that_are_never_written_can_be_removed() {
+    let email = record(json!({"email": {}}), &["email"]);
+    let mut field = record(json!({"email": {}, "mail": {}}), &["email"]);
+    field["x-unwritten"] = json!({"mail": "email"});
+    let mut variant = record(json!({"mail": {}}), &["mail"]);
+    variant["x-unwritten"] = json!({"mail": "email"});
+    let constants = json!({"enum": ["email", "mail"], "x-unwritten": {"mail": "email"}});
+    for (old, new) in [
+        (field, email.clone()),
+        (json!({"anyOf": [email, variant]}), email.clone()),
+        (constants, json!({"enum": ["email"]})),
+    ] {
+        assert_eq!(check(&old, &new, "rust"), Ok(()), "{old}");
+    }
+}
+
+#[test]
+fn a_rollback_lists_renamed_and_discarded_fields_as_dropped() {
+    let original = record(json!({"mail": {}, "note": {}}), &[]);
+    let mut renamed = record(json!({"email": {}, "mail": {}, "note": {}}), &[]);
+    renamed["x-unwritten"] = json!({"mail": "email", "note": null});
+    assert_eq!(check(&original, &renamed, "rust"), Ok(()));
+    assert_eq!(check_dropping(&renamed, &original, "rust").0, ["row.email"]);
+    assert_eq!(check_dropping(&original, &renamed, "rust").0, ["row.note"]);
+}
