@@ -288,7 +288,7 @@ mod tests {
         assert_eq!(begin(&entries(1..=20, 13)), None, "no snapshot since");
         assert_eq!(begin(&[]), Some(12), "nothing but snapshots");
         let mut high = entries(100..=120, 0);
-        let spec = coracle_contract::MachineSpec {
+        let spec = MachineSpec {
             plugin: Digest([2; 32]),
             config: Vec::new(),
             limits: Default::default(),

@@ -94,6 +94,15 @@ impl Catalog {
         Some(&self.entries.get(table)?.key)
     }
 
+    /// The author's version of a table whose rows the host has converted. Such rows mean just what they store.
+    pub fn converted_version(&self, table: &str) -> Option<u32> {
+        let entry = self
+            .entries
+            .get(table)
+            .filter(|entry| entry.layouts.len() == 1)?;
+        Some(entry.layouts.get(&entry.current)?.version)
+    }
+
     /// Whether an index is still being built.
     pub fn has_filling_index(&self) -> bool {
         self.indexes()

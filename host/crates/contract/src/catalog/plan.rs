@@ -9,6 +9,8 @@ use super::{
 use crate::Digest;
 use crate::rows::{RowsSummary, TableSummary};
 
+const UNKNOWN_FIELDS: &str = "row.(any field that the old plugin lacks)";
+
 /// The changes that bring the stored tables into a plugin's schema.
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
@@ -269,6 +271,10 @@ impl Planner<'_> {
         if self.is_rollback {
             job.dropped_fields
                 .extend(row_type::check_dropping(old, new, self.sdk).0);
+            // The stored type hides its fields, so the loss cannot be named exactly.
+            if row_type::is_opaque(old) && !row_type::is_opaque(new) {
+                job.dropped_fields.insert(UNKNOWN_FIELDS.to_owned());
+            }
             // Without recorded defaults, there is nothing to compare.
             let checked = layout
                 .sdk

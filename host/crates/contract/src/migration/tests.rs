@@ -139,6 +139,13 @@ fn the_outlook_names_dropped_fields_and_lost_uniqueness() {
 }
 
 #[test]
+fn a_rollback_from_a_type_with_hidden_fields_has_a_loss() {
+    let rows = stored(&users(&json!({"type": {"x-opaque": true}})));
+    let plan = planned(&rows, &users(&json!({})), true).unwrap();
+    assert!(!plan.jobs[0].dropped_fields.is_empty());
+}
+
+#[test]
 fn tables_count_only_with_the_marker_which_clients_do_not_see() {
     let tables = users(&json!({}));
     let marked = decoded(&tables, "table_conversion").unwrap();

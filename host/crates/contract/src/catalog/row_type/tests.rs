@@ -204,7 +204,7 @@ fn names_that_are_never_written_can_be_removed() {
     let constants = json!({"enum": ["email", "mail"], "x-unwritten": {"mail": "email"}});
     for (old, new) in [
         (field, email.clone()),
-        (json!({"anyOf": [email, variant]}), email.clone()),
+        (json!({"anyOf": [email, variant]}), email),
         (constants, json!({"enum": ["email"]})),
     ] {
         assert_eq!(check(&old, &new, "rust"), Ok(()), "{old}");

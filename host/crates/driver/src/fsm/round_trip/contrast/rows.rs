@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use coracle_contract::catalog::{CATALOG, key};
+use coracle_contract::catalog::{CATALOG, Catalog, key};
 use coracle_contract::rows::{ROW_OVERHEAD, Range, Row, Rows, StoreError};
 
 use super::super::gaps::{self, UNCOMPARED, shown};
@@ -26,6 +26,7 @@ pub(super) fn compare(
     found: &mut Found,
 ) -> Result<(), StoreError> {
     let sums = both.each_ref().map(|it| it.summary().unwrap_or_default());
+    let catalogs = [Catalog::read(&mut both[0])?, Catalog::read(&mut both[1])?];
     let names = sums.iter().flat_map(|it| it.visible()).map(|it| &*it.name);
     for name in BTreeSet::from_iter(names) {
         let owner = name.split_once('.').map_or(name, |it| it.0);
@@ -38,7 +39,12 @@ pub(super) fn compare(
         let [first, second] = sums
             .each_ref()
             .map(|it| it.visible().find(|it| it.name == name));
-        if first != second && !compare_table(name, &both, &mut budget, found)? {
+        // A code rollback returns to the same version under a new layout number.
+        let versions = catalogs
+            .each_ref()
+            .map(|catalog| catalog.converted_version(name));
+        let counts_layouts = versions[0].is_none() || versions[0] != versions[1];
+        if first != second && !compare_table(name, &both, counts_layouts, &mut budget, found)? {
             let counts = both
                 .each_ref()
                 .map(|it| Some(format!("{} rows", it.count(name))));
@@ -69,6 +75,7 @@ fn compare_layouts(name: &str, [first, second]: [&Row; 2], found: &mut Found) {
 fn compare_table(
     name: &str,
     both: &[Rows; 2],
+    counts_layouts: bool,
     budget: &mut u64,
     found: &mut Found,
 ) -> Result<bool, StoreError> {
@@ -88,7 +95,7 @@ fn compare_table(
         }
         let rows = sides.each_mut().map(|it| it.take(&key));
         *budget = budget.saturating_sub(rows.iter().flatten().map(|it| size(&key, it)).sum());
-        if let Some((path, values)) = difference(&rows) {
+        if let Some((path, values)) = difference(&rows, counts_layouts) {
             found.add(|| {
                 (
                     format!("{}[{}]{path}", shown(name.as_bytes()), key_text(&key)),
@@ -100,7 +107,10 @@ fn compare_table(
 }
 
 /// The first place within two rows at which they differ, and what they have there.
-fn difference(rows: &[Option<Row>; 2]) -> Option<(String, [Option<String>; 2])> {
+fn difference(
+    rows: &[Option<Row>; 2],
+    counts_layouts: bool,
+) -> Option<(String, [Option<String>; 2])> {
     let whole = |text: fn(&Row) -> String| {
         Some((
             String::new(),
@@ -122,7 +132,7 @@ fn difference(rows: &[Option<Row>; 2]) -> Option<(String, [Option<String>; 2])> 
     }
     match place {
         // Only the plugin knows whether its migration changes the row.
-        None if first.version() != second.version() => {
+        None if counts_layouts && first.version() != second.version() => {
             whole(|it| format!("of layout {}", it.version()))
         }
         place => place,
@@ -226,6 +236,21 @@ mod tests {
             places([&rows("1"), &rows("2")], 1),
             ["t, too large to compare in full"]
         );
+    }
+
+    #[test]
+    fn converted_rows_differ_by_their_version_and_not_by_their_layout_number() {
+        let entry = |layout, version| {
+            format!(
+                r#"{{"key":[],"current":{layout},"layouts":{{"{layout}":{{"version":{version}}}}}}}"#
+            )
+        };
+        for (version, differences) in [(1, 0), (2, 1)] {
+            let (first, second) = (entry(2, 1), entry(4, version));
+            let first = [(CATALOG, "t", 0, &*first), ("t", "a", 2, "1")];
+            let second = [(CATALOG, "t", 0, &*second), ("t", "a", 4, "1")];
+            assert_eq!(places([&first, &second], u64::MAX).len(), differences);
+        }
     }
 
     #[test]
