@@ -93,6 +93,7 @@ pub(crate) const EXTENDED: Tier = Tier {
         ("tests/sim", "seeds::a_few_seeds_with_methods"),
         ("tests/sim", "seeds::a_few_seeds_with_replicas"),
         ("tests/sim", "seeds::a_few_seeds_with_rows"),
+        ("tests/sim", "seeds::online_schema_changes"),
         ("tests/spec", ""),
         ("xtask", ""),
     ],

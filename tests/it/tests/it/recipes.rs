@@ -55,6 +55,10 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("coracle fsm trust kv n2", "tests/it/tests/it/divergence.rs"),
     ("## What a plan shows", "tests/it/tests/it/rollback.rs"),
     (
+        "## With tables",
+        "tests/it/tests/it/schema_changes/rollbacks.rs",
+    ),
+    (
         "openapi-python-client generate --path jobs.json",
         "tests/it/tests/it/openapi.rs",
     ),
