@@ -48,6 +48,7 @@ fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
             vec![Path::new("--plugin"), &teller, node],
         ),
         ("idle", "many_fsms.py", vec![node, kv]),
+        ("schema", "schema_changes.py", vec![node]),
         ("placement", "placement.py", vec![node, kv]),
         (
             "tables",
