@@ -6,12 +6,12 @@ use coracle_contract::{
 };
 
 use super::effects::{Failure, Spent};
+use super::equal_timers::EqualTimers;
 use super::guest::Guest;
 use super::host_state::HostState;
 use super::instance::{Frozen, Instance};
 use super::sends::Sends;
 use super::stop::Stop;
-use super::timers::EqualTimers;
 use super::verdict::Call;
 
 /// The guest in the middle of an entry.

@@ -30,6 +30,7 @@ mod convert;
 mod dormancy;
 mod effects;
 mod entries;
+mod equal_timers;
 mod firing;
 mod flatten;
 mod freshness;

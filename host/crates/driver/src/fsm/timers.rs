@@ -1,15 +1,16 @@
 //! The timers of an fsm: commands with a due time. The bytes of its command name a timer, so to set it again moves it.
 
-mod equal;
+mod lazy_index;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_contract::{Effect, Returned, answered_link, method_of};
+use coracle_contract::timer_values::TimerIndex;
+use coracle_contract::{Effect, Returned, Schema, answered_link, method_of};
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::equal::EqualTimers;
-use self::equal::LazyIndex;
+use self::lazy_index::LazyIndex;
 use super::options::{KEPT_TIMER_FAILURES, TIMER_OVERHEAD, TIMER_TEXT_BYTES};
 use crate::links::PendingAnswers;
 use crate::task::Outcome;
@@ -100,6 +101,11 @@ fn shortened(text: &[u8]) -> &[u8] {
 }
 
 impl Timers {
+    /// Calls `read` with an index of the timers by the values of their arguments.
+    pub(super) fn with_value_index(&self, schema: &Arc<Schema>, read: impl FnOnce(&TimerIndex)) {
+        self.by_value.with(schema, self.by_command.keys(), read);
+    }
+
     /// Those of a snapshot, before its timers are [restored](Self::restore).
     pub(super) fn with_log(log: TimerLog) -> Self {
         Self {

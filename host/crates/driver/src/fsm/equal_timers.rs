@@ -4,54 +4,27 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_contract::timer_values::{TimerIndex, TimerKey};
 use coracle_contract::{Effect, Returned, Schema};
 
-use crate::fsm::lock::locked;
-use crate::fsm::timers::Timers;
-
-/// An index that is built at its first use with a schema. It is derived data, and is neither saved nor compared.
-#[derive(Debug, Default)]
-pub(super) struct LazyIndex(Mutex<Option<TimerIndex>>);
-
-impl LazyIndex {
-    pub(super) fn update(&mut self, change: impl FnOnce(&mut TimerIndex)) {
-        if let Some(index) = &mut *locked(&self.0) {
-            change(index);
-        }
-    }
-}
-
-impl Clone for LazyIndex {
-    fn clone(&self) -> Self {
-        Self(Mutex::new(locked(&self.0).clone()))
-    }
-}
-
-impl PartialEq for LazyIndex {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for LazyIndex {}
+use super::timers::Timers;
 
 /// For each key that calls have used: the command that is now set, or `None` after a cancellation.
 type Changes = BTreeMap<TimerKey, Option<Bytes>>;
 
 /// Tracks equal timers through the calls of one entry, whose effects are not yet in the table.
 #[derive(Debug)]
-pub(in crate::fsm) struct EqualTimers<'a> {
+pub(super) struct EqualTimers<'a> {
     table: &'a Timers,
     kept: Changes,
     last_call: Changes,
 }
 
 impl<'a> EqualTimers<'a> {
-    pub(in crate::fsm) fn new(table: &'a Timers) -> Self {
+    pub(super) fn new(table: &'a Timers) -> Self {
         Self {
             table,
             kept: Changes::new(),
@@ -60,11 +33,7 @@ impl<'a> EqualTimers<'a> {
     }
 
     /// Inserts the cancellations into the effects of a call.
-    pub(in crate::fsm) fn add_cancellations(
-        &mut self,
-        returned: &mut [Returned],
-        schema: &Arc<Schema>,
-    ) {
+    pub(super) fn add_cancellations(&mut self, returned: &mut [Returned], schema: &Arc<Schema>) {
         self.last_call.clear();
         let is_timer =
             |effect: &Effect| matches!(effect, Effect::Set { .. } | Effect::Cancel { .. });
@@ -73,20 +42,18 @@ impl<'a> EqualTimers<'a> {
                 continue;
             }
             let table = self.table;
-            let mut cached = locked(&table.by_value.0);
-            cached.take_if(|index| !index.is_for(schema));
-            let index =
-                cached.get_or_insert_with(|| TimerIndex::new(schema, table.by_command.keys()));
-            for effect in mem::take(effects) {
-                let replaced = self.replaced_by(&effect, index).into_iter().flatten();
-                effects.extend(replaced.map(|command| Effect::Cancel { command }));
-                effects.push(effect);
-            }
+            table.with_value_index(schema, |index| {
+                for effect in mem::take(effects) {
+                    let replaced = self.replaced_by(&effect, index).into_iter().flatten();
+                    effects.extend(replaced.map(|command| Effect::Cancel { command }));
+                    effects.push(effect);
+                }
+            });
         }
     }
 
     /// Notes that the last call is not undone.
-    pub(in crate::fsm) fn keep(&mut self) {
+    pub(super) fn keep(&mut self) {
         self.kept.extend(mem::take(&mut self.last_call));
     }
 
