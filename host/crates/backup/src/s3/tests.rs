@@ -333,3 +333,17 @@ fn an_endpoint_needs_its_scheme_and_tls_its_authorities() {
     );
     assert!(matches!(error, Err(Error::NoRoots(_))));
 }
+
+#[tokio::test]
+async fn an_endpoint_may_offer_only_tls_1_2_or_only_tls_1_3() {
+    for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
+        let server = Server::with_tls_version(version, |_, _| None);
+        let authority = server.authority.path().to_str().unwrap();
+        let store = store(
+            &format!("https://{}", server.address),
+            &[("AWS_CA_BUNDLE", authority)],
+        );
+        run(&store, Step::Put).await.unwrap();
+        assert_eq!(server.seen()[0].line, "PUT /bucket/file");
+    }
+}

@@ -61,8 +61,8 @@ impl Transport {
         #[expect(deprecated, reason = "the other provider is a large build in C")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .expect("invariant: ring has TLS 1.3")
+            .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
+            .expect("invariant: ring has TLS 1.2 and 1.3")
             .with_root_certificates(roots)
             .with_no_client_auth();
         let tls = Arc::new(tls);
@@ -181,7 +181,7 @@ fn lasting_remedy(error: &(dyn Error + 'static)) -> Option<&'static str> {
             Some("check the certificate, the host's name and this machine's clock")
         }
         Tls::PeerIncompatible(_) | Tls::AlertReceived(AlertDescription::ProtocolVersion) => {
-            Some("turn TLS 1.3 on at the server")
+            Some("enable TLS 1.2 or 1.3 on the server")
         }
         Tls::InvalidMessage(_) => Some("if it has no TLS, begin its address with http://"),
         _ => None,

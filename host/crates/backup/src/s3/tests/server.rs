@@ -32,7 +32,7 @@ type Rule = Box<dyn Fn(&Request, usize) -> Option<String> + Send + Sync>;
 
 pub(super) struct Server {
     pub(super) address: String,
-    /// Has the certificate with which it serves inside tunnels.
+    /// Has the certificate with which it serves TLS.
     pub(super) authority: NamedTempFile,
     shared: Arc<Shared>,
 }
@@ -64,8 +64,18 @@ pub(super) const LISTING: &str = "<ListBucketResult><Contents><Key>file</Key><Si
 
 pub(super) const STORED: &str = "last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n";
 
+/// The first byte that a TLS client sends.
+const TLS_HANDSHAKE: u8 = 22;
+
 impl Server {
     pub(super) fn start(
+        rule: impl Fn(&Request, usize) -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        Self::with_tls_version(&rustls::version::TLS13, rule)
+    }
+
+    pub(super) fn with_tls_version(
+        version: &'static rustls::SupportedProtocolVersion,
         rule: impl Fn(&Request, usize) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
@@ -75,7 +85,7 @@ impl Server {
         #[expect(deprecated, reason = "the other provider is a large build in C")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ServerConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
+            .with_protocol_versions(&[version])
             .unwrap()
             .with_no_client_auth()
             .with_single_cert(vec![made.cert.der().clone()], key.into());
@@ -127,7 +137,7 @@ impl Shared {
             client.read_exact(&mut [0; 10])?;
             client.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0])?;
         }
-        if self.serve(&mut client)? {
+        if first == [TLS_HANDSHAKE] || self.serve(&mut client)? {
             let tls = ServerConnection::new(Arc::clone(&self.tls)).unwrap();
             self.serve(&mut StreamOwned::new(tls, client))?;
         }
