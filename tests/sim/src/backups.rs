@@ -259,6 +259,8 @@ impl World {
             bytes: self.bytes,
             is_scheduled,
             is_complete: !(self.has_faults && self.random.chance(100)),
+            saved: Default::default(),
+            missing: Default::default(),
             is_copy: false,
             soundness: Soundness::Untried,
         };

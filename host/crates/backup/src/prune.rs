@@ -97,11 +97,17 @@ impl Repository {
         for id in self.backups().await?.into_iter().rev() {
             let it = self.manifest(&id).await?;
             let of = (it.inventory.cluster.clone(), it.inventory.scope.clone());
-            let count = counts
+            let (count, missing) = counts
                 .entry((of, it.is_scheduled, it.is_complete()))
-                .or_insert(0);
+                .or_insert((0, BTreeSet::<String>::new()));
             *count += 1;
-            going.extend((*count > keep.get() && may_go(&id, &it)).then_some(id));
+            let has_newest_copy = it.states.keys().any(|fsm| missing.contains(fsm));
+            missing.retain(|fsm| !it.states.contains_key(fsm));
+            if *count <= keep.get() {
+                missing.extend(it.missing.keys().cloned());
+            } else if !has_newest_copy && may_go(&id, &it) {
+                going.push(id);
+            }
         }
         self.remove(Pruning::Routine, &|_| going.clone()).await
     }

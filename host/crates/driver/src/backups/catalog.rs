@@ -1,6 +1,6 @@
 //! The backups of one repository, by their clusters and in their order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_proto::Index;
 
@@ -41,6 +41,10 @@ pub struct Listing {
     pub bytes: u64,
     pub is_scheduled: bool,
     pub is_complete: bool,
+    /// The fsms whose states the backup contains.
+    pub saved: BTreeSet<String>,
+    /// The fsms that existed but could not be saved.
+    pub missing: BTreeSet<String>,
     /// Its file has another name than it was written with, so somebody wants it kept.
     pub is_copy: bool,
     pub soundness: Soundness,

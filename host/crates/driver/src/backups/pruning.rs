@@ -1,5 +1,6 @@
 //! Which backups may go, and which has to be verified first.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use super::catalog::{Catalog, Listing, Owned, Soundness};
@@ -57,6 +58,7 @@ impl<'a> Series<'a> {
     /// The ids of those that may go, the newest first.
     ///
     /// The newest that is known to restore stays. While none is, or a later one has failed, so does each that might.
+    /// So do the newest copies of every fsm that a remaining backup failed to save.
     pub fn to_prune(&self, keep: NonZeroU32) -> Vec<String> {
         let known = self.position(Soundness::Read);
         let spared = [known, self.position(Soundness::Verified)];
@@ -68,8 +70,30 @@ impl<'a> Series<'a> {
             Soundness::Read | Soundness::Verified => !spared.contains(&Some(*at)),
         };
         let beyond = self.0.iter().enumerate().skip(self.end_of(keep));
-        let going = beyond.filter(may_go);
-        going.map(|(_, it)| it.listing.id.clone()).collect()
+        let expired: BTreeSet<usize> = beyond.filter(may_go).map(|(at, _)| at).collect();
+        let remaining = (0..self.0.len()).filter(|at| !expired.contains(at));
+        let missing: BTreeSet<&String> = remaining
+            .flat_map(|at| &self.0[at].listing.missing)
+            .collect();
+        let needed: BTreeSet<usize> = missing
+            .into_iter()
+            .flat_map(|fsm| self.newest_copies(fsm))
+            .collect();
+        expired
+            .difference(&needed)
+            .map(|at| self.0[*at].listing.id.clone())
+            .collect()
+    }
+
+    /// Returns the positions of an fsm's newest copy, its newest undamaged copy, and its newest checked copy.
+    ///
+    /// A damaged backup counts, because the damage may affect only other fsms.
+    fn newest_copies(&self, fsm: &str) -> impl Iterator<Item = usize> {
+        let levels = [Soundness::Hurt, Soundness::Untried, Soundness::Read];
+        levels.into_iter().filter_map(move |least| {
+            let mut listings = self.0.iter().map(|backup| &backup.listing);
+            listings.position(|listing| listing.soundness >= least && listing.saved.contains(fsm))
+        })
     }
 
     /// The backup that a schedule is to verify now, if any.

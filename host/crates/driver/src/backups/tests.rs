@@ -22,6 +22,8 @@ fn listing(id: &str, index: u64, time: u64, sequence: u64) -> Listing {
         bytes: 0,
         is_scheduled: true,
         is_complete: true,
+        saved: Default::default(),
+        missing: Default::default(),
         is_copy: false,
         soundness: Untried,
     }
@@ -68,6 +70,41 @@ fn the_newest_that_is_known_to_restore_stays_and_hurt_ones_do_not_count() {
     assert_eq!(
         going(&[Failed, Failed, Untried, Verified, Untried], 1),
         "14"
+    );
+}
+
+#[test]
+fn the_newest_copy_of_an_fsm_stays_while_later_backups_lack_it() {
+    // Each letter is an fsm, in upper case if the backup failed to save it. The newest backup comes first.
+    let pruned = |series: &[(&str, Soundness)]| {
+        let all = (0..).zip(series).map(|(at, (fsms, soundness))| Listing {
+            is_complete: false,
+            saved: fsms
+                .matches(char::is_lowercase)
+                .map(str::to_owned)
+                .collect(),
+            missing: fsms
+                .matches(char::is_uppercase)
+                .map(str::to_lowercase)
+                .collect(),
+            soundness: *soundness,
+            ..listing(&at.to_string(), 1, 1, 100 - at)
+        });
+        Catalog::new(all.collect()).series()[0]
+            .to_prune(NonZeroU32::MIN)
+            .concat()
+    };
+    let verified = |series: [&str; 4]| pruned(&series.map(|fsms| (fsms, Verified)));
+    assert_eq!(verified(["AX", "AX", "aX", "aX"]), "13");
+    assert_eq!(verified(["AB", "Ab", "Ab", "aB"]), "2");
+    assert_eq!(verified(["aX", "AX", "aX", "aX"]), "123", "saved again");
+    assert_eq!(verified(["X", "AX", "aX", "aX"]), "123", "removed");
+    let copies =
+        [Hurt, Failed, Untried, Untried, Verified, Verified].map(|soundness| ("aX", soundness));
+    assert_eq!(pruned(&[&[("AX", Verified)], &copies[..]].concat()), "246");
+    assert_eq!(
+        pruned(&[("aX", Untried), ("AX", Verified), ("aX", Verified)]),
+        ""
     );
 }
 

@@ -195,6 +195,8 @@ fn listing(backup: &Surveyed) -> Listing {
         bytes: manifest.bytes(),
         is_scheduled: manifest.is_scheduled,
         is_complete: manifest.is_complete(),
+        saved: manifest.states.keys().cloned().collect(),
+        missing: manifest.missing.keys().cloned().collect(),
         is_copy: backup.id != id_of(inventory),
         soundness: match &backup.trial {
             _ if backup.hurt.is_some() => Soundness::Hurt,
