@@ -265,6 +265,14 @@ impl Outgoing {
         route.generation > self.generation && !is_later_hold
     }
 
+    /// Returns true if the receiver may be told to discard a conflicting history for this route's generation.
+    ///
+    /// [`LinkState::Opening`] stays forced across generations, because logs must replay unchanged. An operator's choice
+    /// applies to one generation only. A queue that has never released a message needs no choice.
+    pub(super) fn may_force(&self, route: &Route) -> bool {
+        route.resumption != Resumption::Exact || self.held_from == 0
+    }
+
     /// Goes into the generation of a route, at the entry `index`. One that gives up has emptied the queue before.
     pub(super) fn open(&mut self, route: &Route, index: Index) {
         (self.generation, self.queue_bytes) = (route.generation, route.queue_bytes);

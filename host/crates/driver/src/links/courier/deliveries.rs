@@ -22,6 +22,8 @@ pub(super) struct NamedQueue<'a> {
     pub(super) fsm: &'a str,
     pub(super) link: &'a str,
     pub(super) queue: &'a Outgoing,
+    /// See [`Outgoing::may_force`].
+    pub(super) may_force: bool,
 }
 
 #[derive(Debug, Default)]
@@ -83,13 +85,14 @@ impl Deliveries {
                 fsm: named.fsm.to_owned(),
                 link,
             };
-            let parcel = self.parcel(sender, queue, end);
+            let parcel = self.parcel(sender, named, end);
             round.actions.push(Action::Deliver { ticket, to, parcel });
         }
         None
     }
 
-    fn parcel(&mut self, sender: Sender, queue: &Outgoing, end: u64) -> Parcel {
+    fn parcel(&mut self, sender: Sender, named: NamedQueue<'_>, end: u64) -> Parcel {
+        let queue = named.queue;
         let (generation, settled) = (queue.generation, queue.settled());
         self.count = 0;
         if let LinkState::Opening { is_forced } = queue.state {
@@ -98,7 +101,7 @@ impl Deliveries {
                 sender,
                 generation,
                 span,
-                is_forced,
+                is_forced: is_forced && named.may_force,
             });
         }
         if queue.backlog() == 0 {

@@ -83,7 +83,12 @@ impl Lane {
                 let fsm = &routes.fsm;
                 self.carry(
                     round,
-                    NamedQueue { fsm, link, queue },
+                    NamedQueue {
+                        fsm,
+                        link,
+                        queue,
+                        may_force: queue.may_force(&route),
+                    },
                     route.receiver,
                     pending,
                 )

@@ -223,3 +223,23 @@ fn a_held_end_outlasts_its_route() {
         assert_eq!(links.highest_generation(), pair.routes.generation);
     }
 }
+
+#[test]
+fn a_plain_link_withdraws_a_resend_that_has_not_reached_the_receiver() {
+    let mut pair = Pair::new();
+    pair.from.call(&[PAY]);
+    let saved = pair.from.export();
+    pair.carry();
+    pair.pay(&[PAY]);
+    pair.from.restore(&saved);
+    pair.reroute(Resumption::Resend);
+    pair.step();
+    pair.intercept();
+
+    pair.relink(Resumption::Exact);
+
+    assert_eq!(pair.paid(), (2, 0), "nothing is applied twice");
+    assert_eq!(pair.from.hold_reason(), Some(HoldReason::Rejected));
+    pair.relink(Resumption::Resend);
+    assert_eq!(pair.paid(), (3, 1));
+}
