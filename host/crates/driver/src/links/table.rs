@@ -118,6 +118,22 @@ impl Links {
         outgoing.chain(incoming).chain(fenced).max().unwrap_or(0)
     }
 
+    /// Returns the last generation that has ended on the outgoing link of this name.
+    pub fn ended_outgoing(&self, link: &str) -> Option<u64> {
+        self.fences.all().find_map(|(end, generation)| {
+            matches!(end, End::Outgoing(name) if name == link).then_some(*generation)
+        })
+    }
+
+    /// Returns the last generation that has ended on each incoming link of this name, by the sender's name.
+    pub fn ended_incoming(&self, link: &str) -> BTreeMap<String, u64> {
+        let ended = self.fences.all().filter_map(|(end, generation)| match end {
+            End::Incoming(sender) if sender.link == link => Some((sender.fsm.clone(), *generation)),
+            _ => None,
+        });
+        ended.collect()
+    }
+
     /// The memory that the queues and the kept outcomes take.
     pub fn bytes(&self) -> u64 {
         self.outgoing.values().map(Outgoing::bytes).sum::<u64>() + self.kept_bytes()

@@ -1,6 +1,7 @@
 //! Links on behalf of clients. A change is one write to the directory, which the couriers then follow.
 
 mod error;
+mod gap;
 mod linking;
 pub(super) mod name;
 pub(super) mod reader;

@@ -378,3 +378,41 @@ fn no_way_back_drops_a_refund() {
     ok(&cluster, "fsm rollback bank --code --yes");
     assert_eq!(total(&cluster, "bank"), MONEY);
 }
+
+#[test]
+fn linking_a_removed_and_restored_fsm_reports_the_possible_loss() {
+    let cluster = Cluster::start(1);
+    for (fsm, amount) in [("bank", MONEY), ("savings", 0)] {
+        cluster.create_fsm(fsm, "teller", &[]);
+        ok(&cluster, &format!("call {fsm} open id=ann amount={amount}"));
+    }
+    let link = "fsm link bank savings --to savings";
+    ok(&cluster, "backup unlinked");
+    ok(&cluster, link);
+    check_money(&cluster);
+    ok(&cluster, "backup linked");
+    check_money(&cluster);
+
+    for (backup, fsm, warning) in [
+        ("linked", "savings", "with 1 message of an earlier link"),
+        ("unlinked", "savings", "with 0 messages of an earlier link"),
+        ("unlinked", "bank", "the sender was restored"),
+    ] {
+        ok(&cluster, &format!("fsm remove {fsm}"));
+        ok(&cluster, &format!("restore {backup} --fsm {fsm}"));
+
+        has(&refused(&cluster, link), warning);
+
+        ok(&cluster, &format!("{link} --resend"));
+        let before = total(&cluster, "savings");
+        ok(&cluster, TRANSFER);
+        until(&cluster, "backlog", 0);
+        assert_eq!(total(&cluster, "savings"), before + 1);
+        // The choice is needed only once.
+        ok(&cluster, "fsm unlink bank savings");
+        ok(&cluster, link);
+    }
+    ok(&cluster, "fsm remove savings");
+    cluster.create_fsm("savings", "teller", &[]);
+    ok(&cluster, link);
+}

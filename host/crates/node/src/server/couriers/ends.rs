@@ -26,6 +26,17 @@ pub(crate) struct Ends {
     pub(crate) window: Option<Span>,
     /// Whether the end which the request has named continues its window.
     pub(crate) continues: bool,
+    /// What the fsm remembers of removed links with the name in the request. Older releases omit and ignore this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ended: Option<EndedLinks>,
+}
+
+/// The last generations of the removed links of one name.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EndedLinks {
+    pub(crate) outgoing: Option<u64>,
+    /// By the sender's name within its tenant.
+    pub(crate) incoming: BTreeMap<String, u64>,
 }
 
 /// See [`Outgoing`].
@@ -134,6 +145,16 @@ pub(crate) mod tests {
     /// A held queue `savings`, the answers of a closed link `old`, and the open end of `shop`'s link `bank`.
     pub(crate) fn ends() -> Ends {
         serde_json::from_str(&std::fs::read_to_string(GOLDEN).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn ended_links_have_their_golden_text() {
+        let ended = EndedLinks {
+            outgoing: Some(7),
+            incoming: [("shop".into(), 9)].into(),
+        };
+        let text = serde_json::to_string(&ended).unwrap() + "\n";
+        coracle_golden::text("../../golden/ended-links.v1.json", &text);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use coracle_client::{Code, Outcome, exact_code};
 use coracle_driver::directory::tenant_of;
 
+use super::gap::Gap;
 use super::name::LinkName;
 use super::risk::{Risk, messages};
 use crate::api::ApiError;
@@ -52,6 +53,8 @@ pub(super) enum LinkError {
     OtherKind { backlog: u64 },
     #[error("stays held, and nothing is changed: {0}")]
     Inexact(Risk),
+    #[error("is not created: {0}")]
+    Gap(Gap),
     #[error(
         "came with a restored state, and a copy must not send its messages to the original's receiver unasked"
     )]
@@ -104,6 +107,7 @@ impl LinkError {
             Self::TooMany { .. }
             | Self::OtherKind { .. }
             | Self::Inexact(_)
+            | Self::Gap(_)
             | Self::Backlog(_)
             | Self::InUse
             | Self::TooSmall { .. }
@@ -126,6 +130,7 @@ impl LinkError {
             Self::TooSmall { .. } => "wait until it has drained, or give a larger --queue-bytes".into(),
             Self::TooMany { fsm, .. } => format!("see `coracle fsm links {fsm}`, and unlink one or drop its answers"),
             Self::OtherKind { .. } => "link it to the kind that it had, or add --give-up to answer them `unknown`".into(),
+            Self::Gap(_) => "reconcile the two fsms, then link with --resend, which discards nothing".into(),
             Self::Inexact(_) => "add --resend to send its backlog all the same, or --give-up to answer that `unknown`".into(),
             Self::UnknownBacklog(_) => {
                 format!("try again when {} has a leader; if it is lost for good, give the link up first with `coracle fsm unlink {name} --give-up`", name.fsm)

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::Links;
 use super::error::LinkError;
+use super::gap::Gap;
 use super::name::LinkName;
 use super::reader::soon;
 use super::risk::Risk;
@@ -67,6 +68,11 @@ impl Links {
                 return Err(LinkError::NoReceiver.of(name));
             }
             check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|it| it.of(name))?;
+        }
+        if let Some(other) = &other
+            && let Some(gap) = Gap::find(&self.known.directory(), name, &new, &own, other)
+        {
+            return Err(LinkError::Gap(gap).of(name));
         }
         check_size(&new, route, &own).map_err(|it| it.of(name))?;
         new.is_open =
@@ -167,6 +173,7 @@ impl Links {
                 let compare = own.window.take().map(|it| (name.sender(), it));
                 let request = LinkEnds {
                     compare,
+                    window_of: Some(new.link.clone()),
                     ..LinkEnds::of(receiver)
                 };
                 match is_resize(new, &own) {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::error::LinkError;
 use super::name::LinkName;
 use crate::api::ApiError;
-use crate::server::couriers::ends::Ends;
+use crate::server::couriers::ends::{EndedLinks, Ends};
 use crate::server::couriers::{Couriers, error_at, listing};
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
@@ -228,6 +228,10 @@ impl LinkReader {
         self.replicas.check_serving(group)?;
         let view = self.fsms.links(group).ok_or(Why::NotHosted)?;
         let ends = Ends {
+            ended: window_of.as_deref().map(|link| EndedLinks {
+                outgoing: view.links.ended_outgoing(link),
+                incoming: view.links.ended_incoming(link),
+            }),
             window: window_of.and_then(|it| Some(view.links.outgoing(&it)?.window())),
             continues: compare.is_some_and(|(sender, window)| {
                 view.links

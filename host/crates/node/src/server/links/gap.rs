@@ -1,0 +1,64 @@
+//! Detects that a new link replaces a removed link, one end of which was restored.
+
+use coracle_driver::directory::{DirectoryState, LinkTarget, NewLink};
+use coracle_driver::links::Resumption;
+use coracle_proto::GroupId;
+
+use super::name::LinkName;
+use super::risk::messages;
+use crate::server::couriers::ends::Ends;
+
+/// Why the ends of a link may disagree, although the sender has no queue to compare.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Gap {
+    #[error(
+        "the receiver went back to a state with {} of an earlier link, and has lost any that arrived later",
+        messages(*.applied)
+    )]
+    Receiver { applied: u64 },
+    #[error(
+        "the sender was restored without an earlier link, and may repeat what the receiver has already applied"
+    )]
+    Sender,
+}
+
+impl Gap {
+    /// Returns the gap that `new` would hide. `own` and `other` are the ends of the sender and the receiver.
+    pub(super) fn find(
+        directory: &DirectoryState,
+        name: LinkName<'_>,
+        new: &NewLink,
+        own: &Ends,
+        other: &Ends,
+    ) -> Option<Self> {
+        let LinkTarget::Fsm(receiver) = new.target else {
+            return None;
+        };
+        if new.resumption != Resumption::Exact || own.outgoing.contains_key(name.link) {
+            return None;
+        }
+        let sender = name.sender();
+        let end = other.incoming(&sender);
+        if let Some(end) = end.filter(|end| end.is_held) {
+            return Some(Self::Receiver {
+                applied: end.applied,
+            });
+        }
+        // A backup that predates the link has no trace of it, so only the other fsm can tell.
+        // Group ids and generations both derive from the directory's log index.
+        let is_restored_after = |group: GroupId, generation: Option<u64>| {
+            directory.is_for_restore(group)
+                && generation.is_some_and(|generation| generation < group.0)
+        };
+        let sent = own.ended.as_ref().and_then(|ended| ended.outgoing);
+        if is_restored_after(receiver, sent) {
+            return Some(Self::Receiver { applied: 0 });
+        }
+        let ended = other
+            .ended
+            .as_ref()
+            .and_then(|ended| ended.incoming.get(&sender.fsm));
+        let received = end.map(|end| end.generation).or(ended.copied());
+        is_restored_after(new.sender, received).then_some(Self::Sender)
+    }
+}
