@@ -101,6 +101,15 @@ impl Cluster {
         Self::start_with(count, "")
     }
 
+    /// Starts two of three nodes. The release of n3 stays unknown, so the cluster can enable no feature.
+    pub fn start_without_features() -> Self {
+        let mut cluster = Self::init(3);
+        cluster.start_node(1);
+        cluster.start_node(2);
+        cluster.wait_for_leader();
+        cluster
+    }
+
     /// Like `start`, for plugins that never end: its fsms have little fuel, so that a test need not wait for long.
     pub fn start_frugal(count: u64) -> Self {
         let fuel = "command_fuel = 50_000_000\nquery_fuel = 500_000_000\nstate_fuel_per_mib = 2_000_000_000";

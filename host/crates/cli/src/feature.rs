@@ -11,6 +11,7 @@ A new cluster has all of these from the start. `coracle health` says when an upg
 All nodes must be up, and none can go back to an earlier release afterwards.
 
 Features:
+  operations          restores and removals finish by themselves, even while a node is down
   timer-order         overdue timers fire in the order of their due times
   verified-backups    `health` and metrics say when a backup was last restored on trial
 

@@ -78,6 +78,26 @@ features! {
 }
 
 impl Feature {
+    /// The features that a restore may need. Every release with [`Operations`](Self::Operations) supports them.
+    const FOR_RESTORES: [Self; 8] = [
+        Self::IndexAbove,
+        Self::Restores,
+        Self::Placement,
+        Self::Methods,
+        Self::Store,
+        Self::Messages,
+        Self::TimerValues,
+        Self::SchemaChanges,
+    ];
+
+    /// Returns the features that need no answer from any node, because no release without them can connect.
+    pub fn guaranteed(directory: &DirectoryState) -> &'static [Self] {
+        match directory.uses(Self::Operations) {
+            true => &Self::FOR_RESTORES,
+            false => &[],
+        }
+    }
+
     /// What a node of this release names.
     pub fn names() -> BTreeSet<String> {
         Self::ALL.iter().map(|it| it.name().to_owned()).collect()
@@ -97,6 +117,8 @@ pub struct Census {
     members: Index,
     /// Nothing for a node that does not answer.
     named: BTreeMap<NodeId, Option<BTreeSet<String>>>,
+    /// See [`Feature::guaranteed`].
+    guaranteed: &'static [Feature],
 }
 
 /// A feature cannot be used yet.
@@ -138,6 +160,7 @@ impl Census {
         Self {
             members: directory.members.index,
             named: nodes.map(|node| (node, named(node))).collect(),
+            guaranteed: Feature::guaranteed(directory),
         }
     }
 
@@ -154,7 +177,8 @@ impl Census {
     /// The nodes that do not name a feature, in ascending order.
     pub fn lacking(&self, feature: &str) -> impl Iterator<Item = NodeId> {
         let names = move |named: &BTreeSet<String>| named.contains(feature);
-        let lacking = self.named.iter();
+        let is_guaranteed = self.guaranteed.iter().any(|known| known.name() == feature);
+        let lacking = self.named.iter().filter(move |_| !is_guaranteed);
         let lacking = lacking.filter(move |(_, named)| !named.as_ref().is_some_and(names));
         lacking.map(|(node, _)| *node)
     }
@@ -245,6 +269,19 @@ pub(crate) mod tests {
             refused.expect_err("three lack it").to_string(),
             "the feature tokenless waits until all nodes have named it: upgrade n2, n4; start or remove n3 (no answer)"
         );
+    }
+
+    #[test]
+    fn with_operations_in_use_a_restore_waits_for_no_silent_node() {
+        let mut state = mixed();
+        let may_use = |state: &DirectoryState, feature| {
+            let census = Census::take(state, [], |node| (node.0 != 2).then(Feature::names));
+            census.first_use(feature).is_ok()
+        };
+        assert!(!may_use(&state, Feature::Restores));
+        state.features.insert(Feature::Operations.name().to_owned());
+        assert!(may_use(&state, Feature::Restores) && may_use(&state, Feature::Store));
+        assert!(!may_use(&state, Feature::Tokenless));
     }
 
     #[test]

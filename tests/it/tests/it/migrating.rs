@@ -174,9 +174,7 @@ fn a_log_that_begins_high_is_joined_restarted_and_replayed_like_any_other() {
 #[test]
 fn while_a_node_is_down_the_first_such_fsm_is_created_as_before_with_a_warning() {
     let (_old, file, index) = backup();
-    let mut cluster = Cluster::start(3);
-    cluster.kill(3);
-    cluster.wait_for_leader();
+    let cluster = Cluster::start_without_features();
 
     let created = said(
         &cluster,
@@ -195,9 +193,7 @@ fn while_a_node_is_down_the_first_such_fsm_is_created_as_before_with_a_warning()
 fn a_new_fsm_that_has_served_stays_when_its_restore_fails() {
     let (_old, file, _) = backup();
     // Beside a node that is down, the first such fsm cannot be made to wait.
-    let mut cluster = Cluster::start(3);
-    cluster.kill(3);
-    cluster.wait_for_leader();
+    let cluster = Cluster::start_without_features();
 
     // `counter` cannot read the state of `kv`.
     let counter = plugin("counter");

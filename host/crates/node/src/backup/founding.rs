@@ -54,6 +54,7 @@ impl<'a> Founding<'a> {
             Feature::TimerValues,
             Feature::Restores,
             Feature::VerifiedBackups,
+            Feature::Operations,
         ];
         new.state.features = inventory.features.clone();
         new.state

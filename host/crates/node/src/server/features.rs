@@ -28,9 +28,20 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 const STARTUP_PAUSE: Duration = Duration::from_millis(50);
 
-/// The features that no request needs. They bar the way back to an earlier release, so an upgraded cluster takes them
-/// up only when it is told to.
-const ON_DEMAND: [Feature; 2] = [Feature::TimerOrder, Feature::VerifiedBackups];
+/// The features that a new cluster enables by itself. They rule out a downgrade, so an upgraded cluster waits for a
+/// request.
+const ON_DEMAND: [Feature; 3] = [
+    Feature::Operations,
+    Feature::TimerOrder,
+    Feature::VerifiedBackups,
+];
+
+/// The features that restores and their trials need in releases before `operations`.
+const FOR_SCHEDULES: [Feature; 3] = [
+    Feature::IndexAbove,
+    Feature::Restores,
+    Feature::VerifiedBackups,
+];
 
 /// In the data folder of a node that founds a cluster, until that has the features which are otherwise on demand.
 const NEW_CLUSTER: &str = "new-cluster";
@@ -77,7 +88,10 @@ impl Features {
         if directory.members.nodes.is_empty() {
             return Err(Why::Directory(Refusal::NotFounded).into());
         }
-        let silent = self.silent(&self.census(&directory, &[]), deadline).await;
+        let silent = match Feature::guaranteed(&directory).contains(&feature) {
+            true => Vec::new(),
+            false => self.silent(&self.census(&directory, &[]), deadline).await,
+        };
         let command = self.census(&directory, &silent).first_use(feature);
         // Trying again does not help, and every client knows this code.
         let command = command.map_err(|it| Failure::not_applied(Code::Conflict, it.to_string()))?;
@@ -102,13 +116,14 @@ impl Features {
     /// Brings into use what a restore and its trial need, since a node may well be down when one is wanted. Beside a node that is down or
     /// older already, backups still matter more.
     pub(crate) async fn prepare_restores(&self, deadline: Instant) {
-        for feature in [
-            Feature::IndexAbove,
-            Feature::Restores,
-            Feature::VerifiedBackups,
-        ] {
+        self.try_to_use(&FOR_SCHEDULES, deadline).await;
+        self.try_to_use(&[Feature::Operations], deadline).await;
+    }
+
+    async fn try_to_use(&self, features: &[Feature], deadline: Instant) {
+        for &feature in features {
             if let Err(failure) = self.use_feature(feature, deadline).await {
-                warn!(%feature, %failure, "the first restore needs all nodes up, unless a scheduled backup runs when they are");
+                warn!(%feature, %failure, "restores need this feature: run `coracle feature use operations` when all nodes are up");
                 return;
             }
         }
@@ -117,7 +132,7 @@ impl Features {
     /// Prepares restores before each scheduled backup, as far as that bars no way back that is still open.
     pub(crate) async fn prepare_restores_unasked(&self, deadline: Instant) {
         if self.known.directory().uses(Feature::VerifiedBackups) {
-            return self.prepare_restores(deadline).await;
+            return self.try_to_use(&FOR_SCHEDULES, deadline).await;
         }
         // Every release that has schedules has this one.
         let _next_time = self.use_feature(Feature::IndexAbove, deadline).await;
@@ -178,7 +193,9 @@ impl Features {
         let directory = self.known.directory();
         let nodes = &directory.members.nodes;
         let has_said = |node: &NodeId| self.peers.introduction(*node).is_some();
-        directory.uses(feature) || (!nodes.is_empty() && nodes.keys().all(has_said))
+        directory.uses(feature)
+            || Feature::guaranteed(&directory).contains(&feature)
+            || (!nodes.is_empty() && nodes.keys().all(has_said))
     }
 
     /// What the nodes run, as far as this one knows. Needs no leader.

@@ -416,3 +416,24 @@ fn linking_a_removed_and_restored_fsm_reports_the_possible_loss() {
     cluster.create_fsm("savings", "teller", &[]);
     ok(&cluster, link);
 }
+
+#[test]
+fn the_first_restore_into_a_new_cluster_works_while_a_node_is_down() {
+    let (old, mut new) = (banks(1, "teller"), Cluster::start(3));
+    check_money(&old);
+    ok(&old, "backup saved");
+    eventually("the features of a new cluster", || {
+        let features = new.run(new.client().releases()).unwrap().features;
+        let has_any = features.iter().any(|feature| feature.in_use);
+        has_any.then_some(()).ok_or(format!("{features:?}"))
+    });
+    new.kill(3);
+    new.wait_for_leader();
+
+    ok(
+        &new,
+        &format!("restore {}", old.folder().join("saved").display()),
+    );
+
+    check_money(&new);
+}
