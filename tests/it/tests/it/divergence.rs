@@ -168,3 +168,23 @@ fn an_fsm_without_a_majority_loses_no_replica_to_a_placement_and_can_be_removed(
     cluster.coracle_ok(&["fsm", "remove", "kv"]);
     cluster.create_fsm("kv", "kv", &[]);
 }
+
+#[test]
+fn a_backup_through_a_diverged_node_saves_the_state_of_the_majority() {
+    let cluster = with_flaws(&[1]);
+    let saved = cluster.folder().join("saved").display().to_string();
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "astray~"]);
+
+    let mut backup = cluster.command(&["backup", &saved]);
+    let output = backup
+        .env("CORACLE_ENDPOINTS", cluster.http(1))
+        .output()
+        .unwrap();
+
+    assert!(output.status.success(), "{output:?}");
+    cluster.coracle_ok(&["restore", &saved, "--fsm", "kv", "--as", "copy"]);
+    assert_eq!(
+        cluster.coracle_ok(&["query", "copy", "get", "a"]).trim(),
+        "astray~"
+    );
+}

@@ -138,6 +138,6 @@ fn of_voters<'a>(
     voters.filter_map(|voter| Some((voter.node, said.get(&voter.node)?)))
 }
 
-fn is_outvoted(testimony: &Testimony) -> bool {
+pub(super) fn is_outvoted(testimony: &Testimony) -> bool {
     testimony.quarantine.is_some_and(|it| it.is_outvoted())
 }

@@ -14,6 +14,7 @@
 //! with another head ignores it, and the next comparison makes up for what is missing.
 
 mod comparisons;
+mod confirmation;
 mod judge;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use coracle_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 pub use comparisons::Comparisons;
+pub use confirmation::{Confirmation, confirm};
 pub use judge::{NotTrusted, compared_nodes, judge, trust};
 
 /// What a replica answers when it is asked about an index.

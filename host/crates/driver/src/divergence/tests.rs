@@ -123,3 +123,30 @@ fn an_operator_may_choose_any_replica_that_no_other_has_overtaken() {
     assert_eq!(choose("-AB"), Err(NotTrusted::Silent(NodeId(1))));
     assert_eq!(choose("aaa"), Err(NotTrusted::Undisputed));
 }
+
+#[test]
+fn a_snapshot_is_confirmed_by_a_majority_or_by_all_available_voters() {
+    use Confirmation::{Confirmed, Pending, Refuted};
+    for (heads, wanted) in [
+        ("a", Confirmed),
+        ("a-", Confirmed),
+        ("aab", Confirmed),
+        ("aa?", Confirmed),
+        ("a?-", Pending { is_disputed: false }),
+        ("aa???", Pending { is_disputed: false }),
+        ("ab?", Pending { is_disputed: true }),
+        ("ab-", Refuted),
+        ("abb", Refuted),
+        ("A--", Refuted),
+        // The source has healed since the snapshot was opened.
+        ("?bb", Refuted),
+    ] {
+        let found = confirm(
+            NodeId(1),
+            Some(Digest([b'a'; 32])),
+            &voters(heads.len()),
+            &said(heads),
+        );
+        assert_eq!(found, wanted, "{heads}");
+    }
+}

@@ -114,7 +114,7 @@ impl SnapshotHeader {
     }
 
     /// What replicas compare behind the last entry, if the file has an image.
-    pub(super) fn head_with_image(&self) -> Option<ChainHead> {
+    pub fn head_with_image(&self) -> Option<ChainHead> {
         let (image, index) = (self.image.as_ref()?, self.last.index);
         let mut chain = self.chain.clone();
         chain.push_history_point(index);

@@ -145,6 +145,7 @@ impl Owners {
         let tokenless = Tokenless::new(&parts, &features);
         let snapshots = Snapshots::new(&parts);
         let verifier = Verifier::new(&parts, &snapshots);
+        let divergence = Divergence::new(&parts);
         let checkpoints = Checkpoints::new(&parts, &verifier);
         let revisions = Revisions::new(&parts, &features, &turns);
         let histories = Histories::new(&parts);
@@ -207,9 +208,9 @@ impl Owners {
             trials: Trials::new(&parts, &histories, &plans, &rollbacks),
             rollbacks,
             skips: Skips::new(&parts),
-            divergence: Divergence::new(&parts),
+            divergence: Arc::clone(&divergence),
             inventories: Inventories::new(&parts),
-            states: States::new(&parts, &checkpoints, &monitor, &couriers),
+            states: States::new(&parts, &checkpoints, &monitor, &couriers, &divergence),
             schedules: Schedules::new(&parts, &features),
             configurator: Configurator::new(&parts),
             reporter: Reporter::new(&parts, &clocks, &couriers),

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use coracle_client::{Code, TakeSnapshot};
+use coracle_client::{Code, TakeSnapshot, time_for_bytes};
 use coracle_contract::Digest;
 use coracle_driver::fsm::{Mode, SnapshotHeader};
 use coracle_driver::{SnapshotReader, SnapshotStore as _};
@@ -37,6 +37,7 @@ use crate::server::library::room::NoRoom;
 use crate::server::library::transfers::{TransferError, Transfers, on_disk};
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
+use crate::server::repair::divergence::Divergence;
 use crate::server::router::Router;
 use crate::server::rpc::bulk::Bulk;
 
@@ -45,6 +46,9 @@ const MAX_WAITING_PIECES: usize = 2;
 
 /// The time between two checks whether all replicas have lost a file.
 const STANDSTILL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How long the other replicas may take to reach a small snapshot's state.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A snapshot file on this node.
 type Own = (LogId, Digest);
@@ -75,6 +79,8 @@ enum NotOpened {
     TooOld,
     #[error("its snapshot here is damaged")]
     Damaged,
+    #[error("its snapshot differs from the state of other replicas")]
+    Diverged,
     #[error("it does not answer")]
     Unreachable,
     #[error(transparent)]
@@ -103,6 +109,7 @@ pub(crate) struct States {
     monitor: Arc<Monitor>,
     transfers: Arc<Transfers>,
     couriers: Arc<Couriers>,
+    divergence: Arc<Divergence>,
     /// The groups whose newest snapshot here was found damaged, until the next try of the backup.
     damaged: Mutex<BTreeSet<GroupId>>,
 }
@@ -113,6 +120,7 @@ impl States {
         checkpoints: &Arc<Checkpoints>,
         monitor: &Arc<Monitor>,
         couriers: &Arc<Couriers>,
+        divergence: &Arc<Divergence>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -124,6 +132,7 @@ impl States {
             monitor: Arc::clone(monitor),
             transfers: Arc::clone(&parts.transfers),
             couriers: Arc::clone(couriers),
+            divergence: Arc::clone(divergence),
             damaged: Mutex::default(),
         })
     }
@@ -233,7 +242,14 @@ impl States {
         budget: &Budget,
     ) -> Result<Opened, ApiError> {
         let (at_least, here) = match taken {
-            Taken::Opened(opened) => return Ok(opened),
+            // A copy from another node was compared when it arrived.
+            Taken::Opened(opened) => match opened.own {
+                None => return Ok(opened),
+                Some((last, _)) => match self.compared(self.known.node, opened, budget).await {
+                    Ok(opened) => return Ok(opened),
+                    Err(why) => (last.index, why),
+                },
+            },
             Taken::Elsewhere(at_least, here) => (at_least, here),
         };
         self.fetch_any(group, at_least, budget)
@@ -243,6 +259,26 @@ impl States {
                 let words = format!("no node gives the snapshot of {fsm}: {node}: {here}; {there}");
                 ApiError::new(Code::Unavailable, words)
             })
+    }
+
+    /// Returns a snapshot from `source`, unless that replica has diverged.
+    async fn compared(
+        &self,
+        source: NodeId,
+        opened: Opened,
+        budget: &Budget,
+    ) -> Result<Opened, NotOpened> {
+        let header = SnapshotHeader::decode(opened.file.header()).map_err(TransferError::from)?;
+        let (now, timeout) = (
+            Instant::now(),
+            COMPARISON_TIMEOUT + time_for_bytes(opened.file.file_len()),
+        );
+        // Half of the remaining time is left for fetching another replica's snapshot.
+        let deadline = now + timeout.min(budget.deadline().saturating_duration_since(now) / 2);
+        match self.divergence.approves(source, &header, deadline).await {
+            true => Ok(opened),
+            false => Err(NotOpened::Diverged),
+        }
     }
 
     fn damaged(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
@@ -370,7 +406,8 @@ impl States {
                 scratch: Some(folder),
             })
         };
-        Ok(on_disk(checked).await?)
+        let opened = on_disk(checked).await?;
+        self.compared(node, opened, budget).await
     }
 
     /// Cuts a snapshot into pieces on a thread that makes way for commands, as a saver does. That slows whoever reads the pieces too.

@@ -1,6 +1,7 @@
 //! Compares the chains of the fsms that this node leads with those of the other replicas, and brings them the rulings.
 
 mod rounds;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
