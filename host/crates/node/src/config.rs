@@ -254,6 +254,8 @@ pub struct Snapshot {
     pub freeze_bytes: u64,
     /// Whether the state of an fsm can still be exported is checked at most so often; 0: never.
     pub check_interval_ms: u64,
+    /// The pause between two passes that read all snapshots and table files to find damage; 0: never.
+    pub scrub_interval_ms: u64,
     /// For so long an upgrade can be rolled back; 0: never.
     pub rollback_ms: u64,
     /// Bytes of the state from before an upgrade and of the commands since, which are kept per fsm for a rollback.
@@ -367,6 +369,7 @@ impl Default for Snapshot {
             sleep_after_ms: 30_000,
             freeze_bytes: 1 << 20,
             check_interval_ms: 3_600_000,
+            scrub_interval_ms: 24 * 3_600_000,
             rollback_ms: 7 * 24 * 3_600_000,
             rollback_bytes: 1 << 30,
         }

@@ -56,6 +56,7 @@ use crate::server::settings::required::RequiredFeatures;
 use crate::server::settings::{LogControl, Settings, node_config};
 use crate::server::steward::Poller;
 use crate::server::steward::address_book::BookKeeper;
+use crate::server::steward::scrubber::Scrubber;
 use crate::server::steward::wishes::Executor;
 use crate::server::storage::{Storage, fill_random, sound_floor};
 use crate::server::surroundings;
@@ -284,6 +285,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
     vec![
         tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
         tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
+        tokio::spawn(Scrubber::new(parts, &owners.checkpoints).run()),
         tokio::spawn(Retention::new(parts, &owners.revisions).run()),
         tokio::spawn(Arc::clone(&owners.backfills).run()),
         tokio::spawn(Probations::new(parts, &owners.revisions, &owners.rollbacks).run()),

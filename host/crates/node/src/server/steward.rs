@@ -2,6 +2,7 @@
 
 pub(super) mod address_book;
 mod own_copy;
+pub(super) mod scrubber;
 pub(super) mod wishes;
 
 use std::collections::{HashMap, VecDeque};

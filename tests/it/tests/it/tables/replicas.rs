@@ -284,3 +284,22 @@ fn a_sole_replica_with_damaged_rows_takes_no_snapshot_and_can_be_removed() {
         until_no_row_files(&cluster, 1);
     }
 }
+
+#[test]
+fn scrubbing_repairs_damage_that_nothing_reads() {
+    let mut cluster = filled(2, "scrub_interval_ms = 500\n");
+    checkpoint(&cluster);
+    let leader = cluster.wait_for_fsm_leader(FSM);
+    let follower = 3 - leader;
+    let damaged = cluster.fsm_status(follower, FSM).unwrap().snapshot_index;
+
+    spoil_files(&cluster, follower);
+
+    eventually("the damaged snapshot to be replaced", || {
+        let status = cluster.fsm_status(follower, FSM)?;
+        let is_repaired = status.snapshot_index > damaged && status.state == FsmState::Running;
+        is_repaired.then_some(()).ok_or(format!("{status:?}"))
+    });
+    cluster.kill(leader);
+    read_on(&cluster, follower, Consistency::Stale, &(0..1000)).unwrap();
+}
