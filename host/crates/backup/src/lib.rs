@@ -15,6 +15,7 @@ mod lock;
 mod manifest;
 mod marker;
 mod prune;
+mod published;
 mod reading_back;
 mod repository;
 mod roots;

@@ -11,6 +11,7 @@ use crate::findings::{FINDINGS, Notes};
 use crate::folder::drafted;
 use crate::manifest::{HEAD_BYTES, MAX_MANIFEST_BYTES, envelope};
 use crate::marker::MARKER;
+use crate::published::{COMPLETE, PUBLISHED, RECORD_EXTENSION, RecordChanges};
 use crate::repository::{EXTENSION, chunk_at, chunk_path, manifest_path};
 use crate::store::{BACKUPS, CHUNKS, Stored};
 use crate::{Error, Hash, Location, Manifest, Repository, Survey, lock};
@@ -56,13 +57,58 @@ struct Plan {
     /// Chunks and drafts.
     files: Vec<String>,
     notes: Notes,
+    /// The removed backups that have a record.
+    recorded: Vec<String>,
+    records: RecordChanges,
+}
+
+impl Plan {
+    /// Plans the changes of the records, and returns the chunks that must stay for backups whose manifests are missing.
+    fn add_records(&mut self, survey: &Survey) -> Result<BTreeSet<Hash>, Error> {
+        let removed = &self.pruned.removed;
+        self.records = survey.record_changes();
+        self.recorded = removed
+            .iter()
+            .filter(|id| survey.published.ids.contains(*id))
+            .cloned()
+            .collect();
+        let mut needed = BTreeSet::new();
+        for (id, record) in &survey.published.missing {
+            match (record, removed.contains(id)) {
+                (Ok(record), true) => self.released.extend(&record.chunks),
+                (Ok(record), false) => needed.extend(&record.chunks),
+                (Err(_), true) => {}
+                (Err(error), false) => {
+                    let reason = format!("its manifest is missing, and {error}");
+                    return Err(Error::Unknown {
+                        id: id.clone(),
+                        reason,
+                    });
+                }
+            }
+        }
+        Ok(needed)
+    }
+
+    /// Fails if the repository has no manifest, unless the records show that none is missing.
+    fn check_has_manifests(&self, survey: &Survey, location: &Location) -> Result<(), Error> {
+        let has_none = survey.backups.is_empty() && survey.unread.is_empty();
+        // Without records, a failed mount and half a copy look just like a first backup that was interrupted.
+        let is_unexplained = !survey.published.is_complete && !self.files.is_empty();
+        let are_missing = survey.missing().next().is_some() && self.recorded.is_empty();
+        match has_none && (is_unexplained || are_missing) {
+            true => Err(Error::OnlyChunks(location.clone())),
+            false => Ok(()),
+        }
+    }
 }
 
 impl Repository {
     /// Removes the backups that `choose` names, and all that no other needs.
     ///
     /// Nothing is removed while a manifest that stays is of a newer release, has another ending, or cannot be read or
-    /// listed, nor while there is no manifest at all, or a folder of them seems not to be mounted.
+    /// listed, nor while a folder of manifests seems not to be mounted. A [missing](Survey::missing) backup keeps its
+    /// chunks until `choose` names it.
     pub async fn remove(&self, how: Pruning, choose: Choose<'_>) -> Result<Pruned, Error> {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -121,12 +167,15 @@ impl Repository {
         let plan = self.plan((how, choose), earlier, now).await?;
         self.remove_manifests(&plan).await?;
         self.store.delete(plan.files).await?;
+        // The disk may still be full. The next backup or prune finds the same changes.
+        let _postponed = self.update_records(&plan.records).await;
         // Notes of what has gone do no harm.
         let _unsaved = self.note(plan.notes).await;
         Ok(plan.pruned)
     }
 
     async fn remove_manifests(&self, plan: &Plan) -> Result<(), Error> {
+        self.remove_records(&plan.recorded).await?;
         let paths = plan.pruned.removed.iter().map(|id| manifest_path(id));
         self.store.delete(paths.collect()).await
     }
@@ -154,7 +203,9 @@ impl Repository {
         };
         let mut is_all_known = !survey.has_renamed;
         // Unreadable manifests can be given up one by one, since no chunk goes with them.
-        let (removed, is_readable) = (&plan.pruned.removed, |id: &String| survey.get(id).is_some());
+        let (removed, is_readable) = (&plan.pruned.removed, |id: &String| {
+            survey.get(id).is_some() || survey.missing().any(|missing| missing == id)
+        });
         let gives_up = !removed.is_empty() && !removed.iter().any(is_readable);
         for unread in survey
             .unread
@@ -168,7 +219,7 @@ impl Repository {
                 return Err(Error::Unknown { id, reason });
             }
         }
-        let (mut needed, mut stale) = (BTreeSet::new(), survey.findings.trials.clone());
+        let (mut needed, mut stale) = (plan.add_records(&survey)?, survey.findings.trials.clone());
         for backup in &survey.backups {
             let manifest = self.manifest(&backup.id).await?;
             if plan.pruned.removed.contains(&backup.id) {
@@ -197,10 +248,8 @@ impl Repository {
                 hurt.remove(id);
             }
         }
-        // A failed mount and half a copy look just like a first backup that was interrupted.
-        let has_manifests = has_removed || !survey.backups.is_empty() || !survey.unread.is_empty();
-        if !has_manifests && !plan.files.is_empty() {
-            return Err(Error::OnlyChunks(self.location().clone()));
+        if !has_removed {
+            plan.check_has_manifests(&survey, self.location())?;
         }
         plan.notes.chunks = hurt.into_iter().map(|id| (id, false)).collect();
         for draft in drafts
@@ -215,6 +264,7 @@ impl Repository {
 
     /// A survey that fails if manifests may be out of sight, since their chunks would seem to be nobody's.
     async fn whole_survey(&self) -> Result<Survey, Error> {
+        let published = self.list_records().await?;
         let (ids, others) = self.backups_with(may_hold_manifests).await?;
         for other in others {
             if self.is_misnamed(&other).await? {
@@ -222,7 +272,7 @@ impl Repository {
                 return Err(Error::Misnamed { file });
             }
         }
-        let survey = self.survey_of(ids).await?;
+        let survey = self.survey_of(ids, published).await?;
         if let Some(file) = &survey.vanished {
             let words = format!(
                 "{file} is listed and not found, so nothing is removed: try again, or give it a plain name"
@@ -273,13 +323,16 @@ impl Repository {
     /// Files that were not written to their end. S3 has none.
     async fn drafts(&self) -> Result<Vec<Stored>, Error> {
         let is_ours = |it: &str| {
-            chunk_at(it).is_some() || it.ends_with(EXTENSION) || [MARKER, FINDINGS].contains(&it)
+            chunk_at(it).is_some()
+                || it.ends_with(EXTENSION)
+                || it.ends_with(RECORD_EXTENSION)
+                || [MARKER, FINDINGS, COMPLETE].contains(&it)
         };
         let is_draft = |it: &Stored| drafted(&it.path).is_some_and(is_ours);
         let mut drafts = self.store.list_top().await?;
         drafts.retain(is_draft);
         if let Location::Folder(_) = self.location() {
-            for folder in [BACKUPS, CHUNKS] {
+            for folder in [BACKUPS, CHUNKS, PUBLISHED] {
                 let mut files = self.store.list(folder);
                 while let Some(file) = files.try_next().await? {
                     drafts.extend(Some(file).filter(is_draft));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, stream};
 
 use crate::findings::Findings;
+use crate::published::Published;
 use crate::repository::{Listed, chunk_path};
 use crate::{Error, Hash, Manifest, Repository, Trial, marker};
 
@@ -27,6 +28,7 @@ pub struct Survey {
     pub(crate) vanished: Option<String>,
     pub(crate) listed: BTreeMap<Hash, Listed>,
     pub(crate) findings: Findings,
+    pub(crate) published: Published,
 }
 
 /// A backup whose manifest is sound.
@@ -69,6 +71,9 @@ impl Survey {
             };
             Some(format!("{} {how}", repository.store.name(&chunk_path(id))))
         });
+        for chunk in manifest.chunks() {
+            self.published.unshared.remove(&chunk);
+        }
         for state in manifest.states.values_mut() {
             (state.sessions, state.rows, state.state, state.pages) = Default::default();
         }
@@ -86,11 +91,17 @@ impl Survey {
 impl Repository {
     pub async fn survey(&self) -> Result<Survey, Error> {
         // In this order, a backup that is written or pruned meanwhile does not seem to lack chunks.
-        self.survey_of(self.backups().await?).await
+        let published = self.list_records().await?;
+        self.survey_of(self.backups().await?, published).await
     }
 
     /// Surveys the backups that a listing has just shown.
-    pub(crate) async fn survey_of(&self, ids: Vec<String>) -> Result<Survey, Error> {
+    pub(crate) async fn survey_of(
+        &self,
+        ids: Vec<String>,
+        mut published: Published,
+    ) -> Result<Survey, Error> {
+        self.read_missing_records(&mut published, &ids).await?;
         let mut survey = Survey {
             backups: Vec::new(),
             unread: Vec::new(),
@@ -99,6 +110,7 @@ impl Repository {
             vanished: None,
             listed: self.listed().await?,
             findings: self.findings().await?,
+            published,
         };
         let read = |id: String| {
             let this = self.clone();
@@ -121,6 +133,7 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
+        survey.find_obsolete_records();
         Ok(survey)
     }
 }

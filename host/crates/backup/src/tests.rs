@@ -46,6 +46,23 @@ async fn back_up(repository: &Repository, id: &str, chunks: &[&str]) -> u64 {
     writer.commit(id, &manifest).await.unwrap()
 }
 
+/// Leaves the files of a backup that was killed just before it wrote its manifest.
+async fn interrupt(repository: &Repository, folder: &Path) {
+    back_up(repository, "cut", &["boat"]).await;
+    fs::remove_file(folder.join("backups/cut.backup")).unwrap();
+    fs::remove_file(folder.join("published/cut.chunks")).unwrap();
+}
+
+async fn missing(repository: &Repository) -> Vec<String> {
+    repository
+        .survey()
+        .await
+        .unwrap()
+        .missing()
+        .cloned()
+        .collect()
+}
+
 async fn read(repository: &Repository, id: &str) -> Result<String, Error> {
     let ids = repository.manifest(id).await?.chunks().collect();
     let chunks: Vec<_> = repository.chunks(ids).try_collect().await?;
@@ -172,8 +189,7 @@ async fn what_a_killed_run_has_left_goes_unless_a_backup_is_under_way() {
     let folder = tempfile::tempdir().unwrap();
     let repository = Repository::create(&at(folder.path()), None).await.unwrap();
     back_up(&repository, "0", &[]).await;
-    back_up(&repository, "1", &["boat"]).await;
-    fs::remove_file(folder.path().join("backups/1.backup")).unwrap();
+    interrupt(&repository, folder.path()).await;
     let chunk = chunk_files(folder.path()).remove(0);
     let drafts = [
         format!("{}#1", chunk.display()).into(),
@@ -398,18 +414,19 @@ async fn nothing_is_pruned_while_the_folder_of_a_verified_backup_is_empty() {
 async fn room_is_made_after_an_interrupted_first_backup_and_with_the_last_backup() {
     let folder = tempfile::tempdir().unwrap();
     let repository = Repository::create(&at(folder.path()), None).await.unwrap();
-    let interrupt = async || {
-        back_up(&repository, "cut", &["boat"]).await;
-        fs::remove_file(folder.path().join("backups/cut.backup")).unwrap();
-    };
-    interrupt().await;
+    interrupt(&repository, folder.path()).await;
+    assert_eq!(remove(&repository, &[]).await.unwrap().freed_bytes, 5);
+
+    // Earlier releases keep no records.
+    interrupt(&repository, folder.path()).await;
+    fs::remove_dir_all(folder.path().join("published")).unwrap();
     let refused = remove(&repository, &[]).await.unwrap_err().to_string();
     assert!(refused.contains("delete its folder chunks/"), "{refused}");
     fs::remove_dir_all(folder.path().join("chunks")).unwrap();
     assert_eq!(remove(&repository, &[]).await.unwrap(), Pruned::default());
 
     for how in [Pruning::Real, Pruning::Routine] {
-        interrupt().await;
+        interrupt(&repository, folder.path()).await;
         age(&chunk_files(folder.path())[0], 25 * 3600);
         back_up(&repository, FIRST, &["kayak"]).await;
         let pruned = repository.remove(how, &|_| vec![FIRST.to_owned()]).await;
@@ -589,4 +606,66 @@ async fn nothing_is_pruned_while_a_manifest_has_another_ending() {
         assert_eq!(remove(&repository, &[SECOND]).await.unwrap().kept, 1);
         assert_eq!(read(&repository, FIRST).await.unwrap(), "boat");
     }
+}
+
+#[tokio::test]
+async fn a_missing_manifest_keeps_its_chunks_until_it_is_pruned_by_id() {
+    for (key, is_of_earlier_release) in [(None, false), (key("1"), false), (None, true)] {
+        let folder = tempfile::tempdir().unwrap();
+        let repository = Repository::create(&at(folder.path()), key).await.unwrap();
+        back_up(&repository, "1", &["shared", "own"]).await;
+        if is_of_earlier_release {
+            fs::remove_dir_all(folder.path().join("published")).unwrap();
+        }
+        back_up(&repository, "2", &["shared", "old"]).await;
+        back_up(&repository, "3", &["new"]).await;
+        let [manifest, away] = ["backups/1.backup", "away"].map(|name| folder.path().join(name));
+        fs::rename(&manifest, &away).unwrap();
+
+        remove(&repository, &["2"]).await.unwrap();
+
+        assert_eq!(chunk_files(folder.path()).len(), 3);
+        assert_eq!(missing(&repository).await, ["1"]);
+        fs::rename(&away, &manifest).unwrap();
+        assert_eq!(read(&repository, "1").await.unwrap(), "sharedown");
+
+        fs::remove_file(manifest).unwrap();
+        remove(&repository, &["1"]).await.unwrap();
+        assert_eq!(chunk_files(folder.path()).len(), 1);
+        assert!(missing(&repository).await.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_backup_that_was_moved_or_pruned_by_an_earlier_release_is_not_missing() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = |path: &str| folder.path().join(path);
+    let repository = Repository::create(&at(folder.path()), None).await.unwrap();
+    back_up(&repository, "1", &["shared"]).await;
+    back_up(&repository, "2", &["shared", "own"]).await;
+    fs::create_dir(file("backups/yearly")).unwrap();
+    fs::rename(file("backups/1.backup"), file("backups/yearly/1.backup")).unwrap();
+    fs::remove_file(file("backups/2.backup")).unwrap();
+    fs::remove_file(file(&repository::chunk_path(Hash::of(b"own")))).unwrap();
+
+    assert!(missing(&repository).await.is_empty());
+
+    remove(&repository, &[]).await.unwrap();
+    fs::remove_dir_all(file("backups/yearly")).unwrap();
+    assert_eq!(missing(&repository).await, ["yearly/1"]);
+}
+
+#[tokio::test]
+async fn a_damaged_record_stops_pruning_only_while_its_manifest_is_missing() {
+    let folder = tempfile::tempdir().unwrap();
+    let repository = Repository::create(&at(folder.path()), None).await.unwrap();
+    back_up(&repository, "1", &["boat"]).await;
+    back_up(&repository, "2", &["kayak"]).await;
+    fs::write(folder.path().join("published/1.chunks"), "cut").unwrap();
+    assert_eq!(remove(&repository, &[]).await.unwrap().kept, 2);
+
+    fs::remove_file(folder.path().join("backups/1.backup")).unwrap();
+
+    assert!(matches!(remove(&repository, &[]).await, Err(Error::Unknown { id, .. }) if id == "1"));
+    assert_eq!(remove(&repository, &["1"]).await.unwrap().freed_bytes, 5);
 }

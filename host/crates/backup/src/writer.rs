@@ -10,6 +10,7 @@ use crate::findings::Notes;
 use crate::key::SEAL_BYTES;
 use crate::manifest::{MAX_MANIFEST_BYTES, envelope};
 use crate::marker::MARKER;
+use crate::published::{COMPLETE, RecordChanges};
 use crate::repository::{IN_FLIGHT, chunk_path, manifest_path};
 use crate::{Error, Hash, MAX_CHUNK_BYTES, Manifest, ReadBack, Repository, Survey, chunk, lock};
 
@@ -32,6 +33,7 @@ pub struct Writer {
     added: Vec<Hash>,
     writing: JoinSet<Result<(), Error>>,
     written: u64,
+    records: RecordChanges,
     /// Keeps a prune from clearing its chunks away.
     _announced: Option<File>,
 }
@@ -50,6 +52,9 @@ impl Writer {
         repository.mark().await?;
         let announced = repository.store.announce(MARKER).await;
         let survey = repository.survey().await?;
+        if survey.listed.is_empty() && survey.backups.is_empty() && survey.unread.is_empty() {
+            repository.store.put(COMPLETE, Vec::new()).await?;
+        }
         let hurt = repository.read_back(&survey, how).await?;
         let usable = survey.listed.iter().filter(|it| !hurt.contains(it.0));
         let writer = Self {
@@ -59,6 +64,7 @@ impl Writer {
             added: Vec::new(),
             writing: JoinSet::new(),
             written: 0,
+            records: survey.record_changes(),
             _announced: announced,
         };
         Ok((writer, survey))
@@ -149,9 +155,14 @@ impl Writer {
         let file = envelope(repository.key(), id, &name).encode_as(manifest.format(), manifest)?;
         let length = file.len() as u64;
         check_size(name, file.len(), MAX_MANIFEST_BYTES)?;
+        let records = &self.records;
         let publish = |_| async {
             check_whole(repository, manifest).await?;
-            repository.store.put(&path, file.clone()).await
+            repository.store.put(&path, file.clone()).await?;
+            // The backup exists now. The next backup or prune writes any record that fails here.
+            let _postponed = repository.write_record(id).await;
+            let _postponed = repository.update_records(records).await;
+            Ok(())
         };
         lock::hold(repository, publish).await?;
         Ok(self.written + length)

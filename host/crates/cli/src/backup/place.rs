@@ -123,6 +123,12 @@ impl Choice {
 }
 
 pub(super) fn warn_of_strays(contents: &Contents) {
+    for id in contents.survey.missing().map(|id| printable(id)) {
+        console::say(&format!(
+            "warning: the manifest of backup {id} is missing, so its chunks are kept: put backups/{id}.backup back, \
+             or give the backup up with `coracle backup prune --id {id}`"
+        ));
+    }
     for name in &contents.survey.strays {
         console::say(&format!(
             "note: {}.backup is no backup, and is passed over",

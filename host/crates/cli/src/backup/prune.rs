@@ -122,6 +122,7 @@ impl Prune {
             survey.get(id).is_some()
                 || survey.unread.iter().any(|it| it.id == **id)
                 || survey.strays.contains(id)
+                || survey.missing().any(|missing| missing == *id)
         };
         if let Some(id) = self.id.iter().find(|it| !exists(it)) {
             return Err(absent(format!("backup {id}")));

@@ -46,7 +46,7 @@ fn it_is_refused_by_name_before_anything_changes() {
     };
     for file in files(&saved)
         .into_iter()
-        .filter(|it| !it.ends_with("repository.json"))
+        .filter(|it| !it.ends_with("repository.json") && !it.starts_with(saved.join("published")))
     {
         let whole = fs::read(&file).unwrap();
         fs::write(&file, &whole[..whole.len() - 1]).unwrap();

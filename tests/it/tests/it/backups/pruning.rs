@@ -129,3 +129,25 @@ fn nothing_is_pruned_while_a_folder_with_a_kept_backup_is_closed() {
     );
     assert_eq!(ok(&cluster, "query back get boat"), "ark");
 }
+
+#[test]
+fn a_backup_survives_a_prune_while_its_manifest_is_missing() {
+    let (cluster, [first, second, _]) = with_backups(["ark", "punt", "skiff"]);
+    let away = cluster.folder().join("away");
+    fs::rename(manifest(&cluster, &first), &away).unwrap();
+
+    assert_eq!(ok(&cluster, "backup prune saved --keep 1"), second);
+
+    fs::rename(away, manifest(&cluster, &first)).unwrap();
+    ok(&cluster, &format!("backup verify saved --id {first}"));
+    fs::remove_file(manifest(&cluster, &first)).unwrap();
+    let saved = cluster.folder().join("saved").display().to_string();
+    let warnings =
+        || String::from_utf8(cluster.coracle(&["backup", "list", &saved]).stderr).unwrap();
+    has(&warnings(), &format!("prune --id {first}"));
+    assert_eq!(
+        ok(&cluster, &format!("backup prune saved --id {first}")),
+        first
+    );
+    assert!(!warnings().contains(&first));
+}

@@ -191,6 +191,9 @@ impl Runner {
     }
 
     fn surveyed(&self, contents: &Contents) -> Report {
+        for id in contents.survey.missing() {
+            warn!(backup = %printable(id), "the manifest of a backup is missing: see `coracle backup list`");
+        }
         let (index, directory) = self.known.latest_directory();
         let own = Catalog::identity_of(&self.cluster, directory.lineage.as_ref(), index);
         Report::Surveyed(contents.catalog.clone(), own)
