@@ -101,6 +101,24 @@ impl Cluster {
         Self::start_with(count, "")
     }
 
+    /// Starts three nodes that enable features only on first use, like the nodes of an upgraded cluster.
+    pub fn start_as_upgraded() -> Self {
+        let mut cluster = Self::init(3);
+        // A new cluster enables its features when all founders meet, so at most two run until their markers are gone.
+        for pair in [[1, 2], [2, 3]] {
+            pair.iter().for_each(|id| cluster.start_node(*id));
+            cluster.wait_for_leader();
+            pair.iter().for_each(|id| cluster.kill(*id));
+        }
+        for id in cluster.ids() {
+            std::fs::remove_file(cluster.data(id).join("new-cluster"))
+                .expect("a founder has the marker");
+            cluster.start_node(id);
+        }
+        cluster.wait_for_leader();
+        cluster
+    }
+
     /// Starts two of three nodes. The release of n3 stays unknown, so the cluster can enable no feature.
     pub fn start_without_features() -> Self {
         let mut cluster = Self::init(3);

@@ -158,7 +158,7 @@ fn plugins_of_release_0_3_0_take_over_with_complete_indexes() {
 
 #[test]
 fn without_the_feature_only_an_upgrade_that_builds_an_index_is_refused() {
-    let mut cluster = with_depot(Cluster::start(3), &released(1), MANY);
+    let mut cluster = with_depot(Cluster::start_as_upgraded(), &released(1), MANY);
     cluster.kill(3);
     cluster.wait_for_leader();
     cluster.wait_for_fsm_leader(FSM);
