@@ -31,12 +31,17 @@ pub(super) async fn show(
 fn text(plan: &UpgradePlan) -> String {
     let limits = plan.limits.iter();
     let limits = limits.map(|it| {
-        let left_out = match it.name.as_str() {
+        let note = match it.name.as_str() {
+            "store_bytes" if plan.sampled && it.after > it.limit => {
+                " (estimated): raise the limit with `coracle fsm limits` before you upgrade"
+            }
+            "store_bytes" if plan.sampled && !plan.tables.is_empty() => " (estimated)",
+            // A plugin of release 0.3.0 builds its indexes itself, so the node has no sample.
             "store_bytes" if plan.sampled => ", without indexes and rows that were not checked",
             _ => "",
         };
         format!(
-            "{}: needs {} -> {} of {}{left_out}",
+            "{}: needs {} -> {} of {}{note}",
             it.name, it.before, it.after, it.limit
         )
     });

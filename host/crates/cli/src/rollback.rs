@@ -24,7 +24,8 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 Without --code or --replay it shows what each way would lose, and changes nothing. With one of them it
 shows that too, asks if anything is lost, and prints the log index from which the old plugin serves.
 
-A replay is refused if commands come while it is computed: pause the fsm's writers first.
+Commands and timers wait during the last part of a replay. Losses that you accept at the prompt hold
+only if nothing was written meanwhile, so use --yes for a busy fsm.
 
 Examples:
   coracle fsm rollback kv

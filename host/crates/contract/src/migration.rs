@@ -14,6 +14,7 @@ mod switch;
 #[cfg(test)]
 mod tests;
 
+pub use self::backfill::projected_bytes;
 use self::backfill::{Batch, Space};
 use self::converter::Converter;
 pub use self::converter::{CONVERT, Restore};
@@ -100,7 +101,7 @@ impl Target<'_> {
     }
 
     /// Converts all remaining rows, and replaces the tables with their shadows. If `old_plugin` is given, the replaced
-    /// tables are retained for it.
+    /// tables are retained for it. Returns the fuel used.
     ///
     /// # Errors
     /// A [`Failure`] means that the plugin cannot take over.
@@ -110,15 +111,13 @@ impl Target<'_> {
         state: &[u8],
         restore: Restore<'_>,
         old_plugin: Option<Digest>,
-    ) -> Result<(), MigrationError> {
+    ) -> Result<u64, MigrationError> {
         let max_fuel = self.blocking_fuel(rows);
-        match self.finish_within(rows, state, restore, old_plugin, max_fuel)? {
-            true => Ok(()),
-            false => Err(MigrationError::out_of_fuel(&self.spec.limits)),
-        }
+        self.finish_within(rows, state, restore, old_plugin, max_fuel)?
+            .ok_or_else(|| MigrationError::out_of_fuel(&self.spec.limits))
     }
 
-    /// Returns false, and does not switch, if the fuel is not enough.
+    /// Returns `None`, and does not switch, if the fuel is not enough.
     fn finish_within(
         &self,
         rows: &mut Rows,
@@ -126,7 +125,7 @@ impl Target<'_> {
         restore: Restore<'_>,
         old_plugin: Option<Digest>,
         max_fuel: u64,
-    ) -> Result<bool, MigrationError> {
+    ) -> Result<Option<u64>, MigrationError> {
         let pending = rows.migration().pending.as_ref();
         if pending.map(|pending| (pending.plugin, pending.is_rollback))
             != Some((self.spec.plugin, self.is_rollback))
@@ -135,12 +134,12 @@ impl Target<'_> {
         }
         reinstate(rows, self.spec.plugin)?;
         let plan = self.plan(rows)?;
-        self.convert(rows, &plan, state, restore, (u64::MAX, max_fuel))?;
+        let fuel = self.convert(rows, &plan, state, restore, (u64::MAX, max_fuel))?;
         let is_complete = backfill::is_complete(rows);
         if is_complete {
             switch::swap(rows, &plan, old_plugin, self.spec.plugin)?;
         }
-        Ok(is_complete)
+        Ok(is_complete.then_some(fuel))
     }
 
     fn convert(

@@ -179,3 +179,44 @@ fn a_command_for_which_no_node_has_the_memory_is_skipped_and_the_fsm_goes_on() {
     assert_eq!(cluster.coracle_ok(&["query", "h", "count"]).trim(), "2");
     cluster.converged_chain("h");
 }
+
+#[test]
+fn a_replica_that_restarts_during_a_skip_holds_until_the_skip_is_ruled_out() {
+    const LIMIT: &str = "guest_memory_bytes = 120_000_000";
+    let mut cluster = Cluster::start_with(3, &format!("\n[limits]\n{LIMIT}\n"));
+    cluster.create_fsm("h", "hostile", &[]);
+    assert!(
+        !cluster
+            .coracle(&["apply", "h", "alloc", "--timeout", "3s"])
+            .status
+            .success()
+    );
+    let stuck = |id| {
+        let status = cluster.fsm_status(id, "h")?;
+        status.stuck_index.ok_or(format!("{status:?}"))
+    };
+    let index = eventually("every node to stand still", || {
+        stuck(1).and(stuck(2)).and(stuck(3))
+    });
+    // The skip is refused for the missing node, but the other replicas have promised to hold.
+    cluster.kill(3);
+    cluster.wait_for_fsm_leader("h");
+    let refused = cluster.coracle(&["fsm", "skip", "h", "--index", &index.to_string()]);
+    assert_eq!(refused.status.code(), Some(6), "{refused:?}");
+
+    cluster.kill(2);
+    let config = std::fs::read_to_string(cluster.config(2)).unwrap();
+    std::fs::write(cluster.config(2), config.replace(LIMIT, "")).unwrap();
+    cluster.start_node(2);
+
+    eventually("the replica to apply the entry", || {
+        let status = cluster.fsm_status(2, "h")?;
+        (status.applied_index >= index)
+            .then_some(())
+            .ok_or(format!("{status:?}"))
+    });
+    assert!(
+        cluster.log(2).contains("the hold for a skip has ended"),
+        "the entry was applied during the hold"
+    );
+}

@@ -1,5 +1,6 @@
 //! Plans, histories, probations and both ways back from a bad upgrade.
 
+mod interruptions;
 mod timers;
 mod ways;
 

@@ -2,6 +2,7 @@
 
 mod faults;
 mod progress;
+mod resources;
 mod rollbacks;
 
 use std::process::{Child, Stdio};

@@ -53,7 +53,7 @@ impl Client {
         };
         let index = self.wait_for_switch(fsm, id, change, error).await?;
         let verification = Verification::not_verified(
-            "the upgrade outlasted the request that reports the rehearsal",
+            "the rehearsal's result was not received, because the first request ended before the switch",
         );
         Ok(Checked::new(
             Upgraded {

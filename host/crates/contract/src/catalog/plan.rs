@@ -37,6 +37,12 @@ pub struct Job {
     pub dropped_fields: BTreeSet<String>,
     /// The fields that stored rows lack, and that get the new plugin's default.
     pub defaulted_fields: BTreeSet<String>,
+    /// The old and new paths of the fields that are stored under another name.
+    pub renamed_fields: BTreeMap<String, String>,
+    /// The fields that an upgrade removes from the rows.
+    pub removed_fields: BTreeSet<String>,
+    /// The fields that the author's migration adds.
+    pub added_fields: BTreeSet<String>,
     pub(crate) changes_keys: bool,
     pub(crate) layout: u32,
     /// The author's version of each stored layout.
@@ -220,6 +226,9 @@ impl Planner<'_> {
             indexes: (0..table.indexes.len()).filter(needs_build).collect(),
             dropped_fields: BTreeSet::new(),
             defaulted_fields: BTreeSet::new(),
+            renamed_fields: BTreeMap::new(),
+            removed_fields: BTreeSet::new(),
+            added_fields: BTreeSet::new(),
             changes_keys,
             layout,
             versions: BTreeMap::new(),
@@ -254,7 +263,20 @@ impl Planner<'_> {
                 declared,
             });
         }
+        let (old, new) = (&layout.row_type, &job.table.row_type);
+        let (renamed, mut added) = (
+            row_type::renamed(old, new, self.sdk),
+            row_type::check_dropping(new, old, self.sdk).0,
+        );
+        let new_names = BTreeSet::from_iter(renamed.values());
+        added.retain(|path| !new_names.contains(path));
+        job.renamed_fields.extend(renamed);
+        if !self.is_rollback {
+            job.removed_fields
+                .extend(row_type::check_dropping(old, new, self.sdk).0);
+        }
         if stored < declared {
+            job.added_fields.extend(added);
             return job
                 .table
                 .migrates
@@ -265,9 +287,7 @@ impl Planner<'_> {
                     declared,
                 });
         }
-        let (old, new) = (&layout.row_type, &job.table.row_type);
-        job.defaulted_fields
-            .extend(row_type::check_dropping(new, old, self.sdk).0);
+        job.defaulted_fields.extend(added);
         if self.is_rollback {
             job.dropped_fields
                 .extend(row_type::check_dropping(old, new, self.sdk).0);

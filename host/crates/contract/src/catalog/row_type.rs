@@ -3,7 +3,7 @@
 //! Conversion validates every row, so these rules only refuse early what the types already show.
 //! The types come from guests and may be malformed. The JSON parser has limited their depth.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
@@ -100,6 +100,11 @@ pub(super) fn check_dropping(
     (Vec::from_iter(loss.dropped), loss.error.map_or(Ok(()), Err))
 }
 
+/// Maps the path of each field that `new` stores under another name to its new path.
+pub(super) fn renamed(old: &Value, new: &Value, reader_sdk: &str) -> BTreeMap<String, String> {
+    compare(old, new, reader_sdk).renamed
+}
+
 /// The only part of [`check`] that converting the rows cannot replace: an omitted field must keep its default.
 pub(super) fn check_defaults(old: &Value, new: &Value, reader_sdk: &str) -> Result<(), String> {
     let path = compare(old, new, reader_sdk).changed_default;
@@ -128,6 +133,7 @@ struct Loss {
     dropped: BTreeSet<String>,
     /// Fields that the type reads but never writes, which is how an author drops a field on purpose.
     discarded: BTreeSet<String>,
+    renamed: BTreeMap<String, String>,
     error: Option<String>,
     changed_default: Option<String>,
 }
@@ -147,6 +153,7 @@ impl Loss {
     fn add(&mut self, other: Self) {
         self.dropped.extend(other.dropped);
         self.discarded.extend(other.discarded);
+        self.renamed.extend(other.renamed);
         self.error = self.error.take().or(other.error);
         self.changed_default = self.changed_default.take().or(other.changed_default);
     }
@@ -293,6 +300,12 @@ impl Comparison<'_> {
     fn fields(&mut self, old: &Value, new: &Value, path: &str) -> Result<Loss, TooComplex> {
         let mut loss = self.map_entries(old, new, path)?;
         for (name, before) in fields_of(old) {
+            if let Some(written) = new[UNWRITTEN][name].as_str()
+                && writes(old, name)
+            {
+                loss.renamed
+                    .insert(format!("{path}.{name}"), format!("{path}.{written}"));
+            }
             let path = format!("{path}.{name}");
             self.step(&path)?;
             if !writes(old, name) {

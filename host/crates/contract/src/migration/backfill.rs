@@ -57,6 +57,29 @@ fn has_dirty_keys(rows: &Rows) -> bool {
         .any(|table| rows.count(&Role::Dirty.of(table)) > 0)
 }
 
+/// Estimates the size of the tables after the switch from the rows that are converted so far.
+pub fn projected_bytes(rows: &Rows) -> u64 {
+    let mut total = rows.bytes();
+    for (table, backfill) in &rows.migration().backfills {
+        let (count, converted) = (rows.count(table), rows.count(&Role::Converted.of(table)));
+        for name in &backfill.shadows {
+            let (old, sample) = (
+                rows.table_bytes(name),
+                rows.table_bytes(&Role::Shadow.of(name)),
+            );
+            let new = match (&backfill.cursor, converted) {
+                (None, _) => sample,
+                (_, 0) if old > 0 => old,
+                // Without a sample, a new index counts as much as its table, which it rarely exceeds.
+                (_, 0) => rows.table_bytes(table),
+                _ => sample.div_ceil(converted).saturating_mul(count),
+            };
+            total = total.saturating_sub(old).saturating_add(new);
+        }
+    }
+    total
+}
+
 /// Compares the size that the tables will have after the switch with `store_bytes`.
 pub(super) struct Space<'a> {
     limits: &'a Limits,

@@ -81,12 +81,12 @@ pub fn start<M: Machine + 'static>(
         Ok(Box::new(instantiate(spec, &view, Some(source))?) as Box<dyn Machine>)
     };
     let is_complete = match conversion {
-        Conversion::Sample { fuel, .. } => {
-            target.finish_within(&mut rows, &state, &restore, None, fuel)?
-        }
+        Conversion::Sample { fuel, .. } => target
+            .finish_within(&mut rows, &state, &restore, None, fuel)?
+            .is_some(),
         _ => target
             .finish(&mut rows, &state, &restore, None)
-            .map(|()| true)?,
+            .map(|_| true)?,
     };
     let rows = rows_for_plugin(rows, &target, is_complete)?;
     instantiate(

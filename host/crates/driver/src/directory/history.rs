@@ -13,6 +13,7 @@ use super::pages::Pages;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState};
 use super::tenant::{Quota, tenant_of};
+use crate::features::Feature;
 
 /// Revisions that are remembered of one fsm.
 pub const MAX_REVISIONS: usize = 32;
@@ -256,6 +257,31 @@ impl Histories {
         self.0.iter()
     }
 
+    /// The groups that have a revision which is dated after `time`.
+    pub fn dated_after(&self, time: u64) -> Vec<GroupId> {
+        let later = self.iter().filter(|(_, history)| {
+            history
+                .revisions
+                .iter()
+                .chain(&history.pending)
+                .any(|revision| revision.time > time)
+        });
+        later.map(|(group, _)| *group).collect()
+    }
+
+    /// Dates all later revisions at `time`. Their true times are unknown, and this one ends no probation early.
+    pub(super) fn rewind(&mut self, time: u64) {
+        for group in self.dated_after(time) {
+            let history = self
+                .0
+                .get_mut(&group)
+                .expect("invariant: the group was just listed");
+            for revision in history.revisions.iter_mut().chain(&mut history.pending) {
+                revision.time = revision.time.min(time);
+            }
+        }
+    }
+
     pub(super) fn remove(&mut self, group: GroupId) {
         self.0.remove(&group);
     }
@@ -274,8 +300,13 @@ impl DirectoryState {
             .fsm_of(group)
             .ok_or(Refusal::UnknownGroup { group: group.0 })?;
         let tenant = tenant_of(name).to_owned();
+        // No other step takes room, so none may release a state for limits that are only reserved.
+        let may_release =
+            matches!(step, HistoryStep::Measure(..)) || !self.uses(Feature::Operations);
         self.histories.take(group, step);
-        self.fit_kept(&tenant);
+        if may_release {
+            self.fit_kept(&tenant);
+        }
         self.forget_plugins();
         Ok(Vec::new())
     }

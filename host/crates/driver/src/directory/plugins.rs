@@ -13,6 +13,7 @@ use super::fsm::Fsm;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState};
 use super::tenant::{Quota, tenant_of};
+use crate::features::Feature;
 
 /// Bytes of plugins that no fsm uses, at most. Beyond it go those that have been unused for longest, of the tenant
 /// that has the most; the newest stays, however large it is. The same on every node.
@@ -76,6 +77,12 @@ impl DirectoryState {
         let (mut used, mut kept) = (BTreeSet::new(), BTreeSet::new());
         for fsm in fsms {
             used.extend(plugins(fsm));
+            // The entry of a pending revision may still commit, even if a deposed leader has replaced its plan.
+            if self.uses(Feature::Operations)
+                && let Some(history) = self.histories.get(fsm.group)
+            {
+                used.extend(history.pending.iter().map(|revision| revision.to));
+            }
             match self.histories.get(fsm.group) {
                 Some(history) if history.probation().is_some() => used.extend(history.plugins()),
                 Some(history) => kept.extend(history.plugins()),

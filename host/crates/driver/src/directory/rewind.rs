@@ -1,6 +1,7 @@
-//! What becomes of tokens, tickets and replaced secrets of hooks when the time of a cluster is brought back.
+//! What becomes of tokens, tickets, histories and replaced secrets of hooks when the time of a cluster is brought back.
 
 use super::state::{CommandResult, DirectoryState};
+use crate::features::Feature;
 
 impl DirectoryState {
     /// Tokens and tickets that had ended at `from` are forgotten, and the others keep the time that they had left.
@@ -15,6 +16,9 @@ impl DirectoryState {
             *end -= by;
         }
         self.links.rewind_secrets(to);
+        if self.uses(Feature::Operations) {
+            self.histories.rewind(to);
+        }
         Ok(Vec::new())
     }
 }

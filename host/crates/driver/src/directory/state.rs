@@ -57,7 +57,7 @@ pub struct DirectoryState {
     /// Whose certificates the nodes trust.
     pub authorities: Authorities,
     /// The limits of fsms that have others than they were created with, and how much of its log each had seen by then.
-    pub(super) limits: BTreeMap<GroupId, (Limits, Index)>,
+    pub limits: BTreeMap<GroupId, (Limits, Index)>,
     /// The names of the features that are in use.
     pub features: BTreeSet<String>,
     /// The index before the first entry, for logs that do not begin at 1.

@@ -250,8 +250,14 @@ impl DirectoryState {
         }
         let tenant = tenant_of(name).to_owned();
         self.check_quotas(&tenant, more)?;
-        self.limits.insert(group, (limits, seen));
-        self.fit_kept(&tenant);
+        let previous = self.limits.insert(group, (limits, seen));
+        // The fsm may still refuse a higher limit. Its leader confirms the limit by repeating it with a later index.
+        let is_confirmed = previous.is_some_and(|(reserved, index)| {
+            index < seen && limits.snapshot_bytes <= reserved.snapshot_bytes
+        });
+        if is_confirmed || !self.uses(crate::features::Feature::Operations) {
+            self.fit_kept(&tenant);
+        }
         Ok(Vec::new())
     }
 

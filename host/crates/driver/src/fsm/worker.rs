@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use coracle_contract::Digest;
 use coracle_contract::rows::Rows;
+use coracle_contract::{Digest, MachineSpec, Schema};
 use coracle_proto::{GroupId, Index};
 
 use super::applier::Applier;
@@ -231,6 +231,15 @@ impl Worker {
         let host_state = self.applier.replicated().host_state();
         let listed = host_state.map(|state| timer_list::list(state.timers(), after, limit));
         (self.state() == WorkerState::Running).then(|| listed.unwrap_or_default())
+    }
+
+    /// Says why a change to `spec` would be refused for a duration in a pending timer or callback.
+    pub fn misread_duration(&self, spec: &MachineSpec, schema: Option<&Schema>) -> Option<String> {
+        let running = self.applier.guest().schema();
+        self.applier
+            .replicated()
+            .host_state()?
+            .misread_duration(spec, running.as_deref(), schema)
     }
 
     fn state(&self) -> WorkerState {

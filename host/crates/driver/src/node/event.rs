@@ -213,4 +213,19 @@ pub enum Event {
     },
     /// The feature [`timer-order`](crate::features::Feature::TimerOrder) is in use.
     OrderTimers,
+    /// Like `ProposeHost`, but refused if another term or the abort of a schema change has followed `seen` in the log.
+    ProposeRevision {
+        group: GroupId,
+        entry: Body,
+        seen: LogId,
+        waiter: WaiterId,
+    },
+    /// Begin, renew or end a short pause of a leader's commands and timers. Answered by
+    /// [`Answer::Changed`](crate::task::Answer::Changed) with the last index of the log.
+    PauseWrites {
+        group: GroupId,
+        id: u64,
+        is_paused: bool,
+        waiter: WaiterId,
+    },
 }

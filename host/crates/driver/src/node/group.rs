@@ -17,6 +17,7 @@ mod propose;
 mod skips;
 mod snapshot;
 mod witness;
+mod write_pause;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -49,6 +50,7 @@ use notices::Notices;
 use propose::Verdict;
 use skips::Skips;
 use snapshot::Snapshotting;
+use write_pause::WritePause;
 
 pub use members::ReplicaKind;
 pub(super) use skips::Proposer;
@@ -89,6 +91,9 @@ pub(super) struct Group {
     reads: BTreeMap<ReadId, WaiterId>,
     changes: Changes,
     skips: Skips,
+    write_pause: Option<WritePause>,
+    /// The last abort of a schema change that this replica has appended in its current term, or 0.
+    last_abort: Index,
     hand_over: HandOver,
     founding: Option<Founding>,
     /// The highest time stamped into an entry that this node has seen, as far as it knows that entry to count.
@@ -187,6 +192,8 @@ impl Group {
             reads: BTreeMap::new(),
             changes: Changes::default(),
             skips: Skips::default(),
+            write_pause: None,
+            last_abort: 0,
             hand_over: HandOver::default(),
             founding: None,
             time: 0,
@@ -218,6 +225,7 @@ impl Group {
         let own = [
             self.changes.deadline(),
             self.skips.deadline(),
+            self.write_pause.map(|pause| pause.until),
             self.hand_over.deadline(),
             self.founding_deadline(),
             gathered,
@@ -276,6 +284,7 @@ impl Group {
         self.release_log(turn);
         self.give_up_changes(turn);
         self.end_leases(turn);
+        self.write_pause.take_if(|pause| pause.until <= turn.now);
         self.hand_over(turn);
         self.found_again(turn);
         self.propose_timers(turn);
@@ -565,6 +574,7 @@ impl Group {
 
     fn leader_changed(&mut self, turn: &mut Turn<'_>, term: Term, leader: Option<ReplicaId>) {
         (self.term, self.leader) = (term, leader);
+        (self.write_pause, self.last_abort) = (None, 0);
         self.creation.leader_changed();
         self.gathering = Gathering::default();
         self.checkpoint.leader_changed();

@@ -51,6 +51,22 @@ impl Groups<'_> {
                     turn.refuse(waiter, NotApplied::NoGroup);
                 }
             }
+            Event::ProposeRevision {
+                group,
+                entry,
+                seen,
+                waiter,
+            } => self.ask(turn, group, waiter, |replica, turn| {
+                replica.propose_revision(turn, &entry, seen, waiter);
+            }),
+            Event::PauseWrites {
+                group,
+                id,
+                is_paused,
+                waiter,
+            } => self.ask(turn, group, waiter, |replica, turn| {
+                replica.pause_writes(turn, id, is_paused, waiter);
+            }),
             Event::Skip {
                 group,
                 index,

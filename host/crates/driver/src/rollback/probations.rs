@@ -126,7 +126,8 @@ impl Probations {
                 stage: Stage::Watching,
                 has_errand: false,
             });
-            if case.has_errand {
+            // A locked fsm would refuse the rollback, which must not use up the tries.
+            if case.has_errand || directory.lock_of(*group).is_some() {
                 return None;
             }
             let end = later(case.began(now, upgrade), terms.duration_ms);
@@ -170,7 +171,8 @@ impl Probations {
 }
 
 impl Case {
-    /// The time of the upgrade, which was no later than this node has heard of it. A rewind leaves that of a revision ahead.
+    /// The time of the upgrade, which was no later than this node has heard of it.
+    /// Without the feature `operations`, a rewind leaves the time of a revision ahead.
     fn began(&self, now: Now, upgrade: &Revision) -> u64 {
         let judged = now.uptime.saturating_sub(self.since).as_nanos();
         let judged = u64::try_from(judged).unwrap_or(u64::MAX);

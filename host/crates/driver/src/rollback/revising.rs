@@ -74,7 +74,7 @@ pub fn settle(
     if let Some(index) = (marked.map(|it| it.0)).or(has_changed.then_some(pending.index)) {
         return vec![HistoryStep::End(Revision { index, ..pending })];
     }
-    // A replica that got past the entry by a snapshot cannot tell, and a replay must never undo a restore.
+    // A snapshot of an earlier release does not tell the outcome, and a replay must never undo a restore.
     let may_have_happened = has_upload && !changes_plugin && replica.replaced >= pending.index;
     let kept = history.kept.filter(|_| may_have_happened);
     let release = kept.map(|it| HistoryStep::Release(it.upgrade, Release::Restored));

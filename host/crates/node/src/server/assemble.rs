@@ -29,6 +29,7 @@ use crate::server::consensus::log_writer::{Backlog, LogWriter};
 use crate::server::consensus::turns::Polled;
 use crate::server::consensus::{Consensus, Inbox};
 use crate::server::deploy::probations::Probations;
+use crate::server::deploy::reservations::Reservations;
 use crate::server::deploy::retention::Retention;
 use crate::server::dispatch::Dispatch;
 use crate::server::epochs::epochs;
@@ -286,6 +287,8 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
         tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
         tokio::spawn(Scrubber::new(parts, &owners.checkpoints).run()),
+        tokio::spawn(Reservations::new(parts, &owners.revisions).run()),
+        tokio::spawn(Arc::clone(&owners.skips).release_holds()),
         tokio::spawn(Retention::new(parts, &owners.revisions).run()),
         tokio::spawn(Arc::clone(&owners.backfills).run()),
         tokio::spawn(Probations::new(parts, &owners.revisions, &owners.rollbacks).run()),

@@ -8,6 +8,7 @@ pub(super) mod machines;
 pub(super) mod plugins;
 pub(super) mod removed;
 pub(super) mod room;
+pub(super) mod skip_holds;
 pub(super) mod transfers;
 mod turns;
 pub(super) mod uses;
@@ -33,6 +34,7 @@ use self::machines::Sandboxes;
 use self::plugins::{PluginError, Plugins};
 use self::removed::RemovedFsms;
 use self::room::Room;
+use self::skip_holds::SkipHolds;
 use self::transfers::blocking;
 use self::uses::Uses;
 use crate::config::Config;
@@ -55,6 +57,7 @@ pub(super) struct Library {
     pub(super) converter: Arc<Converter>,
     pub(super) kept: Arc<KeptStates>,
     pub(super) removed_fsms: Arc<RemovedFsms>,
+    pub(super) skip_holds: Arc<SkipHolds>,
     peers: Arc<Peers>,
     known: Arc<Known>,
     /// Bytes of a plugin that is fetched.
@@ -102,6 +105,7 @@ impl Library {
         let uses = Uses::of(stored.chain(images));
         let low_water_bytes = config.storage.low_water_bytes;
         let kept = KeptStates::open(&config.data_dir, &disk, files.clone(), log.clone())?;
+        let skip_holds = Arc::new(SkipHolds::open(Arc::clone(&disk))?);
         let removed_fsms = Arc::new(RemovedFsms::open(Arc::clone(&disk)));
         let room = Room {
             node: NodeId(config.node),
@@ -119,6 +123,7 @@ impl Library {
             converter: Arc::new(converter),
             kept: Arc::new(kept),
             removed_fsms,
+            skip_holds,
             peers,
             known,
             max_plugin_bytes: usize::try_from(config.limits.plugin_bytes).unwrap_or(usize::MAX),

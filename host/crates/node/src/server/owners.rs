@@ -149,7 +149,7 @@ impl Owners {
         let checkpoints = Checkpoints::new(&parts, &verifier);
         let revisions = Revisions::new(&parts, &features, &turns);
         let histories = Histories::new(&parts);
-        let replays = Replays::new(&parts);
+        let replays = Replays::new(&parts, &features);
         let migrations = Migrations::new(&parts, &revisions);
         let upgrade_tracker = UpgradeTracker::new(&parts, &migrations);
         let online = (&migrations, &upgrade_tracker);

@@ -9,7 +9,7 @@ use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Command, Doubt};
 use coracle_driver::{Event, Proposal};
-use coracle_proto::{GroupId, Index, NodeId, ReadMode};
+use coracle_proto::{GroupId, Index, LogId, NodeId, ReadMode};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::metrics::{Ended, Metrics};
@@ -253,12 +253,7 @@ impl Replicas {
         entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        if entry != Body::Retire {
-            self.check_not_retired(group)?;
-        }
-        if matches!(entry, Body::Activate(_) | Body::Checkpoint | Body::Export) {
-            self.check_filled(group)?;
-        }
+        self.check_entry(group, &entry)?;
         self.inbox
             .ask(deadline, |waiter| Event::ProposeHost {
                 group,
@@ -266,6 +261,54 @@ impl Replicas {
                 waiter: Some(waiter),
             })
             .await
+    }
+
+    /// Like [`host_entry`](Self::host_entry), under the conditions of [`Event::ProposeRevision`].
+    pub(crate) async fn revision_entry(
+        &self,
+        group: GroupId,
+        entry: Body,
+        seen: LogId,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        self.check_entry(group, &entry)?;
+        let propose = |waiter| Event::ProposeRevision {
+            group,
+            entry,
+            seen,
+            waiter,
+        };
+        self.inbox.ask(deadline, propose).await
+    }
+
+    fn check_entry(&self, group: GroupId, entry: &Body) -> Result<(), Failure> {
+        if *entry != Body::Retire {
+            self.check_not_retired(group)?;
+        }
+        if matches!(entry, Body::Activate(_) | Body::Checkpoint | Body::Export) {
+            self.check_filled(group)?;
+        }
+        Ok(())
+    }
+
+    /// Begins, renews or ends a write pause, and returns the last index of the log; this node must lead the group.
+    pub(crate) async fn pause_writes_here(
+        &self,
+        asked: request::PauseWrites,
+        deadline: Instant,
+    ) -> Result<Index, Failure> {
+        let request::PauseWrites {
+            group,
+            id,
+            is_paused,
+        } = asked;
+        let pause = |waiter| Event::PauseWrites {
+            group,
+            id,
+            is_paused,
+            waiter,
+        };
+        self.inbox.ask(deadline, pause).await
     }
 
     /// Confirms that this node leads, and waits until what was committed by then is applied.

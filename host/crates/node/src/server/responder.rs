@@ -240,6 +240,7 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
 
         Deliver(it) => owners.couriers.carrier.deliver_here(it, deadline).await?,
         ProposeLink(it) => owners.couriers.carrier.propose_here(it, deadline).await?,
+        PauseWrites(asked) => parts.replicas.pause_writes_here(asked, deadline).await?,
         PauseCourier(it) => owners.couriers.pause_here(it, deadline).await?,
         LinkEnds(it) => owners.link_reader.ends_here(it, deadline).await?,
 

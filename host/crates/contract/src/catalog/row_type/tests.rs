@@ -217,6 +217,11 @@ fn a_rollback_lists_renamed_and_discarded_fields_as_dropped() {
     let mut renamed = record(json!({"email": {}, "mail": {}, "note": {}}), &[]);
     renamed["x-unwritten"] = json!({"mail": "email", "note": null});
     assert_eq!(check(&original, &renamed, "rust"), Ok(()));
+    assert_eq!(
+        super::renamed(&original, &renamed, "rust"),
+        [("row.mail".to_owned(), "row.email".to_owned())].into()
+    );
+    assert!(super::renamed(&renamed, &original, "rust").is_empty());
     assert_eq!(check_dropping(&renamed, &original, "rust").0, ["row.email"]);
     assert_eq!(check_dropping(&original, &renamed, "rust").0, ["row.note"]);
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use coracle_contract::Digest;
 use coracle_contract::catalog::Catalog;
-use coracle_contract::migration::{Conversion, MigrationStatus};
+use coracle_contract::migration::{Conversion, MigrationStatus, projected_bytes};
 use coracle_contract::rows::Rows;
 use coracle_proto::GroupId;
 
@@ -45,7 +45,7 @@ pub struct Handover {
     pub state_bytes: [u64; 2],
     pub memory_bytes: [u64; 2],
     pub store_bytes: [u64; 2],
-    /// The rows that the rehearsal had no fuel to convert. Unless this is 0, `store_bytes` counts the old rows.
+    /// The rows that the rehearsal had no fuel to convert. Unless this is 0, `store_bytes` is an estimate.
     pub unconverted_rows: u64,
     /// The catalog after the plugin has started.
     pub catalog: Catalog,
@@ -135,7 +135,10 @@ impl<'a> Relay<'a> {
         let memory_bytes = [self.memory_bytes, restored.memory_bytes()];
         let rows = restored.rows().cloned();
         let written = self.trip.write(restored, &self.setting.environment)?;
-        let store_bytes = [&self.trip.rows, &rows].map(|it| it.as_ref().map_or(0, Rows::bytes));
+        let store_bytes = [
+            self.trip.rows.as_ref().map_or(0, Rows::bytes),
+            rows.as_ref().map_or(0, projected_bytes),
+        ];
         let catalog = Catalog::read(&mut rows.clone().unwrap_or_default()).map_err(Stop::from)?;
         let status = rows.as_ref().and_then(MigrationStatus::of);
         self.trip.rows = rows;

@@ -82,8 +82,13 @@ fn earlier_plugins_and_contracts_compare_bytes_until_an_upgrade() {
 #[test]
 fn an_upgrade_that_would_misread_a_duration_is_refused() {
     let mut rig = Rig::running(&taking("nanoseconds", false, "0.1.0"), None);
-    let upgrade = Body::Activate(taking("seconds", true, CONTRACT));
+    let spec = taking("seconds", true, CONTRACT);
+    let schema = rig.context.machines.schema(&spec).unwrap();
+    assert_eq!(rig.worker.misread_duration(&spec, schema.as_deref()), None);
     rig.call(&[&set("5000")]);
+    let foreseen = rig.worker.misread_duration(&spec, schema.as_deref());
+    assert!(foreseen.unwrap().contains("`note`"));
+    let upgrade = Body::Activate(spec);
     assert_ne!(outcome(rig.host(upgrade.clone())), Outcome::Done);
     assert_eq!(pending_after(&mut rig, &[&cancel("5000")]), 0);
     rig.done(upgrade);

@@ -93,6 +93,7 @@ impl Group {
         }
         self.propose_create(turn);
         if self.checkpoint.wanted()
+            && self.write_pause.is_none()
             && let Some(position) = self.propose_host(turn, &Body::Checkpoint, None)
         {
             self.checkpoint.proposed(position.index);
@@ -109,6 +110,7 @@ impl Group {
         // First, because its timer must not be left behind when something else holds the commands.
         !self.gathering.waits(turn.now, turn.config, &self.queue)
             && self.leads()
+            && self.write_pause.is_none()
             && !self.checkpoint.holds_commands()
             && self.indexes.unapplied() < turn.config.max_inflight_groups
     }
@@ -142,7 +144,7 @@ impl Group {
             return;
         }
         // They wait for whatever commands wait for.
-        if self.refusal().is_some() || self.stamp(turn).is_none() {
+        if self.write_pause.is_some() || self.refusal().is_some() || self.stamp(turn).is_none() {
             return;
         }
         let first = Some(self.raft.configuration()).filter(|it| it.index == 0);
@@ -157,6 +159,30 @@ impl Group {
         };
         if let Some(position) = self.propose_host(turn, &entry, None) {
             self.alarm.proposed(turn.now, time, position.index);
+        }
+    }
+
+    /// Proposes an entry that was decided on the state at `seen`, a read point of this leader.
+    ///
+    /// Only the leader appends within its term. So if the entry ever commits, no abort lies between `seen` and the entry.
+    pub(in super::super) fn propose_revision(
+        &mut self,
+        turn: &mut Turn<'_>,
+        entry: &Body,
+        seen: LogId,
+        waiter: WaiterId,
+    ) {
+        if seen.term != self.term {
+            turn.refuse(
+                waiter,
+                NotApplied::NotLeader {
+                    leader: self.leader,
+                },
+            );
+        } else if seen.index < self.last_abort {
+            turn.refuse(waiter, NotApplied::Busy);
+        } else {
+            self.propose_host(turn, entry, Some(waiter));
         }
     }
 
@@ -212,6 +238,11 @@ impl Group {
             return None;
         }
         let verdict = self.propose_at_once(turn, entry);
+        if let (Body::Migration(MigrationEntry::Abort { .. }), Some(Verdict::Accepted(position))) =
+            (entry, verdict)
+        {
+            self.last_abort = position.index;
+        }
         self.settle(turn, verdict, waiter.into_iter().collect())
     }
 

@@ -4,4 +4,5 @@ mod changes;
 mod commands;
 mod many;
 mod members;
+mod revisions;
 mod rig;

@@ -134,6 +134,14 @@ impl Rewinds {
         );
         // First, or a ticket would be good again in between.
         if from > self.clocks.far_ahead_of(to) {
+            if !directory.histories.dated_after(to).is_empty()
+                && let Err(failure) = self
+                    .features
+                    .use_feature(Feature::Operations, deadline)
+                    .await
+            {
+                tracing::warn!(%failure, "the histories of fsms keep their wrong times");
+            }
             let command = DirectoryCommand::RewindTokens { from, to };
             self.router.record(command, deadline).await?;
         }

@@ -1,7 +1,8 @@
 //! Begins and aborts upgrades and code rollbacks that convert tables while the old plugin serves.
 //!
 //! An operation is stored in the fsm's replicated state, so any leader can finish it. Every entry of an operation is
-//! proposed during the fsm's turn. That prevents a switch after an abort, which would convert all rows by itself.
+//! proposed during the fsm's turn. A switch after an abort would convert all rows by itself, so the leader appends
+//! a switch only if its log has no abort and no election since the operation was last seen pending.
 
 pub(crate) mod backfill;
 pub(crate) mod intent;
@@ -75,9 +76,10 @@ impl Migrations {
         &self,
         group: GroupId,
         intent: Intent,
-        (runs, seen): (MachineSpec, Index),
+        (runs, mut seen): (MachineSpec, Index),
         deadline: Instant,
     ) -> Result<Entered, Failure> {
+        self.revisions.check_unlocked(group)?;
         intent.check(&self.known.directory(), group)?;
         self.check_compatible(group, &intent)?;
         if let Some(Operation {
@@ -88,8 +90,10 @@ impl Migrations {
                 return Err(Why::UpgradePending { id }.into());
             }
             let reason = SUPERSEDED.to_owned();
-            self.propose(group, MigrationEntry::Abort { id, reason }, deadline)
-                .await?;
+            seen = self
+                .propose(group, MigrationEntry::Abort { id, reason }, deadline)
+                .await?
+                .index;
         }
         if runs.plugin == intent.plugin || !self.prepare(group, &intent, deadline).await? {
             return self
@@ -101,6 +105,9 @@ impl Migrations {
                 )
                 .await;
         }
+        self.revisions
+            .ensure_planned(group, intent.plugin, deadline)
+            .await?;
         let id = self.propose(group, intent.begin(), deadline).await?.index;
         info!(%group, id, plugin = %intent.plugin, "a table conversion has begun");
         self.begun.notify_one();

@@ -87,7 +87,20 @@ impl<'a> Outlook<'a> {
             .iter()
             .map(|field| format!("store the default of `{field}`{warning}"));
         let rows = job.rewrites.then(|| "convert the rows".to_owned());
-        rows.into_iter().chain(indexes).chain(defaults).collect()
+        let renamed = job
+            .renamed_fields
+            .iter()
+            .map(|(old, new)| format!("rename `{old}` to `{new}`"));
+        let removed = job
+            .removed_fields
+            .iter()
+            .map(|field| format!("remove `{field}`"));
+        let added = job
+            .added_fields
+            .iter()
+            .map(|field| format!("add `{field}`"));
+        let fields = defaults.chain(renamed).chain(removed).chain(added);
+        rows.into_iter().chain(indexes).chain(fields).collect()
     }
 
     fn old_declares_tables(self) -> bool {

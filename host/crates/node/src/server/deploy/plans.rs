@@ -10,7 +10,7 @@ use coracle_contract::{Digest, MachineSpec, Schema, migration, takes_answers};
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::tenant_of;
 use coracle_driver::fsm::{
-    Handover, Objection, Relay, RoundTrip, stranded_answers, stranded_timers,
+    Handover, Objection, Relay, RoundTrip, Worker, stranded_answers, stranded_timers,
 };
 use coracle_driver::task::Step;
 use coracle_proto::GroupId;
@@ -144,6 +144,15 @@ impl Plans {
             .await?
         {
             plan.refusal.get_or_insert(format!("the plugin {why}"));
+        }
+        let contract = self.known.directory().contract_or(&runs.contract);
+        let spec = MachineSpec {
+            plugin,
+            contract,
+            ..runs.clone()
+        };
+        if let Some(why) = self.misread_duration(group, spec, deadline).await? {
+            plan.refusal.get_or_insert(why);
         }
         let rows = self
             .known
@@ -289,6 +298,18 @@ impl Plans {
             work(Relay::begin(trip, it.context, (group, it.published), now)?)
         });
         done.await?
+    }
+
+    /// Says why a change to `spec` would be refused for a duration in a pending timer or callback.
+    pub(super) async fn misread_duration(
+        &self,
+        group: GroupId,
+        spec: MachineSpec,
+        deadline: Instant,
+    ) -> Result<Option<String>, Failure> {
+        let schema = self.schema(spec.plugin).await?;
+        let check = move |worker: &Worker| worker.misread_duration(&spec, schema.as_deref());
+        self.fsms.visit(group, false, check, deadline).await
     }
 
     fn timers(&self, group: GroupId) -> u64 {

@@ -12,12 +12,16 @@ use coracle_driver::{LogReader as _, SnapshotRef, SnapshotStore};
 use coracle_log::{Reader, SnapshotFiles};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 use tempfile::TempDir;
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio::time::{Duration, Instant};
+use tracing::warn;
 
 use crate::backup::whole::{Whole, unlinked_bytes};
 use crate::server::consensus::Inbox;
 use crate::server::deploy::differences;
+use crate::server::deploy::write_pauses::{WritePause, WritePauses};
+use crate::server::features::Features;
 use crate::server::fsms::checks::{Beside, Checks};
 use crate::server::known::Known;
 use crate::server::library::Library;
@@ -31,7 +35,7 @@ const PIECE_BYTES: usize = 1 << 20;
 /// The replay of a plan ends after so long, and shows how far it has come.
 const PLAN_TIME: Duration = Duration::from_secs(20);
 
-/// How often the replay of a rollback goes on with entries that have come meanwhile.
+/// How often the replay of a rollback goes on with entries that have come meanwhile, before it pauses the writes.
 const MAX_ROUNDS: usize = 4;
 
 /// The replay of a rollback.
@@ -68,15 +72,17 @@ pub(crate) struct Replays {
     library: Arc<Library>,
     checks: Arc<Checks>,
     inbox: Inbox,
+    pauses: WritePauses,
 }
 
 impl Replays {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             library: Arc::clone(&parts.library),
             checks: Arc::clone(&parts.checks),
             inbox: parts.inbox.clone(),
+            pauses: WritePauses::new(parts, features),
         })
     }
 
@@ -103,12 +109,14 @@ impl Replays {
     }
 
     /// What the old plugin makes of the commands since an upgrade, and the digest of its state then.
+    /// The caller keeps the pause until the entry of the rollback is decided.
     pub(super) async fn backward(
         self: &Arc<Self>,
         group: GroupId,
         asked: Backward,
         deadline: Instant,
-    ) -> Result<(Replayed, Digest), Failure> {
+    ) -> Result<(Replayed, Digest, Option<WritePause>), Failure> {
+        let runtime = Handle::current();
         self.apart(group, deadline, move |this, beside| {
             let library = &this.library;
             let from = (
@@ -123,9 +131,18 @@ impl Replays {
                     None,
                 )?;
             }
+            let mut pause = None;
+            if asked.is_wanted && asked.through.is_none() {
+                // Without a pause, the rollback still succeeds if the fsm is idle.
+                match runtime.block_on(this.pauses.begin(group, deadline)) {
+                    Ok(begun) => pause = Some(begun),
+                    Err(failure) => warn!(%group, %failure, "a rollback cannot pause the writes"),
+                }
+                run.advance(this.applied(group), None)?;
+            }
             let (shown, saved) = (run.shown(), run.rerun.save()?);
             if !asked.is_wanted {
-                return Ok((shown, saved.digest));
+                return Ok((shown, saved.digest, pause));
             }
             let layers = run.scratch[1].0.layers(group, saved.last, &saved.digest)?;
             let whole = Whole::of(layers, library.plugins.engine.store())?;
@@ -136,7 +153,7 @@ impl Replays {
             whole.sections(&mut |section, bytes| Ok(file.write(section, bytes)?))?;
             let image = file.finish()?;
             library.uses.note(Attachment::Image(image));
-            Ok((shown, image))
+            Ok((shown, image, pause))
         })
         .await
     }

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use coracle_client::Outcome;
 use coracle_contract::{Digest, Gate, MachineSpec};
-use coracle_driver::directory::{Author, DirectoryCommand, HistoryStep, Revision, RevisionKind};
+use coracle_driver::directory::{
+    Author, DirectoryCommand, HistoryStep, Refusal, Revision, RevisionKind,
+};
 use coracle_driver::features::Feature;
+use coracle_driver::operations::OperationRefusal;
 use coracle_driver::payload::Body;
 use coracle_driver::rollback::Replica;
 use coracle_driver::rollback::revising::{Fate, Revising, settle};
-use coracle_proto::{GroupId, Index};
+use coracle_proto::{GroupId, Index, LogId};
 use coracle_runtime::CONTRACTS;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -121,6 +124,89 @@ impl Revisions {
         }
     }
 
+    /// Refuses with `busy` while a restore, an unlink or a removal has locked the fsm.
+    pub(super) fn check_unlocked(&self, group: GroupId) -> Result<(), Failure> {
+        let Some(id) = self
+            .known
+            .directory()
+            .lock_of(group)
+            .map(|operation| operation.id)
+        else {
+            return Ok(());
+        };
+        let fsm = self.known.name_of(group).unwrap_or_default();
+        Err(Why::Directory(Refusal::Operation(OperationRefusal::Locked { fsm, id })).into())
+    }
+
+    /// Has the nodes keep a plugin for a change that is about to begin.
+    ///
+    /// The directory holds one plan for each fsm, so the previous plan is replaced only after its entry is decided.
+    /// Otherwise the nodes could delete a plugin that an entry in flight needs.
+    pub(super) async fn plan(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.check_unlocked(group)?;
+        let _turn = self.turns.turn(group, deadline).await?;
+        self.replicas.confirm_lead(group, deadline).await?;
+        if self.known.pending_migration(group).is_some() {
+            let name = self.known.name_of(group).unwrap_or_default();
+            return Ok(self
+                .known
+                .directory()
+                .check_upgrade(&name, plugin)
+                .map_err(Why::Directory)?);
+        }
+        self.replace_plan(group, plugin, deadline).await
+    }
+
+    /// The plan that is replaced may be the directory's only record of the running plugin.
+    async fn replace_plan(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let recorded = self
+            .known
+            .directory()
+            .fsm_of(group)
+            .map(|(_, fsm)| fsm.plugin);
+        if let Some(MachineSpec { plugin, .. }) = self.spec_of(group)
+            && recorded != Some(plugin)
+        {
+            self.router
+                .prepare(DirectoryCommand::SetFsmPlugin { group, plugin }, deadline)
+                .await?;
+        }
+        self.router
+            .prepare(DirectoryCommand::PlanUpgrade { group, plugin }, deadline)
+            .await
+    }
+
+    /// Records the limits that the fsm really has, in place of those that an interrupted change has reserved.
+    pub(super) async fn settle_limits(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let _turn = self.turns.turn(group, Instant::now()).await?;
+        let seen = self.replicas.confirm_lead(group, deadline).await?;
+        let limits = self.spec_of(group).ok_or(Why::NotHosted)?.limits;
+        self.router
+            .prepare(
+                DirectoryCommand::SetLimits {
+                    group,
+                    limits,
+                    seen,
+                },
+                deadline,
+            )
+            .await
+    }
+
     /// Passes the result of a change of plugin on. If it was refused, its plan is taken back, or the plugin would count as
     /// used until the next upgrade, also in its tenant's quota.
     pub(super) async fn end_plan(
@@ -133,13 +219,13 @@ impl Revisions {
         // The refusal is still to reach its client in time.
         let until = halfway(deadline).min(Instant::now() + NOTE_TIMEOUT);
         if is_refused && let Err(failure) = self.withdraw_plan(group, plugin, until).await {
-            warn!(%group, %plugin, %failure, "a plugin counts as used until the next upgrade of its fsm");
+            warn!(%group, %plugin, %failure, "the plugin of a refused change is released later");
         }
         changed
     }
 
     /// No command of the directory ends a plan, but one for the plugin that runs comes to the same.
-    async fn withdraw_plan(
+    pub(super) async fn withdraw_plan(
         &self,
         group: GroupId,
         plugin: Digest,
@@ -170,9 +256,7 @@ impl Revisions {
         if self.is_planned(group, plugin) {
             return Ok(());
         }
-        self.router
-            .prepare(DirectoryCommand::PlanUpgrade { group, plugin }, deadline)
-            .await
+        self.replace_plan(group, plugin, deadline).await
     }
 
     fn is_planned(&self, group: GroupId, plugin: Digest) -> bool {
@@ -255,16 +339,21 @@ impl Revisions {
         if self.known.term(group) != term {
             return Err(Why::NotLeader.into());
         }
+        let seen = LogId {
+            term: term.ok_or(Why::NotLeader)?,
+            index: revision.index - 1,
+        };
+        let propose = self.replicas.revision_entry(group, entry, seen, deadline);
         // Only a node that has seen the feature in use names an author.
         if revision.by == Author::Unknown && !self.known.directory().uses(Feature::History) {
-            return self.replicas.host_entry(group, entry, deadline).await;
+            return propose.await;
         }
         let (revising, begin) = Revising::begin(revision, term);
         // The note of a deposed leader would take the place of its successor's.
         self.replicas.check_leads(group)?;
         self.note(group, begin).await?;
         let entered = match revising.may_propose(self.known.term(group)) {
-            true => self.replicas.host_entry(group, entry, deadline).await,
+            true => propose.await,
             false => Err(Why::NotLeader.into()),
         };
         let fate = match &entered {

@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use coracle_client::{Code, PluginChange, Rollback as Order, RollbackPlan, RolledBack, Way};
 use coracle_contract::{Digest, MachineSpec, migration};
-use coracle_driver::directory::{
-    Author, DirectoryCommand, Dropped, Revision, RevisionKind, tenant_of,
-};
+use coracle_driver::directory::{Author, Dropped, Revision, RevisionKind, tenant_of};
 use coracle_driver::fsm::Objection;
 use coracle_driver::payload::Body;
 use coracle_driver::rollback::{Closed, Field, Rollback, StateAfter, overtakes_replay, undoable};
@@ -30,6 +28,7 @@ use crate::server::deploy::outlook::{Outlook, declared_catalog, dropped_from_row
 use crate::server::deploy::plans::{Plans, is_sampled, lost_for_good};
 use crate::server::deploy::replays::{Backward, Replays, body, read_log};
 use crate::server::deploy::revisions::Revisions;
+use crate::server::deploy::write_pauses::WritePause;
 use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::library::transfers::blocking;
@@ -47,6 +46,9 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a probation waits for the tables of its rollback. Each timeout uses up one of its tries.
 const PROBATION_WAIT: Duration = Duration::from_secs(24 * 3600);
+
+/// The start of the refusal of an outdated replay. Leaders of earlier releases use the same words.
+const OVERTAKEN: &str = "commands or timers came after index";
 
 /// Why a way back is gone beside the fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,7 +111,7 @@ impl Rollbacks {
             .usage
             .check(tenant_of(name))
             .map_err(Failure::from)?;
-        let (_, plan, _) = self
+        let (_, plan, ..) = self
             .prepare(name, &Order::new(way, false), Purpose::Plan, deadline)
             .await?;
         Ok(plan)
@@ -139,7 +141,7 @@ impl Rollbacks {
                 self.pause_couriers(name, deadline).await
             };
             tokio::select! {
-                done = &mut done => return done,
+                done = &mut done => return done.map_err(|error| with_remedy(error, name, order)),
                 pauses = renewed => _paused = pauses,
             }
         }
@@ -169,7 +171,7 @@ impl Rollbacks {
         order: &Order,
         deadline: Instant,
     ) -> Result<RolledBack, ApiError> {
-        let (group, plan, entry) = self
+        let (group, plan, entry, pause) = self
             .prepare(name, order, Purpose::Rollback, deadline)
             .await?;
         if !plan.losses.is_empty() && !order.accept_losses {
@@ -209,6 +211,7 @@ impl Rollbacks {
             .router
             .change(asked, deadline, |it| self.roll_back_here(it, deadline));
         let entered = entered.await.map(Done::reply);
+        drop(pause);
         let index = self
             .tracker
             .wait((name, group), PluginChange::Rollback, entered, until)
@@ -227,8 +230,9 @@ impl Rollbacks {
         order: &Order,
         purpose: Purpose,
         deadline: Instant,
-    ) -> Result<(GroupId, RollbackPlan, Rollback), ApiError> {
+    ) -> Result<(GroupId, RollbackPlan, Rollback, Option<WritePause>), ApiError> {
         let (group, runs) = self.plans.current(name, deadline).await?;
+        self.revisions.check_unlocked(group)?;
         let directory = self.known.directory();
         let upgrade =
             undoable(&directory, group, way_of(order.way), order.upgrade).map_err(Failure::from)?;
@@ -248,6 +252,7 @@ impl Rollbacks {
         };
         self.check_answers((name, group), plugin, purpose, deadline)
             .await?;
+        let mut pause = None;
         let state = if order.way == Way::Replay {
             let Some(snapshot) = self.library.kept.get(group, upgrade.index) else {
                 return Err(self.not_kept(group, upgrade.index, deadline).await.into());
@@ -258,12 +263,14 @@ impl Rollbacks {
                 through: order.through,
                 is_wanted: purpose == Purpose::Rollback,
             };
-            let (replayed, image) = match self.replays.backward(group, asked, deadline).await {
-                Err(_) if self.library.kept.get(group, upgrade.index).is_none() => {
-                    return Err(self.not_kept(group, upgrade.index, deadline).await.into());
-                }
-                replayed => replayed?,
-            };
+            let (replayed, image, paused) =
+                match self.replays.backward(group, asked, deadline).await {
+                    Err(_) if self.library.kept.get(group, upgrade.index).is_none() => {
+                        return Err(self.not_kept(group, upgrade.index, deadline).await.into());
+                    }
+                    replayed => replayed?,
+                };
+            pause = paused;
             if let Some(why) = differences::irrevocable(&replayed) {
                 return Err(ApiError::new(Code::Conflict, why));
             }
@@ -275,6 +282,16 @@ impl Rollbacks {
                 after: plan.replay.insert(replayed).through,
             }
         } else {
+            if let Some(why) = self
+                .plans
+                .misread_duration(group, MachineSpec { plugin, ..runs }, deadline)
+                .await?
+            {
+                return Err(ApiError::new(
+                    Code::Conflict,
+                    format!("the old plugin is refused, because {why}"),
+                ));
+            }
             let dropped = self
                 .try_code((group, plugin), outlook, &mut plan, deadline)
                 .await?;
@@ -290,7 +307,7 @@ impl Rollbacks {
             }
         };
         plan.losses = losses(&plan);
-        Ok((group, plan, Rollback { plugin, state }))
+        Ok((group, plan, Rollback { plugin, state }, pause))
     }
 
     /// Hands a copy of the state and rows to the old plugin, and notes the results in `plan`. Returns the fields of the
@@ -382,9 +399,7 @@ impl Rollbacks {
     ) -> Result<Entered, Failure> {
         let (group, plugin) = (asked.group, asked.entry.plugin);
         self.replicas.check_leads(group)?;
-        self.router
-            .prepare(DirectoryCommand::PlanUpgrade { group, plugin }, deadline)
-            .await?;
+        self.revisions.plan(group, plugin, deadline).await?;
         let changed = self.stage_and_enter(asked, deadline).await;
         self.revisions
             .end_plan((group, plugin), changed, deadline)
@@ -498,11 +513,21 @@ impl Rollbacks {
 }
 
 fn overtaken(after: Index) -> Failure {
-    let words = format!(
-        "commands or timers came after index {after}, where the replay ends, so everything is as before: pause the fsm's \
-         writers and try again; if it has links, with `--yes`, since messages do not wait for a question"
-    );
+    let words = format!("{OVERTAKEN} {after}, where the replay ends; everything is as before");
     Failure::not_applied(Code::Conflict, words)
+}
+
+/// Adds the hint for an outdated replay. The hint depends on the order, which the leader does not see.
+fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
+    if !error.problem().detail.contains(OVERTAKEN) {
+        return error;
+    }
+    error.with_hint(match order.through {
+        Some(_) => "the accepted plan is outdated: `--yes`, or a request without `through`, also replays the later \
+                    commands and accepts their losses".to_owned(),
+        None => format!("the leader could not keep the writes paused: stop the writers before you try again, or see whether \
+             `coracle fsm history {name}` lists another way back"),
+    })
 }
 
 fn no_handover(objection: Objection) -> Failure {

@@ -176,8 +176,8 @@ impl Trials {
             .rollbacks
             .prepare(&name, &order, Purpose::Trial, deadline);
         let tried = match timeout_at(deadline, prepared).await {
-            Ok(Ok((_, plan, _))) if plan.sampled => Tried::Sampled,
-            Ok(Ok((_, plan, _))) if !plan.closes_when.is_empty() => {
+            Ok(Ok((_, plan, ..))) if plan.sampled => Tried::Sampled,
+            Ok(Ok((_, plan, ..))) if !plan.closes_when.is_empty() => {
                 Tried::OpenUntil(plan.closes_when)
             }
             Ok(Ok(_)) => Tried::Open,

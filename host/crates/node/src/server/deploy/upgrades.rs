@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use coracle_client::{Checked, Code, DigestHex, LimitsSet, Outcome, PluginChange, Upgraded};
 use coracle_contract::{Digest, Limits, MachineSpec};
-use coracle_driver::directory::{Author, DirectoryCommand, Probation};
+use coracle_driver::directory::{Author, DirectoryCommand, Probation, Quota, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, Index, ReadMode};
@@ -82,6 +82,7 @@ impl Upgrades {
             self.router.group_of(&name, deadline).await?,
             Digest(plugin.0),
         );
+        self.revisions.check_unlocked(group)?;
         let verification = match care == Care::Forced {
             true => forced(),
             false => {
@@ -223,16 +224,14 @@ impl Upgrades {
             plugin,
             by,
         };
-        // This comes before the plan below, which would replace that of a pending operation.
         self.migrations.check_compatible(group, &intent)?;
         self.plans
             .check_refill((&name, group), plugin, false, deadline)
             .await?;
-        // A later plan can make the directory forget the plugin before a slow disk has the entry that names it.
+        // A competing request can replace the plan while this one stages its plugin.
         let held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
         // From now on it stays on every node that has it.
-        let plan = DirectoryCommand::PlanUpgrade { group, plugin };
-        self.router.prepare(plan, deadline).await?;
+        self.revisions.plan(group, plugin, deadline).await?;
         let migrations = Arc::clone(&self.migrations);
         let upgrade = move |current, seen, deadline| async move {
             let _held = held;
@@ -268,6 +267,14 @@ impl Upgrades {
         self.revisions.change(group, &name, deadline, limit).await
     }
 
+    fn has_snapshot_quota(&self, group: GroupId) -> bool {
+        let directory = self.known.directory();
+        let quotas = directory
+            .fsm_of(group)
+            .and_then(|(name, _)| directory.tenants.get(tenant_of(name)));
+        quotas.is_some_and(|quotas| quotas.contains_key(&Quota::SnapshotBytes))
+    }
+
     async fn limit(
         &self,
         group: GroupId,
@@ -276,6 +283,7 @@ impl Upgrades {
         changes: &BTreeMap<String, u64>,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
+        self.revisions.check_unlocked(group)?;
         // New limits restart the plugin, which would discard the converted rows.
         if let Some(pending) = self.known.pending_migration(group) {
             return Err(in_progress(&self.known, group, &pending));
@@ -293,6 +301,16 @@ impl Upgrades {
                 .use_feature(Feature::Methods, deadline)
                 .await?;
         }
+        let may_release =
+            limits.snapshot_bytes > had.snapshot_bytes && self.has_snapshot_quota(group);
+        if may_release
+            && let Err(failure) = self
+                .features
+                .use_feature(Feature::Operations, deadline)
+                .await
+        {
+            warn!(%group, %failure, "states that are kept for rollbacks may be released even if the new limits are refused");
+        }
         // Its tenant answers for the larger ones until it is known which it has.
         let either = Limits {
             memory_bytes: limits.memory_bytes.max(had.memory_bytes),
@@ -300,7 +318,7 @@ impl Upgrades {
             store_bytes: limits.store_bytes.max(had.store_bytes),
             ..limits
         };
-        let note = |limits| {
+        let note = |limits, seen| {
             self.router.prepare(
                 DirectoryCommand::SetLimits {
                     group,
@@ -310,7 +328,7 @@ impl Upgrades {
                 deadline,
             )
         };
-        note(either).await?;
+        note(either, seen).await?;
         let spec = MachineSpec { limits, ..current };
         let entry = Body::Activate(spec);
         let activated = self.replicas.host_entry(group, entry, deadline).await;
@@ -319,8 +337,10 @@ impl Upgrades {
             Err(failure) if failure.outcome() == Outcome::NotApplied => had,
             Err(_) => either,
         };
-        if has != either
-            && let Err(failure) = note(has).await
+        // A later index confirms the reservation, and only then do kept states give way to it.
+        let decided = activated.as_ref().map_or(seen, |entered| entered.index);
+        if (has != either || may_release)
+            && let Err(failure) = note(has, decided).await
         {
             warn!(%group, %failure, "the directory has limits of an fsm that it had for a moment");
         }

@@ -28,6 +28,7 @@ use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::library::kept::KeptStates;
 use crate::server::library::removed::RemovedFsms;
+use crate::server::library::skip_holds::{RESUMED_HOLD, SkipHolds};
 use crate::server::settings::Settings;
 
 /// Entries one fsm may apply before another has its turn on the thread.
@@ -43,6 +44,7 @@ pub(crate) struct Reports {
     pub(super) metrics: Arc<Metrics>,
     kept: Arc<KeptStates>,
     removed_fsms: Arc<RemovedFsms>,
+    skip_holds: Arc<SkipHolds>,
     quarantines: Arc<Quarantines>,
     pub(super) bundles: Arc<Bundles>,
     savers: Arc<Savers>,
@@ -76,6 +78,7 @@ impl Reports {
             metrics: Arc::clone(metrics),
             kept: Arc::clone(&library.kept),
             removed_fsms: Arc::clone(&library.removed_fsms),
+            skip_holds: Arc::clone(&library.skip_holds),
             quarantines: Arc::new(Quarantines::open(data, groups)?),
             bundles: Arc::new(bundles),
             savers: Arc::clone(&fsms.savers),
@@ -122,6 +125,12 @@ impl WorkerActor {
         worker.repeat_through(inherited);
         if let Some(quarantine) = reports.quarantines.take(group) {
             worker.resume_quarantine(quarantine);
+        }
+        if let Some(&(index, _)) = reports.skip_holds.list().get(&group) {
+            worker.push(Task::Hold {
+                waiter: RESUMED_HOLD,
+                index,
+            });
         }
         reports.known.add_worker(group, worker.status());
         Self {

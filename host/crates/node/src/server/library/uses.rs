@@ -88,6 +88,13 @@ impl Uses {
         brought_by(&self.stored(), tenant)
     }
 
+    /// Whether a request on this node is using the file.
+    pub(crate) fn is_held(&self, what: Attachment) -> bool {
+        self.stored()
+            .get(&what)
+            .is_some_and(|used| used.holders > 0)
+    }
+
     /// Everything that nobody holds on to, and when it was last used.
     pub(crate) fn idle(&self) -> BTreeMap<Attachment, Instant> {
         let stored = self.stored();

@@ -3,15 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_client::{Skip, Skipped};
+use coracle_client::{Code, Skip, Skipped};
 use coracle_driver::Event;
-use coracle_proto::{GroupId, Index, NodeId};
+use coracle_driver::task::Task;
+use coracle_proto::{GroupId, Index, LogId, NodeId};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
 
 use crate::api::ApiError;
 use crate::server::consensus::Inbox;
+use crate::server::fsms::Fsms;
 use crate::server::known::Known;
+use crate::server::library::skip_holds::{RESUMED_HOLD, SkipHolds};
+use crate::server::library::transfers::blocking;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
@@ -20,6 +25,11 @@ use crate::server::rpc::{Failure, Why, request};
 
 /// How long another node may take to say whether it stands still as well.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A leader that has asked for a hold proposes its skip well within this time.
+const HOLD_TIME: Duration = Duration::from_secs(20);
+
+const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Skips entries for an operator.
 #[derive(Debug)]
@@ -30,6 +40,8 @@ pub(crate) struct Skips {
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
+    fsms: Arc<Fsms>,
+    holds: Arc<SkipHolds>,
 }
 
 impl Skips {
@@ -41,6 +53,8 @@ impl Skips {
             peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
+            fsms: Arc::clone(&parts.fsms),
+            holds: Arc::clone(&parts.library.skip_holds),
         })
     }
 
@@ -76,6 +90,13 @@ impl Skips {
         deadline: Instant,
     ) -> Result<Index, Failure> {
         self.replicas.check_leads(group)?;
+        self.check_stands(group, index)?;
+        // A full disk may be the reason for the skip.
+        if let Err(failure) = self.record_hold(group, index).await
+            && !force
+        {
+            return Err(failure);
+        }
         self.check_all(group, index, force, deadline).await?;
         // It may have found what it waited for while the others were asked.
         self.check_stands(group, index)?;
@@ -120,7 +141,66 @@ impl Skips {
         });
         // Where it has gone on just now, the leader is to hear that: not even force skips what was applied.
         let refused = |failure| self.check_stands(group, index).err().unwrap_or(failure);
-        held.await.map(drop).map_err(refused)
+        held.await.map_err(refused)?;
+        self.record_hold(group, index).await
+    }
+
+    async fn record_hold(&self, group: GroupId, index: Index) -> Result<(), Failure> {
+        let holds = Arc::clone(&self.holds);
+        blocking(move || holds.insert(group, index))
+            .await
+            .map_err(|reason| {
+                let text = format!(
+                    "{} cannot record the skip ({reason}): repair its disk, or use `--force`",
+                    self.node
+                );
+                Failure::not_applied(Code::Conflict, text)
+            })
+    }
+
+    /// Ends the recorded holds whose skips are decided. Runs for as long as the node does.
+    pub(crate) async fn release_holds(self: Arc<Self>) {
+        loop {
+            sleep(RELEASE_INTERVAL).await;
+            for (group, (_, since)) in self.holds.list() {
+                if since.elapsed() < HOLD_TIME || !self.is_decided(group).await {
+                    continue;
+                }
+                info!(%group, "the hold for a skip has ended");
+                let refused = self.fsms.tell(
+                    group,
+                    Task::Release {
+                        waiter: RESUMED_HOLD,
+                    },
+                );
+                if refused.is_some() && self.known.worker(group).is_some() {
+                    continue;
+                }
+                let holds = Arc::clone(&self.holds);
+                if let Err(reason) = blocking(move || holds.remove(group, since)).await {
+                    warn!(%group, reason, "a finished skip stays recorded, which may delay the fsm after a restart");
+                }
+            }
+        }
+    }
+
+    /// Whether the whole log is committed, up to an entry of the current leader. No earlier skip can commit after that.
+    async fn is_decided(&self, group: GroupId) -> bool {
+        match self.inbox.status(group).await.map(|status| status.raft) {
+            Some(raft) => {
+                raft.leader.is_some()
+                    && raft.last.term == raft.hard_state.term
+                    && self.has_committed(group, raft.last).await
+            }
+            None => self.known.worker(group).is_none(),
+        }
+    }
+
+    /// A busy log always has an uncommitted end, so this gives the entry a moment to commit.
+    async fn has_committed(&self, group: GroupId, entry: LogId) -> bool {
+        sleep(RELEASE_INTERVAL).await;
+        let status = self.inbox.status(group).await;
+        status.is_some_and(|status| status.raft.commit >= entry.index)
     }
 
     fn check_stands(&self, group: GroupId, index: Index) -> Result<(), Failure> {

@@ -41,6 +41,7 @@ impl Question for Inspect {}
 impl Question for Recall {}
 impl Question for LinkEnds {}
 impl Question for PauseCourier {}
+impl Question for PauseWrites {}
 impl Question for UpgradeStatus {}
 
 macro_rules! calls {
@@ -135,6 +136,7 @@ calls! {
     CancelUpgrade -> (),
     CheckRoom -> (),
     Inspect -> reply::Observed,
+    PauseWrites -> Index,
 }
 
 /// Apply a command at the leader of the group.
@@ -619,6 +621,15 @@ pub(crate) struct Inspect {
     pub(crate) inspection: Inspection,
 }
 
+/// Begin, renew or end a write pause: at the leader of the group. Only to nodes that name the feature `operations`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PauseWrites {
+    pub(crate) group: GroupId,
+    /// Random, and the same in all requests for one pause.
+    pub(crate) id: u64,
+    pub(crate) is_paused: bool,
+}
+
 impl Call {
     /// Whether the call changes nothing that lasts.
     pub(crate) fn is_read(&self) -> bool {
@@ -634,6 +645,7 @@ impl Call {
                 | Self::Recall(_)
                 | Self::LinkEnds(_)
                 | Self::PauseCourier(_)
+                | Self::PauseWrites(_)
         )
     }
 
@@ -665,6 +677,7 @@ impl Call {
             | Self::Deliver(Deliver { group, .. })
             | Self::ProposeLink(ProposeLink { group, .. })
             | Self::LinkEnds(LinkEnds { group, .. })
+            | Self::PauseWrites(PauseWrites { group, .. })
             | Self::PauseCourier(PauseCourier { group, .. })
             | Self::CancelRestore(CancelRestore { group })
             | Self::UpgradeStatus(UpgradeStatus { group })
@@ -761,6 +774,7 @@ impl Call {
             | Self::PauseCourier(_)
             | Self::UpgradeStatus(_)
             | Self::CancelUpgrade(_)
+            | Self::PauseWrites(_)
             | Self::CheckRoom(_)
             | Self::CancelRestore(_)
             | Self::RemoveRetired(_)

@@ -304,6 +304,11 @@ fn calls() -> Vec<Call> {
                 },
             }),
         }),
+        C::PauseWrites(request::PauseWrites {
+            group,
+            id: 5,
+            is_paused: true,
+        }),
     ]
 }
 

@@ -1,0 +1,90 @@
+//! The leader's part in upgrades and rollbacks: conditional entries and write pauses.
+
+use std::time::Duration;
+
+use coracle_proto::LogId;
+
+use super::rig::*;
+use crate::migration::MigrationEntry;
+use crate::node::Event;
+use crate::payload::Body;
+use crate::task::{Answer, NotApplied, Progress, WaiterId};
+
+const WAITER: WaiterId = WaiterId(99);
+
+fn switch(term: u64, index: u64) -> Event {
+    Event::ProposeRevision {
+        group: GROUP,
+        entry: Body::Activate(spec()),
+        seen: LogId { term, index },
+        waiter: WAITER,
+    }
+}
+
+fn pause(id: u64, is_paused: bool) -> Event {
+    Event::PauseWrites {
+        group: GROUP,
+        id,
+        is_paused,
+        waiter: WAITER,
+    }
+}
+
+#[test]
+fn a_switch_never_follows_an_abort_or_an_election_that_it_has_not_seen() {
+    let mut bench = Bench::leading();
+    let entry = Body::Migration(MigrationEntry::Abort {
+        id: 1,
+        reason: "cancelled".into(),
+    });
+    bench.turn([Event::ProposeHost {
+        group: GROUP,
+        entry,
+        waiter: None,
+    }]);
+    for stale in [switch(1, 1), switch(0, 2)] {
+        let out = bench.turn([stale]);
+        assert_eq!(bodies(&out), []);
+        assert!(matches!(out.answers[..], [(WAITER, Answer::NotApplied(_))]));
+    }
+    assert_eq!(
+        bodies(&bench.turn([switch(1, 2)])),
+        [Body::Activate(spec())]
+    );
+}
+
+#[test]
+fn a_pause_delays_writes_until_its_owner_ends_it_or_its_lease_expires() {
+    for expires in [false, true] {
+        let mut bench = Bench::leading();
+        let out = bench.turn([
+            applied(1),
+            pause(7, true),
+            propose(1, b"a"),
+            due(false),
+            worker(Progress::NextTimer(Some(0))),
+        ]);
+        assert_eq!(out.answers, [(WAITER, Answer::Changed { index: 1 })]);
+        assert_eq!(bodies(&out), []);
+        for event in [pause(7, true), pause(8, false)] {
+            bench.now = bench.now + Duration::from_secs(4);
+            assert_eq!(bodies(&bench.turn([event])), []);
+        }
+        assert_eq!(
+            bench.turn([pause(8, true)]).answers,
+            [(WAITER, refused(NotApplied::Busy))]
+        );
+
+        bench.now = bench.now + Duration::from_millis(if expires { 1000 } else { 900 });
+        let out = bench.turn((!expires).then(|| pause(7, false)));
+
+        let bodies = bodies(&out);
+        assert!(
+            matches!(
+                bodies[..],
+                [Body::Timers { .. }, Body::Checkpoint, Body::Commands(_)]
+            ),
+            "{bodies:?}"
+        );
+    }
+}
