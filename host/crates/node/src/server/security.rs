@@ -3,6 +3,7 @@
 pub mod admin_request;
 pub(super) mod audit;
 pub(super) mod certificates;
+mod logged_tokens;
 pub(super) mod rotation;
 pub(super) mod tenants;
 pub(super) mod tokenless;

@@ -23,6 +23,7 @@ use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, request};
 use crate::server::security::certificates::Certificates;
+use crate::server::security::logged_tokens::LoggedTokens;
 use crate::server::security::tokenless::Tokenless;
 use crate::server::settings::Settings;
 
@@ -46,6 +47,7 @@ pub(crate) struct Tokens {
     features: Arc<Features>,
     certificates: Arc<Certificates>,
     tokenless: Arc<Tokenless>,
+    logged: LoggedTokens,
 }
 
 impl Tokens {
@@ -62,6 +64,7 @@ impl Tokens {
             features: Arc::clone(features),
             certificates: Arc::clone(certificates),
             tokenless: Arc::clone(tokenless),
+            logged: LoggedTokens::new(parts.library.log.clone()),
         })
     }
 
@@ -93,6 +96,12 @@ impl Tokens {
                 .with_hint("start the other nodes, or ask one of them"),
             }
         })?;
+        if alone
+            && !self.known.is_in_touch()
+            && Box::pin(self.logged.may_be_revoked(&self.known, token)).await
+        {
+            return Err(cut_off());
+        }
         match access.expires.is_some() && access.has_ended(self.known.time.now()) {
             true => Err(unauthorized("the access token has ended")),
             false => Ok(Caller {
