@@ -222,21 +222,32 @@ impl SnapshotFiles {
     /// Verifies an image that was received in full, and gives it its name, durably. One that is
     /// not what it should be is removed.
     pub fn finish_image(&self, digest: &Digest) -> Result<SnapshotInfo, SnapshotError> {
-        let temporary = self.0.image(digest, TEMPORARY_EXTENSION);
+        match self.finish_image_from(digest, digest, || Ok(())) {
+            // Somebody else has finished it meanwhile.
+            Err(_) if self.has_image(digest) => self.image(digest),
+            finished => finished,
+        }
+    }
+
+    /// Like [`finish_image`](Self::finish_image), for bytes that were added under the name `parts`. They must be
+    /// complete even if the image is here already. Calls `verified` before the file is renamed.
+    pub fn finish_image_from(
+        &self,
+        parts: &Digest,
+        digest: &Digest,
+        verified: impl FnOnce() -> io::Result<()>,
+    ) -> Result<SnapshotInfo, SnapshotError> {
+        let temporary = self.0.image(parts, TEMPORARY_EXTENSION);
         let finished = self.verify_image(&temporary, digest).and_then(|found| {
+            verified().map_err(io_error("recording", &temporary.display().to_string()))?;
             self.name_image(&temporary, digest)?;
             Ok(found)
         });
-        match finished {
-            // Somebody else has finished it meanwhile.
-            Err(_) if self.has_image(digest) => self.image(digest),
-            Err(error) => {
-                // What cannot be removed now is removed at the next start.
-                let _ = self.0.disk.remove(&temporary);
-                Err(error)
-            }
-            finished => finished,
+        if finished.is_err() {
+            // What cannot be removed now is removed at the next start.
+            let _ = self.0.disk.remove(&temporary);
         }
+        finished
     }
 
     fn name_image(&self, temporary: &Path, digest: &Digest) -> Result<(), SnapshotError> {

@@ -70,7 +70,7 @@ pub trait SnapshotService: Send + Sync {
     }
 
     /// Verifies an image that was brought in full.
-    fn finish_image(self: Arc<Self>, image: DigestHex) -> Future<UploadReceived> {
+    fn finish_image(self: Arc<Self>, caller: Caller, image: DigestHex) -> Future<UploadReceived> {
         not_served()
     }
 

@@ -11,6 +11,7 @@ pub(super) mod room;
 pub(super) mod skip_holds;
 pub(super) mod transfers;
 mod turns;
+mod upload_owners;
 pub(super) mod uses;
 
 use std::fmt;
@@ -36,6 +37,7 @@ use self::removed::RemovedFsms;
 use self::room::Room;
 use self::skip_holds::SkipHolds;
 use self::transfers::blocking;
+use self::upload_owners::UploadOwners;
 use self::uses::Uses;
 use crate::config::Config;
 use crate::metrics::Metrics;
@@ -58,6 +60,7 @@ pub(super) struct Library {
     pub(super) kept: Arc<KeptStates>,
     pub(super) removed_fsms: Arc<RemovedFsms>,
     pub(super) skip_holds: Arc<SkipHolds>,
+    upload_owners: UploadOwners,
     peers: Arc<Peers>,
     known: Arc<Known>,
     /// Bytes of a plugin that is fetched.
@@ -107,6 +110,8 @@ impl Library {
         let kept = KeptStates::open(&config.data_dir, &disk, files.clone(), log.clone())?;
         let skip_holds = Arc::new(SkipHolds::open(Arc::clone(&disk))?);
         let removed_fsms = Arc::new(RemovedFsms::open(Arc::clone(&disk)));
+        let upload_owners =
+            UploadOwners::open(Arc::clone(&disk), files.clone(), Arc::clone(&uses))?;
         let room = Room {
             node: NodeId(config.node),
             disk,
@@ -123,6 +128,7 @@ impl Library {
             converter: Arc::new(converter),
             kept: Arc::new(kept),
             removed_fsms,
+            upload_owners,
             skip_holds,
             peers,
             known,
@@ -161,11 +167,12 @@ impl Library {
     /// Removes a plugin or an image that was not used after `since`.
     pub(super) async fn discard(&self, what: Attachment, since: coracle_proto::Instant) {
         let (uses, plugins) = (Arc::clone(&self.uses), Arc::clone(&self.plugins));
-        let files = self.files.clone();
+        let (files, owners) = (self.files.clone(), self.upload_owners.clone());
         let removed = blocking(move || {
             let removed = uses.end(what, since, || match what {
                 Attachment::Plugin(digest) => plugins.remove(digest).map_err(|it| it.to_string()),
                 Attachment::Image(digest) => {
+                    owners.forget(digest).map_err(|error| error.to_string())?;
                     files.remove_image(&digest).map_err(|it| it.to_string())
                 }
             });

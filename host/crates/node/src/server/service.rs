@@ -11,10 +11,11 @@ use coracle_client::{
     ClocksAccepted, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, CreateTicket,
     DigestHex, Drained, EnableTokens, EventFilter, FinishAuthority, FsmInfo, Grant, Health,
     Leaders, Leadership, LimitsSet, MemberChanged, MemberList, PlaceFsm, Placed, PluginInfo,
-    QueryOptions, Releases, Removed, Restore, Restored, Rewound, SessionId, SetSigners, SetTenant,
-    SignPlugin, Skip, Skipped, SnapshotList, Snapshotted, Spread, Staging, StatusReport,
-    TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated, TicketRevoked, TokenList,
-    TokensEnabled, Trust, Trusted, Upgraded, UploadReceived, Verification, Version,
+    QueryOptions, Releases, Removed, Restore, RestoreTenant, Restored, Rewound, SessionId,
+    SetSigners, SetTenant, SignPlugin, Skip, Skipped, SnapshotList, Snapshotted, Spread, Staging,
+    StatusReport, TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated,
+    TicketRevoked, TokenList, TokensEnabled, Trust, Trusted, Upgraded, UploadReceived,
+    Verification, Version,
 };
 use coracle_client::{BackupOf, BackupSchedule, BackupStatus};
 use coracle_client::{ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, ReplicaRule};
@@ -331,7 +332,7 @@ impl SnapshotService for Owners {
     serve! {
         fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> UploadReceived
             = restores.add_to_upload(caller, image, offset, part);
-        fn finish_image(image: DigestHex) -> UploadReceived = restores.finish_upload(image);
+        fn finish_image(caller: Caller, image: DigestHex) -> UploadReceived = restores.finish_upload(caller, image);
         fn restore_by(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
             = restores.restore_by(caller.author(), fsm, restore, deadline);
         fn cancel_restore(fsm: String, deadline: Instant) -> Removed = cancellations.cancel(fsm, deadline);
@@ -407,6 +408,8 @@ impl TenantService for Owners {
     serve! {
         fn set_tenant(name: String, tenant: SetTenant, deadline: Instant) -> TenantInfo
             = tenants.set(name, tenant, deadline);
+        fn restore_tenant(name: String, saved: RestoreTenant, deadline: Instant) -> TenantInfo
+            = tenants.restore(name, saved, deadline);
         fn set_signers(name: String, signers: SetSigners, deadline: Instant) -> TenantInfo
             = tenants.set_signers(name, signers, deadline);
         fn list_tenants(caller: Caller, deadline: Instant) -> TenantList

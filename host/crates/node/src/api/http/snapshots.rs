@@ -297,13 +297,14 @@ async fn add_to_upload(
 
 async fn finish_upload(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     path: Given<String>,
     headers: HeaderMap,
 ) -> Result<Json<UploadReceived>, ApiError> {
     let Path(upload) = path.map_err(|e| bad_request(e.to_string()))?;
     let upload = digest(&upload)?;
     let time = api.time_or(&headers, FILE_TIMEOUT)?;
-    let finished = api.service().finish_image(upload);
+    let finished = api.service().finish_image(caller, upload);
     time.act(finished).await.map(Json)
 }
 

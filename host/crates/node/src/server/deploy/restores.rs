@@ -80,8 +80,16 @@ impl Restores {
         Ok(UploadReceived { received })
     }
 
-    pub(crate) async fn finish_upload(&self, image: DigestHex) -> Result<UploadReceived, ApiError> {
-        let received = self.library.finish_image(Digest(image.0)).await?.bytes;
+    pub(crate) async fn finish_upload(
+        &self,
+        caller: Caller,
+        image: DigestHex,
+    ) -> Result<UploadReceived, ApiError> {
+        let received = self
+            .library
+            .finish_upload(caller.access.scope.tenant(), Digest(image.0))
+            .await?
+            .bytes;
         Ok(UploadReceived { received })
     }
 
@@ -274,7 +282,7 @@ impl Restores {
             image,
             header,
             group,
-            tenant,
+            tenant: directory.tenant_key(&tenant),
         };
         let (converted, turn) = library
             .converter

@@ -45,6 +45,7 @@ pub(crate) struct Conversion {
     /// The group of the fsm that is to be restored.
     pub(crate) group: GroupId,
     /// For whom the new file counts.
+    /// The key of the tenant whose quota the converted file counts toward.
     pub(crate) tenant: String,
 }
 

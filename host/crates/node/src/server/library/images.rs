@@ -38,6 +38,18 @@ impl Library {
         offset: u64,
         bytes: Bytes,
     ) -> Result<u64, Failure> {
+        let owner = tenant.map(|tenant| self.known.directory().tenant_key(tenant));
+        let image = match owner.clone() {
+            Some(owner) => {
+                let owners = self.upload_owners.clone();
+                let destination =
+                    tokio::task::spawn_blocking(move || owners.destination(image, &owner));
+                destination
+                    .await
+                    .map_err(|error| internal(error.to_string()))?
+            }
+            None => image,
+        };
         let more = bytes.len() as u64;
         let end = offset.saturating_add(more);
         let files = self.files.clone();
@@ -55,7 +67,7 @@ impl Library {
         let what = Attachment::Image(image);
         let check = |used| self.check_share(tenant, used, more, rows);
         self.uses
-            .bring(what, tenant.unwrap_or_default(), end, check)?;
+            .bring(what, &owner.unwrap_or_default(), end, check)?;
         let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
         let added = blocking(move || {
             uses.note(what);
@@ -66,7 +78,8 @@ impl Library {
 
     /// Refuses a tenant that has more bytes of images here than its share, converted ones included.
     pub(crate) fn check_brought(&self, tenant: &str) -> Result<(), Failure> {
-        self.check_share(Some(tenant), self.uses.brought(tenant), 0, 0)
+        let owner = self.known.directory().tenant_key(tenant);
+        self.check_share(Some(tenant), self.uses.brought(&owner), 0, 0)
     }
 
     /// Refuses so many more bytes of images if that is more than the tenant's snapshots and tables may have, or more than
@@ -140,8 +153,25 @@ impl Library {
         Err(Failure::not_applied(Code::TooLarge, detail))
     }
 
+    /// Completes a client's upload, and makes the client's tenant an owner of the upload.
+    pub(crate) async fn finish_upload(
+        &self,
+        tenant: Option<&str>,
+        image: Digest,
+    ) -> Result<SnapshotInfo, Failure> {
+        let Some(tenant) = tenant else {
+            return self.finish_image(image).await;
+        };
+        let (owners, owner) = (
+            self.upload_owners.clone(),
+            self.known.directory().tenant_key(tenant),
+        );
+        let finished = on_disk(move || owners.finish(image, &owner)).await;
+        finished.map_err(|error| not_finished(image, &error))
+    }
+
     /// Verifies an image that was uploaded in full.
-    pub(crate) async fn finish_image(&self, image: Digest) -> Result<SnapshotInfo, Failure> {
+    async fn finish_image(&self, image: Digest) -> Result<SnapshotInfo, Failure> {
         let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
         let found = on_disk(move || {
             uses.note(Attachment::Image(image));

@@ -24,7 +24,7 @@ struct Use {
     last: Instant,
     /// How many hold on to it.
     holders: usize,
-    /// The tenant that has brought it, and how many bytes; none if it was here at the start or came from another node.
+    /// The key of the tenant that sent the file to this node, and how many bytes.
     brought: Option<(String, u64)>,
 }
 
@@ -81,6 +81,13 @@ impl Uses {
         let brought = its.brought.get_or_insert_with(|| (tenant.to_owned(), 0));
         brought.1 = brought.1.max(end);
         Ok(())
+    }
+
+    /// Stops counting a file that has been renamed or removed.
+    pub(crate) fn release(&self, what: Attachment) {
+        if let Some(entry) = self.stored().get_mut(&what) {
+            entry.brought = None;
+        }
     }
 
     /// How many bytes a tenant has brought of everything.

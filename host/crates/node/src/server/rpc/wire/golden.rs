@@ -304,6 +304,10 @@ fn calls() -> Vec<Call> {
                 },
             }),
         }),
+        C::OwnsUpload(request::OwnsUpload {
+            upload: DIGEST,
+            owner: "shop".into(),
+        }),
         C::PauseWrites(request::PauseWrites {
             group,
             id: 5,
@@ -623,7 +627,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "../../golden/calls.v11.hex",
+        "../../golden/calls.v12.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -649,6 +653,7 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("replies.v5.hex").starts_with(&kept("replies.v4.hex")));
     assert!(kept("failure-reasons.v4.hex").starts_with(&kept("failure-reasons.v3.hex")));
     assert!(kept("calls.v11.hex").starts_with(&kept("calls.v10.hex")));
+    assert!(kept("calls.v12.hex").starts_with(&kept("calls.v11.hex")));
     let reasons = kept("failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("failure-reasons.v1.hex")));
     assert!(kept("replies.v2.hex").starts_with(&kept("replies.v1.hex")));
