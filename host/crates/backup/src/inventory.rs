@@ -169,6 +169,12 @@ pub struct TenantRecord {
     pub quotas: BTreeMap<String, u64>,
     /// Whom it trusts.
     pub signers: BTreeSet<Hash>,
+    /// Distinguishes the tenant from others with its name. Only with the feature `operations`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<Hash>,
+    /// A time before which the tenant did not exist, in microseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created: Option<u64>,
 }
 
 /// An access token, or the key of a client's certificate.

@@ -22,6 +22,7 @@ mod roots;
 mod s3;
 mod store;
 mod survey;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod writer;

@@ -3,6 +3,7 @@
 pub(crate) mod awaiting;
 mod cuts;
 pub(crate) mod links;
+mod namesakes;
 mod new_cluster;
 mod running;
 mod surroundings;
@@ -41,8 +42,18 @@ impl Restore {
                     .await
             }
             None => {
-                let saved = self.choice.open(Some(&global.client()?)).await?;
-                self.running.run(global, &saved).await
+                let client = global.client()?;
+                let mut saved = self.choice.open(Some(&client)).await?;
+                // Both `--tenant` and `--fsm` name the tenant that is to get the data.
+                let excluded = match self.choice.wanted().scope {
+                    Some(_) => None,
+                    None => namesakes::exclude(&client, &mut saved).await?,
+                };
+                let restored = self.running.run(global, &saved).await;
+                if let (Err(_), Some(excluded)) = (&restored, &excluded) {
+                    excluded.print(global.json());
+                }
+                restored.and(excluded.map_or(Ok(()), Err))
             }
         }
     }

@@ -134,7 +134,7 @@ pub use snapshots::{
     AWAITING_RESTORE, MAX_INDEX_ABOVE, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo,
     SnapshotList, TakeSnapshot, UploadReceived, time_for_bytes,
 };
-pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+pub use tenants::{RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 pub use time::{ClockInfo, ClocksAccepted, Rewound, TimeAhead};
 pub use unfit::UnfitReason;
 pub use upgrades::{

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::DigestHex;
+
 /// Body of `PUT /v1/tenants/{tenant}`: what a tenant may have from now on.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -28,6 +30,17 @@ pub struct SetSigners {
     /// Public ed25519 keys in hex. The tenant runs only plugins that one of them has signed; if there is none, all.
     #[schemars(inner(regex(pattern = "^[0-9a-f]{64}$")), length(max = 64))]
     pub signers: Vec<String>,
+}
+
+/// Body of `POST /v1/tenants/{tenant}/restore`: the identity that the inventory of a backup records for a tenant.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RestoreTenant {
+    /// The tenant's id. If the backup has none, the tenant gets a new id.
+    pub id: Option<DigestHex>,
+    /// A time before which the tenant did not exist, in microseconds since 1970.
+    pub created: Option<u64>,
 }
 
 /// A tenant.

@@ -72,6 +72,7 @@ const WITHOUT_A_ROW: &[(&str, &[&str])] = &[
             "PUT /v1/tenants/{tenant}",
             "DELETE /v1/tenants/{tenant}",
             "PUT /v1/tenants/{tenant}/signers",
+            "POST /v1/tenants/{tenant}/restore",
             "GET /v1/tenants/{tenant}/hook-hosts",
             "PUT /v1/tenants/{tenant}/hook-hosts",
         ],

@@ -80,7 +80,7 @@ impl Choice {
         Ok(self.among(&contents).await?)
     }
 
-    pub(super) fn wanted(&self) -> Wanted {
+    pub(crate) fn wanted(&self) -> Wanted {
         let Part { tenant, fsm } = &self.part;
         Wanted {
             id: self.id.clone(),

@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_backup::{Hash, PlacementRecord, RuleRecord, Scope};
+use coracle_backup::{Hash, PlacementRecord, RuleRecord, Scope, TenantRecord};
 use coracle_client::{
-    Client, ClientError, Code, DigestHex, MemberRole, PlaceFsm, ReplicaRule, SetSigners, SetTenant,
-    TenantInfo,
+    Client, ClientError, Code, DigestHex, MemberRole, PlaceFsm, ReplicaRule, RestoreTenant,
+    SetSigners, SetTenant, TenantInfo,
 };
 use coracle_contract::printable;
 use coracle_driver::directory::tenant_of;
@@ -90,6 +90,9 @@ impl<'a> Surroundings<'a> {
             if today.is_some_and(has_fsms) {
                 continue;
             }
+            if today.is_none() {
+                self.restore_identity(name, tenant).await?;
+            }
             if today.is_none_or(|it| it.quotas.is_empty() && !tenant.quotas.is_empty()) {
                 let quotas = tenant.quotas.clone();
                 self.client.set_tenant(name, &SetTenant { quotas }).await?;
@@ -104,6 +107,26 @@ impl<'a> Surroundings<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Creates a tenant with its saved id, so that its other backups and a repeated restore recognize the tenant.
+    async fn restore_identity(&self, name: &str, tenant: &TenantRecord) -> Result<(), Failure> {
+        let mut saved = RestoreTenant::default();
+        (saved.id, saved.created) = (tenant.id.map(|id| DigestHex(id.0)), tenant.created);
+        match self.client.restore_tenant(name, &saved).await {
+            // A node that is down or of an earlier release must not prevent a restore, but a new tenant must.
+            Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
+                let tenants = self.client.list_tenants().await?.tenants;
+                if tenants.iter().any(|present| present.name == name) {
+                    return Err(error.into());
+                }
+                console::say(&format!(
+                    "warning: tenant {name} gets no id, so later restores may need `--tenant {name}`: {error}"
+                ));
+                Ok(())
+            }
+            restored => Ok(restored.map(drop)?),
+        }
     }
 
     /// The rules for replicas that this cluster lacks. As with quotas, a tenant that is in use stays as it is.

@@ -4,7 +4,7 @@ use http::Method;
 
 use super::send::Call;
 use super::{Client, ClientError};
-use crate::tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+use crate::tenants::{RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 
 impl Client {
     /// Gives a tenant quotas instead of those it had; creates it if there is none.
@@ -18,6 +18,20 @@ impl Client {
         tenant: &SetTenant,
     ) -> Result<TenantInfo, ClientError> {
         self.send_json(Method::PUT, format!("/v1/tenants/{name}"), tenant)
+            .await
+    }
+
+    /// Creates a tenant without quotas, with the identity that it has in a backup.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]. The code is `conflict` if a tenant with another id has the name.
+    pub async fn restore_tenant(
+        &self,
+        name: &str,
+        saved: &RestoreTenant,
+    ) -> Result<TenantInfo, ClientError> {
+        self.send_json(Method::POST, format!("/v1/tenants/{name}/restore"), saved)
             .await
     }
 

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use coracle_client::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+use coracle_client::{RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 use tokio::time::Instant;
 
 use super::service::not_served;
@@ -33,6 +33,16 @@ pub trait TenantService: Send + Sync {
         self: Arc<Self>,
         name: String,
         tenant: SetTenant,
+        deadline: Instant,
+    ) -> Future<TenantInfo> {
+        not_served()
+    }
+
+    /// Creates a tenant with the identity that it has in a backup.
+    fn restore_tenant(
+        self: Arc<Self>,
+        name: String,
+        saved: RestoreTenant,
         deadline: Instant,
     ) -> Future<TenantInfo> {
         not_served()

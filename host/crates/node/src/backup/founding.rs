@@ -8,8 +8,8 @@ use coracle_client::check_fsm_name;
 use coracle_contract::Digest;
 use coracle_driver::directory::{
     AccessToken, DirectoryCommand as C, DirectoryState, Founder, Lineage, LinkStep, LinkTarget,
-    MAX_ACCESS_TOKENS, NewFsm, NewLink, Placement, PlacementStep, Plugin, Quota, Quotas, Role,
-    Signer,
+    MAX_ACCESS_TOKENS, NewFsm, NewLink, OwnershipStep, Placement, PlacementStep, Plugin, Quota,
+    Quotas, Role, Signer,
 };
 use coracle_driver::features::Feature;
 use coracle_driver::placement::Placer;
@@ -66,11 +66,15 @@ impl<'a> Founding<'a> {
             time: now_in_micros(),
             ancestors: saved.ancestors.clone(),
         });
-        for name in inventory.tenants.keys().cloned() {
-            new.apply(C::SetTenant {
-                name,
-                quotas: Quotas::new(),
-            })?;
+        for (name, tenant) in &inventory.tenants {
+            new.state
+                .features
+                .insert(Feature::Operations.name().to_owned());
+            new.apply(C::Ownership(OwnershipStep::RestoreTenant {
+                name: name.clone(),
+                id: tenant.id.map(|id| Digest(id.0)),
+                created: tenant.created,
+            }))?;
         }
         for digest in sizes.keys() {
             new.register(*digest)?;

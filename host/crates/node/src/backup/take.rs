@@ -9,6 +9,7 @@ use coracle_backup::{
     Error, Hash, Inventory, LinkRecord, Manifest, Packing, ReadBack, Repository, State, Survey,
     Writer,
 };
+use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
 use coracle_driver::fsm::SnapshotHeader;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
@@ -199,6 +200,7 @@ impl<S: Source> Taking<'_, S> {
     /// Takes the directory as it is now, with the files of new plugins. Earlier plugins stay, since a state may need them.
     async fn look(&mut self) -> Result<(), TakeError<S::Error>> {
         let mut inventory = self.source.inventory().await.map_err(TakeError::Source)?;
+        self.forget_removed_tenants(&inventory);
         for (digest, plugin) in &inventory.plugins {
             if plugin.is_readable && !self.manifest.plugins.contains_key(digest) {
                 let Some(mut file) = self.plugin(*digest).await? else {
@@ -224,6 +226,25 @@ impl<S: Source> Taking<'_, S> {
         inventory.last_joined.clear();
         self.manifest.inventory = inventory;
         Ok(())
+    }
+
+    /// Drops the data of tenants that were removed during the backup, which would pass to a new tenant of that name.
+    fn forget_removed_tenants(&mut self, present: &Inventory) {
+        let Manifest {
+            inventory,
+            states,
+            plugins,
+            ..
+        } = &mut self.manifest;
+        let removed = inventory.tenants.keys().filter(|name| {
+            *name != DEFAULT_TENANT
+                && (!present.tenants.contains_key(*name)
+                    || inventory.is_other_tenant(name, present))
+        });
+        let removed = BTreeSet::from_iter(removed.cloned());
+        inventory.remove_tenants(&removed);
+        states.retain(|fsm, _| !removed.contains(tenant_of(fsm)));
+        plugins.retain(|digest, _| inventory.plugins.contains_key(digest));
     }
 
     /// The file of a plugin, checked against its digest: from the cluster, or else from an earlier backup.

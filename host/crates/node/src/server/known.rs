@@ -8,7 +8,6 @@ mod link_news;
 mod narrator;
 pub(super) mod output;
 pub(super) mod recent;
-pub(super) mod removals;
 mod usage;
 pub(super) mod workers;
 

@@ -5,9 +5,11 @@ use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
-use coracle_client::{Code, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+use coracle_client::{
+    Code, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
+};
 
-use super::operation::{CLUSTER_ADMIN, Operation, READ, SOMEWHERE, delete, get, put};
+use super::operation::{CLUSTER_ADMIN, Operation, READ, SOMEWHERE, delete, get, post, put};
 use super::{Api, request};
 use crate::api::{ApiError, Caller};
 
@@ -48,6 +50,15 @@ pub(super) fn operations() -> Vec<Operation> {
             "Chooses whose signature a tenant wants on its plugins.",
         )
         .takes::<SetSigners>()
+        .answers::<TenantInfo>(),
+        post(
+            CLUSTER_ADMIN,
+            "/v1/tenants/{tenant}/restore",
+            restore,
+            "restoreTenant",
+            "Creates a tenant with the identity that it has in a backup.",
+        )
+        .takes::<RestoreTenant>()
         .answers::<TenantInfo>(),
         delete(
             CLUSTER_ADMIN,
@@ -97,6 +108,20 @@ async fn set(
         .service()
         .set_tenant(given(name)?, tenant, time.deadline());
     time.act(set).await.map(Json)
+}
+
+async fn restore(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<TenantInfo>, ApiError> {
+    let time = api.time(&headers)?;
+    let saved: RestoreTenant = request::json(&body)?;
+    let restored = api
+        .service()
+        .restore_tenant(given(name)?, saved, time.deadline());
+    time.act(restored).await.map(Json)
 }
 
 async fn trust(

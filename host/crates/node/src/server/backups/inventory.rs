@@ -274,6 +274,8 @@ fn tenants(
                 .map(|(it, most)| (it.word().to_owned(), *most))
                 .collect(),
             signers: signers.map(|it| Hash(it.0)).collect(),
+            id: directory.tenant_id(name).map(|id| Hash(id.0)),
+            created: directory.tenant_created(name),
         };
         (name.clone(), record)
     });

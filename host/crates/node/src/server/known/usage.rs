@@ -6,7 +6,6 @@ use coracle_driver::directory::{DirectoryHandle, DirectoryState};
 use coracle_driver::shares::{Shares, Throttled};
 use coracle_proto::{GroupId, Instant};
 
-use super::removals::has_removed_tenant;
 use crate::server::clock::Clock;
 
 #[derive(Debug)]
@@ -65,13 +64,17 @@ impl Accounts {
         if Arc::ptr_eq(&self.directory, &directory) {
             return;
         }
-        // A name may be taken again between two looks. Then only the audit trail tells of the removal.
+        // A name may be taken again between two looks. For a tenant without an id, only the audit trail shows that.
         let deeds = directory.trail.deeds.iter();
         let news = Vec::from_iter(deeds.filter(|it| it.number > self.directory.trail.last));
         for tenant in self.directory.tenants.keys() {
-            if !directory.tenants.contains_key(tenant)
-                || news.iter().any(|it| has_removed_tenant(&it.deed, tenant))
-            {
+            let is_replaced = match self.directory.tenant_id(tenant) {
+                Some(id) => directory.tenant_id(tenant) != Some(id),
+                None => news
+                    .iter()
+                    .any(|written| written.deed.has_removed_tenant(tenant)),
+            };
+            if is_replaced || !directory.tenants.contains_key(tenant) {
                 self.shares.forget_tenant(tenant);
             }
         }
@@ -135,6 +138,19 @@ mod tests {
         let unseen = vec![begin_removal("shop"), remove(), end_removal(""), create()];
         assert_eq!(refusals(vec![unseen.clone()]), 1);
         assert_eq!(refusals(vec![unseen, vec![]]), 2, "it is forgotten once");
+    }
+
+    #[test]
+    fn ids_need_no_outcome_in_the_audit_trail() {
+        let enable = C::UseFeature {
+            name: "operations".into(),
+            members: 0,
+        };
+        let replace = vec![begin_removal("shop"), remove(), create()];
+        assert_eq!(
+            refusals(vec![vec![enable], replace, vec![end_removal("")]]),
+            2
+        );
     }
 
     #[test]

@@ -321,9 +321,10 @@ impl Plugins {
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::BeforeStage)?;
         let owner = self.owner(&digest);
-        let staged = self
-            .engine
-            .stage_as(bytes, epoch, tenant.or(owner.as_deref()));
+        let key = tenant
+            .or(owner.as_deref())
+            .map(|tenant| self.directory.state().tenant_key(tenant));
+        let staged = self.engine.stage_as(bytes, epoch, key.as_deref());
         let plugin = Arc::new(staged?);
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::AfterStage)?;

@@ -19,7 +19,6 @@ use tracing::warn;
 use crate::api::record::Record;
 use crate::api::{ApiError, Caller};
 use crate::server::known::Known;
-use crate::server::known::removals::is_removal_of_tenant;
 use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::security::tenants::is_known;
@@ -155,7 +154,7 @@ fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
         may_be_done
             && match it.deed.operation.as_str() {
                 "removeFsm" | "cancelRestore" => it.deed.place == *scope,
-                _ => is_removal_of_tenant(&it.deed, tenant),
+                _ => it.deed.is_removal_of_tenant(tenant),
             }
     };
     // A removal that the trail has forgotten is older than all deeds of the cluster that it has.

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coracle_client::{
-    Code, HookHosts, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
+    Code, HookHosts, RestoreTenant, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
 };
+use coracle_contract::Digest;
 use coracle_driver::directory::{
-    DEFAULT_TENANT, DirectoryCommand, DirectoryState, HookHost, LinkStep, Quota, Quotas, Role,
-    Scope, Signer,
+    DEFAULT_TENANT, DirectoryCommand, DirectoryState, HookHost, LinkStep, OwnershipStep, Quota,
+    Quotas, Role, Scope, Signer,
 };
 use coracle_driver::features::Feature;
 use data_encoding::HEXLOWER;
@@ -68,6 +69,38 @@ impl Tenants {
         self.tokenless.founded(deadline).await?;
         self.router.record(command, deadline).await?;
         Ok(self.tenant_info(&self.known.directory(), &name))
+    }
+
+    pub(crate) async fn restore(
+        &self,
+        name: String,
+        saved: RestoreTenant,
+        deadline: Instant,
+    ) -> Result<TenantInfo, ApiError> {
+        self.tokenless.founded(deadline).await?;
+        self.features
+            .use_feature_soon(Feature::Operations, deadline)
+            .await?;
+        let id = saved.id.map(|id| Digest(id.0));
+        let step = OwnershipStep::RestoreTenant {
+            name: name.clone(),
+            id,
+            created: saved.created,
+        };
+        self.router
+            .record(DirectoryCommand::Ownership(step), deadline)
+            .await?;
+        let directory = self.known.directory();
+        if directory.tenant_created(&name) != saved.created
+            || id.is_some_and(|id| directory.tenant_id(&name) != Some(id))
+        {
+            let error = ApiError::new(
+                Code::Conflict,
+                format!("another tenant has the name {name}"),
+            );
+            return Err(error.with_hint("to restore into that tenant, name it with `--tenant`"));
+        }
+        Ok(self.tenant_info(&directory, &name))
     }
 
     pub(crate) async fn set_signers(
