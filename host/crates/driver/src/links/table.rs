@@ -1,6 +1,6 @@
 //! All links of one fsm, as its log has made them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::{Environment, Message, is_link_name};
 use coracle_proto::{Index, LogId, Term};
@@ -357,8 +357,7 @@ impl Links {
     ///
     /// A link that only the live state has stays too, empty, so that nothing makes it anew unasked.
     pub(crate) fn replace(&mut self, position: LogId, live: &Self) {
-        // A file must not grant itself memory.
-        let share = DEFAULT_QUEUE_BYTES / self.outgoing.size().max(1) as u64;
+        let share = self.max_restored_queue_bytes();
         self.change_outgoing(|link, it| {
             let granted = live.outgoing(link).map(|it| it.queue_bytes);
             it.queue_bytes = granted.unwrap_or(it.queue_bytes.min(share));
@@ -377,6 +376,20 @@ impl Links {
         }
         self.term = position.term;
         self.hold_all(position.index, live);
+    }
+
+    /// The largest size that a restore takes from a file for one queue, so that no file grants itself memory.
+    pub(crate) fn max_restored_queue_bytes(&self) -> u64 {
+        DEFAULT_QUEUE_BYTES / self.outgoing.size().max(1) as u64
+    }
+
+    /// These restored queues keep their messages, but take no new messages until they are linked again.
+    pub(crate) fn withhold_space(&mut self, links: &BTreeSet<String>) {
+        for link in links {
+            if let Some(queue) = self.outgoing.get_mut(link) {
+                queue.queue_bytes = 0;
+            }
+        }
     }
 
     /// Holds all links from the entry `index` on.

@@ -44,6 +44,9 @@ pub struct Retention {
     max_bytes: u64,
     /// The last entry that was measured for each kept state, and the bytes of that state and its log.
     sizes: BTreeMap<(GroupId, Index), (Index, u64)>,
+    /// The bytes of the table files that only a kept state still links. They count toward the tenant's quota, but not
+    /// toward `max_bytes`, or the first merge of large tables would always prevent a replay.
+    unshared: BTreeMap<(GroupId, Index), u64>,
     /// What the last poll has found useless.
     doubted: BTreeSet<(GroupId, Index)>,
     has_caught_up: bool,
@@ -68,6 +71,7 @@ impl Retention {
         here: &KeptHere,
     ) -> Vec<Chore> {
         self.sizes.retain(|place, _| here.get(place) == Some(&true));
+        self.unshared.retain(|place, _| here.contains_key(place));
         let mut chores = Vec::new();
         for (group, history) in directory.histories.iter() {
             if (history.pending.is_some() || history.kept.is_some())
@@ -89,6 +93,11 @@ impl Retention {
         let size = self.sizes.entry((stretch.group, stretch.upgrade));
         let size = size.or_default();
         *size = (stretch.through, size.1.saturating_add(bytes));
+    }
+
+    /// Records the bytes of the table files that the state kept for this upgrade no longer shares with its fsm.
+    pub fn measured_tables(&mut self, group: GroupId, upgrade: Index, bytes: u64) {
+        self.unshared.insert((group, upgrade), bytes);
     }
 
     pub fn caught_up(&mut self) {
@@ -116,12 +125,14 @@ impl Retention {
         };
         let (upgrade, through) = (kept.upgrade, applied.max(kept.upgrade));
         let (after, bytes) = self.sizes.get(&(group, upgrade)).copied().unzip();
+        let tables = self.unshared.get(&(group, upgrade)).copied().unwrap_or(0);
+        let total = bytes.unwrap_or(0).saturating_add(tables);
         let step = match bytes.unwrap_or(0) {
             bytes if bytes > self.max_bytes => {
                 Some(HistoryStep::Release(upgrade, Release::TooLarge))
             }
-            bytes if bytes > kept.bytes.saturating_add(kept.bytes / REPORTED_PARTS) => {
-                Some(HistoryStep::Measure(upgrade, bytes))
+            _ if total > kept.bytes.saturating_add(kept.bytes / REPORTED_PARTS) => {
+                Some(HistoryStep::Measure(upgrade, total))
             }
             _ => None,
         };

@@ -4,11 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_backup::LinkRecord;
 use coracle_driver::SnapshotReader;
+pub(crate) use coracle_driver::directory::QUEUE_OVERSHOOT;
 use coracle_driver::fsm::read_links;
 use coracle_driver::links::{Incoming, LinkState, Sender, Span};
-
-/// Messages and answers of a link stay below this multiple of its `queue_bytes`, since either may overshoot.
-pub(crate) const QUEUE_OVERSHOOT: u64 = 4;
 
 /// What one state says of its links, without the messages.
 #[derive(Debug, Default)]

@@ -31,6 +31,7 @@ use crate::server::consensus::{Consensus, Inbox};
 use crate::server::deploy::probations::Probations;
 use crate::server::deploy::reservations::Reservations;
 use crate::server::deploy::retention::Retention;
+use crate::server::deploy::storage_usage::StorageReporter;
 use crate::server::dispatch::Dispatch;
 use crate::server::epochs::epochs;
 use crate::server::fsms::Fsms;
@@ -289,6 +290,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
         tokio::spawn(Scrubber::new(parts, &owners.checkpoints).run()),
         tokio::spawn(Reservations::new(parts, &owners.revisions).run()),
         tokio::spawn(Arc::clone(&owners.skips).release_holds()),
+        tokio::spawn(StorageReporter::new(parts).run()),
         tokio::spawn(Retention::new(parts, &owners.revisions).run()),
         tokio::spawn(Arc::clone(&owners.backfills).run()),
         tokio::spawn(Probations::new(parts, &owners.revisions, &owners.rollbacks).run()),

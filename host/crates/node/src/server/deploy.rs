@@ -20,6 +20,7 @@ pub(super) mod revisions;
 pub(super) mod rollbacks;
 pub(super) mod snapshots;
 pub(super) mod starts;
+pub(super) mod storage_usage;
 pub(super) mod trials;
 pub(super) mod turns;
 pub(super) mod upgrades;

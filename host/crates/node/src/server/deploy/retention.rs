@@ -1,11 +1,14 @@
 //! Carries out what the driver decides about the states that are kept for rollbacks.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use coracle_client::Code;
 use coracle_driver::SnapshotStore as _;
 use coracle_driver::directory::HistoryStep;
-use coracle_driver::rollback::retention::{self, Chore, Stretch};
+use coracle_driver::rollback::retention::{self, Chore, KeptHere, Stretch};
+use coracle_proto::{GroupId, Index};
 use tokio::time::{Duration, Instant, sleep};
 use tracing::{debug, warn};
 
@@ -34,6 +37,8 @@ pub(crate) struct Retention {
     revisions: Arc<Revisions>,
     inbox: Inbox,
     keeper: retention::Retention,
+    /// For each kept state, the index of the snapshot with which its table files were last compared.
+    compared: BTreeMap<(GroupId, Index), Index>,
 }
 
 impl Retention {
@@ -46,6 +51,7 @@ impl Retention {
             revisions: Arc::clone(revisions),
             inbox: parts.inbox.clone(),
             keeper: retention::Retention::new(limits.rollback_ms, limits.rollback_bytes),
+            compared: BTreeMap::new(),
         }
     }
 
@@ -72,6 +78,35 @@ impl Retention {
                 if let Err(failure) = self.carry_out(chore).await {
                     debug!(%failure, "what is kept for a rollback has to wait");
                 }
+            }
+            self.measure_tables(&here).await;
+        }
+    }
+
+    /// Compares each kept state with its fsm's newest snapshot, once for each snapshot.
+    async fn measure_tables(&mut self, here: &KeptHere) {
+        self.compared.retain(|place, _| here.contains_key(place));
+        for &(group, upgrade) in here.keys() {
+            let newest = self
+                .known
+                .worker(group)
+                .map_or(0, |status| status.snapshot_index);
+            if newest
+                <= self
+                    .compared
+                    .get(&(group, upgrade))
+                    .copied()
+                    .unwrap_or(upgrade)
+            {
+                continue;
+            }
+            let library = Arc::clone(&self.library);
+            match blocking(move || unshared_bytes(&library, group, upgrade)).await {
+                Ok(bytes) => {
+                    self.compared.insert((group, upgrade), newest);
+                    self.keeper.measured_tables(group, upgrade, bytes);
+                }
+                Err(reason) => debug!(%group, reason, "the kept tables could not be measured"),
             }
         }
     }
@@ -103,7 +138,30 @@ impl Retention {
     }
 }
 
-/// Linked files do not count, or the first merge of large tables would end the way back. `store_bytes` bounds them.
+/// The bytes of the table files that a kept state links and the fsm's newest snapshot does not.
+fn unshared_bytes(library: &Library, group: GroupId, upgrade: Index) -> anyhow::Result<u64> {
+    let Some(kept) = library.kept.get(group, upgrade) else {
+        return Ok(0);
+    };
+    let old = library.kept.files.open(group, kept.last, &kept.digest)?;
+    if old.files().is_empty() {
+        return Ok(0);
+    }
+    let newest = library
+        .files
+        .list(group)?
+        .pop()
+        .context("the fsm has no snapshot")?;
+    let new = library.files.open(group, newest.last, &newest.digest)?;
+    let shared = BTreeSet::from_iter(new.files().iter().map(|file| file.checksum));
+    let unshared = old
+        .files()
+        .iter()
+        .filter(|file| !shared.contains(&file.checksum));
+    Ok(unshared.map(|file| file.bytes).sum())
+}
+
+/// The bytes of a stretch without table files, which [`unshared_bytes`] measures.
 fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<u64> {
     let (kept, group) = (&library.kept, stretch.group);
     let file = kept

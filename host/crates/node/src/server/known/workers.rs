@@ -19,6 +19,7 @@ pub(crate) enum Subscriber {
     Divergence,
     Load,
     Backfill,
+    Storage,
     Sleep,
 }
 

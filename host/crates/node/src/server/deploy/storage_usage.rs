@@ -1,0 +1,138 @@
+//! Reports to the directory what fsms store beyond their routes and limits, so that it counts toward quotas.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coracle_driver::directory::{
+    DirectoryCommand, DirectoryState, OwnershipStep, QueueUsage, StorageUsage,
+};
+use coracle_driver::features::Feature;
+use coracle_driver::links::LinkView;
+use coracle_proto::GroupId;
+use tokio::time::{Duration, Instant, sleep};
+use tracing::debug;
+
+use crate::server::deploy::revisions::NOTE_TIMEOUT;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::known::workers::Subscriber;
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::rpc::Failure;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Measures the fsms that this node leads.
+#[derive(Debug)]
+pub(crate) struct StorageReporter {
+    known: Arc<Known>,
+    fsms: Arc<Fsms>,
+    router: Arc<Router>,
+}
+
+impl StorageReporter {
+    pub(crate) fn new(parts: &Parts) -> Self {
+        Self {
+            known: Arc::clone(&parts.known),
+            fsms: Arc::clone(&parts.fsms),
+            router: Arc::clone(&parts.router),
+        }
+    }
+
+    /// Runs until the node stops.
+    pub(crate) async fn run(self) {
+        let mut watched = BTreeSet::new();
+        loop {
+            sleep(INTERVAL).await;
+            watched.extend(self.known.take_news(Subscriber::Storage));
+            watched.retain(|group| self.may_exceed_reservations(*group));
+            let directory = self.known.directory();
+            if !directory.uses(Feature::Operations) {
+                continue;
+            }
+            watched.extend(directory.measured_groups());
+            for &group in &watched {
+                if let Err(failure) = self.report(group).await {
+                    debug!(%group, %failure, "the storage of an fsm could not be reported");
+                    break;
+                }
+            }
+        }
+    }
+
+    fn may_exceed_reservations(&self, group: GroupId) -> bool {
+        let has_held_queue = |view: &LinkView| {
+            view.links
+                .all_outgoing()
+                .any(|(_, queue)| queue.generation == 0)
+        };
+        self.known.migration(group).is_some()
+            || self
+                .fsms
+                .links(group)
+                .is_some_and(|view| !view.answers.is_empty() || has_held_queue(&view))
+    }
+
+    async fn report(&self, group: GroupId) -> Result<(), Failure> {
+        // The directory is read before the replica, so the replica includes every restore that has ended by `seen`.
+        let (seen, directory) = self.known.latest_directory();
+        if !self.known.leads(group) || directory.lock_of(group).is_some() {
+            return Ok(());
+        }
+        let measured = self.measure(&directory, group);
+        let Some(usage) =
+            measured.filter(|usage| usage.differs_from(directory.storage_usage(group)))
+        else {
+            return Ok(());
+        };
+        let command = DirectoryCommand::Ownership(OwnershipStep::Measure { group, usage, seen });
+        self.router
+            .prepare(command, Instant::now() + NOTE_TIMEOUT)
+            .await
+    }
+
+    fn measure(&self, directory: &DirectoryState, group: GroupId) -> Option<StorageUsage> {
+        let (status, (_, fsm)) = (self.known.worker(group)?, directory.fsm_of(group)?);
+        // A replica that has not run since the node started does not know its state, so the record remains valid.
+        let is_known = status.asks_caller.is_some() || self.known.awaits_restore(&status);
+        let mut usage = if is_known {
+            StorageUsage::default()
+        } else {
+            directory.storage_usage(group).clone()
+        };
+        if let Some(view) = self.fsms.links(group) {
+            usage.queues = directory.uncovered_queues(group, &view);
+        }
+        if let Some(migration) = &status.migration
+            && migration.stored_bytes > directory.limits_of(fsm).store_bytes
+        {
+            usage.table_bytes = migration.stored_bytes;
+        }
+        Some(usage)
+    }
+}
+
+/// Reserves quota for the queues of a saved state. Returns the links for which the tenant has no quota left.
+///
+/// A restore must hold the lock on the group. The next measurement after the restore replaces the reservation.
+pub(crate) async fn reserve_queues(
+    known: &Known,
+    router: &Router,
+    group: GroupId,
+    saved: &LinkView,
+    deadline: Instant,
+) -> Result<BTreeSet<String>, Failure> {
+    let mut queues = QueueUsage::of_saved(saved);
+    if !queues.is_empty() {
+        let step = OwnershipStep::ReserveQueues {
+            group,
+            queues: queues.clone(),
+        };
+        router
+            .prepare(DirectoryCommand::Ownership(step), deadline)
+            .await?;
+    }
+    let directory = known.directory();
+    queues.retain(|link, queue| !directory.is_queue_reserved(group, link, queue.size));
+    Ok(queues.into_keys().collect())
+}
