@@ -136,6 +136,7 @@ calls! {
     CancelUpgrade -> (),
     CheckRoom -> (),
     Inspect -> reply::Observed,
+    OwnsUpload -> (),
     PauseWrites -> Index,
 }
 
@@ -607,6 +608,14 @@ pub(crate) struct CancelUpgrade {
     pub(crate) id: Index,
 }
 
+/// Fails with `NotFound` unless the owner has sent this upload to the node. Only to a node that names `operations`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct OwnsUpload {
+    pub(crate) upload: Digest,
+    /// The key of a tenant.
+    pub(crate) owner: String,
+}
+
 /// Fails with `DiskFull` unless the node has room for this many more bytes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct CheckRoom {
@@ -719,6 +728,7 @@ impl Call {
             | Self::Started(_)
             | Self::Load(_)
             | Self::Leading(_)
+            | Self::OwnsUpload(_)
             | Self::CheckRoom(_)
             | Self::Stage(_) => None,
         }
@@ -775,7 +785,7 @@ impl Call {
             | Self::UpgradeStatus(_)
             | Self::CancelUpgrade(_)
             | Self::PauseWrites(_)
-            | Self::CheckRoom(_)
+            | Self::OwnsUpload(_) |  Self::CheckRoom(_)
             | Self::CancelRestore(_)
             | Self::RemoveRetired(_)
             | Self::Named(_)
