@@ -1,6 +1,8 @@
 //! Tenants on real nodes: what one has is out of reach for others, and nobody gets more than his part.
 
 mod functions;
+mod ownership;
+mod storage;
 
 use std::collections::BTreeMap;
 use std::process::Output;

@@ -69,6 +69,13 @@ fn a_node_reuses_functions_within_a_tenant_and_gets_the_same_code() {
     fs::write(pack, damaged).unwrap();
     upload(&cluster, &shop, 4);
     assert_eq!((files(&folder, "aot").len(), codes(&folder).len()), (4, 1));
+
+    let packs = files(&folder, "pack");
+    cluster.coracle_ok(&["tenant", "remove", "shop"]);
+    let namesake = Tenant::create(&cluster, "shop", &[]).token;
+    for (number, pack) in (5..).zip(&packs) {
+        assert!(!is_used(pack, || upload(&cluster, &namesake, number)));
+    }
 }
 
 #[test]
