@@ -19,6 +19,8 @@ pub struct MigrationStatus {
     pub aborted: Option<(Operation, String)>,
     /// The plugin for which replaced tables are retained.
     pub retained_for: Option<Digest>,
+    /// The bytes of all tables, including shadow and retained tables.
+    pub stored_bytes: u64,
 }
 
 /// How far the conversion of one table is.
@@ -52,6 +54,7 @@ impl MigrationStatus {
             pending: state.pending.clone(),
             conversions: state.conversions,
             tables: tables.collect(),
+            stored_bytes: rows.stored_bytes(),
             aborted: state.aborted.clone(),
             retained_for: state
                 .retained

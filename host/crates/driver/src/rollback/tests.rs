@@ -390,6 +390,18 @@ fn the_leader_settles_first_and_lets_nothing_expire_early_or_on_probation() {
 }
 
 #[test]
+fn unshared_table_files_are_reported_but_do_not_exceed_the_setting() {
+    let (directory, mut retention) = (upgraded(1), Retention::new(60_000, 1000));
+    retention.measured_tables(GROUP, UPGRADE, 5000);
+    let here = KeptHere::from([((GROUP, UPGRADE), true)]);
+    let chores = retention.poll(0, &directory, |_| Some(FOLLOWER), &here);
+    assert_eq!(
+        chores[0],
+        Chore::Note(GROUP, HistoryStep::Measure(UPGRADE, 5000))
+    );
+}
+
+#[test]
 fn each_entry_is_measured_once_and_the_directory_hears_of_large_steps() {
     let (mut directory, mut retention) = (upgraded(1), Retention::new(60_000, 1000));
     let (here, mut last) = (KeptHere::from([((GROUP, UPGRADE), true)]), None);

@@ -168,7 +168,7 @@ fn a_node_that_starts_in_isolation_accepts_the_first_token_only_until_it_is_revo
     };
     let id = json(&cluster, "token list")["access"][0]["id"].take();
     isolate(&mut cluster);
-    cluster.wait_for_node(1);
+    eventually("the node to accept the token", || cluster.status(1));
     cluster.start_node(2);
     cluster.wait_for_leader();
 

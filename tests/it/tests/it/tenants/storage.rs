@@ -1,5 +1,6 @@
 //! Storage beyond routes and limits counts toward the tenant's quotas.
 
+use coracle_client::UpgradePlan;
 use coracle_it::{Cluster, eventually, plugin};
 
 use super::said;
@@ -61,22 +62,45 @@ fn restored_queues_grow_only_within_the_quota() {
 
 #[test]
 fn old_tables_count_without_stopping_an_upgrade() {
-    const LIMIT: u64 = 60_000;
-    let cluster = Cluster::start(1);
-    ok(&cluster, &format!("tenant create shop store_bytes={LIMIT}"));
-    ok(
-        &cluster,
-        &format!(
-            "fsm create shop/depot {} --limit store_bytes={LIMIT}",
-            plugin("depot").display()
-        ),
-    );
-    ok(&cluster, "call shop/depot add count=200");
-    ok(
-        &cluster,
-        &format!("upgrade shop/depot {}", plugin("depot-v2").display()),
-    );
-    wait_for_usage(&cluster, "store_bytes", |bytes| bytes > LIMIT);
-    ok(&cluster, "call shop/depot add count=1");
-    wait_for_usage(&cluster, "store_bytes", |bytes| bytes == LIMIT);
+    const LOG_BYTES_PER_ROUND: u64 = 1000;
+    let cluster = Cluster::start_with(1, "[store]\nflush_bytes = 16384\n");
+    ok(&cluster, "tenant create shop");
+    cluster.create_fsm("shop/depot", "depot", &[]);
+    ok(&cluster, "call shop/depot add count=1500");
+    let upgrade = format!("upgrade shop/depot {}", plugin("depot-v2").display());
+    let plan: UpgradePlan =
+        serde_json::from_str(&ok(&cluster, &format!("{upgrade} --plan --json"))).unwrap();
+    let needed = plan
+        .limits
+        .iter()
+        .find(|limit| limit.name == "store_bytes")
+        .unwrap()
+        .after;
+    let limit = needed + needed / 5;
+    cluster
+        .run(
+            cluster
+                .client()
+                .set_limits("shop/depot", [("store_bytes".to_owned(), limit)].into()),
+        )
+        .unwrap();
+    ok(&cluster, &format!("tenant quota shop store_bytes={limit}"));
+    let reserved = used(&cluster, "snapshot_bytes");
+
+    ok(&cluster, &upgrade);
+    wait_for_usage(&cluster, "store_bytes", |bytes| bytes > limit);
+    wait_for_usage(&cluster, "snapshot_bytes", |bytes| bytes > reserved);
+
+    // The first write releases the retained table. After a merge, only the kept state links the old files.
+    let mut without_files = used(&cluster, "snapshot_bytes");
+    eventually("the old files to count", || {
+        ok(&cluster, "call shop/depot weigh id=1 kilograms=1");
+        ok(&cluster, "snapshot take shop/depot");
+        without_files += LOG_BYTES_PER_ROUND;
+        let bytes = used(&cluster, "snapshot_bytes");
+        (bytes > without_files)
+            .then_some(())
+            .ok_or(bytes.to_string())
+    });
+    wait_for_usage(&cluster, "store_bytes", |bytes| bytes == limit);
 }
