@@ -182,9 +182,8 @@ fn beginning<'a>(
                 has_left = true
             }
             Some(Body::Activate(_)) if has_left => (after, has_left) = (entry.index, false),
-            Some(Body::Restore { .. } | Body::CreateFrom { .. } | Body::Rollback(_)) => {
-                after = entry.index
-            }
+            Some(Body::Rollback(_)) => after = entry.index,
+            Some(body) if body.restored_upload().is_some() => after = entry.index,
             _ => {}
         }
     }
@@ -198,10 +197,10 @@ fn beginning<'a>(
 /// Whether the entries begin with the fsm. The log of one that was made from a snapshot does not begin at 1.
 fn is_whole(entries: &[Entry]) -> bool {
     entries.first().is_none_or(|first| first.index == 1)
-        || matches!(
-            entries.iter().find_map(body),
-            Some(Body::Create(_) | Body::CreateFrom { .. })
-        )
+        || entries
+            .iter()
+            .find_map(body)
+            .is_some_and(|first| matches!(first, Body::Create(_)) || first.creates_from_upload())
 }
 
 /// An entry of the history of a plugin, as it is repeated. An upgrade to another plugin has failed, and so has no effect.

@@ -19,6 +19,7 @@ pub mod links;
 mod log;
 pub mod migration;
 mod node;
+pub mod operations;
 pub mod payload;
 pub mod placement;
 pub mod recording;

@@ -13,6 +13,7 @@
 //! Delivery:          a DeliveryHeader in postcard | frame           the messages of a link, which are commands
 //! Link:              a LinkEntry in postcard
 //! Migration:         a MigrationEntry in postcard
+//! Operation:         an OperationEntry in postcard
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8 | u8 1 if it fills indexes
 //! Rollback:          a Rollback in postcard
@@ -38,6 +39,7 @@ use coracle_proto::{Index, NodeId};
 use self::reader::Reader;
 use crate::links::{DeliveryHeader, LinkEntry};
 use crate::migration::MigrationEntry;
+use crate::operations::{OperationAction, OperationEntry, Preparation};
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
@@ -77,6 +79,7 @@ const START: u8 = 16;
 const DELIVERY: u8 = 17;
 const LINK: u8 = 18;
 const MIGRATION: u8 = 19;
+const OPERATION: u8 = 20;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -178,9 +181,35 @@ pub enum Body {
     Link(LinkEntry),
     /// Prepare the tables for another plugin. Only with the feature `schema-changes`.
     Migration(MigrationEntry),
+    /// Prepare, commit or abort an operation. Only with the feature `operations`.
+    Operation(OperationEntry),
 }
 
 impl Body {
+    /// The upload that this entry loads in order to restore it.
+    pub fn restored_upload(&self) -> Option<Digest> {
+        match self {
+            Self::Restore { image, .. }
+            | Self::CreateFrom { image, .. }
+            | Self::Operation(OperationEntry {
+                action: OperationAction::Prepare(Preparation::Restore { image, .. }),
+                ..
+            }) => Some(*image),
+            _ => None,
+        }
+    }
+
+    /// Whether this entry loads the first state of an fsm from an upload.
+    pub fn creates_from_upload(&self) -> bool {
+        match self {
+            Self::Operation(OperationEntry {
+                action: OperationAction::Prepare(Preparation::Restore { spec, .. }),
+                ..
+            }) => spec.is_some(),
+            other => matches!(other, Self::CreateFrom { .. }),
+        }
+    }
+
     /// Whether this is a restore during which the plugin builds its indexes.
     pub(crate) fn fills_indexes(&self) -> bool {
         matches!(
@@ -515,6 +544,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Commands(_) => COMMANDS,
         Body::Link(_) => LINK,
         Body::Migration(_) => MIGRATION,
+        Body::Operation(_) => OPERATION,
         Body::Create(_) => CREATE,
         Body::Activate(_) => ACTIVATE,
         Body::Checkpoint => CHECKPOINT,
@@ -540,6 +570,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::CreateFrom { image, spec, .. } => put_record(&mut out, &(image, spec)),
         Body::Link(entry) => put_record(&mut out, entry),
         Body::Migration(entry) => put_record(&mut out, entry),
+        Body::Operation(entry) => put_record(&mut out, entry),
         Body::Epoch(epoch) => out.put_u32_le(*epoch),
         Body::Restore { image, fresh, .. } => {
             out.put_slice(&image.0);
@@ -606,7 +637,7 @@ pub fn rewinds(payload: &[u8]) -> bool {
 pub(crate) fn brings_plugin(payload: &[u8]) -> bool {
     matches!(
         payload.first(),
-        Some(&(CREATE | CREATE_FROM | ACTIVATE | ROLLBACK))
+        Some(&(CREATE | CREATE_FROM | ACTIVATE | ROLLBACK | OPERATION))
     )
 }
 
@@ -629,6 +660,9 @@ pub fn attachment_of(payload: &[u8]) -> Option<Attachment> {
             let (image, _) = reader.record::<(Digest, MachineSpec)>().ok()?;
             Some(Attachment::Image(image))
         }
+        OPERATION => Body::Operation(reader.record().ok()?)
+            .restored_upload()
+            .map(Attachment::Image),
         MIGRATION => match reader.record().ok()? {
             MigrationEntry::Step { plugin, .. } => Some(Attachment::Plugin(plugin)),
             _ => None,
@@ -666,6 +700,7 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         }
         START => Body::Start,
         MIGRATION => Body::Migration(reader.record()?),
+        OPERATION => Body::Operation(reader.record()?),
         LINK => Body::Link(reader.record()?),
         DELIVERY => Body::Commands(Batch::of_delivery(
             reader.record()?,

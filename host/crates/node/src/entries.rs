@@ -3,6 +3,7 @@
 use coracle_contract::{Digest, Limits, MessageOutcome, printable};
 use coracle_driver::links::{LinkEntry, Resumption, Sender};
 use coracle_driver::migration::MigrationEntry;
+use coracle_driver::operations::{OperationAction, OperationEntry, Preparation};
 use coracle_driver::payload::{Batch, Body, Payload, decode};
 use coracle_proto::{Configuration, Entry, EntryKind};
 
@@ -54,6 +55,20 @@ fn of_body(body: Body) -> Content {
             MigrationEntry::Step { rows, .. } => format!("(converting up to {rows} rows)"),
             MigrationEntry::Abort { .. } => "(schema change aborted)".into(),
             MigrationEntry::Release { .. } => "(old tables released)".into(),
+        },
+        Body::Operation(OperationEntry { id, action }) => match action {
+            OperationAction::Prepare(Preparation::Restore { image, .. }) => format!(
+                "(asked to restore snapshot {}, as operation {id})",
+                short(&image)
+            ),
+            OperationAction::Prepare(Preparation::Seal { .. }) => {
+                format!("(asked to seal links, as operation {id})")
+            }
+            OperationAction::Prepare(Preparation::StayEmpty | Preparation::Freeze) => {
+                format!("(asked to freeze, as operation {id})")
+            }
+            OperationAction::Commit => format!("(operation {id} committed)"),
+            OperationAction::Abort => format!("(operation {id} aborted)"),
         },
         Body::Start => "(restored from a backup)".into(),
         Body::Activate(spec) => format!(

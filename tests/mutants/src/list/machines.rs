@@ -10,7 +10,7 @@ macro_rules! mutants_with_machines {
                     => "self.guest.rebuild(applied + u64::from(applied < self.lookahead.commit()), link)"
         CheckpointAtCommit "checkpoint-at-commit"
             "A checkpoint or upgrade counts from the commit index instead of its entry."
-            "host/crates/driver/src/fsm/checkpoint.rs":
+            "host/crates/driver/src/fsm/checkpoint/saving.rs":
                 "Base::of(header, &snapshot)"
                     => "Base { from: self.lookahead.commit(), ..Base::of(header, &snapshot) }"
         DedupTooEarly "dedup-too-early"
@@ -49,7 +49,7 @@ macro_rules! mutants_with_machines {
                 "index > self.applied()" => "true"
         SkipNotInSnapshot "skip-not-in-snapshot"
             "A snapshot does not say that an entry was skipped on the way to it."
-            "host/crates/driver/src/fsm/checkpoint.rs":
+            "host/crates/driver/src/fsm/checkpoint/saving.rs":
                 "self.lookahead.last_skipped(self.position.index)" => "0"
     }
     Methods {

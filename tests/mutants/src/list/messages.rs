@@ -41,7 +41,7 @@ macro_rules! mutants_with_messages {
                     => "self.has_room(&link, bytes, is_answer).map(|_| false)?"
         UpgradeStrandsAnswers "upgrade-strands-answers"
             "An upgrade drops the method that takes answers."
-            "host/crates/driver/src/fsm/checkpoint.rs":
+            "host/crates/driver/src/fsm/checkpoint/upgrade.rs":
                 "check_links(&next, schema.as_deref())?;" => ""
         GivenUpIsRefused "given-up-is-refused"
             "A message that is given up is refunded."

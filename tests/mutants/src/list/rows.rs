@@ -57,11 +57,11 @@ macro_rules! mutants_with_rows {
                 "self.rows.as_ref()" => "None"
         RestoreKeepsRows "restore-keeps-rows"
             "A restore replaces the state, and leaves the rows."
-            "host/crates/driver/src/fsm/checkpoint.rs":
+            "host/crates/driver/src/fsm/checkpoint/restore.rs":
                 "upload.rows(machines, spec)?" => "self.guest.rows().cloned()"
         ReplayKeepsRows "replay-keeps-rows"
             "A rollback by replay leaves the rows of the newer plugin."
-            "host/crates/driver/src/fsm/checkpoint.rs":
+            "host/crates/driver/src/fsm/checkpoint/rollback.rs":
                 "upload.rows(&*self.context.machines, &spec)?" => "self.guest.rows().cloned()"
     } } };
 }

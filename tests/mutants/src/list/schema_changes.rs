@@ -45,7 +45,7 @@ macro_rules! mutants_with_schema_changes {
                 "rows.rename(name, &Role::Retained.of(name));" => ""
         RetainedBeyondLimit "retained-beyond-limit"
             "A rollback returns to tables that exceed the limit."
-            "host/crates/driver/src/fsm/checkpoint.rs":
+            "host/crates/driver/src/fsm/checkpoint/saving.rs":
                 "rows.bytes() > spec.limits.store_bytes.max(bytes_before)" => "false"
         UndoForgetsBackfill "undo-forgets-backfill"
             "An instance that is rebuilt after a failed command lacks the shadow tables."

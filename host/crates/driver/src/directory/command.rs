@@ -20,6 +20,7 @@ use super::replicas::PlacementStep;
 use super::signatures::Signer;
 use super::tenant::Quotas;
 use super::token::JoinToken;
+use crate::operations::OperationStep;
 
 /// Version of the encoding of commands.
 const VERSION: u8 = 1;
@@ -182,6 +183,8 @@ pub enum DirectoryCommand {
     Placement(PlacementStep),
     /// Only with the feature `messages`.
     Links(LinkStep),
+    /// Only with the feature `operations`.
+    Operation(OperationStep),
 }
 
 impl DirectoryCommand {
@@ -197,7 +200,8 @@ impl DirectoryCommand {
             Ok(Self::CreateFsm(_)
                 | Self::CreateFsmAbove { .. }
                 | Self::CreateFsmForRestore { .. }
-                | Self::CreatePlacedFsm { .. })
+                | Self::CreatePlacedFsm { .. }
+                | Self::Operation(OperationStep::Create { .. }))
         )
     }
 

@@ -233,6 +233,7 @@ fn commands() -> Vec<DirectoryCommand> {
             link: "to".into(),
             expected: Some(300),
         }),
+        DirectoryCommand::Operation(crate::operations::OperationStep::Cancel { id: 300 }),
     ]
 }
 
@@ -374,6 +375,7 @@ fn refusals() -> Vec<Refusal> {
             node: 300,
         },
         Refusal::Link(LinkRefusal::BadQueueBytes { bytes: 300 }),
+        Refusal::Operation(crate::operations::OperationRefusal::Unknown { id: 300 }),
     ]
 }
 
@@ -439,6 +441,7 @@ fn state() -> DirectoryState {
         lineage: None,
         placement: PlacementRules::default(),
         links: link_table::LinkTable::default(),
+        operations: operations::Operations::default(),
     }
 }
 

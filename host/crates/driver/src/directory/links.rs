@@ -207,6 +207,7 @@ impl DirectoryState {
             } => {
                 if let Some(old) = self.link(sender, &link) {
                     check_generation(&link, old.route.generation, expected)?;
+                    self.override_lock(sender);
                     self.links.remove(sender, &link);
                 }
                 Ok(Vec::new())
@@ -219,7 +220,7 @@ impl DirectoryState {
         }
     }
 
-    fn set_link(&mut self, index: Index, time: u64, new: NewLink) -> CommandResult {
+    pub(super) fn set_link(&mut self, index: Index, time: u64, new: NewLink) -> CommandResult {
         // Clients of HTTP drop `.` and `..` from a path, so such a link could not be named again.
         if !is_link_name(&new.link) || new.link.bytes().all(|it| it == b'.') {
             let link = new.link.chars().take(2 * MAX_LINK_NAME_BYTES).collect();
@@ -269,7 +270,7 @@ impl DirectoryState {
     }
 
     /// The name of a group's fsm, unless that is gone or on its way out.
-    fn linkable(&self, group: GroupId) -> Result<&str, Refusal> {
+    pub(super) fn linkable(&self, group: GroupId) -> Result<&str, Refusal> {
         match self.fsm_of(group) {
             Some((name, fsm)) if !fsm.retiring => Ok(name),
             Some((name, _)) => Err(Refusal::Retiring {

@@ -19,6 +19,7 @@ mod machine;
 mod machines;
 mod members;
 mod node;
+mod operations;
 mod pages;
 mod plugins;
 mod refusal;

@@ -1,7 +1,11 @@
 //! A sorted map whose copies share what neither has changed.
 
 use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Entries in a page, at most. A copy costs something for each page, a change for each entry of one page.
 const MAX_PAGE: usize = 128;
@@ -107,6 +111,38 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
     {
         let behind = self.0.partition_point(|page| page[0].0.borrow() <= key);
         behind.saturating_sub(1)
+    }
+}
+
+impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for Pages<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl<K: Ord + Clone, V: Clone + Eq> Eq for Pages<K, V> {}
+
+impl<K: Ord + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for Pages<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
+    }
+}
+
+impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Serialize for Pages<K, V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Vec::from_iter(self.iter()).serialize(serializer)
+    }
+}
+
+impl<'de, K: Ord + Clone + Deserialize<'de>, V: Clone + Deserialize<'de>> Deserialize<'de>
+    for Pages<K, V>
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut pages = Self::default();
+        for (key, value) in BTreeMap::<K, V>::deserialize(deserializer)? {
+            pages.insert(key, value);
+        }
+        Ok(pages)
     }
 }
 

@@ -11,6 +11,7 @@ use super::signatures::MAX_SIGNERS;
 use super::state::MAX_NAME;
 use super::tenant::{MAX_TENANTS, MAX_WEIGHT, Quota};
 use super::token::{MAX_TOKEN_USES, MAX_TOKENS};
+use crate::operations::OperationRefusal;
 
 /// Version of the encoding of refusals.
 const VERSION: u8 = 1;
@@ -208,6 +209,8 @@ pub enum Refusal {
     NotVacated { name: String, node: u64 },
     #[error(transparent)]
     Link(#[from] LinkRefusal),
+    #[error(transparent)]
+    Operation(#[from] OperationRefusal),
 }
 
 impl Refusal {

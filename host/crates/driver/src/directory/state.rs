@@ -17,6 +17,7 @@ use super::history::Histories;
 use super::link_table::LinkTable;
 use super::members::ClusterMembers;
 use super::node::NodeRole;
+use super::operations::Operations;
 use super::plugins::Plugin;
 use super::refusal::Refusal;
 use super::replicas::PlacementRules;
@@ -76,6 +77,8 @@ pub struct DirectoryState {
     pub placement: PlacementRules,
     /// What each fsm may send to. It has the secrets of hooks, so the encoded state must stay among the nodes.
     pub(super) links: LinkTable,
+    /// The operations in progress, their locks, and the last outcomes.
+    pub(super) operations: Operations,
 }
 
 impl DirectoryState {
@@ -141,6 +144,7 @@ impl DirectoryState {
             lineage: self.lineage.is_some() || self.verification.is_some(),
             placement: self.uses(Feature::Placement) || self.placement != PlacementRules::default(),
             links: self.links.is_used(),
+            operations: self.operations.is_used(),
         };
         versions::pack(&present, in_use)
     }
@@ -196,6 +200,7 @@ impl DirectoryState {
     /// Applies one command of the entry at `index` with the entry's time, nanoseconds since the
     /// Unix epoch; returns the reply. A refusal changes nothing.
     pub fn apply(&mut self, index: Index, time: u64, command: DirectoryCommand) -> CommandResult {
+        self.check_locks(&command)?;
         let reply = self.dispatch(index, time, command)?;
         self.links.forget_secrets(time);
         Ok(reply)
@@ -217,6 +222,7 @@ impl DirectoryState {
             } => self.create_placed(index, fsm, replicas, (base, for_restore)),
             C::Placement(step) => self.step_placement(step),
             C::Links(step) => self.step_links(index, time, step),
+            C::Operation(step) => self.step_operation((index, time), step),
             C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
             C::RetireFsm { name } => self.retire(name),
             C::DropFsm { group } => self.drop_fsm(group),
@@ -372,12 +378,16 @@ impl DirectoryState {
     }
 
     fn retire(&mut self, name: String) -> CommandResult {
-        let Some(fsm) = self.fsms.get_mut(&name) else {
-            return Err(Refusal::UnknownFsm { name });
-        };
-        fsm.retiring = true;
-        self.links.remove_fsm(fsm.group);
+        let group = self.fsm(&name).ok_or(Refusal::UnknownFsm { name })?.group;
+        self.retire_group(group);
         Ok(Vec::new())
+    }
+
+    pub(super) fn retire_group(&mut self, group: GroupId) {
+        if let Some(fsm) = self.fsms.of_mut(group) {
+            fsm.retiring = true;
+            self.links.remove_fsm(group);
+        }
     }
 
     fn report_members(&mut self, group: GroupId, members: GroupMembers) -> CommandResult {
@@ -394,7 +404,7 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    fn place(&mut self, name: String, placement: Placement) -> CommandResult {
+    pub(super) fn place(&mut self, name: String, placement: Placement) -> CommandResult {
         if matches!(placement, Placement::Replicas(_)) {
             return Err(Refusal::Malformed);
         }
@@ -491,6 +501,7 @@ impl DirectoryState {
                 self.bases.remove(&group);
                 self.for_restore.remove(&group);
                 self.histories.remove(group);
+                self.operations.forget_group(group);
                 self.forget_plugins();
                 Ok(Vec::new())
             }

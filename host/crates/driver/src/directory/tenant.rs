@@ -170,6 +170,7 @@ impl DirectoryState {
         }
         self.tenants.remove(name);
         self.signers.remove(name);
+        self.operations.forget_tenant(name);
         self.links.hosts.remove(name);
         self.placement.tenants.remove(name);
         let whole = Scope::Tenant(name.to_owned());

@@ -4,11 +4,11 @@
 use std::borrow::Cow;
 
 /// The version that has all fields.
-const PRESENT: u8 = 12;
+const PRESENT: u8 = 13;
 
 /// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
 /// trail and for the authorities.
-const ADDED: [(u8, usize); 11] = [
+const ADDED: [(u8, usize); 12] = [
     (2, 7),  // `access` to `trail`
     (3, 2),  // `authorities`
     (4, 1),  // `limits`
@@ -20,6 +20,7 @@ const ADDED: [(u8, usize); 11] = [
     (10, 2), // `verification`, `lineage`
     (11, 5), // `placement`
     (12, 4), // `links`
+    (13, 5), // `operations`
 ];
 
 /// The last fields of a state, and whether each is in use.
@@ -34,11 +35,15 @@ pub(super) struct InUse {
     pub(super) lineage: bool,
     pub(super) placement: bool,
     pub(super) links: bool,
+    pub(super) operations: bool,
 }
 
 /// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
 pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
+        InUse {
+            operations: true, ..
+        } => 13,
         InUse { links: true, .. } => 12,
         InUse {
             placement: true, ..

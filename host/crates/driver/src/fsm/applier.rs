@@ -9,11 +9,12 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index, LogId};
 use super::base::Base;
 use super::calls::{Applied, Calls};
 use super::chain::ChainLink;
-use super::checkpoint::{Checkpoint, Conclusion, has_timers, replaces_state};
+use super::checkpoint::{Checkpoint, Conclusion, Staged, has_timers, replaces_state};
 use super::dormancy::Dormancy;
 use super::effects::Change;
 use super::entries::{configuration, decode, environment, read};
 use super::firing::Round;
+use super::freeze;
 use super::guest::Guest;
 use super::host_state::HostState;
 use super::instance::Instance;
@@ -22,6 +23,7 @@ use super::lookahead::{Lookahead, can_be_skipped, skipped_by};
 use super::migrating::Migrating;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
+use super::participant::Participant;
 use super::replicated::{Phase, Replicated};
 use super::row_monitor::RowMonitor;
 use super::runs::EntryResult;
@@ -34,6 +36,7 @@ use super::totals::Totals;
 use super::trail::Unpublished;
 use super::verdict::Verdict;
 use crate::links::LinkEntry;
+use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
@@ -47,6 +50,8 @@ pub(super) struct Applier {
     first: Floor,
     replicated: Replicated,
     guest: Guest,
+    /// The state that a prepared restore has loaded. The guest has no live instance meanwhile.
+    staged: Option<Box<Staged>>,
     row_monitor: RowMonitor,
     snapshots: Snapshots,
     lookahead: Lookahead,
@@ -76,6 +81,7 @@ impl Applier {
             first: Floor::first(base, floor.configuration.clone()),
             replicated: Replicated::new(base, floor.configuration.clone()),
             guest: Guest::new(group, context.clone()),
+            staged: None,
             row_monitor: RowMonitor::default(),
             snapshots: Snapshots::new(group, context.clone(), saver),
             lookahead: Lookahead::after(base, 0),
@@ -129,7 +135,8 @@ impl Applier {
         let next = self
             .replicated
             .host_state()
-            .and_then(|it| it.timers().next());
+            .filter(|_| !self.replicated.is_frozen())
+            .and_then(|state| state.timers().next());
         (next, self.totals.firings)
     }
 
@@ -189,7 +196,9 @@ impl Applier {
 
     /// What it is doing, unless something stops it.
     pub(super) fn state(&self) -> WorkerState {
-        let is_up = self.guest.live().is_some() || self.guest.mode() == Mode::Asleep;
+        let is_up = self.guest.live().is_some()
+            || self.guest.mode() == Mode::Asleep
+            || self.staged.is_some();
         match self.replicated.phase() {
             Phase::Running(_) if is_up => WorkerState::Running,
             Phase::Empty | Phase::Running(_) => WorkerState::Starting,
@@ -225,6 +234,7 @@ impl Applier {
             tables: replicated.host_state().map(HostState::status),
             rows: guest.base().and(self.row_monitor.summary()),
             catalog: guest.base().and(self.row_monitor.catalog()),
+            operation: replicated.mark().cloned(),
             migration: guest.base().and(self.row_monitor.migration()),
         }
     }
@@ -245,7 +255,12 @@ impl Applier {
                 .host_state()
                 .and_then(|it| it.link_view(self.applied())),
         );
+        // Readers must find the flag set for as long as they could reach a state that is being replaced.
+        if self.replicated.is_frozen() {
+            published.refuse_queries(true);
+        }
         self.guest.publish(self.applied(), state);
+        published.refuse_queries(self.replicated.is_frozen());
     }
 
     /// Replaces everything by a snapshot that is ahead of it.
@@ -259,7 +274,7 @@ impl Applier {
         self.unpublished = Unpublished::anew(replicated.chain());
         self.totals.failed_at_snapshot = self.totals.failed;
         self.totals.time = replicated.time();
-        self.replicated = replicated;
+        (self.replicated, self.staged) = (replicated, None);
         self.totals.replaced = last;
         self.dormancy = Dormancy::behind_snapshot(&self.replicated, &mut self.totals);
         self.guest.reset(Some(Base::of(&header, &snapshot)));
@@ -279,6 +294,9 @@ impl Applier {
 
     /// Brings the live instance back if there should be one and is none. Only the first time may the guest fail.
     pub(super) fn revive(&mut self) -> Result<(), StepError> {
+        if self.staged.is_some() {
+            return Ok(());
+        }
         let (replicated, heads) = (&mut self.replicated, &mut self.unpublished.heads);
         // The chain is to be right while the replica waits for its plugin.
         if replicated.is_unlinked()
@@ -381,7 +399,13 @@ impl Applier {
             }
             EntryKind::Normal => {
                 let payload = decode(entry)?;
-                let environment = environment(entry.index, &payload, time);
+                let mut environment = environment(entry.index, &payload, time);
+                if let Some(staged) = &self.staged
+                    && self.replicated.is_committed_by(&payload.body)
+                {
+                    // A snapshot has one time for `restore` and for the group. No guest has seen a later one.
+                    environment.time = staged.environment.time;
+                }
                 time = environment.time;
                 self.apply_body(entry.id(), &environment, &payload.body, outbox)?
             }
@@ -411,7 +435,11 @@ impl Applier {
         body: &Body,
         outbox: &mut Outbox,
     ) -> Result<Applied, Stop> {
+        if self.replicated.is_frozen() && !freeze::admits(body) {
+            return Ok(freeze::refuse(&mut self.guest, position.index, body));
+        }
         let conclusion: Conclusion = match body {
+            Body::Operation(entry) => self.apply_operation(position, environment, entry, outbox)?,
             Body::Commands(batch) => return self.calls().apply_batch(position, environment, batch),
             Body::Link(entry) => return self.calls().apply_link(position, environment, entry),
             Body::Timers { founders } => {
@@ -502,6 +530,23 @@ impl Applier {
         })
     }
 
+    fn apply_operation(
+        &mut self,
+        position: LogId,
+        environment: &Environment,
+        entry: &OperationEntry,
+        outbox: &mut Outbox,
+    ) -> Result<Conclusion, Stop> {
+        let mut staged = self.staged.take();
+        let participant = Participant {
+            parts: self.checkpoint(position, environment, outbox),
+            staged: &mut staged,
+        };
+        let conclusion = participant.apply(entry);
+        self.staged = staged;
+        conclusion
+    }
+
     fn calls(&mut self) -> Calls<'_> {
         Calls {
             lookahead: &self.lookahead,
@@ -588,6 +633,7 @@ impl Applier {
 
     fn retire(&mut self, outbox: &mut Outbox) {
         self.replicated.retire();
+        self.staged = None;
         self.guest.reset(None);
         // Who waits for a file is told the same as somebody who asks for one a moment later.
         self.release_answers(&Verdict::Retired.answer(LogId::default(), None), outbox);

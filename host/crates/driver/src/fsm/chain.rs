@@ -185,6 +185,7 @@ fn hash_verdict(hasher: &mut Hasher, verdict: &Verdict) {
         Verdict::OutOfOrder => hasher.update([7]),
         Verdict::SessionEnded => hasher.update([8]),
         Verdict::Forgotten { .. } => hasher.update([9]),
+        Verdict::Frozen => hasher.update([10]),
     }
 }
 

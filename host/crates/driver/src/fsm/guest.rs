@@ -8,7 +8,9 @@
 use std::sync::Arc;
 
 use coracle_contract::rows::Rows;
-use coracle_contract::{Digest, Environment, Image, MachineSpec, Returned, Schema, read_commands};
+use coracle_contract::{
+    Digest, Environment, Image, MachineSpec, Returned, Schema, Source, read_commands,
+};
 use coracle_proto::{GroupId, Index};
 
 use super::ancestry::Ancestry;
@@ -222,6 +224,24 @@ impl Guest {
         instance.replay(&self.context, self.group, applied, &self.call_records)?;
         self.begin_with(instance, base, Ancestry::default());
         Ok(())
+    }
+
+    /// Starts an instance that may begin the next history. The live one is dropped first, to need the memory only once.
+    pub(super) fn start_successor(
+        &mut self,
+        spec: &MachineSpec,
+        environment: &Environment,
+        source: &mut dyn Source,
+    ) -> Result<Instance, StepError> {
+        self.discard();
+        let machines = &*self.context.machines;
+        if !machines.has(&spec.plugin) {
+            return Err(Stop::PluginMissing(spec.plugin).into());
+        }
+        match self.output_mark.repeats(environment.index, 0) {
+            true => Instance::start_again(machines, spec, environment, Some(source), false),
+            false => Instance::start(machines, spec, environment, Some(source), false),
+        }
     }
 
     fn first_instance(&self, base: &Base) -> Result<(Instance, Made), StepError> {

@@ -29,6 +29,8 @@ pub(super) struct HostState {
     hears_members: bool,
     /// None until the fsm has had a link. For so long all goes as in releases without messages.
     links: Option<Links>,
+    /// The links on which sends must wait. Snapshots have them in the mark of the operation.
+    sealed: BTreeSet<String>,
 }
 
 /// A part of the host state in a snapshot. New variants go to the end.
@@ -215,6 +217,42 @@ impl HostState {
             _ => {}
         }
         outcome
+    }
+
+    pub(super) fn is_sealed(&self, link: &str) -> bool {
+        self.sealed.contains(link)
+    }
+
+    pub(super) fn set_sealed(&mut self, links: BTreeSet<String>) {
+        self.sealed = links;
+    }
+
+    /// Closes a queue that was sealed, fences its generation, and wakes the calls that waited for the seal.
+    pub(super) fn close_sealed(
+        &mut self,
+        (position, entry): (LogId, &Environment),
+        (link, generation): (&str, u64),
+        give_up: bool,
+        limits: &Limits,
+    ) {
+        let (current, has_waiters) = self
+            .queue(link)
+            .map_or((0, false), |queue| (queue.generation, queue.is_full));
+        if give_up {
+            let close = LinkEntry::Close {
+                link: link.to_owned(),
+                generation: current,
+            };
+            self.apply_link(position, entry.time, &close);
+        }
+        let close = LinkEntry::CloseIfEmpty {
+            link: link.to_owned(),
+            generation: generation.max(current),
+        };
+        self.apply_link(position, entry.time, &close);
+        if has_waiters {
+            self.wake(entry, link, limits);
+        }
     }
 
     /// Notes that a command or timer waits for room on a link, if that is its outcome. Answers the link.
@@ -425,7 +463,7 @@ impl HostState {
                     timers: Timers::with_log(log),
                     events: Events::with_marks(marks),
                     hears_members,
-                    links: None,
+                    ..Self::default()
                 };
             }
             HostRecord::Timer {

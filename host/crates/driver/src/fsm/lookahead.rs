@@ -126,6 +126,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Activate(_)
         | Body::Rollback(_)
         | Body::Restore { .. } => true,
+        Body::Operation(_) => payload.body.restored_upload().is_some(),
         Body::Link(entry) => matches!(entry, LinkEntry::Receipts { .. }),
         Body::Migration(entry) => matches!(entry, MigrationEntry::Step { .. }),
         Body::Create(_)

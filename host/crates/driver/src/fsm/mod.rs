@@ -33,6 +33,7 @@ mod entries;
 mod equal_timers;
 mod firing;
 mod flatten;
+mod freeze;
 mod freshness;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../../tests/fuzz/entries/driver.rs"]
@@ -54,6 +55,7 @@ mod options;
 mod outbox;
 mod output_mark;
 mod overdue;
+mod participant;
 mod plan;
 mod quarantine;
 mod reader;
@@ -112,7 +114,7 @@ pub use saver::Saver;
 pub use seed::{Seed, restore_and_compare};
 pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
-pub use state_file::{read_label, read_links, stranded_answers, stranded_timers};
+pub use state_file::{read_label, read_links, read_mark, stranded_answers, stranded_timers};
 pub use status::{Mode, WorkerState, WorkerStatus};
 pub use tally::{Contrast, Tally};
 pub use timer_list::{ListedTimer, TimerPosition};

@@ -18,6 +18,7 @@ use super::options::{ReaderOptions, WorkerContext};
 use super::shared::{Published, QueryInstance, Target};
 use super::status::WorkerState;
 use super::stop::{StepError, Stop};
+use crate::operations::FROZEN;
 
 /// Answers queries of one group; belongs to one thread, not necessarily the worker's. A group may have several.
 #[derive(Debug, Clone)]
@@ -133,6 +134,7 @@ impl Reader {
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
+        self.check_not_frozen()?;
         let query_instance = self.follow(now.monotonic, min_index)?;
         self.ask(query_instance, now.wall, request, caller)
     }
@@ -146,9 +148,20 @@ impl Reader {
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
+        self.check_not_frozen()?;
         match self.published.query_instance_at(min_index) {
             Some(query_instance) => self.ask(query_instance, now.wall, request, caller),
             None => self.query(now, min_index, request, caller),
+        }
+    }
+
+    /// Other members of a restore may already serve their restored states, which this fsm's old one would contradict.
+    fn check_not_frozen(&self) -> Result<(), QueryError> {
+        match self.published.refuses_queries() {
+            true => Err(QueryError::Unavailable {
+                reason: FROZEN.into(),
+            }),
+            false => Ok(()),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_contract::{Digest, Draws, Environment, MachineSpec, Schema, is_first_epoch};
+use coracle_contract::{Digest, Draws, Environment, Limits, MachineSpec, Schema, is_first_epoch};
 use coracle_proto::{Configuration, GroupId, Index, LogId, Term};
 
 use super::chain::{Chain, ChainHead, ChainLink};
@@ -21,6 +21,7 @@ use super::stop::{GuestFailure, Stop};
 use super::verdict::{CallRecord, Verdict};
 use crate::events::Events;
 use crate::links::{Admission, DeliveryHeader, Links, Rejection};
+use crate::operations::{Mark, OperationAction, OperationEntry};
 use crate::payload::{Batch, Body};
 use crate::task::Outcome;
 use crate::{SnapshotRef, SnapshotWriter};
@@ -102,7 +103,7 @@ impl Replicated {
         if header.image.is_some() {
             chain.push_history_point(applied);
         }
-        let replicated = Self {
+        let mut replicated = Self {
             phase: Phase::Running(header.spec.clone()),
             applied,
             time: header.environment.time,
@@ -114,6 +115,7 @@ impl Replicated {
             failures: 0,
             is_fresh: false,
         };
+        replicated.update_seals();
         Ok((replicated, header))
     }
 
@@ -211,6 +213,46 @@ impl Replicated {
         self.host_state.as_mut()
     }
 
+    /// The host state of a running machine with methods, and the limits that apply to it.
+    pub(super) fn host_state_with_limits(&mut self) -> Option<(&mut HostState, &Limits)> {
+        match &self.phase {
+            Phase::Running(spec) => Some((self.host_state.as_mut()?, &spec.limits)),
+            _ => None,
+        }
+    }
+
+    /// The last operation in the log.
+    pub(super) fn mark(&self) -> Option<&Mark> {
+        self.sessions.mark.as_ref()
+    }
+
+    pub(super) fn set_mark(&mut self, mark: Mark) {
+        self.sessions.mark = Some(mark);
+        self.update_seals();
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        self.mark().is_some_and(Mark::is_frozen)
+    }
+
+    /// Whether this entry is the commit of the last operation.
+    pub(super) fn is_committed_by(&self, body: &Body) -> bool {
+        let Body::Operation(OperationEntry {
+            id,
+            action: OperationAction::Commit,
+        }) = body
+        else {
+            return false;
+        };
+        self.mark().is_some_and(|mark| mark.id == *id)
+    }
+
+    fn update_seals(&mut self) {
+        if let (Some(host_state), Some(mark)) = (&mut self.host_state, &self.sessions.mark) {
+            host_state.set_sealed(mark.sealed_links());
+        }
+    }
+
     /// The events, which leave the memory while the fsm sleeps.
     pub(super) fn events_mut(&mut self) -> Option<&mut Events> {
         self.host_state.as_mut().map(HostState::events_mut)
@@ -230,6 +272,7 @@ impl Replicated {
             }
             None => self.host_state = None,
         }
+        self.update_seals();
     }
 
     /// The entry with this environment has the fsm go on as `spec`: with another plugin or other limits.
@@ -292,6 +335,7 @@ impl Replicated {
     /// From here on all replicas are equal again, also one that has passed over what it stood still at.
     pub(super) fn retire(&mut self) {
         (self.phase, self.chain, self.host_state) = (Phase::Retired, Chain::new(), None);
+        self.sessions.mark = None;
     }
 
     /// Goes past an entry of an fsm that is to be removed, without applying it.

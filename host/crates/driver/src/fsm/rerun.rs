@@ -12,6 +12,7 @@ use coracle_proto::{Entry, EntryKind, GroupId};
 use super::comparison::{Comparison, TimerState, set_timers};
 use super::effects::fired;
 use super::entries::decode;
+use super::freeze;
 use super::header::SnapshotHeader;
 use super::lockstep::{FiredTimers, Guide, Lockstep};
 use super::round_trip::{Allowance, RoundTrip};
@@ -23,6 +24,7 @@ use super::tally::Tally;
 use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
+use crate::operations::{OperationAction, OperationEntry, Preparation};
 use crate::payload::{Batch, Body, Payload, encode_host};
 use crate::rollback::StateAfter;
 use crate::task::Outcome;
@@ -126,7 +128,18 @@ impl Rerun {
         };
         let (body, runs) = (&given.payload.body, self.runs().map(|it| it.plugin));
         let hold = Body::Link(LinkEntry::HoldAll);
+        let is_frozen = self.actual.applier().replicated().is_frozen();
         let (actual, other) = match body {
+            _ if is_frozen && !freeze::admits(body) => (None, None),
+            Body::Operation(entry) if body.restored_upload().is_some() => {
+                let action = OperationAction::Prepare(Preparation::Freeze);
+                let freeze = Body::Operation(OperationEntry {
+                    id: entry.id,
+                    action,
+                });
+                given.to(&mut self.actual, Some(&freeze))?;
+                return given.to(&mut self.other, Some(&freeze));
+            }
             Body::Commands(batch) => return self.apply_batch(given, batch),
             Body::Timers { .. } | Body::OrderedTimers { .. } | Body::Link(_) => {
                 return self.fire_timers(given);
@@ -153,6 +166,7 @@ impl Rerun {
             Body::Checkpoint
             | Body::Export
             | Body::Epoch(_)
+            | Body::Operation(_)
             | Body::Retire
             | Body::Rewind
             | Body::RewindWithHooks

@@ -98,6 +98,9 @@ impl<'a> Sends<'a> {
             let link = link.to_owned();
             return Err(SendError::LargerThanQueue { link, bytes, limit });
         }
+        if self.host_state.is_sealed(link) {
+            return Ok(false);
+        }
         let earlier = [&self.kept, &self.last].map(|it| it.get(link).copied().unwrap_or(0));
         let queued = queue.bytes() + earlier[0] + earlier[1] + bytes;
         if is_answer {

@@ -15,11 +15,14 @@ use super::keys::{Key, Keys};
 use super::options::{MAX_SESSIONS, SESSION_BYTES, SESSION_OVERHEAD};
 use super::verdict::Verdict;
 use crate::Sequence;
+use crate::operations::Mark;
 
 /// The table. It is bounded in sessions and bytes, and never depends on time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Sessions {
     pub(super) keys: Keys,
+    /// Deduplicates the entries of operations. Like a session, it belongs to the log, and no upload brings it along.
+    pub(super) mark: Option<Mark>,
     by_id: BTreeMap<Key, Session>,
     /// All sessions by their last use.
     by_use: BTreeSet<(Index, Key)>,

@@ -38,6 +38,8 @@ struct Shared {
     is_freezing: bool,
     /// The query instances that no reader is using; one for each reader at most. The last one was used last.
     query_instances: Vec<QueryInstance>,
+    /// An operation has frozen the fsm.
+    refuses_queries: bool,
     traps: Vec<Trap>,
     links: Option<Arc<LinkView>>,
 }
@@ -132,6 +134,14 @@ impl Published {
     pub(super) fn forget_call_records_before(&self, index: Index) {
         let mut shared = self.shared();
         shared.call_records = shared.call_records.split_off(&index);
+    }
+
+    pub(super) fn refuse_queries(&self, refuses: bool) {
+        self.shared().refuses_queries = refuses;
+    }
+
+    pub(super) fn refuses_queries(&self) -> bool {
+        self.shared().refuses_queries
     }
 
     pub(super) fn publish_trap(&self, trap: Trap) {

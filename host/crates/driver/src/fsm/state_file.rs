@@ -11,11 +11,15 @@ use super::host_state::HostState;
 use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::rows_file::read_rows;
-use super::sessions::Sessions;
+use super::sessions::{Record, Sessions};
 use super::stop::{GuestFailure, StepError, Stop};
 use crate::links::LinkView;
+use crate::operations::Mark;
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
+
+/// Precedes the mark of an operation. Older programs read a record without effect, so they can still take backups.
+const MARK_PREFIX: (Record, u8, u8) = (Record::Ended(0), 0, 0);
 
 /// Why the session section of a snapshot cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -170,12 +174,17 @@ pub(super) fn write_sessions(
     let mut buffer = Vec::with_capacity(CHUNK_BYTES);
     let keys = sessions.keys.iter().map(postcard::to_stdvec);
     let label = label.iter().map(|it| Ok(it.encode()));
+    let mark = sessions.mark.iter().map(|mark| Ok(encode_mark(mark)));
     let records = sessions.records().map(|it| postcard::to_stdvec(&it));
     let host_state = host_state.into_iter().flat_map(|host_state| {
         let records = host_state.records().map(|it| postcard::to_stdvec(&it));
         std::iter::once(Ok(Vec::new())).chain(records)
     });
-    let mut records = label.chain(records).chain(host_state).peekable();
+    let mut records = label
+        .chain(mark)
+        .chain(records)
+        .chain(host_state)
+        .peekable();
     let border = records.peek().map(|_| Ok(Vec::new()));
     for record in keys.chain(border).chain(records) {
         let record = record.expect("invariant: plain data encodes");
@@ -234,6 +243,8 @@ pub(super) fn read_sessions(
             host_state.restore(postcard::from_bytes(record)?);
         } else if behind_keys && record.is_empty() {
             host_state = Some(HostState::default());
+        } else if behind_keys && let Some(mark) = decode_mark(record) {
+            sessions.mark = Some(mark);
         } else if behind_keys {
             sessions.restore(postcard::from_bytes(record)?);
         } else if record.is_empty() {
@@ -244,6 +255,24 @@ pub(super) fn read_sessions(
         Ok(())
     })?;
     Ok(read.map(|()| (sessions, host_state)))
+}
+
+pub(super) fn encode_mark(mark: &Mark) -> Vec<u8> {
+    postcard::to_stdvec(&(MARK_PREFIX, mark)).expect("invariant: plain data encodes")
+}
+
+pub(super) fn decode_mark(record: &[u8]) -> Option<Mark> {
+    let (prefix, mark) = postcard::from_bytes::<((Record, u8, u8), Mark)>(record).ok()?;
+    (prefix == MARK_PREFIX).then_some(mark)
+}
+
+/// The mark of the last operation in a file that was just opened.
+///
+/// # Errors
+/// Why the file cannot be read.
+pub fn read_mark(reader: &mut dyn SnapshotReader) -> Result<Option<Mark>, String> {
+    let read = read_sessions(reader).map_err(|error| error.to_string())?;
+    Ok(read.map_err(|error| error.to_string())?.0.mark)
 }
 
 /// The label of a file that was just opened; none if an earlier release has written it.

@@ -12,6 +12,7 @@ use super::chain::ChainHead;
 use super::host_state::TableStatus;
 use super::totals::Totals;
 use crate::divergence::Quarantine;
+use crate::operations::Mark;
 
 /// How the host keeps the state of an fsm.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -115,9 +116,16 @@ pub struct WorkerStatus {
     pub catalog: Option<Arc<Catalog>>,
     /// Its schema changes, if there is anything to report and it has run.
     pub migration: Option<Arc<MigrationStatus>>,
+    /// The last operation in its log.
+    pub operation: Option<Mark>,
 }
 
 impl WorkerStatus {
+    /// Whether the fsm serves nothing until an operation commits or aborts.
+    pub fn is_frozen(&self) -> bool {
+        self.operation.as_ref().is_some_and(Mark::is_frozen)
+    }
+
     /// Its quarantine, if it is in one.
     pub fn quarantine(&self) -> Option<Quarantine> {
         match self.state {

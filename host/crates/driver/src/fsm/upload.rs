@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle_contract::rows::{Rows, RowsError};
 use coracle_contract::{
-    Digest, Explanation, FailureClass, Fault, HitLimit, Image, MachineSpec, Machines,
+    Digest, Explanation, FailureClass, Fault, HitLimit, Image, MachineSpec, Machines, Source,
     is_first_epoch,
 };
 
@@ -18,7 +18,7 @@ use super::rows_file::read_within;
 use super::state_file::read_sessions;
 use super::stop::{GuestFailure, StepError, Stop};
 use crate::task::Step;
-use crate::{Section, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 
 /// Digits of an upload's digest that a replica's status may show.
 const SHOWN_DIGITS: usize = 12;
@@ -132,21 +132,78 @@ impl Upload {
 
     /// Copies its logical form, which may have `limit` bytes.
     pub(super) fn copy_state(
-        mut self,
+        &mut self,
         limit: u64,
         writer: &mut dyn SnapshotWriter,
     ) -> Result<(), StepError> {
         let mut left = limit;
-        loop {
-            let chunk = self.reader.read(Section::State, CHUNK_BYTES);
-            let chunk = chunk.map_err(|error| missing(self.digest, error))?;
-            if chunk.is_empty() {
-                return Ok(());
-            }
-            let rest = left.checked_sub(chunk.len() as u64);
-            left = rest.ok_or_else(|| GuestFailure::overflow(Step::Restore))?;
+        while let chunk = self.next_chunk(CHUNK_BYTES, &mut left)?
+            && !chunk.is_empty()
+        {
             writer.write(Section::State, &chunk)?;
         }
+        Ok(())
+    }
+
+    /// Lets `restore` read the logical form, which may have `limit` bytes. Also returns the digest of the whole form.
+    pub(super) fn read_state<T>(
+        self,
+        limit: u64,
+        rows: Option<&Rows>,
+        restore: impl FnOnce(&mut dyn Source) -> Result<T, StepError>,
+    ) -> Result<(T, Digest), StepError> {
+        let mut source = UploadSource {
+            upload: self,
+            rows,
+            left: limit,
+            hasher: Hasher::default(),
+            error: None,
+        };
+        let restored = restore(&mut source);
+        // A damaged or oversized file takes precedence over the guest's result, however far the guest has read.
+        while source.error.is_none()
+            && source
+                .read(CHUNK_BYTES)
+                .is_ok_and(|chunk| !chunk.is_empty())
+        {}
+        match source.error {
+            Some(error) => Err(error),
+            None => Ok((restored?, source.hasher.finish())),
+        }
+    }
+
+    fn next_chunk(&mut self, max: usize, left: &mut u64) -> Result<Vec<u8>, StepError> {
+        let chunk = self.reader.read(Section::State, max);
+        let chunk = chunk.map_err(|error| missing(self.digest, error))?;
+        let rest = left.checked_sub(chunk.len() as u64);
+        *left = rest.ok_or_else(|| GuestFailure::overflow(Step::Restore))?;
+        Ok(chunk)
+    }
+}
+
+struct UploadSource<'a> {
+    upload: Upload,
+    rows: Option<&'a Rows>,
+    left: u64,
+    hasher: Hasher,
+    error: Option<StepError>,
+}
+
+impl Source for UploadSource<'_> {
+    fn rows(&self) -> Option<&Rows> {
+        self.rows
+    }
+
+    fn read(&mut self, max: usize) -> Result<Vec<u8>, String> {
+        let chunk = self
+            .upload
+            .next_chunk(max, &mut self.left)
+            .map_err(|error| {
+                self.error = Some(error);
+                "the upload is damaged or too large"
+            })?;
+        self.hasher.update(&chunk);
+        Ok(chunk)
     }
 }
 

@@ -8,6 +8,7 @@ use coracle_contract::{Draws, Explanation, Origin, answered_link, write_commands
 use coracle_proto::{Index, LogId};
 use serde::{Deserialize, Serialize};
 
+use crate::operations::FROZEN;
 use crate::payload::Batch;
 use crate::task::{Answer, NotApplied, Outcome};
 
@@ -37,6 +38,8 @@ pub(super) enum Verdict {
     SessionEnded,
     /// It is a retry, and the outcomes of its session below this number are no longer kept.
     Forgotten { below: u64 },
+    /// An operation has frozen the fsm.
+    Frozen,
 }
 
 impl Verdict {
@@ -55,6 +58,7 @@ impl Verdict {
                 | Self::Suspended
                 | Self::NotRunning
                 | Self::Retired
+                | Self::Frozen
         )
     }
 
@@ -132,6 +136,7 @@ impl Verdict {
             Self::SessionEnded => Answer::NotApplied(NotApplied::SessionEnded),
             Self::Forgotten { below } => Answer::Forgotten { below: *below },
             Self::NotRunning => unavailable("the state machine is not running"),
+            Self::Frozen => unavailable(FROZEN),
             Self::Retired => unavailable("the fsm is retired"),
         }
     }

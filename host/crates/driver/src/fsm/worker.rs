@@ -288,7 +288,7 @@ impl Worker {
         snapshots.saver().set_urgent(snapshots.is_due(2));
         let (guest, more) = (applier.guest(), applier.applied() < last);
         let may_idle = !more && guest.mode() == Mode::Imaged && guest.live().is_some();
-        match idle_task.filter(|_| may_idle) {
+        match idle_task.filter(|_| may_idle && !applier.replicated().is_frozen()) {
             Some(Task::Sleep) if self.reclaim.delays_sleep(applier, outbox) => {}
             Some(Task::Sleep) => applier.sleep(outbox),
             Some(_) => applier.guest_mut().rest()?,
@@ -351,7 +351,8 @@ impl Worker {
             outbox.progress(Progress::NotCreated);
         }
         let snapshots = applier.snapshots();
-        if applier.guest().live().is_some() && snapshots.unsaved() == 0 && snapshots.is_due(1) {
+        let can_save = applier.guest().live().is_some() && !applier.replicated().is_frozen();
+        if can_save && snapshots.unsaved() == 0 && snapshots.is_due(1) {
             let urgent = snapshots.backlog().is_urgent;
             outbox.progress(Progress::CheckpointDue { urgent });
         }

@@ -3,7 +3,7 @@
 //! ```text
 //! both     stay while a log here needs them to start again
 //! plugin   stays while the directory wants it
-//! image    stays for a while after it was last used: only those who restore from it know of it
+//! image    stays while an operation names it, and for a while after it was last used
 //! ```
 //!
 //! What was discarded here can still be missed: an entry that names it may come to a replica that was
@@ -32,7 +32,9 @@ pub(super) fn unneeded(now: Instant, view: &View) -> Vec<Wish> {
     let goes = |what: &Attachment, since: Instant| match what {
         _ if view.named.get(what) == Some(&true) => false,
         Attachment::Plugin(plugin) => !directory.wants_plugin(plugin),
-        Attachment::Image(_) => now.since(since) >= UPLOAD_REST,
+        Attachment::Image(image) => {
+            !directory.wants_upload(image) && now.since(since) >= UPLOAD_REST
+        }
     };
     let stored = view.stored.iter();
     let gone = stored.filter(|(what, since)| goes(what, **since));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use coracle_proto::{GroupId, Instant};
 
 use crate::directory::DirectoryCommand;
+use crate::operations::{MAX_MEMBERS, OperationId, OperationStep};
 
 use super::{Ended, Errand, Fetch, Wish};
 
@@ -21,6 +22,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// After a command of the directory was applied, until this node's copy has it as well.
 const ECHO_PAUSE: Duration = Duration::from_millis(100);
+
+/// Between two steps of an operation. Its members are frozen meanwhile, and a repeated step is harmless.
+const OPERATION_PAUSE: Duration = Duration::from_millis(20);
 
 /// Between two tries to fetch a plugin, or to tell an address.
 const FETCH_PAUSE: Duration = Duration::from_millis(500);
@@ -45,6 +49,10 @@ enum Subject {
     Epoch(GroupId),
     /// What the directory is told of a group.
     Report(GroupId),
+    /// The part of a group in an operation.
+    Participant(GroupId),
+    /// The part of the directory in an operation.
+    Coordinator(OperationId),
     /// The nodes of the cluster.
     Nodes,
     Plugin(GroupId),
@@ -69,6 +77,13 @@ impl Subject {
                 DirectoryCommand::ReportMembers { group, .. }
                 | DirectoryCommand::SetFsmPlugin { group, .. },
             ) => Self::Report(*group),
+            Errand::Operation { group, .. }
+            | Errand::Command(DirectoryCommand::Operation(
+                OperationStep::Report { group, .. } | OperationStep::Retire { group },
+            )) => Self::Participant(*group),
+            Errand::Command(DirectoryCommand::Operation(
+                OperationStep::Create { id, .. } | OperationStep::Expire { id, .. },
+            )) => Self::Coordinator(*id),
             Errand::Command(_) => Self::Nodes,
             Errand::Fetch { what, .. } => match what {
                 Fetch::Plugin { group, .. } => Self::Plugin(*group),
@@ -84,6 +99,8 @@ impl Subject {
     fn limit(self) -> usize {
         match self {
             Self::Members(_) => MAX_CHANGES,
+            // Slow preparations must not keep the frozen members of other operations waiting.
+            Self::Participant(_) => MAX_MEMBERS,
             _ => MAX_ERRANDS,
         }
     }
@@ -96,6 +113,8 @@ impl Subject {
                 ECHO_PAUSE
             }
             Self::Members(_) | Self::Report(_) | Self::Retirement(_) | Self::Nodes => RETRY_PAUSE,
+            Self::Participant(_) | Self::Coordinator(_) if done => OPERATION_PAUSE,
+            Self::Participant(_) | Self::Coordinator(_) => RETRY_PAUSE,
             Self::Plugin(_) | Self::Address => FETCH_PAUSE,
             Self::Image(_) | Self::Snapshot(_) | Self::Room(_) => HEAL_PAUSE,
             Self::AuthorityKey => KEY_PAUSE,
@@ -109,13 +128,14 @@ pub(super) fn group_of(errand: &Errand) -> Option<GroupId> {
     match Subject::of(errand) {
         Subject::Members(group)
         | Subject::Retirement(group)
+        | Subject::Participant(group)
         | Subject::Epoch(group)
         | Subject::Report(group)
         | Subject::Plugin(group)
         | Subject::Image(group)
         | Subject::Snapshot(group)
         | Subject::Room(group) => Some(group),
-        Subject::Nodes | Subject::AuthorityKey | Subject::Address => None,
+        Subject::Coordinator(_) | Subject::Nodes | Subject::AuthorityKey | Subject::Address => None,
     }
 }
 

@@ -11,6 +11,7 @@ use coracle_proto::{GroupId, Instant};
 
 use crate::Event;
 use crate::directory::DirectoryState;
+use crate::operations::Operation;
 
 use super::{View, Wish, errands};
 
@@ -53,6 +54,10 @@ impl Focus {
         if !Arc::ptr_eq(&directory, &self.directory) {
             self.groups
                 .extend(directory.fsms.changed(&self.directory.fsms));
+            let operations = directory
+                .active_operations()
+                .chain(self.directory.active_operations());
+            self.groups.extend(operations.flat_map(Operation::groups));
             // The members of every group follow the nodes.
             if directory.members.nodes != self.directory.members.nodes {
                 self.all_due = now;

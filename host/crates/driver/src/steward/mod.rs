@@ -33,6 +33,7 @@ mod hosting;
 mod members;
 mod moves;
 mod nodes;
+mod operations;
 mod orphans;
 mod plan;
 mod since;
@@ -55,6 +56,7 @@ use errands::Errands;
 use focus::Focus;
 use healing::Healing;
 use nodes::Nodes;
+use operations::Coordinator;
 
 pub use members::leaves_few_copies;
 pub use nodes::has_left;
@@ -99,6 +101,7 @@ pub struct Steward {
     focus: Focus,
     healing: Healing,
     nodes: Nodes,
+    coordinator: Coordinator,
     deadline: Instant,
 }
 
@@ -111,6 +114,7 @@ impl Steward {
             errands: Errands::default(),
             focus: Focus::default(),
             healing: Healing::default(),
+            coordinator: Coordinator::default(),
             deadline: Instant::default(),
         }
     }
@@ -144,6 +148,8 @@ impl Steward {
             wishes.extend(hosting::ended(view));
             wishes.extend(self.nodes.turn(now, &self.config, view));
             wishes.extend(members::led(view));
+            wishes.extend(self.coordinator.turn(now, view));
+            wishes.extend(operations::led(view));
             wishes.extend(discards::unneeded(now, view));
         }
         self.focus.wanted(&wishes);
@@ -181,7 +187,7 @@ impl Steward {
             GroupId::SYSTEM => status.raft.leader.is_some(),
             _ => status.raft.quiet,
         });
-        silent && self.errands.is_empty() && self.nodes.are_settled()
+        silent && self.errands.is_empty() && self.nodes.are_settled() && self.coordinator.is_idle()
     }
 }
 

@@ -5,6 +5,7 @@ use coracle_proto::{ConfigurationChange, GroupId, Index, Instant, NodeId};
 
 use crate::Event;
 use crate::directory::DirectoryCommand;
+use crate::operations::OperationEntry;
 use crate::payload::Attachment;
 
 /// Something that a steward wants done: plain data, which whoever polls the steward carries out.
@@ -55,6 +56,11 @@ pub enum Errand {
         group: GroupId,
         /// The epoch.
         epoch: u32,
+    },
+    /// Propose the entry of an operation in a group that this node leads. An upload must reach a majority first.
+    Operation {
+        group: GroupId,
+        entry: OperationEntry,
     },
     /// Have the directory apply a command, at the leader of group 0.
     Command(DirectoryCommand),

@@ -185,7 +185,12 @@ pub(super) fn assemble(
     let consensus = consensus(parts, &recovered, reader, dispatch)?;
     let mut tasks = tasks(&owners);
     tasks.push(tokio::spawn(Arc::clone(&parts.transfers).run(transferred)));
-    let executor = Executor::new(parts, &owners.features, &owners.certificates);
+    let executor = Executor::new(
+        parts,
+        &owners.features,
+        &owners.certificates,
+        &owners.restores,
+    );
     let steward = Poller::new(parts, &owners.certificates, &executor);
     tasks.push(tokio::spawn(steward.run(mark, book, required, met)));
     Ok(Running {

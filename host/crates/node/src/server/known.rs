@@ -343,7 +343,9 @@ impl Known {
     /// A worker has moved on. Nothing, if its group was removed meanwhile: it may be at work still.
     pub(super) fn set_worker(&self, group: GroupId, status: Arc<WorkerStatus>) {
         let before = self.workers().set(group, &status);
-        if before.is_some_and(|it| it.state != status.state) {
+        if before.is_some_and(|before| {
+            before.state != status.state || before.operation != status.operation
+        }) {
             self.note_change(group);
         }
         if group == GroupId::SYSTEM {

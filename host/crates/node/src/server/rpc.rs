@@ -1,5 +1,6 @@
 //! What nodes ask of each other: requests, their replies and failures, and their bytes. Nothing here sends or serves them.
 
+mod aborts;
 pub(super) mod bulk;
 mod done;
 pub(super) mod failure;

@@ -1,6 +1,7 @@
 //! The task that polls this node's steward.
 
 pub(super) mod address_book;
+mod operations;
 mod own_copy;
 pub(super) mod scrubber;
 pub(super) mod wishes;

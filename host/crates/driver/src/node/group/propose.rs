@@ -206,12 +206,14 @@ impl Group {
             entry,
             Body::Migration(MigrationEntry::Abort { .. } | MigrationEntry::Release { .. })
         );
+        // A frozen or sealed fsm must be able to finish its operation on a nearly full disk.
+        let settles = matches!(entry, Body::Operation(_)) && entry.restored_upload().is_none();
         let full = match self.availability {
             _ if frees => None,
             Availability::NoRoom | Availability::Starved => self.refusal(),
             _ => self
                 .short_of_room(turn)
-                .filter(|_| !ends_link && !deletes_tables),
+                .filter(|_| !ends_link && !deletes_tables && !settles),
         };
         // A quarantine ends by a checkpoint of the others or with the fsm, and neither may wait for another leader.
         let cures = frees && (waiter.is_none() || *entry == Body::Retire);

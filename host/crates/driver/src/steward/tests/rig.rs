@@ -149,6 +149,7 @@ impl Rig {
             rows: None,
             catalog: None,
             migration: None,
+            operation: None,
             mode: Default::default(),
         };
         self.view.workers.insert(group, status);

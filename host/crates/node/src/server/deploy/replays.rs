@@ -205,10 +205,11 @@ impl Replays {
         read_log(&self.library.log, group, (after, through), |entry| {
             match body(entry) {
                 Some(Body::Create(spec)) if spec.plugin != runs => base = None,
-                Some(Body::CreateFrom { .. }) => base = None,
+                Some(body) if body.creates_from_upload() => base = None,
+                Some(body) if body.restored_upload().is_some() => after = entry.index,
                 // New limits, or the upgrade itself: all places before that are of another plugin.
                 Some(Body::Activate(spec)) if spec.plugin == runs => {}
-                Some(Body::Activate(_) | Body::Restore { .. } | Body::Rollback(_)) => {
+                Some(Body::Activate(_) | Body::Rollback(_)) => {
                     after = entry.index;
                 }
                 _ => {}

@@ -3,6 +3,7 @@
 //! A file with only an image fits no plugin but its own. For another one the leader converts it first. The log then names
 //! an ordinary file with the logical form, so the other replicas need neither the old plugin nor this release.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,8 +13,9 @@ use coracle_driver::directory::{Author, DirectoryState, Quota, Refusal, Revision
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{Mode, SnapshotHeader};
 use coracle_driver::links::{LinkView, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES};
+use coracle_driver::operations::{OperationAction, OperationEntry, OperationId, Preparation};
 use coracle_driver::payload::{Attachment, Body};
-use coracle_proto::{GroupId, ReadMode};
+use coracle_proto::{GroupId, Index, ReadMode};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -22,11 +24,13 @@ use crate::api::{ApiError, Caller};
 use crate::backup::links::QUEUE_OVERSHOOT;
 use crate::server::deploy::migrations::fills_own_indexes;
 use crate::server::deploy::revisions::Revisions;
+use crate::server::deploy::storage_usage::reserve_queues;
 use crate::server::deploy::turns::Turns;
 use crate::server::features::Features;
 use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::library::converter::Conversion;
+use crate::server::library::uses::Held;
 use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
@@ -35,6 +39,17 @@ use crate::server::rpc::{Failure, Why, request};
 
 /// Outcomes that a receiver can have kept beyond the last one of each link: its limit, a delivery above that, and a reserve.
 const MAX_KEPT_BYTES: u64 = 48 << 20;
+
+/// An upload that an entry may name.
+struct DistributedUpload {
+    image: Digest,
+    fills_indexes: bool,
+    links: Option<LinkView>,
+    /// The caller's deadline, extended for the size of the file.
+    deadline: Instant,
+    turn: OwnedMutexGuard<()>,
+    _held: Held,
+}
 
 /// Restores fsms from uploads.
 #[derive(Debug)]
@@ -144,6 +159,92 @@ impl Restores {
             .replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
+        let upload = self.distribute(group, brought, point, deadline).await?;
+        let (image, fills_indexes) = (upload.image, upload.fills_indexes);
+        let (revisions, replicas) = (Arc::clone(&self.revisions), Arc::clone(&self.replicas));
+        let enter = move |runs: MachineSpec, seen, deadline| async move {
+            let revision =
+                revisions.draft(RevisionKind::Restore, by, (runs.plugin, runs.plugin), seen);
+            let entry = match replicas.check_filled(group) {
+                Ok(()) => Body::Restore {
+                    image,
+                    fresh,
+                    fills_indexes,
+                },
+                Err(_) => Body::CreateFrom {
+                    image,
+                    spec: runs,
+                    fills_indexes,
+                },
+            };
+            revisions.enter(group, revision, entry, deadline).await
+        };
+        let directory = self.known.directory();
+        let name = directory.fsm_of(group).map_or("the fsm", |it| it.0);
+        let restored = self
+            .revisions
+            .change_in(upload.turn, group, name, upload.deadline, enter)
+            .await;
+        if restored.is_ok() {
+            info!(%group, %image, after = point, "an fsm was restored from an upload");
+        }
+        restored
+    }
+
+    /// Proposes the entry with which a member of an operation loads its upload; this node must lead the group.
+    pub(crate) async fn prepare_here(
+        &self,
+        id: OperationId,
+        group: GroupId,
+        (brought, fresh): (Digest, bool),
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let point = self.replicas.confirm_lead(group, deadline).await?;
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        // An earlier leader may have proposed the entry.
+        if status.operation.as_ref().is_some_and(|mark| mark.id >= id) {
+            return Ok(());
+        }
+        let upload = self.distribute(group, brought, point, deadline).await?;
+        let spec = self
+            .revisions
+            .spec_of(group)
+            .filter(|_| status.spec.is_none());
+        if let Some(spec) = &spec {
+            // A leader that waited for the plugin at the entry would hand its group over.
+            self.library
+                .stage_here(spec.plugin, &self.known.all_nodes())
+                .await?;
+        }
+        let unreserved_queues = match &upload.links {
+            Some(view) => {
+                reserve_queues(&self.known, &self.router, group, view, upload.deadline).await?
+            }
+            None => BTreeSet::new(),
+        };
+        let action = OperationAction::Prepare(Preparation::Restore {
+            image: upload.image,
+            fresh,
+            fills_indexes: upload.fills_indexes,
+            spec: spec.map(Box::new),
+            unreserved_queues,
+        });
+        let entry = Body::Operation(OperationEntry { id, action });
+        self.replicas
+            .host_entry(group, entry, upload.deadline)
+            .await?;
+        info!(%group, operation = id, image = %upload.image, "an upload was prepared for a restore");
+        Ok(())
+    }
+
+    /// Checks and converts an upload, and makes it durable on a majority. `point` is the group's commit index.
+    async fn distribute(
+        &self,
+        group: GroupId,
+        brought: Digest,
+        point: Index,
+        deadline: Instant,
+    ) -> Result<DistributedUpload, Failure> {
         let library = &self.library;
         let _brought = library.uses.hold(Attachment::Image(brought)).await;
         // A client uploads to whichever node it has reached, which may be a witness.
@@ -167,9 +268,10 @@ impl Restores {
             // Unless it is of an earlier release, the worker says what is wrong with the header.
             Err(_) => (library.present_image(brought).await?, None),
         };
-        let _held = library.uses.hold(Attachment::Image(image)).await;
-        if let Some(view) = library.links_in(image).await {
-            check_links(&self.known.directory(), group, &view)?;
+        let held = library.uses.hold(Attachment::Image(image)).await;
+        let links = library.links_in(image).await;
+        if let Some(view) = &links {
+            check_links(&self.known.directory(), group, view)?;
             self.features
                 .use_feature_soon(Feature::Messages, deadline)
                 .await?;
@@ -181,38 +283,18 @@ impl Restores {
         };
         let fills_indexes = self.may_lack_indexes(group, &file.header)
             && self.can_fill_indexes(group, deadline).await?;
-        let (revisions, replicas) = (Arc::clone(&self.revisions), Arc::clone(&self.replicas));
-        let enter = move |runs: MachineSpec, seen, deadline| async move {
-            let revision =
-                revisions.draft(RevisionKind::Restore, by, (runs.plugin, runs.plugin), seen);
-            let entry = match replicas.check_filled(group) {
-                Ok(()) => Body::Restore {
-                    image,
-                    fresh,
-                    fills_indexes,
-                },
-                Err(_) => Body::CreateFrom {
-                    image,
-                    spec: runs,
-                    fills_indexes,
-                },
-            };
-            revisions.enter(group, revision, entry, deadline).await
-        };
-        let directory = self.known.directory();
-        let name = directory.fsm_of(group).map_or("the fsm", |it| it.0);
-        let restored = self
-            .revisions
-            .change_in(turn, group, name, deadline, enter)
-            .await;
-        if restored.is_ok() {
-            info!(%group, %image, after = point, "an fsm was restored from an upload");
-            if point < file.last.index {
-                let saved_at = file.last.index;
-                warn!(%group, saved_at, "the fsm's index is below that of the restored state, so fencing tokens may repeat");
-            }
+        if point < file.last.index {
+            let saved_at = file.last.index;
+            warn!(%group, saved_at, "the fsm's index is below that of the restored state, so fencing tokens may repeat");
         }
-        restored
+        Ok(DistributedUpload {
+            image,
+            fills_indexes,
+            links,
+            deadline,
+            turn,
+            _held: held,
+        })
     }
 
     /// Whether the file has rows that another plugin has written.

@@ -184,6 +184,7 @@ mod tests {
             rows: None,
             catalog: None,
             migration: None,
+            operation: None,
         }
     }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use coracle_client::{Code, Outcome, exact_code};
 use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, printable};
 use coracle_driver::directory::{Quota, Refusal};
+use coracle_driver::operations::OperationRefusal;
 use coracle_driver::shares::Throttled;
 use coracle_driver::task::{Doubt, Step};
 use coracle_proto::{Index, NodeId};
@@ -465,6 +466,16 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | R::BadPlacement { .. } => Code::Conflict,
         R::Link(refusal) if refusal.is_conflict() => Code::Conflict,
         R::Link(_) => Code::BadRequest,
+        R::Operation(refusal) => match refusal {
+            OperationRefusal::Locked { .. }
+            | OperationRefusal::PendingRevision { .. }
+            | OperationRefusal::TooMany => Code::Busy,
+            OperationRefusal::BadMembers => Code::BadRequest,
+            OperationRefusal::Unknown { .. } => Code::NotFound,
+            OperationRefusal::Committed { .. }
+            | OperationRefusal::NotAwaiting { .. }
+            | OperationRefusal::Linked { .. } => Code::Conflict,
+        },
         R::OverQuota { .. } => Code::Quota,
         R::UnknownAccess => Code::Unauthorized,
         R::MoreAccess | R::NodesNamed { .. } | R::Unsigned { .. } => Code::Forbidden,

@@ -6,6 +6,7 @@ use coracle_driver::divergence::Testimony;
 use coracle_driver::events::Page;
 use coracle_driver::fsm::TableStatus;
 use coracle_driver::links::ParcelReply;
+use coracle_driver::operations::FROZEN;
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, LogId, NodeId};
@@ -413,6 +414,11 @@ fn not_applied(why: NotApplied) -> Why {
         NotApplied::OutOfOrder => Why::OutOfOrder,
         NotApplied::SessionEnded => Why::SessionEnded,
         NotApplied::KeyReused => Why::KeyReused,
+        // A freeze ends by itself, so the router retries.
+        NotApplied::Unavailable { reason } if reason == FROZEN => Why::Other {
+            code: Code::Unavailable,
+            words: reason,
+        },
         NotApplied::Unavailable { reason } => Why::Ended { cause: reason },
         NotApplied::TooLarge { bytes, limit } => Why::TooLarge { bytes, limit },
     }

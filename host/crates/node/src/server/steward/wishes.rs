@@ -14,8 +14,10 @@ use coracle_proto::{ConfigurationChange, GroupId, Index, NodeId, ReadMode};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
+use super::operations::Participants;
 use super::own_copy::OwnCopies;
 use crate::server::consensus::Inbox;
+use crate::server::deploy::restores::Restores;
 use crate::server::features::Features;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
@@ -53,6 +55,7 @@ pub(crate) struct Executor {
     features: Arc<Features>,
     certificates: Arc<Certificates>,
     own_copies: OwnCopies,
+    participants: Participants,
 }
 
 impl Executor {
@@ -60,6 +63,7 @@ impl Executor {
         parts: &Parts,
         features: &Arc<Features>,
         certificates: &Arc<Certificates>,
+        restores: &Arc<Restores>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -73,6 +77,7 @@ impl Executor {
             features: Arc::clone(features),
             certificates: Arc::clone(certificates),
             own_copies: OwnCopies::new(parts),
+            participants: Participants::new(parts, restores),
         })
     }
 
@@ -115,6 +120,7 @@ impl Executor {
                     .host_entry(group, Body::Epoch(epoch), deadline);
                 moved.await.map(drop)
             }
+            Errand::Operation { group, entry } => self.participants.propose(group, entry).await,
             Errand::Command(command) => {
                 if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
                     let directory = self.known.directory();

@@ -1,0 +1,198 @@
+//! The directory as the coordinator of [operations](crate::operations): its records, and their lookup.
+
+mod begin;
+mod locks;
+mod restore;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_contract::Digest;
+use coracle_proto::GroupId;
+use serde::{Deserialize, Serialize};
+
+use super::pages::Pages;
+use super::state::DirectoryState;
+use crate::links::Receiver;
+use crate::operations::{
+    MAX_MEMBERS, Operation, OperationId, OperationKind, Preparation, RestoreTarget,
+};
+
+/// The ended operations that are kept for one tenant, so that clients can read their outcomes.
+const MAX_ENDED_PER_TENANT: usize = 128;
+
+/// The total number of members and links in the ended operations of all tenants. The newest record always stays.
+const MAX_ENDED_ITEMS: usize = 4 * MAX_MEMBERS;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Operations {
+    last_id: OperationId,
+    active: Pages<OperationId, Operation>,
+    /// Keyed by the order of ending, so that a slow operation is not forgotten as soon as it ends.
+    ended: Pages<u64, Operation>,
+    locks: Pages<GroupId, OperationId>,
+    /// The last committed restore of each group.
+    restored: Pages<GroupId, OperationId>,
+}
+
+impl Operations {
+    /// Whether an older format would lose anything.
+    pub(super) fn is_used(&self) -> bool {
+        self.last_id > 0
+    }
+
+    pub(super) fn forget_group(&mut self, group: GroupId) {
+        self.restored.remove(&group);
+    }
+
+    pub(super) fn forget_tenant(&mut self, tenant: &str) {
+        self.retain_ended(|operation| operation.tenant != tenant);
+    }
+
+    /// Stores a changed record. An operation that has ended releases its locks.
+    fn store(&mut self, operation: Operation) {
+        self.active.remove(&operation.id);
+        if operation.is_active() {
+            return self.active.insert(operation.id, operation);
+        }
+        for group in operation.groups() {
+            // An abandoned member may belong to another operation by now.
+            if self
+                .locks
+                .get(&group)
+                .is_some_and(|(_, id)| *id == operation.id)
+            {
+                self.locks.remove(&group);
+            }
+        }
+        self.remember(operation);
+    }
+
+    fn remember(&mut self, mut operation: Operation) {
+        if let OperationKind::Restore { states, .. } = &mut operation.kind {
+            for state in states {
+                // These can be large, and are no part of the outcome.
+                state.ordered_hooks.clear();
+                if let RestoreTarget::New { fsm, .. } = &mut state.target {
+                    fsm.config.clear();
+                }
+            }
+        }
+        let (mut of_tenant, mut items) = (1, item_count(&operation));
+        self.retain_ended(|older| {
+            let is_same_tenant = older.tenant == operation.tenant;
+            of_tenant += usize::from(is_same_tenant);
+            items += item_count(older);
+            items <= MAX_ENDED_ITEMS && (!is_same_tenant || of_tenant <= MAX_ENDED_PER_TENANT)
+        });
+        let position = self
+            .ended
+            .iter()
+            .next_back()
+            .map_or(0, |(last, _)| last + 1);
+        self.ended.insert(position, operation);
+    }
+
+    /// Calls `keep` for each ended operation, newest first.
+    fn retain_ended(&mut self, mut keep: impl FnMut(&Operation) -> bool) {
+        for (position, operation) in self.ended.clone().iter().rev() {
+            if !keep(operation) {
+                self.ended.remove(position);
+            }
+        }
+    }
+}
+
+fn item_count(operation: &Operation) -> usize {
+    operation.members.len() + restore::links_of(operation).len()
+}
+
+impl DirectoryState {
+    /// An operation that is in progress or has ended recently.
+    pub fn operation(&self, id: OperationId) -> Option<&Operation> {
+        self.operations().find(|operation| operation.id == id)
+    }
+
+    /// The operations in progress, and then the ended ones, newest first.
+    pub fn operations(&self) -> impl Iterator<Item = &Operation> {
+        let ended = self.operations.ended.iter().rev();
+        self.active_operations()
+            .chain(ended.map(|(_, operation)| operation))
+    }
+
+    /// The operations in progress, oldest first.
+    pub fn active_operations(&self) -> impl Iterator<Item = &Operation> {
+        self.operations
+            .active
+            .iter()
+            .map(|(_, operation)| operation)
+    }
+
+    /// The operation that has locked a group.
+    pub fn lock_of(&self, group: GroupId) -> Option<&Operation> {
+        self.active_operation(self.operations.locks.get(&group)?.1)
+    }
+
+    /// The highest id that this copy of the directory has assigned or skipped.
+    pub fn last_operation_id(&self) -> OperationId {
+        self.operations.last_id
+    }
+
+    /// The last restore that was committed for a group.
+    pub fn last_restore_of(&self, group: GroupId) -> Option<OperationId> {
+        self.operations.restored.get(&group).map(|(_, id)| *id)
+    }
+
+    /// Whether an operation in progress needs this upload.
+    pub fn wants_upload(&self, image: &Digest) -> bool {
+        self.active_operations()
+            .flat_map(Operation::restores)
+            .any(|(_, state)| state.image == *image)
+    }
+
+    /// What a member must prepare. For a restore, the member's leader adds the fields that depend on the upload.
+    pub fn preparation(&self, id: OperationId, group: GroupId) -> Option<Preparation> {
+        let operation = self.active_operation(id)?;
+        Some(match &operation.kind {
+            OperationKind::Restore { .. } => {
+                let state = operation.restore_of(group)?;
+                Preparation::Restore {
+                    image: state.image,
+                    fresh: !matches!(state.target, RestoreTarget::Existing { fresh: false, .. }),
+                    fills_indexes: false,
+                    spec: None,
+                    unreserved_queues: BTreeSet::new(),
+                }
+            }
+            OperationKind::Unlink {
+                link,
+                generation,
+                give_up,
+                ..
+            } => Preparation::Seal {
+                links: BTreeMap::from([(link.clone(), *generation)]),
+                give_up: *give_up,
+            },
+            OperationKind::Remove { group: removed, .. } => Preparation::Seal {
+                links: self
+                    .links_of(group)
+                    .filter(|(_, link)| {
+                        group == *removed || link.route.receiver == Receiver::Fsm(*removed)
+                    })
+                    .map(|(name, link)| (name.clone(), link.route.generation))
+                    .collect(),
+                give_up: false,
+            },
+            OperationKind::CancelRestore { .. } => Preparation::StayEmpty,
+        })
+    }
+
+    fn active_operation(&self, id: OperationId) -> Option<&Operation> {
+        self.operations
+            .active
+            .get(&id)
+            .map(|(_, operation)| operation)
+    }
+}

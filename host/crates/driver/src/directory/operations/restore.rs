@@ -1,0 +1,153 @@
+//! What a restore changes in the directory: fsms, routes and histories.
+
+use std::collections::BTreeMap;
+
+use coracle_proto::{GroupId, Index};
+
+use crate::directory::{
+    DirectoryState, HistoryStep, LinkTarget, NewLink, Refusal, Release, Revision, RevisionKind,
+};
+use crate::features::Feature;
+use crate::operations::{
+    AbortReason, MemberState, Operation, OperationId, OperationKind, RestoreLink, RestoreTarget,
+};
+
+impl DirectoryState {
+    /// Creates a missing member, or aborts the restore if that is refused.
+    pub(super) fn create_member(
+        &mut self,
+        index: Index,
+        id: OperationId,
+        name: &str,
+    ) -> Result<(), Refusal> {
+        let Some(mut operation) = self.undecided(id) else {
+            return Ok(());
+        };
+        let missing = operation
+            .restores()
+            .enumerate()
+            .find_map(|(position, (member, state))| {
+                (member.fsm == name && member.group.is_none())
+                    .then(|| (position, state.target.clone()))
+            });
+        let Some((
+            position,
+            RestoreTarget::New {
+                fsm,
+                replicas,
+                base,
+                placement,
+            },
+        )) = missing
+        else {
+            return Ok(());
+        };
+        debug_assert!(self.fsm(name).is_none(), "the name is reserved");
+        let created = self.atomically(|state| {
+            match replicas {
+                Some(count) => state.create_placed(index, *fsm, count, (base, true))?,
+                None => state.create_for_restore(index, *fsm, base)?,
+            };
+            placement
+                .map(|placement| state.place(name.to_owned(), placement))
+                .transpose()
+        });
+        match created {
+            Ok(_) => {
+                operation.members[position].group = Some(GroupId(index));
+                self.operations.locks.insert(GroupId(index), id);
+                self.operations.store(operation);
+            }
+            // The steward repeats the step in another entry.
+            Err(refusal @ Refusal::SameEntry { .. }) => return Err(refusal),
+            Err(refusal) => self.abort_operation(operation, AbortReason::Directory(refusal)),
+        }
+        Ok(())
+    }
+
+    /// Writes the routes while a refusal can still abort the restore. With `seen` at 0 they end no hold.
+    pub(super) fn decide_restore(
+        &mut self,
+        (index, time): (Index, u64),
+        operation: &Operation,
+    ) -> Result<(), Refusal> {
+        for (link, _) in routes_of(operation) {
+            self.set_link(index, time, link)?;
+        }
+        for group in operation.groups() {
+            self.operations.restored.insert(group, operation.id);
+            // No replay can cross the restore, even if the member is lost before it reports.
+            if let Some(kept) = self.histories.get(group).and_then(|history| history.kept) {
+                self.histories
+                    .take(group, HistoryStep::Release(kept.upgrade, Release::Restored));
+            }
+        }
+        Ok(())
+    }
+
+    /// Resumes each link whose ends have both committed, unless the link was given up meanwhile.
+    pub(super) fn finish_restore(&mut self, (index, time): (Index, u64), operation: &Operation) {
+        for (link, ends) in routes_of(operation) {
+            if let [MemberState::Done(seen), MemberState::Done(_)] = ends
+                && self.link(link.sender, &link.link).is_some()
+            {
+                let resumed = self.set_link(
+                    index,
+                    time,
+                    NewLink {
+                        seen,
+                        queue_bytes: None,
+                        ..link
+                    },
+                );
+                debug_assert!(resumed.is_ok(), "an existing route needs no further quota");
+            }
+        }
+    }
+
+    /// Adds a restore that a member has committed at `index` to its history.
+    pub(super) fn record_revision(
+        &mut self,
+        time: u64,
+        operation: &Operation,
+        group: GroupId,
+        index: Index,
+    ) {
+        if self.uses(Feature::History)
+            && operation.restore_of(group).is_some()
+            && let Some((_, fsm)) = self.fsm_of(group)
+        {
+            let revision = Revision {
+                index,
+                time,
+                by: operation.by.clone(),
+                kind: RevisionKind::Restore,
+                from: fsm.plugin,
+                to: fsm.plugin,
+                probation: None,
+                dropped: Vec::new(),
+            };
+            self.histories.take(group, HistoryStep::End(revision));
+        }
+    }
+}
+
+pub(super) fn links_of(operation: &Operation) -> &[RestoreLink] {
+    match &operation.kind {
+        OperationKind::Restore { links, .. } => links,
+        _ => &[],
+    }
+}
+
+/// The links of a restore, each with the states of its sender and its receiver.
+fn routes_of(operation: &Operation) -> impl Iterator<Item = (NewLink, [MemberState; 2])> {
+    let members = BTreeMap::from_iter(operation.members.iter().map(|member| (&member.fsm, member)));
+    links_of(operation).iter().filter_map(move |link| {
+        let (sender, receiver) = (members.get(&link.from)?, members.get(&link.to)?);
+        let route = NewLink {
+            queue_bytes: Some(link.queue_bytes),
+            ..NewLink::new(sender.group?, &link.link, LinkTarget::Fsm(receiver.group?))
+        };
+        Some((route, [sender.state, receiver.state]))
+    })
+}

@@ -1,0 +1,78 @@
+//! The reasons for which the host refuses an upgrade, a restore or a rollback.
+
+use coracle_contract::{Explanation, FailureClass, HitLimit, MachineSpec, Schema};
+
+use crate::fsm::attempts;
+use crate::fsm::replicated::Replicated;
+use crate::fsm::stop::GuestFailure;
+use crate::task::Step;
+
+/// The refusal of a plugin without methods, which no timer could call.
+pub(in crate::fsm) fn has_timers(count: usize) -> GuestFailure {
+    refusal(format!(
+        "it has no methods, and the fsm has {count} timers: have the machine cancel them first"
+    ))
+}
+
+/// Refuses a plugin with which a link or an answer would be lost.
+pub(super) fn check_links(
+    replicated: &Replicated,
+    schema: Option<&Schema>,
+) -> Result<(), GuestFailure> {
+    let Some(host_state) = replicated.host_state() else {
+        return Ok(());
+    };
+    if schema.is_none() && host_state.links().is_some_and(|it| !it.is_empty()) {
+        return Err(refusal(
+            "it has no methods, and the fsm has links: unlink them first".into(),
+        ));
+    }
+    match host_state.stranded_answers(schema).pop_first() {
+        Some((method, count)) => Err(refusal(format!(
+            "it has no timer method `{method}`, for which answers are still due ({count}): keep it until they have come"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn refusal(words: String) -> GuestFailure {
+    GuestFailure {
+        step: Step::Restore,
+        class: None,
+        detail: (&*words).into(),
+        message: words.into_bytes(),
+    }
+}
+
+pub(super) fn too_many_timers(spec: &MachineSpec, needed: u64) -> GuestFailure {
+    let failure = attempts::too_many_timers(&spec.limits, needed);
+    GuestFailure {
+        step: Step::Restore,
+        class: Some(failure.class),
+        message: Vec::new(),
+        detail: failure.detail,
+    }
+}
+
+pub(super) fn too_many_rows(spec: &MachineSpec, needed: u64) -> GuestFailure {
+    let words =
+        format!("its tables have {needed} bytes: delete rows before you lower `store_bytes`");
+    GuestFailure {
+        step: Step::Restore,
+        class: Some(FailureClass::Memory),
+        message: Vec::new(),
+        detail: Explanation {
+            limit: Some(HitLimit::new(&spec.limits, "store_bytes", Some(needed))),
+            ..(&*words).into()
+        },
+    }
+}
+
+pub(super) fn in_use() -> GuestFailure {
+    GuestFailure {
+        step: Step::Begin,
+        class: None,
+        message: Vec::new(),
+        detail: "commands were applied before".into(),
+    }
+}

@@ -1,0 +1,257 @@
+//! Restores an upload in two steps. Staging does everything that the guest can refuse, and installing writes the snapshot.
+//!
+//! The state, timers, links and idempotency keys are replaced. The plugin, config and limits stay.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coracle_contract::migration::require_indexes;
+use coracle_contract::rows::Rows;
+use coracle_contract::{Digest, Environment, Image, MachineSpec, Schema};
+
+use super::Checkpoint;
+use super::refusals::{refusal, too_many_timers};
+use super::saving::Cause;
+use crate::fsm::ancestry::Ancestry;
+use crate::fsm::base::Base;
+use crate::fsm::chain::ChainLink;
+use crate::fsm::host_state::HostState;
+use crate::fsm::instance::{Frozen, Instance};
+use crate::fsm::keys::Keys;
+use crate::fsm::replicated::Replicated;
+use crate::fsm::status::Mode;
+use crate::fsm::stop::{GuestFailure, StepError};
+use crate::fsm::timers;
+use crate::fsm::upload::Upload;
+use crate::links::Links;
+use crate::operations::Mark;
+
+/// An upload that the guest has accepted. It exists only in memory, so a restart stages it again from the log.
+#[derive(Debug)]
+pub(in crate::fsm) struct Staged {
+    /// The environment in which the guest loaded the state.
+    pub(in crate::fsm) environment: Environment,
+    pub(in crate::fsm) fills_indexes: bool,
+    pub(in crate::fsm) unreserved_queues: BTreeSet<String>,
+    upload: Digest,
+    host: HostPart,
+    guest: GuestPart,
+}
+
+/// What a restore changes in the replicated state.
+#[derive(Debug)]
+struct HostPart {
+    spec: MachineSpec,
+    schema: Option<Arc<Schema>>,
+    keys: Keys,
+    host_state: Option<HostState>,
+}
+
+#[derive(Debug)]
+enum GuestPart {
+    Image(Arc<dyn Image>),
+    Portable(Box<Portable>),
+}
+
+#[derive(Debug)]
+struct Portable {
+    /// `None` once it is installed.
+    instance: Option<Instance>,
+    /// The rows from which the instance started.
+    rows: Option<Rows>,
+    state_digest: Digest,
+}
+
+impl Checkpoint<'_> {
+    /// Stages and installs an upload within one entry.
+    pub(super) fn restore(
+        &mut self,
+        spec: &MachineSpec,
+        upload: Digest,
+        fills_indexes: bool,
+    ) -> Result<ChainLink, StepError> {
+        let mut staged = self.stage(spec, upload, fills_indexes)?;
+        self.install(&mut staged, None)
+    }
+
+    /// Loads an upload without changing anything that is replicated. The live instance is dropped to save memory.
+    pub(in crate::fsm) fn stage(
+        &mut self,
+        spec: &MachineSpec,
+        upload: Digest,
+        fills_indexes: bool,
+    ) -> Result<Staged, StepError> {
+        if self.replicated.spec().is_some() {
+            return self.load(spec, upload, fills_indexes);
+        }
+        let empty = self.replicated.clone();
+        // Only an instance can say whether it has methods and is imaged.
+        let begun = self.guest.begin(Base::new(spec, self.environment, None));
+        let staged = begun.and_then(|_| {
+            self.replicated
+                .begin(self.environment, self.guest.schema().as_deref());
+            self.replicated.run(spec);
+            self.load(spec, upload, fills_indexes)
+        });
+        // No client may see the state that `init` has made.
+        *self.replicated = empty;
+        self.guest.forget();
+        staged
+    }
+
+    fn load(
+        &mut self,
+        spec: &MachineSpec,
+        digest: Digest,
+        fills_indexes: bool,
+    ) -> Result<Staged, StepError> {
+        let mut upload = Upload::open(&*self.context.snapshots, digest, spec)?;
+        self.save_until(0)?;
+        let (keys, host_state) = upload.remembered(self.replicated.host_state().is_some())?;
+        let host = HostPart {
+            spec: spec.clone(),
+            schema: self.guest.schema(),
+            keys,
+            host_state,
+        };
+        self.check_host_part(&host)?;
+        let is_imaged = self.guest.mode() != Mode::Logical;
+        let machines = &*self.context.machines;
+        let mut rows = upload.rows(machines, spec)?;
+        let guest =
+            if let Some(image) = upload.only_image(machines, spec, is_imaged, rows.as_ref())? {
+                self.guest.discard();
+                // An image that exceeds the limits must fail now, and not after the decision.
+                Frozen::behind(self.environment, Arc::clone(&image)).fork(machines, spec, false)?;
+                GuestPart::Image(image)
+            } else {
+                if let Some(rows) = rows.as_mut().filter(|_| fills_indexes) {
+                    require_indexes(rows, spec.plugin, self.environment);
+                }
+                GuestPart::Portable(Box::new(self.load_portable(
+                    spec,
+                    (digest, upload),
+                    rows,
+                )?))
+            };
+        Ok(Staged {
+            environment: *self.environment,
+            fills_indexes,
+            unreserved_queues: BTreeSet::new(),
+            upload: digest,
+            host,
+            guest,
+        })
+    }
+
+    fn load_portable(
+        &mut self,
+        spec: &MachineSpec,
+        (digest, mut upload): (Digest, Upload),
+        mut rows: Option<Rows>,
+    ) -> Result<Portable, StepError> {
+        let limit = spec.limits.snapshot_bytes;
+        let buffer = self.convert_rows(spec, rows.as_mut(), Cause::Restore, |_, file| {
+            upload.copy_state(limit, file)
+        })?;
+        if let Some(buffer) = buffer {
+            drop(buffer);
+            upload = Upload::open(&*self.context.snapshots, digest, spec)?;
+        }
+        // A snapshot does not record empty rows, and the instance must equal one that starts from the snapshot.
+        let rows = rows.filter(|rows| !rows.is_empty());
+        let (instance, state_digest) = upload.read_state(limit, rows.as_ref(), |source| {
+            self.guest.start_successor(spec, self.environment, source)
+        })?;
+        Ok(Portable {
+            instance: Some(instance),
+            rows,
+            state_digest,
+        })
+    }
+
+    fn check_host_part(&self, host: &HostPart) -> Result<(), GuestFailure> {
+        if let Some(saved) = &host.host_state {
+            let needed = saved
+                .own_timers()
+                .map(|command| timers::size(command))
+                .sum();
+            if needed > saved.timer_limit(&host.spec.limits) {
+                return Err(too_many_timers(&host.spec, needed));
+            }
+        }
+        let next = self.replicated_after(host);
+        match next
+            .host_state()
+            .and_then(HostState::links)
+            .is_none_or(Links::is_sound)
+        {
+            true => Ok(()),
+            false => Err(refusal(
+                "its links are malformed, or too many with those of the fsm: unlink some first"
+                    .into(),
+            )),
+        }
+    }
+
+    fn replicated_after(&self, host: &HostPart) -> Replicated {
+        let (mut next, schema) = (self.replicated.clone(), host.schema.as_deref());
+        if next.spec().is_none() {
+            next.begin(self.environment, schema);
+            next.run(&host.spec);
+        }
+        if let Some(live) = next.host_state_mut() {
+            live.replace_links(
+                self.position,
+                host.host_state.as_ref().and_then(HostState::links).cloned(),
+            );
+        }
+        next.replace_keys(host.keys.clone());
+        next.replace_host_state(self.position.index, host.host_state.clone());
+        next.begin(self.environment, schema);
+        next
+    }
+
+    /// Makes a staged state a checkpoint of this group, so that later replicas do not need the upload.
+    ///
+    /// After an error nothing has changed, and the call can be repeated.
+    pub(in crate::fsm) fn install(
+        &mut self,
+        staged: &mut Staged,
+        mark: Option<Mark>,
+    ) -> Result<ChainLink, StepError> {
+        let (spec, mut next) = (&staged.host.spec, self.replicated_after(&staged.host));
+        if let Some(mark) = mark {
+            next.set_mark(mark);
+        }
+        if let Some(links) = next.host_state_mut().and_then(HostState::links_mut) {
+            links.withhold_space(&staged.unreserved_queues);
+        }
+        let portable = match &mut staged.guest {
+            GuestPart::Portable(portable) => portable,
+            GuestPart::Image(image) => {
+                let frozen = Frozen::behind(self.environment, Arc::clone(image));
+                let save = self.save_of(spec, frozen, next, Ancestry::default());
+                return self.begin_from_image(save);
+            }
+        };
+        let mut header = self.header(&next, spec);
+        // A replica that starts from the snapshot must repeat exactly the call that made the staged instance.
+        header.environment = staged.environment;
+        let mut upload = Upload::open(&*self.context.snapshots, staged.upload, spec)?;
+        let snapshot = self
+            .snapshots
+            .write(&header, (&next, portable.rows.clone()), |file| {
+                upload.copy_state(spec.limits.snapshot_bytes, file)
+            })?;
+        let instance = portable
+            .instance
+            .take()
+            .expect("invariant: a staged state is installed once");
+        self.guest
+            .begin_with(instance, Base::of(&header, &snapshot), Ancestry::default());
+        *self.replicated = next;
+        self.snapshots.accept(&header, snapshot, self.outbox);
+        Ok(ChainLink::State(portable.state_digest))
+    }
+}

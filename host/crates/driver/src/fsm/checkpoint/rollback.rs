@@ -1,0 +1,83 @@
+//! Switches an fsm back to an earlier plugin, with its present state or a replayed one.
+
+use coracle_contract::MachineSpec;
+
+use super::Checkpoint;
+use super::refusals::{check_links, in_use, refusal};
+use super::saving::Cause;
+use crate::fsm::chain::ChainLink;
+use crate::fsm::round_trip::Dropping;
+use crate::fsm::stop::{StepError, Stop};
+use crate::fsm::upload::Upload;
+use crate::rollback::{Rollback, StateAfter};
+use crate::task::Step;
+
+impl Checkpoint<'_> {
+    /// Goes on with an earlier plugin. Keys and sessions stay, so that a retry gets the answer that was acknowledged.
+    pub(super) fn roll_back(
+        &mut self,
+        present: MachineSpec,
+        rollback: &Rollback,
+    ) -> Result<ChainLink, StepError> {
+        let (plugin, index) = (rollback.plugin, self.position.index);
+        if matches!(rollback.state, StateAfter::Replayed { after, .. } if after != index - 1) {
+            return Err(in_use().into());
+        }
+        if !self.context.machines.has(&plugin) {
+            return Err(Stop::PluginMissing(plugin).into());
+        }
+        let (spec, entry) = (MachineSpec { plugin, ..present }, self.environment);
+        let schema = self.context.machines.schema(&spec);
+        let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
+        let schema = schema.as_deref();
+        self.save_until(0)?;
+        let mut back = self.replicated.clone();
+        check_links(&back, schema)?;
+        let header = self.header(&back, &spec);
+        let stranded = back
+            .host_state_mut()
+            .map_or(0, |it| it.drop_stranded(schema));
+        back.begin(entry, schema);
+        let file = match &rollback.state {
+            StateAfter::Present {
+                drops_timers: false,
+                ..
+            } if stranded > 0 => {
+                return Err(refusal(format!("it has no method for {stranded} timers")).into());
+            }
+            StateAfter::Present {
+                dropped,
+                drops_timers,
+            } => {
+                self.check_durations(&back, &spec, schema)?;
+                back.activate(entry, &spec);
+                let rows = self.guest.rows().cloned();
+                self.write_logical(
+                    &header,
+                    (&back, rows),
+                    Cause::CodeRollback {
+                        accepts_losses: *drops_timers,
+                    },
+                    |guest, file| {
+                        let mut state = Dropping::new(dropped, file);
+                        guest.write_state(entry, &spec, &mut state)?;
+                        Ok(state.end()?)
+                    },
+                )?
+            }
+            StateAfter::Replayed { image, .. } => {
+                let mut upload = Upload::open(&*self.context.snapshots, *image, &spec)?;
+                back.replace_host_state(index, upload.remembered(schema.is_some())?.1);
+                check_links(&back, schema)?;
+                // The timers that the host sets have gone with the others.
+                back.begin(entry, schema);
+                let rows = upload.rows(&*self.context.machines, &spec)?;
+                let most = spec.limits.snapshot_bytes;
+                self.write_logical(&header, (&back, rows), Cause::Restore, |_, file| {
+                    upload.copy_state(most, file)
+                })?
+            }
+        };
+        self.begin_from_logical(&header, file, back)
+    }
+}

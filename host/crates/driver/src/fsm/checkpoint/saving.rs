@@ -1,0 +1,204 @@
+//! Writes the snapshot of a host entry, and continues from it.
+
+use coracle_contract::MachineSpec;
+use coracle_contract::migration::{MigrationError, Target, interrupt, reinstate};
+use coracle_contract::rows::Rows;
+
+use super::Checkpoint;
+use super::refusals::refusal;
+use crate::fsm::ancestry::Ancestry;
+use crate::fsm::base::{Base, Made};
+use crate::fsm::chain::ChainLink;
+use crate::fsm::guest::Guest;
+use crate::fsm::header::SnapshotHeader;
+use crate::fsm::instance::Frozen;
+use crate::fsm::migrating::StateBuffer;
+use crate::fsm::options::MAX_SAVES;
+use crate::fsm::replicated::Replicated;
+use crate::fsm::saver::Save;
+use crate::fsm::stop::{StepError, Stop};
+use crate::{SnapshotRef, SnapshotWriter};
+
+/// Why a plugin starts from a portable snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Upgrade,
+    CodeRollback { accepts_losses: bool },
+    Restore,
+}
+
+impl Checkpoint<'_> {
+    /// Saves the logical form and goes on from it, as `spec`.
+    pub(in crate::fsm) fn save_logical(
+        &mut self,
+        spec: &MachineSpec,
+    ) -> Result<ChainLink, StepError> {
+        self.save_logical_with(spec, self.replicated.clone())
+    }
+
+    /// Saves the logical form with `next` in the place of what is replicated, and goes on from it as `spec`.
+    pub(super) fn save_logical_with(
+        &mut self,
+        spec: &MachineSpec,
+        next: Replicated,
+    ) -> Result<ChainLink, StepError> {
+        // Whether images are written yet is this replica's own affair, and must decide nothing.
+        self.save_until(0)?;
+        let header = self.header(&next, spec);
+        let rows = self.guest.rows().cloned();
+        let snapshot =
+            self.write_logical(&header, (&next, rows), Cause::Upgrade, |guest, file| {
+                guest.write_state(&header.environment, spec, file)
+            })?;
+        self.begin_from_logical(&header, snapshot, next)
+    }
+
+    /// Writes the snapshot from which the plugin in the header starts. The rows are converted first, so that a restart
+    /// or a backup finds the generated values instead of generating them again.
+    pub(super) fn write_logical(
+        &mut self,
+        header: &SnapshotHeader,
+        (next, mut rows): (&Replicated, Option<Rows>),
+        cause: Cause,
+        mut state: impl FnMut(&mut Guest, &mut dyn SnapshotWriter) -> Result<(), StepError>,
+    ) -> Result<SnapshotRef, StepError> {
+        let buffer = self.convert_rows(&header.spec, rows.as_mut(), cause, &mut state)?;
+        self.snapshots
+            .write(header, (next, rows), |file| match buffer {
+                Some(buffer) => buffer.copy_to(file),
+                None => state(self.guest, file),
+            })
+    }
+
+    /// Converts rows to the schema of `spec`. If that needed the state, returns what `state` has written.
+    pub(super) fn convert_rows(
+        &mut self,
+        spec: &MachineSpec,
+        rows: Option<&mut Rows>,
+        cause: Cause,
+        state: impl FnOnce(&mut Guest, &mut dyn SnapshotWriter) -> Result<(), StepError>,
+    ) -> Result<Option<StateBuffer>, StepError> {
+        let Some(rows) = rows else {
+            return Ok(None);
+        };
+        let machines = &*self.context.machines;
+        let schema = machines.schema(spec).map_err(MigrationError::from)?;
+        let target = Target {
+            spec,
+            schema: schema.as_deref(),
+            environment: self.environment,
+            is_rollback: matches!(cause, Cause::CodeRollback { .. }),
+        };
+        let bytes_before = rows.bytes();
+        let is_same = |old: &MachineSpec| old.plugin == spec.plugin && old.config == spec.config;
+        if !self.replicated.spec().is_some_and(is_same) {
+            interrupt(rows, spec.plugin);
+        }
+        reinstate(rows, spec.plugin)?;
+        let plan = target.plan(rows)?;
+        // The first write to a table can come after the operator has seen a plan without losses.
+        if cause
+            == (Cause::CodeRollback {
+                accepts_losses: false,
+            })
+            && let Some(job) = plan.jobs.iter().find(|job| !job.dropped_fields.is_empty())
+        {
+            let table = &job.table.name;
+            return Err(refusal(format!("the rows of `{table}` would lose fields: run the rollback again, and accept its losses")).into());
+        }
+        if plan.jobs.is_empty() {
+            // Retained tables can be larger than their successors, and no backup above the limit can be restored.
+            if rows.bytes() > spec.limits.store_bytes.max(bytes_before) {
+                return Err(MigrationError::out_of_space(&spec.limits).into());
+            }
+            return Ok(None);
+        }
+        let mut buffer = StateBuffer::default();
+        state(self.guest, &mut buffer)?;
+        // Two instances at once would need twice the memory.
+        self.guest.discard();
+        let running = self.replicated.spec().map(|spec| spec.plugin);
+        buffer.finish_migration(
+            machines,
+            &target,
+            rows,
+            running.filter(|_| cause == Cause::Upgrade),
+        )?;
+        Ok(Some(buffer))
+    }
+
+    pub(super) fn begin_from_logical(
+        &mut self,
+        header: &SnapshotHeader,
+        snapshot: SnapshotRef,
+        next: Replicated,
+    ) -> Result<ChainLink, StepError> {
+        let begun = self.guest.begin(Base::of(header, &snapshot));
+        let Made::Restored(digest) = begun.inspect_err(|_| self.snapshots.discard(&snapshot))?
+        else {
+            unreachable!("invariant: it was restored from the logical form");
+        };
+        *self.replicated = next;
+        self.replicated.run(&header.spec);
+        self.snapshots.accept(header, snapshot, self.outbox);
+        Ok(ChainLink::State(digest))
+    }
+
+    /// Freezes the instance, and leaves the file to the saver.
+    pub(super) fn save_image(
+        &mut self,
+        spec: &MachineSpec,
+        is_export: bool,
+    ) -> Result<ChainLink, Stop> {
+        self.save_until(MAX_SAVES - 1)?;
+        let frozen = self.guest.freeze_behind(self.environment)?;
+        let save = self.save_of(spec, frozen, self.replicated.clone(), self.guest.ancestry());
+        self.snapshots
+            .save_later(Save { is_export, ..save }, self.outbox);
+        Ok(ChainLink::Image)
+    }
+
+    /// Goes on from an image that the log so far does not lead to: under other limits, or one that a user has brought. So
+    /// it is saved first.
+    pub(super) fn begin_from_image(&mut self, save: Save) -> Result<ChainLink, StepError> {
+        self.save_until(0)?;
+        // Two instances at once would need twice the memory.
+        self.guest.discard();
+        let spec = &save.header.spec;
+        let instance = save.frozen.fork(&*self.context.machines, spec, false)?;
+        let saved = save.write(&mut || {})?;
+        let base = Base::of(&saved.header, &saved.snapshot);
+        self.guest.begin_with(instance, base, save.ancestry);
+        *self.replicated = save.replicated;
+        self.replicated.run(spec);
+        self.snapshots
+            .accept(&saved.header, saved.snapshot, self.outbox);
+        Ok(ChainLink::Image)
+    }
+
+    pub(super) fn save_until(&mut self, left: usize) -> Result<(), Stop> {
+        self.snapshots.save_until(left, self.guest, self.outbox)
+    }
+
+    pub(super) fn header(&self, replicated: &Replicated, spec: &MachineSpec) -> SnapshotHeader {
+        let skipped = self.lookahead.last_skipped(self.position.index);
+        replicated.header((self.group, self.position), self.environment, spec, skipped)
+    }
+
+    pub(super) fn save_of(
+        &self,
+        spec: &MachineSpec,
+        frozen: Frozen,
+        replicated: Replicated,
+        ancestry: Ancestry,
+    ) -> Save {
+        Save {
+            context: self.context.clone(),
+            header: self.header(&replicated, spec),
+            replicated,
+            frozen,
+            is_export: false,
+            ancestry,
+        }
+    }
+}

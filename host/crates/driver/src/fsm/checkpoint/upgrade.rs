@@ -1,0 +1,107 @@
+//! Switches an fsm to another plugin, config or limits.
+
+use coracle_contract::rows::Rows;
+use coracle_contract::{MachineSpec, Schema};
+
+use super::refusals::{check_links, has_timers, refusal, too_many_rows};
+use crate::fsm::checkpoint::{Checkpoint, Conclusion};
+use crate::fsm::instance::Frozen;
+use crate::fsm::replicated::Replicated;
+use crate::fsm::stop::{GuestFailure, StepError, Stop};
+use crate::fsm::verdict::Verdict;
+use crate::task::Step;
+
+impl Checkpoint<'_> {
+    /// Replaces the state machine.
+    pub(super) fn activate(
+        &mut self,
+        old: &MachineSpec,
+        new: &MachineSpec,
+    ) -> Result<Conclusion, StepError> {
+        if !self.context.machines.has(&new.plugin) {
+            return Err(Stop::PluginMissing(new.plugin).into());
+        }
+        // No snapshot of it could be restored under its own limits, and a quota would count too little.
+        let needed = self.guest.rows().map_or(0, Rows::bytes);
+        if needed > new.limits.store_bytes {
+            return Err(too_many_rows(new, needed).into());
+        }
+        let mut next = self.replicated.clone();
+        if self.changes_only_limits(old, new) {
+            next.activate(self.environment, new);
+            let frozen = Frozen::behind(self.environment, self.guest.freeze()?);
+            let save = self.save_of(new, frozen, next, self.guest.ancestry());
+            return self.begin_from_image(save).map(Into::into);
+        }
+        let schema = self.context.machines.schema(new);
+        let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
+        check_links(&next, schema.as_deref())?;
+        self.check_durations(&next, new, schema.as_deref())?;
+        let timers = next.host_state().map_or(0, |it| it.own_timers().count());
+        if schema.is_none() && timers > 0 {
+            return Err(has_timers(timers).into());
+        }
+        // The commands of a machine with methods mean nothing without its timers and events.
+        let may_replay = schema.is_none() && next.host_state().is_none();
+        next.begin(self.environment, schema.as_deref());
+        next.activate(self.environment, new);
+        match self.save_logical_with(new, next) {
+            // New limits are good for nothing if not for a checkpoint.
+            Err(StepError::Guest(it))
+                if it.step == Step::Snapshot && old.limits == new.limits && may_replay =>
+            {
+                self.activate_by_tail(new, it)
+            }
+            saved => saved.map(Into::into),
+        }
+    }
+
+    /// Refuses a plugin that would read the duration in a pending timer or callback in another unit.
+    pub(super) fn check_durations(
+        &self,
+        next: &Replicated,
+        spec: &MachineSpec,
+        schema: Option<&Schema>,
+    ) -> Result<(), GuestFailure> {
+        let running = self.guest.schema();
+        let reason = next
+            .host_state()
+            .and_then(|state| state.misread_duration(spec, running.as_deref(), schema));
+        reason.map_or(Ok(()), |reason| Err(refusal(reason)))
+    }
+
+    /// Returns true if the image can go on as `new`, so that the guest need not be asked.
+    fn changes_only_limits(&self, old: &MachineSpec, new: &MachineSpec) -> bool {
+        let (live, limits) = (self.guest.live(), new.limits);
+        live.is_some_and(|live| live.is_imaged() && live.memory_bytes() <= limits.memory_bytes)
+            && old.limits != limits
+            && *new
+                == MachineSpec {
+                    limits,
+                    ..old.clone()
+                }
+    }
+
+    /// The old one cannot be saved: the new one begins where the old one did, and repeats the tail. Commands that
+    /// failed stay without effect; if one fails now, the old one goes on.
+    fn activate_by_tail(
+        &mut self,
+        new: &MachineSpec,
+        failure: GuestFailure,
+    ) -> Result<Conclusion, StepError> {
+        let old = self.guest.base();
+        let Some(base) = old.and_then(|old| old.for_successor(new, self.environment)) else {
+            return Err(failure.into());
+        };
+        self.guest
+            .begin_and_replay(base, self.replicated.applied())?;
+        self.replicated.run(new);
+        self.snapshots.restart_count();
+        self.snapshots.make_urgent();
+        Ok(Conclusion {
+            // The new one may have read old commands in another way, which whoever asked must know.
+            explanation: Some(failure.detail),
+            ..Verdict::DONE.into()
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! What an fsm refuses while an operation has frozen it.
+//!
+//! That includes checkpoints. No snapshot is therefore frozen, and every replica that commits a restore has staged it.
+
+use coracle_proto::Index;
+
+use super::calls::Applied;
+use super::guest::Guest;
+use super::runs::{EntryResult, take_back_the_rest};
+use super::verdict::{CallRecord, Verdict};
+use crate::links::LinkEntry;
+use crate::payload::Body;
+
+/// Whether a frozen fsm still applies this entry.
+pub(super) fn admits(body: &Body) -> bool {
+    matches!(
+        body,
+        Body::Operation(_)
+            | Body::Retire
+            | Body::Skip { .. }
+            | Body::Link(LinkEntry::HoldAll)
+            | Body::Rewind
+            | Body::RewindWithHooks
+    )
+}
+
+/// Refuses an entry without using up its idempotency keys or session numbers.
+pub(super) fn refuse(guest: &mut Guest, index: Index, body: &Body) -> Applied {
+    let mut result = EntryResult::single(Verdict::Frozen, None);
+    if let Body::Commands(batch) = body {
+        result.verdicts = vec![Verdict::Frozen; batch.len()];
+        take_back_the_rest(batch, &mut result.verdicts);
+        result.runs = batch
+            .runs()
+            .iter()
+            .map(|run| run.ordinals.clone())
+            .collect();
+        // After an abort, the instance is rebuilt from the log and must leave these commands out.
+        let record = CallRecord {
+            left_out: (0..batch.len()).collect(),
+            ..CallRecord::default()
+        };
+        guest.note_calls(index, record, 0);
+    }
+    Applied {
+        result,
+        ..Applied::default()
+    }
+}
