@@ -14,6 +14,7 @@ use super::fsm::{GroupMembers, NewFsm, Placement};
 use super::history::HistoryStep;
 use super::links::LinkStep;
 use super::node::{Founder, NewNode, NodeRole};
+use super::ownership::OwnershipStep;
 use super::plugins::Plugin;
 use super::refusal::Refusal;
 use super::replicas::PlacementStep;
@@ -185,6 +186,8 @@ pub enum DirectoryCommand {
     Links(LinkStep),
     /// Only with the feature `operations`.
     Operation(OperationStep),
+    /// Only with the feature `operations`.
+    Ownership(OwnershipStep),
 }
 
 impl DirectoryCommand {

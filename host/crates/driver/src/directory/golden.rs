@@ -234,6 +234,11 @@ fn commands() -> Vec<DirectoryCommand> {
             expected: Some(300),
         }),
         DirectoryCommand::Operation(crate::operations::OperationStep::Cancel { id: 300 }),
+        DirectoryCommand::Ownership(OwnershipStep::RestoreTenant {
+            name: "shop".into(),
+            id: None,
+            created: Some(300),
+        }),
     ]
 }
 
@@ -442,6 +447,7 @@ fn state() -> DirectoryState {
         placement: PlacementRules::default(),
         links: link_table::LinkTable::default(),
         operations: operations::Operations::default(),
+        ownership: ownership::Ownership::default(),
     }
 }
 

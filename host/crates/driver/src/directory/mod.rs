@@ -20,14 +20,18 @@ mod machines;
 mod members;
 mod node;
 mod operations;
+mod ownership;
 mod pages;
 mod plugins;
+mod recoveries;
 mod refusal;
 mod replicas;
 mod rewind;
 mod signatures;
 mod state;
+mod storage_usage;
 mod tenant;
+mod tenant_ids;
 mod token;
 mod verification;
 mod versions;
@@ -53,6 +57,7 @@ pub use machine::{Directory, DirectoryHandle};
 pub use machines::NativeMachines;
 pub use members::{ClusterMembers, MAX_CLUSTER_NODES, MAX_CLUSTER_VOTERS, MAX_NODE_TEXT};
 pub use node::{Founder, NewNode, Node, NodeRole};
+pub use ownership::OwnershipStep;
 pub use plugins::{MAX_UNUSED_PLUGIN_BYTES, Plugin};
 pub use refusal::Refusal;
 pub use replicas::{
@@ -60,6 +65,7 @@ pub use replicas::{
 };
 pub use signatures::{MAX_SIGNERS, Signer};
 pub use state::{DirectoryState, MAX_NAME};
+pub use storage_usage::{QUEUE_OVERSHOOT, QueueUsage, StorageUsage};
 pub use tenant::{DEFAULT_TENANT, MAX_TENANTS, MAX_WEIGHT, Quota, Quotas, tenant_of};
 pub use token::{JoinToken, MAX_TOKEN_USES, MAX_TOKENS};
 pub use verification::{
@@ -72,5 +78,7 @@ mod golden;
 mod link_tests;
 #[cfg(test)]
 mod member_tests;
+#[cfg(test)]
+mod ownership_tests;
 #[cfg(test)]
 pub(crate) mod tests;

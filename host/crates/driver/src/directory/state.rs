@@ -18,6 +18,7 @@ use super::link_table::LinkTable;
 use super::members::ClusterMembers;
 use super::node::NodeRole;
 use super::operations::Operations;
+use super::ownership::Ownership;
 use super::plugins::Plugin;
 use super::refusal::Refusal;
 use super::replicas::PlacementRules;
@@ -79,6 +80,8 @@ pub struct DirectoryState {
     pub(super) links: LinkTable,
     /// The operations in progress, their locks, and the last outcomes.
     pub(super) operations: Operations,
+    /// The ids of tenants, and the storage that fsms use beyond their routes and limits.
+    pub(super) ownership: Ownership,
 }
 
 impl DirectoryState {
@@ -145,6 +148,7 @@ impl DirectoryState {
             placement: self.uses(Feature::Placement) || self.placement != PlacementRules::default(),
             links: self.links.is_used(),
             operations: self.operations.is_used(),
+            ownership: self.ownership.is_used(),
         };
         versions::pack(&present, in_use)
     }
@@ -201,6 +205,7 @@ impl DirectoryState {
     /// Unix epoch; returns the reply. A refusal changes nothing.
     pub fn apply(&mut self, index: Index, time: u64, command: DirectoryCommand) -> CommandResult {
         self.check_locks(&command)?;
+        self.check_measured_usage(&command)?;
         let reply = self.dispatch(index, time, command)?;
         self.links.forget_secrets(time);
         Ok(reply)
@@ -223,6 +228,7 @@ impl DirectoryState {
             C::Placement(step) => self.step_placement(step),
             C::Links(step) => self.step_links(index, time, step),
             C::Operation(step) => self.step_operation((index, time), step),
+            C::Ownership(step) => self.step_ownership(index, time, step),
             C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
             C::RetireFsm { name } => self.retire(name),
             C::DropFsm { group } => self.drop_fsm(group),
@@ -265,7 +271,9 @@ impl DirectoryState {
             C::FoundAccess { token } => self.found_access(token),
             C::CreateAccess { digest, by, token } => self.create_access(time, (digest, by), token),
             C::RevokeAccess { digest } => self.revoke_access(digest),
-            C::SetTenant { name, quotas } => self.set_tenant(name, quotas),
+            C::SetTenant { name, quotas } => {
+                self.create_or_update_tenant((index, time), &name, quotas)
+            }
             C::RemoveTenant { name } => self.remove_tenant(&name),
             C::UploadPlugin {
                 digest,
@@ -300,6 +308,9 @@ impl DirectoryState {
                     time,
                     ancestors,
                 });
+            }
+            if name == Feature::Operations.name() {
+                self.identify_existing_tenants((index, time));
             }
             self.features.insert(name);
         }
@@ -502,6 +513,7 @@ impl DirectoryState {
                 self.for_restore.remove(&group);
                 self.histories.remove(group);
                 self.operations.forget_group(group);
+                self.ownership.storage.remove(&group);
                 self.forget_plugins();
                 Ok(Vec::new())
             }

@@ -170,6 +170,7 @@ impl DirectoryState {
         }
         self.tenants.remove(name);
         self.signers.remove(name);
+        self.ownership.identities.remove(name);
         self.operations.forget_tenant(name);
         self.links.hosts.remove(name);
         self.placement.tenants.remove(name);
@@ -188,6 +189,14 @@ impl DirectoryState {
     /// What a tenant has of everything that is counted here and not by the second.
     pub fn usage(&self, tenant: &str) -> Quotas {
         let mut used = self.reserved(tenant);
+        for (quota, bytes) in self
+            .measured_usage(tenant)
+            .into_iter()
+            .filter(|(_, bytes)| *bytes > 0)
+        {
+            let sum = used.entry(quota).or_default();
+            *sum = sum.saturating_add(bytes);
+        }
         if let Some(bytes) = used.get_mut(&Quota::SnapshotBytes) {
             let sizes = self.kept_sizes(tenant).into_iter();
             *bytes = sizes
@@ -197,7 +206,7 @@ impl DirectoryState {
         used
     }
 
-    /// The usage of a tenant without what is kept for rollbacks, which gives way.
+    /// The usage of a tenant without measured storage, and without what is kept for rollbacks, which gives way.
     fn reserved(&self, tenant: &str) -> Quotas {
         let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
         let Some(mut sums) = self.fsms.needs_of(tenant) else {
@@ -289,7 +298,7 @@ impl DirectoryState {
 }
 
 /// Whether a tenant that has `used` may have so much `more`.
-fn check_quota(
+pub(super) fn check_quota(
     tenant: &str,
     quotas: &Quotas,
     quota: Quota,

@@ -1,0 +1,379 @@
+//! Counts storage that neither a route nor a limit reserves: held queues, the answers of closed links, and the second
+//! copy of tables in a schema change.
+//!
+//! Such storage leaves less quota for new fsms, links and limits. It does not stop an upgrade, nor the creation of
+//! the fsms and links of a restore, because existing data must remain usable.
+
+use std::collections::BTreeMap;
+
+use coracle_contract::is_link_name;
+use coracle_proto::{GroupId, Index};
+use serde::{Deserialize, Serialize};
+
+use super::command::DirectoryCommand;
+use super::links::LinkStep;
+use super::refusal::Refusal;
+use super::state::{CommandResult, DirectoryState};
+use super::tenant::{Quota, check_quota, tenant_of};
+use crate::links::{DEFAULT_QUEUE_BYTES, LinkView, MAX_OUTGOING_LINKS};
+use crate::operations::OperationKind;
+
+/// Messages and answers of a link stay below this multiple of its `queue_bytes`, since either may overshoot.
+pub const QUEUE_OVERSHOOT: u64 = 4;
+
+/// The most queues that an fsm can have. The answers of further links are summed under the empty name.
+const MAX_LISTED_LINKS: usize = 2 * MAX_OUTGOING_LINKS;
+
+/// A size is reported again when it has changed by more than one part in this many.
+const REPORTED_PARTS: u64 = 8;
+
+/// The storage of an fsm that exceeds its routes and limits.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StorageUsage {
+    /// By the name of the link.
+    pub queues: BTreeMap<String, QueueUsage>,
+    /// The bytes of all tables, including shadow and retained tables. It is 0 if they fit the limit `store_bytes`.
+    pub table_bytes: u64,
+}
+
+/// The storage of one link at its sender.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueUsage {
+    /// The size up to which commands can fill the queue while it is held.
+    pub size: u64,
+    /// The bytes of its messages and pending answers.
+    pub stored: u64,
+}
+
+impl QueueUsage {
+    /// The queues that a restore of this saved state installs.
+    pub fn of_saved(view: &LinkView) -> BTreeMap<String, Self> {
+        let mut queues = Self::of(view);
+        for queue in queues.values_mut() {
+            queue.size = queue.size.min(view.links.max_restored_queue_bytes());
+        }
+        queues
+    }
+
+    fn of(view: &LinkView) -> BTreeMap<String, Self> {
+        let mut queues = BTreeMap::<String, Self>::new();
+        let outgoing = view
+            .links
+            .all_outgoing()
+            .map(|(link, queue)| (link, queue.queue_bytes, queue.bytes()));
+        let answers = view
+            .answers
+            .iter()
+            .map(|(link, answers)| (link, 0, answers.bytes));
+        for (link, size, stored) in outgoing.chain(answers) {
+            let is_listed = is_link_name(link)
+                && (queues.len() < MAX_LISTED_LINKS || queues.contains_key(link));
+            let usage = queues
+                .entry(if is_listed {
+                    link.clone()
+                } else {
+                    String::new()
+                })
+                .or_default();
+            usage.size = usage.size.max(size);
+            usage.stored = usage.stored.saturating_add(stored);
+        }
+        queues
+    }
+
+    fn bytes(self) -> u64 {
+        self.size.max(self.stored)
+    }
+
+    fn exceeds(self, route_bytes: u64) -> bool {
+        self.size > route_bytes || self.stored > route_bytes.saturating_mul(QUEUE_OVERSHOOT)
+    }
+}
+
+impl StorageUsage {
+    /// Whether the difference from the recorded usage is worth an entry in the directory's log.
+    pub fn differs_from(&self, recorded: &Self) -> bool {
+        let differs = |new: u64, old: u64| new.abs_diff(old) > old / REPORTED_PARTS;
+        let mut pairs = self.queues.values().zip(recorded.queues.values());
+        differs(self.table_bytes, recorded.table_bytes)
+            || self.queues.keys().ne(recorded.queues.keys())
+            || pairs.any(|(new, old)| new.size != old.size || differs(new.stored, old.stored))
+    }
+}
+
+impl DirectoryState {
+    /// The recorded usage of an fsm.
+    pub fn storage_usage(&self, group: GroupId) -> &StorageUsage {
+        static NONE: StorageUsage = StorageUsage {
+            queues: BTreeMap::new(),
+            table_bytes: 0,
+        };
+        self.ownership
+            .storage
+            .get(&group)
+            .map_or(&NONE, |(_, (_, usage))| usage)
+    }
+
+    /// The fsms that have a recorded usage.
+    pub fn measured_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.ownership.storage.iter().map(|(group, _)| *group)
+    }
+
+    /// The queues of a replica that its routes do not cover.
+    pub fn uncovered_queues(
+        &self,
+        group: GroupId,
+        view: &LinkView,
+    ) -> BTreeMap<String, QueueUsage> {
+        let mut queues = QueueUsage::of(view);
+        queues.retain(|link, usage| {
+            // The courier resizes or closes every queue that is not held, so the size of such a queue follows its route.
+            if view
+                .links
+                .outgoing(link)
+                .is_some_and(|queue| queue.generation > 0)
+            {
+                usage.size = 0;
+            }
+            usage.exceeds(self.route_bytes(group, link))
+        });
+        queues
+    }
+
+    /// The sum of the queue sizes of a tenant's routes.
+    pub fn routed_queue_bytes(&self, tenant: &str) -> u64 {
+        self.links.queue_bytes(tenant)
+    }
+
+    /// Whether a restore may give this size to a queue, after [`ReserveQueues`](super::OwnershipStep::ReserveQueues).
+    pub fn is_queue_reserved(&self, group: GroupId, link: &str, size: u64) -> bool {
+        self.planned_route_bytes(group, link) > 0 || size <= self.queue_usage(group, link).size
+    }
+
+    /// What the recorded storage of a tenant adds to its reservations.
+    pub(super) fn measured_usage(&self, tenant: &str) -> [(Quota, u64); 2] {
+        let (mut queues, mut tables) = (0_u64, 0_u64);
+        for (group, usage) in self.storage_of(tenant) {
+            for (link, queue) in &usage.queues {
+                queues = queues
+                    .saturating_add(queue.bytes().saturating_sub(self.route_bytes(group, link)));
+            }
+            tables =
+                tables.saturating_add(usage.table_bytes.saturating_sub(self.store_limit(group)));
+        }
+        [(Quota::MessageBytes, queues), (Quota::StoreBytes, tables)]
+    }
+
+    /// Refuses a new fsm, link or limit for which the recorded storage leaves no quota.
+    pub(super) fn check_measured_usage(&self, command: &DirectoryCommand) -> Result<(), Refusal> {
+        let Some((fsm, quota, more)) = self.requested_storage(command) else {
+            return Ok(());
+        };
+        let tenant = tenant_of(fsm);
+        // Without recorded storage the command checks its own quotas, so old entries replay with the same refusals.
+        if more == 0 || self.storage_of(tenant).next().is_none() {
+            return Ok(());
+        }
+        self.check_usage(tenant, quota, (self.used(tenant, quota), more))
+    }
+
+    /// The fsm for which a command asks for storage, and the bytes that are not counted yet.
+    fn requested_storage<'a>(
+        &'a self,
+        command: &'a DirectoryCommand,
+    ) -> Option<(&'a str, Quota, u64)> {
+        use DirectoryCommand as C;
+        match command {
+            C::CreateFsm(fsm)
+            | C::CreateFsmAbove { fsm, .. }
+            | C::CreatePlacedFsm {
+                fsm,
+                for_restore: false,
+                ..
+            } if self.fsm(&fsm.name).is_none() => {
+                Some((&fsm.name, Quota::StoreBytes, fsm.limits.store_bytes))
+            }
+            C::SetLimits { group, limits, .. } => {
+                let counted = self
+                    .store_limit(*group)
+                    .max(self.storage_usage(*group).table_bytes);
+                Some((
+                    self.fsm_of(*group)?.0,
+                    Quota::StoreBytes,
+                    limits.store_bytes.saturating_sub(counted),
+                ))
+            }
+            C::Links(LinkStep::Link(new)) => {
+                let routed = self
+                    .link(new.sender, &new.link)
+                    .map(|link| link.route.queue_bytes);
+                let bytes = new.queue_bytes.or(routed).unwrap_or(DEFAULT_QUEUE_BYTES);
+                let counted = self
+                    .queue_usage(new.sender, &new.link)
+                    .bytes()
+                    .max(routed.unwrap_or(0));
+                Some((
+                    self.fsm_of(new.sender)?.0,
+                    Quota::MessageBytes,
+                    bytes.saturating_sub(counted),
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    /// Adds the queues of a saved state to the usage. The present queues stay counted, because the restore may abort.
+    pub(super) fn reserve_queues(
+        &mut self,
+        index: Index,
+        group: GroupId,
+        queues: BTreeMap<String, QueueUsage>,
+    ) -> CommandResult {
+        let (name, _) = self
+            .fsm_of(group)
+            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
+        let (tenant, quota) = (tenant_of(name), Quota::MessageBytes);
+        self.check_backlog(tenant, group, &queues)?;
+        let mut usage = self.storage_usage(group).clone();
+        let mut used = self.used(tenant, quota);
+        for (sender, link, bytes) in self.restored_links(group) {
+            let routed = self
+                .fsm(sender)
+                .map_or(0, |fsm| self.route_bytes(fsm.group, link));
+            used = used.saturating_add(bytes.saturating_sub(routed));
+        }
+        for (link, saved) in queues {
+            let (old, route_bytes) = (
+                self.queue_usage(group, &link),
+                self.planned_route_bytes(group, &link),
+            );
+            let mut new = QueueUsage {
+                size: old.size,
+                stored: old.stored.max(saved.stored),
+            };
+            let more = saved.size.saturating_sub(old.bytes());
+            if route_bytes == 0 && self.check_usage(tenant, quota, (used, more)).is_ok() {
+                new.size = old.size.max(saved.size);
+            }
+            if new.exceeds(route_bytes) {
+                used = used.saturating_add(new.bytes() - old.bytes());
+                usage.queues.insert(link, new);
+            }
+        }
+        self.set_storage_usage(index, group, usage);
+        Ok(Vec::new())
+    }
+
+    /// Refuses more messages and answers than any links within the tenant's quota could hold.
+    fn check_backlog(
+        &self,
+        tenant: &str,
+        group: GroupId,
+        queues: &BTreeMap<String, QueueUsage>,
+    ) -> Result<(), Refusal> {
+        let needed = |group: GroupId, queues: &BTreeMap<String, QueueUsage>| {
+            let unrouted = queues.iter().map(|(link, queue)| {
+                queue
+                    .stored
+                    .div_ceil(QUEUE_OVERSHOOT)
+                    .saturating_sub(self.planned_route_bytes(group, link))
+            });
+            unrouted.fold(0, u64::saturating_add)
+        };
+        let others = self.storage_of(tenant).filter(|(other, _)| *other != group);
+        let others = others
+            .map(|(other, usage)| needed(other, &usage.queues))
+            .fold(0, u64::saturating_add);
+        let more = needed(group, queues);
+        // The fsm's leader has checked this state on its own.
+        if others == 0 || more <= needed(group, &self.storage_usage(group).queues) {
+            return Ok(());
+        }
+        let used = self.routed_queue_bytes(tenant).saturating_add(others);
+        self.check_usage(tenant, Quota::MessageBytes, (used, more))
+    }
+
+    /// Ignores a measurement that could erase the reservation of a restore.
+    pub(super) fn record_measurement(
+        &mut self,
+        (index, seen): (Index, Index),
+        group: GroupId,
+        usage: StorageUsage,
+    ) {
+        let record = self.ownership.storage.get(&group);
+        let is_current = record.is_none_or(|(_, (recorded, _))| *recorded <= seen);
+        if is_current && self.fsm_of(group).is_some() && self.lock_of(group).is_none() {
+            self.set_storage_usage(index, group, usage);
+        }
+    }
+
+    fn set_storage_usage(&mut self, index: Index, group: GroupId, usage: StorageUsage) {
+        if usage == StorageUsage::default() {
+            self.ownership.storage.remove(&group);
+        } else {
+            self.ownership.storage.insert(group, (index, usage));
+        }
+    }
+
+    fn storage_of(&self, tenant: &str) -> impl Iterator<Item = (GroupId, &StorageUsage)> {
+        self.ownership
+            .storage
+            .iter()
+            .filter_map(move |(group, (_, usage))| {
+                (tenant_of(self.fsm_of(*group)?.0) == tenant).then_some((*group, usage))
+            })
+    }
+
+    fn queue_usage(&self, group: GroupId, link: &str) -> QueueUsage {
+        self.storage_usage(group)
+            .queues
+            .get(link)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    fn route_bytes(&self, group: GroupId, link: &str) -> u64 {
+        self.link(group, link)
+            .map_or(0, |link| link.route.queue_bytes)
+    }
+
+    /// The size of a link's route after the restore in progress.
+    fn planned_route_bytes(&self, group: GroupId, link: &str) -> u64 {
+        let fsm = self.fsm_of(group).map_or("", |(name, _)| name);
+        let restored = self
+            .restored_links(group)
+            .find(|(sender, name, _)| *sender == fsm && *name == link);
+        restored.map_or_else(|| self.route_bytes(group, link), |(_, _, bytes)| bytes)
+    }
+
+    /// The sender, name and size of each route that the restore in progress will write.
+    fn restored_links(&self, group: GroupId) -> impl Iterator<Item = (&str, &str, u64)> {
+        let links = match self.lock_of(group).map(|operation| &operation.kind) {
+            Some(OperationKind::Restore { links, .. }) => links.as_slice(),
+            _ => &[],
+        };
+        links
+            .iter()
+            .map(|link| (link.from.as_str(), link.link.as_str(), link.queue_bytes))
+    }
+
+    fn store_limit(&self, group: GroupId) -> u64 {
+        self.fsm_of(group)
+            .map_or(0, |(_, fsm)| self.limits_of(fsm).store_bytes)
+    }
+
+    fn used(&self, tenant: &str, quota: Quota) -> u64 {
+        self.usage(tenant).remove(&quota).unwrap_or(0)
+    }
+
+    fn check_usage(
+        &self,
+        tenant: &str,
+        quota: Quota,
+        (used, more): (u64, u64),
+    ) -> Result<(), Refusal> {
+        self.tenants.get(tenant).map_or(Ok(()), |quotas| {
+            check_quota(tenant, quotas, quota, (used, more))
+        })
+    }
+}
