@@ -78,6 +78,9 @@ pub struct LinkRecord {
     pub queue_bytes: u64,
     /// Both ends are in one cut, and neither is held. Only then does a restore link them again.
     pub is_open: bool,
+    /// The link is a hook that gets one request at a time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ordered: bool,
 }
 
 impl LinkRecord {

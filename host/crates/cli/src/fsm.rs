@@ -15,6 +15,7 @@ use coracle_client::{Client, CreateFsm, DigestHex, FsmInfo, Skip};
 use coracle_contract as contract;
 
 pub(super) use self::upgrade::{Upgrade, upgrade};
+use super::discards::Discards;
 use super::restore::awaiting;
 use super::restore::links::warn_of_held;
 use super::{
@@ -265,17 +266,23 @@ impl Fsm {
             Self::Place(place) => place.run(&client, global).await,
             Self::Trust(trust) => trust.run(&client, global).await,
             Self::Skip(skip) => skip.run(&client, global).await,
-            Self::Remove { name } => {
-                let label = format!("removing {name}");
-                let removed = progress::during(&label, client.remove_fsm(name)).await?;
-                if global.json() {
-                    return console::json(&removed);
-                }
-                console::say(&format!("fsm {name} is removed"));
-                Ok(())
-            }
+            Self::Remove { name } => remove(&client, name, global).await,
         }
     }
+}
+
+async fn remove(client: &Client, name: &str, global: &Global) -> Result<(), Failure> {
+    let discards = Discards::of(client, name).await;
+    let removed = progress::during(&format!("removing {name}"), client.remove_fsm(name)).await?;
+    console::say(&format!("{name}: discarded {}", discards.data));
+    for link in &discards.links {
+        console::say(&format!("{name}: removed {link}"));
+    }
+    if global.json() {
+        return console::json(&removed);
+    }
+    console::say(&format!("fsm {name} is removed"));
+    Ok(())
 }
 
 /// Uploads the plugin if it is a file, and creates the fsm from it.

@@ -15,6 +15,7 @@ mod console;
 mod context;
 mod demo;
 mod dev;
+mod discards;
 mod discovery;
 mod events;
 mod exact;

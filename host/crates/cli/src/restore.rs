@@ -3,22 +3,33 @@
 pub(crate) mod awaiting;
 mod cuts;
 pub(crate) mod links;
+mod missing;
 mod namesakes;
 mod new_cluster;
+pub(crate) mod operation;
+mod plan;
 mod running;
+mod stepwise;
 mod surroundings;
+mod trial;
 mod upload;
 
+use std::sync::Arc;
+
 use clap::Args;
+use coracle_client::Client;
+use coracle_node::backup::saved::Saved;
 
 use super::backup::place::Choice;
+use super::failure::Exit;
 use super::{Failure, Global};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Into a running cluster, it creates the fsms that are missing there, and leaves the others alone. For
 the cluster's admin, missing tenants come back too, with signatures, placement and settings. Tokens
-come back only into a new cluster. If it is interrupted, run it again.
+come back only into a new cluster. Linked fsms are restored together or not at all, even if this
+command is interrupted. Run it again for the fsms that it had not reached.
 
 Examples:
   coracle restore backups --fsm kv --as kv-yesterday
@@ -35,26 +46,57 @@ pub(super) struct Restore {
 
 impl Restore {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        match &self.new.new_cluster {
-            Some(dir) => {
-                self.new
-                    .run(global, self.choice.open(None).await?, dir)
-                    .await
-            }
-            None => {
-                let client = global.client()?;
-                let mut saved = self.choice.open(Some(&client)).await?;
-                // Both `--tenant` and `--fsm` name the tenant that is to get the data.
-                let excluded = match self.choice.wanted().scope {
-                    Some(_) => None,
-                    None => namesakes::exclude(&client, &mut saved).await?,
-                };
-                let restored = self.running.run(global, &saved).await;
-                if let (Err(_), Some(excluded)) = (&restored, &excluded) {
-                    excluded.print(global.json());
-                }
-                restored.and(excluded.map_or(Ok(()), Err))
-            }
+        let Some(dir) = &self.new.new_cluster else {
+            return self.restore_running(global).await;
+        };
+        let saved = self.choice.open(None).await?;
+        let (id, lacking) = (
+            saved.id.clone(),
+            Vec::from_iter(saved.missing.keys().cloned()),
+        );
+        self.new.run(global, saved, dir).await?;
+        if lacking.is_empty() {
+            return Ok(());
         }
+        let failure = missing::failure(&self.choice, &id, &lacking).await;
+        Err(failure.then("the new cluster has all other fsms: start it, and restore these into it"))
+    }
+
+    async fn restore_running(&self, global: &Global) -> Result<(), Failure> {
+        let client = global.client()?;
+        let mut saved = match self.choice.open(Some(&client)).await {
+            Ok(saved) => saved,
+            Err(failure) => return Err(missing::explain(failure, &self.choice).await),
+        };
+        // Both `--tenant` and `--fsm` name the tenant that is to get the data.
+        let excluded = match self.choice.wanted().scope {
+            Some(_) => None,
+            None => namesakes::exclude(&client, &mut saved).await?,
+        };
+        let lacking = self.lacking(&client, &saved).await?;
+        let failed = self.running.run(global, &Arc::new(saved)).await.err();
+        // The first failure decides the exit code. Scripts take a conflict to mean that all fsms exist.
+        let failures = match failed {
+            Some(failure) if failure.exit == Exit::Conflict => [lacking, Some(failure), excluded],
+            failed => [failed, lacking, excluded],
+        };
+        let mut failures = failures.into_iter().flatten();
+        let first = failures.next();
+        failures.for_each(|failure| failure.print(global.json()));
+        first.map_or(Ok(()), Err)
+    }
+
+    /// The failure for the fsms that were asked for and that the backup lacks.
+    async fn lacking(&self, client: &Client, saved: &Saved) -> Result<Option<Failure>, Failure> {
+        let mut names = Vec::from_iter(saved.missing.keys().cloned());
+        if !self.running.replace && !saved.fsms.is_empty() {
+            names = missing::without_state(client, names).await?;
+        }
+        if names.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(
+            missing::failure(&self.choice, &saved.id, &names).await,
+        ))
     }
 }

@@ -24,6 +24,7 @@ APPLIED must have the same CHAIN. With -o json it prints the status of the first
 and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
 for which nodes the others wait. Below the fsms it names those that move, with the reason, and those
 whose state cannot be exported. An fsm is `elsewhere` if no node that answers has a replica of it.
+Restores and removals in progress are listed with the fsms that they wait for.
 Links are listed with their backlogs, and with their last errors if the sender's leader answers.
 
 Example:
@@ -197,6 +198,9 @@ pub(super) fn text(views: &[View]) -> String {
     let newest = reports().max_by_key(|it| (it.term, it.leader == Some(it.node)));
     if let Some(report) = newest.filter(|it| !it.moves.is_empty()) {
         text = format!("{text}\n\n{}", placement::moves(&report.moves));
+    }
+    for operation in newest.iter().flat_map(|report| &report.operations) {
+        text = format!("{text}\n{}", printable(&operation.to_string()));
     }
     if let Some(links) = links::listing::of_cluster(reports()) {
         text = format!("{text}\n\n{links}");

@@ -19,6 +19,7 @@ mod members;
 mod methods;
 mod native;
 pub(crate) mod operate;
+mod operations;
 mod placement;
 mod pool;
 mod proxy;

@@ -65,6 +65,7 @@ mod members;
 mod methods;
 mod model;
 mod nearest;
+mod operations;
 mod placement;
 mod policy;
 mod problem;
@@ -122,6 +123,9 @@ pub use model::{
     FsmStatus, InvalidDigest, InvalidName, LimitsSet, NAME_PATTERN, NodeStaging, PluginInfo,
     PluginList, Probe, RecoveredInfo, Removed, SetLimits, SignPlugin, Skip, Skipped, Snapshotted,
     Stage, Staging, Status, Trust, Trusted, Upgrade, Upgraded, check_fsm_name,
+};
+pub use operations::{
+    FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, OperationList, RestoreFsms,
 };
 pub use placement::{
     ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, MAX_CREATED_FSMS, ReplicaMove,

@@ -61,6 +61,9 @@ pub struct StatusReport {
     /// The fsms on this node that have links, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<crate::FsmLinks>,
+    /// The restores and removals in progress.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub operations: Vec<crate::OperationInfo>,
 }
 
 /// An fsm whose state cannot be written, or does not come back.
@@ -112,6 +115,7 @@ impl StatusReport {
             timers: Vec::new(),
             moves: Vec::new(),
             links: Vec::new(),
+            operations: Vec::new(),
         }
     }
 }

@@ -14,6 +14,7 @@ pub mod members;
 pub mod methods;
 mod native;
 pub mod observe;
+pub mod operations;
 pub mod placement;
 pub(crate) mod record;
 pub mod service;

@@ -37,7 +37,7 @@ pub(crate) struct Part {
 #[derive(Debug, Args)]
 pub(crate) struct Choice {
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(crate) place: Place,
     /// The backup, see `coracle backup list` [default: the newest that holds what is asked for]
     #[arg(long, value_name = "ID")]
     id: Option<String>,
@@ -49,7 +49,7 @@ pub(crate) struct Choice {
 }
 
 impl Place {
-    pub(super) async fn contents(&self) -> Result<Contents, Failure> {
+    pub(crate) async fn contents(&self) -> Result<Contents, Failure> {
         let key = read_key(self.key.as_deref())?;
         let repository = Repository::open(&self.location.parse()?, key).await?;
         Ok(Contents::of(&repository).await?)

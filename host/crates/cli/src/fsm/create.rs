@@ -4,14 +4,16 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coracle_client::{
-    Client, ClientError, Code, CreateFsm, CreateOptions, DigestHex, FsmInfo, MAX_INDEX_ABOVE,
-    Outcome, Restore, check_fsm_name,
+    Client, ClientError, Code, CreateFsm, CreateOptions, DigestHex, FsmInfo, FsmToCreate,
+    FsmToRestore, MAX_INDEX_ABOVE, Outcome, Restore, RestoreFsms, check_fsm_name,
 };
 
 use super::{Properties, resolve};
 use crate::failure::Exit;
 use crate::restore::awaiting;
 use crate::restore::links::warn_of_held;
+use crate::restore::operation::{self, Attempt};
+use crate::snapshot::Image;
 use crate::{Failure, console, progress, snapshot};
 
 #[derive(Debug, Args)]
@@ -128,14 +130,9 @@ impl Create {
         client: &Client,
         spec: &CreateFsm,
         index: u64,
+        existed: bool,
     ) -> Result<(Created, Target), Failure> {
         let name = &self.name;
-        let existed = client
-            .list_fsms()
-            .await?
-            .fsms
-            .iter()
-            .any(|it| it.name == *name);
         let created = awaiting::create(client, name, spec, index, self.properties.replicas);
         let (created, target) =
             match progress::during(&format!("creating fsm {name}"), created).await? {
@@ -176,21 +173,70 @@ impl Create {
             None => known_plugin(client, image.plugin).await?,
         };
         snapshot::bring(client, file, &image).await?;
-        let index = image.index.max(self.index_above.unwrap_or(0));
-        let created = self.create_target(client, &spec, index).await;
-        let (created, target) = match (created, image.lower_limits().filter(|_| takes_saved_limits))
-        {
+        let created = self.create_and_restore(client, (file, &image), &spec).await;
+        let info = match (created, image.lower_limits().filter(|_| takes_saved_limits)) {
             (Err(refused), Some(limits)) if refused.has_code(Code::BadRequest) => {
                 let spec = CreateFsm { limits, ..spec };
-                let created = self.create_target(client, &spec, index).await?;
+                let info = self
+                    .create_and_restore(client, (file, &image), &spec)
+                    .await?;
                 console::say(&format!(
-                    "warning: limits of the snapshot were above the cluster's ceilings, and were lowered: see `coracle fsm \
-                     limits {name}`"
+                    "warning: limits of the snapshot were above the cluster's ceilings, and were lowered: see \
+                     `coracle fsm limits {name}`"
                 ));
-                created
+                info
             }
             (created, _) => created?,
         };
+        warn_of_held(client, name).await;
+        Ok(info)
+    }
+
+    /// Creates and restores the fsm in one operation. Returns false if the cluster has no operations.
+    async fn create_atomically(
+        &self,
+        client: &Client,
+        image: &Image,
+        spec: &CreateFsm,
+        index: u64,
+    ) -> Result<bool, Failure> {
+        let mut create = FsmToCreate::new(spec.clone(), index);
+        (create.replicas, create.exact_replicas) = (self.properties.replicas, true);
+        let mut target = FsmToRestore::new(&self.name, image.digest);
+        target.create = Some(create);
+        let mut request = RestoreFsms::default();
+        request.fsms.push(target);
+        let Attempt::Ended(ended) = operation::restore(client, &request, image.bytes).await? else {
+            return Ok(false);
+        };
+        operation::error_of(&ended).map_or(Ok(true), |error| {
+            Err(Failure::from(error).of_removed(&self.name))
+        })
+    }
+
+    /// Takes separate steps only for an fsm that exists already, or in a cluster without operations.
+    async fn create_and_restore(
+        &self,
+        client: &Client,
+        (file, image): (&Path, &Image),
+        spec: &CreateFsm,
+    ) -> Result<FsmInfo, Failure> {
+        let (name, index) = (&self.name, image.index.max(self.index_above.unwrap_or(0)));
+        let existed = client
+            .list_fsms()
+            .await?
+            .fsms
+            .iter()
+            .any(|fsm| fsm.name == *name);
+        if !existed && self.create_atomically(client, image, spec, index).await? {
+            return client.get_fsm(name).await.map_err(|error| {
+                Failure::new(
+                    Exit::TimedOut,
+                    format!("{name} is created and restored, but cannot be shown: {error}"),
+                )
+            });
+        }
+        let (created, target) = self.create_target(client, spec, index, existed).await?;
         self.insist_on_replicas(client, target).await?;
         let restore = Restore {
             image: image.digest,
@@ -200,7 +246,6 @@ impl Create {
         if let Err(error) = progress::during(&format!("restoring {name}"), restored).await {
             return Err(clean_up(client, (name, target), file, error).await);
         }
-        warn_of_held(client, name).await;
         created
             .low_index
             .iter()

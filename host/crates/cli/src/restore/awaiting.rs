@@ -3,6 +3,7 @@
 use coracle_client::{
     AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo, FsmState,
 };
+use coracle_driver::operations::{OperationAction, Preparation};
 use coracle_driver::payload::Body;
 
 use crate::{Failure, history};
@@ -55,7 +56,13 @@ pub(crate) async fn remove_if_awaiting(client: &Client, name: &str) -> Result<bo
 }
 
 pub(super) fn is_restore(body: &Body) -> bool {
-    matches!(body, Body::Restore { .. } | Body::CreateFrom { .. })
+    match body {
+        Body::Operation(entry) => matches!(
+            entry.action,
+            OperationAction::Prepare(Preparation::Restore { .. })
+        ),
+        _ => matches!(body, Body::Restore { .. } | Body::CreateFrom { .. }),
+    }
 }
 
 /// The whole log of an fsm, if the node has that and it has no command.
@@ -66,7 +73,7 @@ pub(super) async fn unused_log(client: &Client, fsm: &str) -> Result<Option<Vec<
     let is_whole = entries.last().is_some_and(|it| it.index >= barrier.index)
         && matches!(
             log.first(),
-            None | Some(Body::Create(_) | Body::CreateFrom { .. })
+            None | Some(Body::Create(_) | Body::CreateFrom { .. } | Body::Operation(_))
         );
     Ok((is_whole && !log.iter().any(|it| matches!(it, Body::Commands(_)))).then_some(log))
 }

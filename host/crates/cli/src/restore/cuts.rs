@@ -1,88 +1,190 @@
-//! How far a restore has come with each cut. Linked fsms agree only if all of them go back, or none.
+//! Restores linked fsms together. They agree only if all of them go back, or none.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use coracle_backup::{Inventory, LinkRecord};
+use coracle_client::{
+    BackupOf, Client, FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, RestoreFsms,
+};
+use coracle_driver::directory::tenant_of;
 use coracle_node::backup::links::linked_sets;
+use coracle_node::backup::saved::Saved;
 
-#[derive(Debug)]
-pub(super) struct Cuts<'a>(Vec<Cut<'a>>);
+use super::operation::{self, Attempt};
+use super::plan::{Job, Step, creation};
+use super::surroundings::Surroundings;
+use super::upload::{self, Uploads};
+use super::{links, stepwise};
+use crate::{Failure, console};
 
-#[derive(Debug)]
-struct Cut<'a> {
-    members: BTreeSet<String>,
-    restored: Vec<&'a str>,
-    failed: Option<&'a str>,
+/// Groups the jobs by their links in the backup. Fsms that were linked since then belong together too, because they
+/// may have exchanged messages.
+pub(super) async fn group<'j, 'a>(
+    client: &Client,
+    saved: &Saved,
+    jobs: &'j mut [Job<'a>],
+) -> Result<Vec<Vec<&'j mut Job<'a>>>, Failure> {
+    let mut links = saved.inventory.links.clone();
+    let replaced = jobs
+        .iter()
+        .filter(|job| jobs.len() > 1 && job.result == Step::Replaced);
+    for tenant in BTreeSet::from_iter(replaced.map(|job| tenant_of(job.fsm))) {
+        let mut scope = BackupOf::default();
+        scope.tenant = Some(tenant.to_owned());
+        let current: Inventory = client.backup_inventory(&scope).await?;
+        links.extend(current.links);
+    }
+    let mut jobs = BTreeMap::from_iter(jobs.iter_mut().map(|job| (job.saved_as, job)));
+    let alone = jobs.keys().map(|name| [*name, *name]);
+    let sets = linked_sets(links.iter().filter_map(LinkRecord::ends).chain(alone));
+    let cuts = sets.iter().map(|set| {
+        set.iter()
+            .filter_map(|name| jobs.remove(name.as_str()))
+            .collect()
+    });
+    Ok(cuts.collect())
 }
 
-impl<'a> Cuts<'a> {
-    /// Those that links with these ends make.
-    pub(super) fn new<'e>(links: impl IntoIterator<Item = [&'e str; 2]>) -> Self {
-        let cuts = linked_sets(links).into_iter().map(|members| Cut {
-            members,
-            restored: Vec::new(),
-            failed: None,
-        });
-        Self(cuts.collect())
-    }
+/// Restores the cuts of one backup.
+pub(super) struct CutRestorer<'a> {
+    pub(super) client: &'a Client,
+    pub(super) saved: &'a Arc<Saved>,
+    pub(super) around: Surroundings<'a>,
+    pub(super) uploads: Uploads<'a>,
+    /// A link is a permission, which a backup that is not trusted does not get.
+    pub(super) may_link: bool,
+}
 
-    /// The member of this fsm's cut that has failed, if one has.
-    pub(super) fn failed_beside(&self, fsm: &str) -> Option<&'a str> {
-        self.0.iter().find(|it| it.members.contains(fsm))?.failed
-    }
-
-    pub(super) fn note_restored(&mut self, fsm: &'a str) {
-        if let Some(cut) = self.cut_of(fsm) {
-            cut.restored.push(fsm);
+impl CutRestorer<'_> {
+    /// Restores one cut, and records the result in its jobs.
+    pub(super) async fn restore(&mut self, cut: &mut [&mut Job<'_>]) -> Result<(), Failure> {
+        let is_blocked = cut.iter().any(|job| job.result == Step::Failed);
+        let mut restored = Ok(());
+        if !is_blocked && cut.iter().any(|job| job.needs_state()) {
+            restored = self.restore_states(cut).await;
         }
+        let cause = cut
+            .iter()
+            .find(|job| job.result == Step::Failed)
+            .map(|job| job.fsm);
+        for job in cut.iter_mut().filter(|job| job.needs_state()) {
+            (job.result, job.stopped_by) = (Step::Failed, cause);
+        }
+        restored.map_err(|failure| match cause {
+            Some(fsm) => failure.at(fsm),
+            None => failure.at(&Vec::from_iter(cut.iter().map(|job| job.fsm)).join(", ")),
+        })?;
+        for job in cut {
+            self.finish(job)
+                .await
+                .map_err(|failure| failure.at(job.fsm))?;
+        }
+        Ok(())
     }
 
-    /// Answers what the user must know, if other members are restored already.
-    pub(super) fn note_failed(&mut self, fsm: &'a str) -> Option<String> {
-        let cut = self.cut_of(fsm)?;
-        cut.failed = Some(fsm);
-        (!cut.restored.is_empty()).then(|| {
-            format!(
-                "the linked fsms now disagree, since only a part of them is restored ({}): their links stay held until \
-                 you have mended the cause and repeated this restore",
-                cut.restored.join(", ")
-            )
-        })
+    async fn restore_states(&mut self, cut: &mut [&mut Job<'_>]) -> Result<(), Failure> {
+        let (client, saved) = (self.client, self.saved);
+        let (mut request, mut bytes) = (RestoreFsms::default(), 0_u64);
+        let wanted = Vec::from_iter(cut.iter().map(|job| &**job).filter(|job| job.needs_state()));
+        for job in &wanted {
+            self.around.plugin_of(job.fsm, job.saved.plugin()).await?;
+            request.fsms.push(self.target(job).await?);
+            bytes = bytes.saturating_add(job.saved.chunks.bytes);
+        }
+        if self.may_link
+            && cut
+                .iter()
+                .all(|job| job.needs_state() && job.fsm == job.saved_as)
+        {
+            request.links = open_links(saved, &wanted);
+        }
+        upload::bring_all(client, saved, &wanted, &self.uploads).await?;
+        match operation::restore(client, &request, bytes).await? {
+            Attempt::Ended(operation) => note_outcome(cut, &operation)?,
+            Attempt::Unsupported(reason) => {
+                return stepwise::restore(client, saved, cut, &self.uploads, &reason).await;
+            }
+        }
+        for target in &request.fsms {
+            warn_of_replicas(client, target).await;
+        }
+        links::wait_until_open(client, &request.links).await
     }
 
-    fn cut_of(&mut self, fsm: &str) -> Option<&mut Cut<'a>> {
-        self.0.iter_mut().find(|it| it.members.contains(fsm))
+    async fn target(&self, job: &Job<'_>) -> Result<FsmToRestore, Failure> {
+        let mut target = FsmToRestore::new(job.fsm, self.uploads[job.fsm]);
+        target.fresh = job.result != Step::Replaced;
+        target.group = job.existing.as_ref().map(|fsm| fsm.group);
+        target.ordered_hooks = self.saved.ordered_hooks(job.saved_as);
+        if job.result == Step::Created {
+            let index = self.saved.index_above(job.saved.header.last.index)?;
+            let mut create = FsmToCreate::new(creation(job.saved), index);
+            create.replicas = self.saved.replicas(job.saved_as);
+            create.placement = self.around.placement(job.saved_as).await?;
+            target.create = Some(create);
+        }
+        Ok(target)
+    }
+
+    /// Places an fsm that no operation has placed, and warns of what could not be restored.
+    async fn finish(&self, job: &mut Job<'_>) -> Result<(), Failure> {
+        let (name, saved_at) = (job.fsm, job.saved.header.last.index);
+        if let Some(index) = job.index.filter(|index| *index <= saved_at) {
+            console::say(&format!(
+                "warning: the log of {name} is at {index} and was at {saved_at}, so fencing tokens may repeat; if \
+                 they must not, remove the fsm and restore it again"
+            ));
+        }
+        if matches!(job.result, Step::Created | Step::Filled | Step::Placed) {
+            let is_placed = self.around.place(job.saved_as, name).await?;
+            if !is_placed && job.result == Step::Placed {
+                job.result = Step::Kept;
+            }
+        }
+        Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn open_links(saved: &Saved, cut: &[&Job<'_>]) -> Vec<LinkToRestore> {
+    let names = BTreeSet::from_iter(cut.iter().map(|job| job.saved_as));
+    let links = saved.open_links().filter_map(|record| {
+        let [from, to] = record.ends().filter(|[from, _]| names.contains(from))?;
+        let mut link = LinkToRestore::default();
+        (link.from, link.to) = (from.to_owned(), to.to_owned());
+        (link.name, link.queue_bytes) = (record.name.clone(), record.queue_bytes);
+        Some(link)
+    });
+    links.collect()
+}
 
-    fn cuts() -> Cuts<'static> {
-        Cuts::new([["a", "b"], ["c", "b"], ["d", "e"]])
+fn note_outcome(cut: &mut [&mut Job<'_>], operation: &OperationInfo) -> Result<(), Failure> {
+    for job in cut.iter_mut() {
+        job.index = operation.indexes.get(job.fsm).copied();
     }
+    let Some(error) = operation::error_of(operation) else {
+        return Ok(());
+    };
+    let Some(job) = cut
+        .iter_mut()
+        .find(|job| operation.failed_fsm.as_deref() == Some(job.fsm))
+    else {
+        return Err(error.into());
+    };
+    job.result = Step::Failed;
+    Err(job.refusal(error))
+}
 
-    #[test]
-    fn a_failure_stops_the_rest_of_its_cut_and_no_other_fsm() {
-        let mut cuts = cuts();
-        cuts.note_restored("d");
-        assert_eq!(cuts.note_failed("alone"), None);
-        assert_eq!(cuts.note_failed("a"), None);
-        assert_eq!(
-            ["b", "c", "e", "other"].map(|it| cuts.failed_beside(it)),
-            [Some("a"), Some("a"), None, None]
-        );
-    }
-
-    #[test]
-    fn a_cut_that_is_restored_in_part_is_said_to_disagree() {
-        let mut cuts = cuts();
-        for fsm in ["a", "d", "b"] {
-            cuts.note_restored(fsm);
-        }
-        let words = cuts.note_failed("c").unwrap();
-        for part in ["now disagree", "(a, b)", "stay held", "repeated"] {
-            assert!(words.contains(part), "{words}");
-        }
+async fn warn_of_replicas(client: &Client, target: &FsmToRestore) {
+    let name = &target.fsm;
+    if let Some(count) = target.create.as_ref().and_then(|create| create.replicas)
+        && client
+            .replicas(name)
+            .await
+            .is_ok_and(|placed| placed.replicas.is_none())
+    {
+        console::say(&format!(
+            "warning: {name} does not get its number of replicas, {count}; see `coracle fsm place`"
+        ));
     }
 }

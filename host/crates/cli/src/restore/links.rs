@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coracle_backup::LinkRecord;
-use coracle_client::{Client, FsmLinks, LinkState, SetLink};
+use coracle_client::{Client, FsmLinks, LinkState, LinkToRestore, SetLink};
 use coracle_contract::printable;
 use coracle_node::backup::BackupError;
 use coracle_node::backup::links::linked_sets;
 use coracle_node::backup::saved::Saved;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use crate::failure::Exit;
 use crate::{Failure, console};
@@ -17,6 +18,10 @@ use crate::{Failure, console};
 /// Looks at an fsm whose leader does not answer.
 const MAX_LOOKS: u32 = 5;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a link may take to open after its restore.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const OPEN_POLL_DELAY: Duration = Duration::from_millis(25);
 
 pub(crate) const ADVICE: &str = "\
 An fsm that has gone back has lost what it received since, and may send again what has arrived already.
@@ -119,6 +124,33 @@ pub(super) async fn resume(client: &Client, link: &LinkRecord) -> Result<(), Fai
     Ok(())
 }
 
+/// Waits until the links that an operation has restored carry messages. They open without this command too.
+pub(super) async fn wait_until_open(
+    client: &Client,
+    links: &[LinkToRestore],
+) -> Result<(), Failure> {
+    for LinkToRestore { from, name, to, .. } in links {
+        let deadline = Instant::now() + OPEN_TIMEOUT;
+        let is_open = |links: FsmLinks| {
+            links
+                .link(name)
+                .is_some_and(|link| link.state == LinkState::Open)
+        };
+        while !client.links(from).await.is_ok_and(is_open) {
+            if Instant::now() >= deadline {
+                let words = format!(
+                    "the states are restored, but link {name} from {from} to {to} is not open"
+                );
+                return Err(Failure::new(Exit::Conflict, words)
+                    .hint(&format!("see `coracle fsm links {from}`")));
+            }
+            tokio::time::sleep(OPEN_POLL_DELAY).await;
+        }
+        console::say(&format!("link {name} from {from} to {to} goes on"));
+    }
+    Ok(())
+}
+
 /// Says which links of an fsm are held, if any.
 pub(crate) async fn warn_of_held(client: &Client, fsm: &str) {
     warn(&held(client, fsm).await);
@@ -194,19 +226,13 @@ pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, Ba
 
 fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route: bool) -> String {
     // Without `--resend`, the command says what is at stake before anything leaves.
-    let (flags, lost) = match (is_hook, has_route) {
-        (_, true) => ("", ""),
-        (true, false) => (
-            " --url URL --secret-file FILE",
-            "; `--ordered` and `--queue-bytes` are not restored, so give them again if it had them",
-        ),
-        (false, false) => (
-            " --to FSM",
-            "; `--queue-bytes` is not restored, so give it again if it had that",
-        ),
+    let flags = match (is_hook, has_route) {
+        (_, true) => "",
+        (true, false) => " --url URL --secret-file FILE",
+        (false, false) => " --to FSM",
     };
     format!(
-        "link {link} of {fsm} is held with a backlog of {backlog}: see `coracle fsm link {fsm} {link}{flags}`{lost}"
+        "link {link} of {fsm} is held with a backlog of {backlog}: see `coracle fsm link {fsm} {link}{flags}`"
     )
 }
 
@@ -223,14 +249,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_without_its_route_is_told_which_options_it_has_lost() {
+    fn a_link_without_its_route_is_told_how_to_name_its_receiver() {
         for (is_hook, has_route, expected) in [
-            (true, false, [true, true]),
+            (true, false, [true, false]),
             (false, false, [false, true]),
             (true, true, [false, false]),
         ] {
             let line = held_queue(("bank", "billing"), 8, is_hook, has_route);
-            let named = ["--ordered", "--queue-bytes"].map(|it| line.contains(it));
+            let named = ["--url", "--to"].map(|flag| line.contains(flag));
             assert_eq!(named, expected, "{line}");
         }
     }

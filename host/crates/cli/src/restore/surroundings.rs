@@ -226,32 +226,36 @@ impl<'a> Surroundings<'a> {
     }
 
     async fn try_to_place(&self, saved_as: &str, fsm: &str) -> Result<bool, Failure> {
-        if self.saved.placed(saved_as).is_none() {
-            // A default that has come back with it must not change it.
-            let had_rules = self.saved.inventory.placement.is_some();
-            if self.is_trusted && had_rules && self.saved.replicas(saved_as).is_none() {
-                self.client
-                    .place_fsm(fsm, &PlaceFsm { nodes: None })
-                    .await?;
-                return Ok(true);
-            }
-            return Ok(false);
+        if let Some(placement) = self.placement(saved_as).await? {
+            self.client.place_fsm(fsm, &placement).await?;
+            return Ok(true);
         }
-        if self.is_trusted {
-            let members = self.client.members().await?.members.into_iter();
-            let nodes = members
-                .filter(|it| it.role != MemberRole::Witness && !it.leaving)
-                .map(|it| it.node);
-            let nodes = self.saved.placement(saved_as, &Vec::from_iter(nodes));
-            if nodes.is_some() {
-                self.client.place_fsm(fsm, &PlaceFsm { nodes }).await?;
-                return Ok(true);
-            }
+        if self.saved.placed(saved_as).is_some() {
+            console::say(&format!(
+                "note: {fsm} ran on chosen nodes, and runs on all now, or on the default number: see `coracle fsm \
+                 place`"
+            ));
         }
-        console::say(&format!(
-            "note: {fsm} ran on chosen nodes, and runs on all now, or on the default number: see `coracle fsm place`"
-        ));
         Ok(false)
+    }
+
+    /// The nodes for the fsm that the backup calls `saved_as`, unless the cluster chooses them.
+    pub(super) async fn placement(&self, saved_as: &str) -> Result<Option<PlaceFsm>, Failure> {
+        if !self.is_trusted {
+            return Ok(None);
+        }
+        if self.saved.placed(saved_as).is_none() {
+            // An fsm that ran on all nodes must not get a default number that has come back with it.
+            let had_rules = self.saved.inventory.placement.is_some();
+            let is_everywhere = had_rules && self.saved.replicas(saved_as).is_none();
+            return Ok(is_everywhere.then_some(PlaceFsm { nodes: None }));
+        }
+        let members = self.client.members().await?.members.into_iter();
+        let hosts = members.filter(|member| member.role != MemberRole::Witness && !member.leaving);
+        let nodes = self
+            .saved
+            .placement(saved_as, &Vec::from_iter(hosts.map(|member| member.node)));
+        Ok(nodes.is_some().then_some(PlaceFsm { nodes }))
     }
 
     /// Those that nobody has chosen in this cluster.

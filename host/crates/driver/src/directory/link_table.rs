@@ -16,7 +16,7 @@ pub struct Link {
     /// The tenant of both ends.
     pub tenant: String,
     pub route: Route,
-    /// The address and secret, if the route leads to a hook.
+    /// The address and secret, if the route leads to a hook. A restored hook has none until it is linked again.
     pub hook: Option<Hook>,
 }
 

@@ -197,6 +197,44 @@ impl DirectoryState {
         self.links.hosts.iter().map(|(tenant, it)| (tenant, it))
     }
 
+    /// Records that a restored hook was ordered, so that it is ordered again once somebody gives it an address.
+    ///
+    /// The route has no address, and has seen no hold, so the queue stays held. An existing route stays as it is.
+    pub fn keep_ordered_hook(
+        &mut self,
+        sender: GroupId,
+        name: &str,
+        queue_bytes: u64,
+    ) -> Result<(), Refusal> {
+        if self.link(sender, name).is_some() {
+            return Ok(());
+        }
+        check_link_name(name)?;
+        let receiver = Receiver::Hook { is_ordered: true };
+        self.check_ends(sender, receiver)?;
+        let tenant = tenant_of(self.linkable(sender)?).to_owned();
+        let queue_bytes = queue_bytes.clamp(MIN_QUEUE_BYTES, MAX_QUEUE_BYTES);
+        self.check_quotas(&tenant, [(Quota::MessageBytes, queue_bytes)])?;
+        self.links.generation = self.links.generation.saturating_add(1);
+        let route = Route {
+            generation: self.links.generation,
+            receiver,
+            queue_bytes,
+            resumption: Resumption::Exact,
+            seen: 0,
+        };
+        self.links.insert(
+            sender,
+            name.to_owned(),
+            Link {
+                tenant,
+                route,
+                hook: None,
+            },
+        );
+        Ok(())
+    }
+
     pub(super) fn step_links(&mut self, index: Index, time: u64, step: LinkStep) -> CommandResult {
         match step {
             LinkStep::Link(new) => self.set_link(index, time, new),
@@ -221,11 +259,7 @@ impl DirectoryState {
     }
 
     pub(super) fn set_link(&mut self, index: Index, time: u64, new: NewLink) -> CommandResult {
-        // Clients of HTTP drop `.` and `..` from a path, so such a link could not be named again.
-        if !is_link_name(&new.link) || new.link.bytes().all(|it| it == b'.') {
-            let link = new.link.chars().take(2 * MAX_LINK_NAME_BYTES).collect();
-            return Err(LinkRefusal::BadName { link }.into());
-        }
+        check_link_name(&new.link)?;
         let tenant = tenant_of(self.linkable(new.sender)?).to_owned();
         let old = self.link(new.sender, &new.link);
         let had = old.map(|it| it.route);
@@ -315,6 +349,15 @@ impl DirectoryState {
         }
         Ok(Vec::new())
     }
+}
+
+fn check_link_name(name: &str) -> Result<(), LinkRefusal> {
+    // Clients of HTTP drop `.` and `..` from a path, so such a link could not be named again.
+    if !is_link_name(name) || name.bytes().all(|byte| byte == b'.') {
+        let link = name.chars().take(2 * MAX_LINK_NAME_BYTES).collect();
+        return Err(LinkRefusal::BadName { link });
+    }
+    Ok(())
 }
 
 fn check_generation(link: &str, actual: u64, expected: Option<u64>) -> Result<(), LinkRefusal> {

@@ -27,6 +27,7 @@ use crate::api::{ApiError, Service};
 use crate::metrics::Metrics;
 
 mod call;
+mod cluster_operations;
 mod conditional;
 mod cors;
 mod events;
@@ -120,6 +121,7 @@ fn operations() -> Vec<Operation> {
         inspection::operations(),
         links::operations(),
         snapshots::operations(),
+        cluster_operations::operations(),
         plugin::operations(),
         backups::operations(),
         members::operations(),

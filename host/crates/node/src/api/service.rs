@@ -215,6 +215,11 @@ pub trait Service:
         Arc::new(super::links::NoLinks)
     }
 
+    /// What serves replicated operations.
+    fn operations(self: Arc<Self>) -> Arc<dyn super::operations::OperationService> {
+        Arc::new(super::operations::NoOperations)
+    }
+
     /// What serves backups.
     fn backups(self: Arc<Self>) -> Arc<dyn super::BackupService> {
         Arc::new(super::backups::NoBackups)

@@ -191,6 +191,15 @@ impl<'a> Founding<'a> {
             new.queue_bytes = Some(link.queue_bytes);
             self.apply(C::Links(LinkStep::Link(new)))?;
         }
+        for name in saved.fsms.keys() {
+            let Some(group) = self.state.fsm(name).map(|fsm| fsm.group) else {
+                continue;
+            };
+            for (hook, bytes) in saved.ordered_hooks(name) {
+                let kept = self.state.keep_ordered_hook(group, &hook, bytes);
+                kept.map_err(|refusal| saved.unusable(refusal))?;
+            }
+        }
         Ok(())
     }
 

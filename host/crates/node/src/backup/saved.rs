@@ -262,6 +262,15 @@ impl Saved {
             .filter(move |it| it.is_open && it.ends().is_some_and(is_wanted))
     }
 
+    /// The ordered hooks of an fsm, with the sizes of their queues.
+    pub fn ordered_hooks(&self, fsm: &str) -> BTreeMap<String, u64> {
+        let links = self.inventory.links.iter();
+        let hooks = links.filter(|link| link.is_ordered && link.from.as_deref() == Some(fsm));
+        hooks
+            .map(|hook| (hook.name.clone(), hook.queue_bytes))
+            .collect()
+    }
+
     /// What the state of an fsm says of its links, if it has ever had one. It blocks, so call it beside the `runtime`.
     pub fn ends(&self, name: &str, runtime: &Handle) -> Result<Option<Ends>, BackupError> {
         match self.fsms.get(name) {

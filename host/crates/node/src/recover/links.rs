@@ -131,6 +131,8 @@ pub(super) fn fences(directory: &DirectoryState, remembered: &Remembered) -> Vec
         for (link, it) in directory.links_of(group) {
             let target = match it.route.receiver {
                 Receiver::Fsm(to) => LinkTarget::Fsm(to),
+                // A restored hook without an address has a route that ends no hold.
+                Receiver::Hook { .. } if it.hook.is_none() => continue,
                 Receiver::Hook { .. } => LinkTarget::Hook {
                     url: None,
                     secret: None,

@@ -14,6 +14,7 @@ pub(super) mod plans;
 pub(super) mod probations;
 pub(super) mod replays;
 pub(super) mod reservations;
+pub(super) mod restore_requests;
 pub(super) mod restores;
 pub(super) mod retention;
 pub(super) mod revisions;

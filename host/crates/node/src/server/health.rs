@@ -3,6 +3,7 @@
 mod backups;
 mod limits;
 mod links;
+mod operations;
 mod placement;
 pub(super) mod scrape;
 pub(super) mod status;
@@ -476,6 +477,7 @@ impl Monitor {
         let nodes = self.known.serving_nodes();
         let (directory, now) = (self.known.directory(), self.known.time.seconds());
         let mut health = verdict::judge(&directory, &nodes, &survey);
+        operations::add(&mut health, &directory);
         limits::add(&mut health, &survey);
         links::add(&mut health, &survey);
         placement::add(&mut health, &directory, &survey);

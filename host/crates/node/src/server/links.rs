@@ -13,18 +13,20 @@ use std::time::Duration;
 use coracle_client::FsmLinks;
 use coracle_driver::directory::{DirectoryCommand, LinkStep};
 use coracle_driver::links::{LinkEntry, Receiver, Route, Sender};
+use coracle_driver::operations::OperationKind;
 use coracle_proto::GroupId;
 use tokio::time::{Instant, sleep};
 
 use self::error::{LinkError, Obstacle};
 use self::name::LinkName;
-use self::reader::{LinkReader, check_empty, soon};
+use self::reader::{LinkReader, check_empty, check_removed, soon};
 use crate::api::ApiError;
 use crate::server::couriers::Couriers;
 use crate::server::couriers::ends::Ends;
 use crate::server::data::methods::Methods;
 use crate::server::features::Features;
 use crate::server::known::Known;
+use crate::server::operations::{Operations, Support};
 use crate::server::parts::Parts;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
@@ -43,6 +45,7 @@ pub(crate) struct Links {
     methods: Arc<Methods>,
     couriers: Arc<Couriers>,
     reader: Arc<LinkReader>,
+    operations: Arc<Operations>,
 }
 
 impl Links {
@@ -52,6 +55,7 @@ impl Links {
         methods: &Arc<Methods>,
         couriers: &Arc<Couriers>,
         reader: &Arc<LinkReader>,
+        operations: &Arc<Operations>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -61,6 +65,7 @@ impl Links {
             methods: Arc::clone(methods),
             couriers: Arc::clone(couriers),
             reader: Arc::clone(reader),
+            operations: Arc::clone(operations),
         })
     }
 
@@ -116,6 +121,58 @@ impl Links {
                 return Err(LinkError::Missing.of(name));
             }
         }
+        // Giving up needs no word from the sender: one entry removes the route, and the courier closes the queue.
+        let needs_sender = !give_up || self.is_restored_queue(name, sender, deadline).await;
+        let mut closed = Ok(());
+        if needs_sender && matches!(self.operations.enable(deadline).await?, Support::Enabled) {
+            let (link, generation) = (
+                name.link.to_owned(),
+                route.map_or(0, |route| route.generation),
+            );
+            let kind = OperationKind::Unlink {
+                sender,
+                link,
+                generation,
+                give_up,
+            };
+            check_removed(&self.operations.run(kind, deadline).await?)?;
+        } else {
+            self.remove_route(name, (sender, route), give_up, deadline)
+                .await?;
+            if give_up {
+                closed = self.close(name, sender, deadline).await;
+            }
+        }
+        if let Some(Receiver::Fsm(receiver)) = route.map(|route| route.receiver) {
+            // Otherwise its courier ends it, or it stays in its listing as held.
+            let _later = self.end(receiver, name.sender(), soon(deadline)).await;
+        }
+        closed.map_err(|obstacle| LinkError::NotClosed(obstacle).of(name))
+    }
+
+    /// Whether the sender has a queue without a generation, which no courier closes.
+    async fn is_restored_queue(
+        &self,
+        name: LinkName<'_>,
+        sender: GroupId,
+        deadline: Instant,
+    ) -> bool {
+        let ends = self.reader.ends(sender, soon(deadline)).await;
+        ends.is_ok_and(|ends| {
+            ends.outgoing
+                .get(name.link)
+                .is_some_and(|queue| queue.generation == 0)
+        })
+    }
+
+    /// Removes a route without an operation. Unless the backlog is given up, the queue is closed first.
+    async fn remove_route(
+        &self,
+        name: LinkName<'_>,
+        (sender, route): (GroupId, Option<Route>),
+        give_up: bool,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
         if !give_up {
             let generation = route.map_or(0, |it| it.generation);
             self.reader
@@ -135,15 +192,7 @@ impl Links {
                 false => LinkError::HalfRemoved(it.why.to_string()).of(name),
             })?;
         }
-        let closed = match give_up {
-            true => self.close(name, sender, deadline).await,
-            false => Ok(()),
-        };
-        if let Some(Receiver::Fsm(receiver)) = route.map(|it| it.receiver) {
-            // Otherwise its courier ends it, or it stays in its listing as held.
-            let _later = self.end(receiver, name.sender(), soon(deadline)).await;
-        }
-        closed.map_err(|it| LinkError::NotClosed(it).of(name))
+        Ok(())
     }
 
     /// Has a queue without a route closed. Where it can, the courier does that, because it first settles what it knows.

@@ -12,7 +12,7 @@
 //! | `health`, `observe` | how this node and the cluster are; what goes on in fsms |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
 //! | `clocks`, `links`, `placement`, `security` | whether time is right; who may send to whom; where replicas go; tokens, tenants, certificates and the audit trail |
-//! | `couriers` | messages on their way |
+//! | `couriers`, `operations` | messages on their way; restores and removals in progress |
 //! | `data`, `features`, `hooks`, `repair`, `configurator` | commands and queries; features; requests to the world; stuck and diverged replicas; changes of settings |
 //! | `parts` | all of the parts below, in one value |
 //! | `router`, `dispatch` | here, or at the leader; where the output of consensus goes |
@@ -54,6 +54,7 @@ mod library;
 mod links;
 mod membership;
 mod observe;
+mod operations;
 mod owners;
 mod parts;
 mod peers;

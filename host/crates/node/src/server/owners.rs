@@ -28,6 +28,7 @@ use crate::server::deploy::migrations::backfill::Backfills;
 use crate::server::deploy::migrations::status::UpgradeTracker;
 use crate::server::deploy::plans::Plans;
 use crate::server::deploy::replays::Replays;
+use crate::server::deploy::restore_requests::RestoreRequests;
 use crate::server::deploy::restores::Restores;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::rollbacks::Rollbacks;
@@ -54,6 +55,7 @@ use crate::server::observe::resources::Gauges;
 use crate::server::observe::slow::SlowLog;
 use crate::server::observe::stats::Statistics;
 use crate::server::observe::tails::Tails;
+use crate::server::operations::Operations;
 use crate::server::parts::Parts;
 use crate::server::placement::Placements;
 use crate::server::placement::mover::Mover;
@@ -117,6 +119,8 @@ pub(crate) struct Owners {
     pub(crate) rollbacks: Arc<Rollbacks>,
     pub(crate) trials: Arc<Trials>,
     pub(crate) restores: Arc<Restores>,
+    pub(crate) restore_requests: Arc<RestoreRequests>,
+    pub(crate) operations: Arc<Operations>,
     pub(crate) skips: Arc<Skips>,
     pub(crate) divergence: Arc<Divergence>,
     pub(crate) inventories: Arc<Inventories>,
@@ -134,6 +138,7 @@ impl Owners {
     pub(crate) fn new(parts: Parts, hooks: Hooks) -> Arc<Self> {
         let turns = Arc::new(Turns::default());
         let features = Features::new(&parts);
+        let operations = Operations::new(&parts, &features);
         let clocks = Clocks::new(&parts);
         let throttle = Throttle::new(&parts);
         let methods = Methods::new(&parts);
@@ -171,13 +176,28 @@ impl Owners {
         let mover = Mover::new(&parts, &load);
         let starts = Starts::new(&parts);
         let creator = Creator::new(&parts, &mover, &starts);
-        let lifecycle = Lifecycle::new(&parts, &features, &placements, &creator, &link_reader);
+        let lifecycle = Lifecycle::new(
+            &parts,
+            &features,
+            &placements,
+            &creator,
+            &link_reader,
+            &operations,
+        );
+        let restores = Restores::new(&parts, &features, &turns, &revisions);
         Arc::new(Self {
             rewinds: Rewinds::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle, &meter),
             queries: Queries::new(&parts, &throttle, &meter),
             inspector: Inspector::new(&parts, &throttle),
-            links: Links::new(&parts, &features, &methods, &couriers, &link_reader),
+            links: Links::new(
+                &parts,
+                &features,
+                &methods,
+                &couriers,
+                &link_reader,
+                &operations,
+            ),
             methods,
             slow: SlowLog::new(&parts, noticed),
             statistics: Statistics::new(&parts),
@@ -193,7 +213,15 @@ impl Owners {
             tickets: Tickets::new(&parts, &certificates),
             joins: Joins::new(&parts, &features, &certificates),
             catalog: Catalog::new(&parts, &features, &tokenless),
-            cancellations: Cancellations::new(&parts, &features, &turns, &lifecycle),
+            cancellations: Cancellations::new(&parts, &features, &turns, &lifecycle, &operations),
+            restore_requests: RestoreRequests::new(
+                &parts,
+                &features,
+                &operations,
+                &lifecycle,
+                &revisions,
+                &restores,
+            ),
             lifecycle,
             placements,
             load,
@@ -204,7 +232,7 @@ impl Owners {
             backfills: Backfills::new(&parts, &throttle, &turns, &migrations),
             migrations,
             upgrade_tracker,
-            restores: Restores::new(&parts, &features, &turns, &revisions),
+            restores,
             trials: Trials::new(&parts, &histories, &plans, &rollbacks),
             rollbacks,
             skips: Skips::new(&parts),
@@ -231,6 +259,7 @@ impl Owners {
             plans,
             monitor,
             leaderships,
+            operations,
             parts,
         })
     }

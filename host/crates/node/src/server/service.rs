@@ -24,6 +24,7 @@ use coracle_client::{
 };
 use coracle_client::{FsmLinks, HookHosts, SetLink};
 use coracle_client::{FsmTimers, SlowCommands};
+use coracle_client::{OperationInfo, OperationList, RestoreFsms};
 use coracle_contract::Digest;
 use coracle_contract::Schema;
 use coracle_driver::directory::{Deed, Scope};
@@ -40,6 +41,7 @@ use crate::api::inspection::Inspection;
 use crate::api::observe::{
     FsmOutput, LogPage, NodeList, ObserveService, PluginUses, Selection, Stats,
 };
+use crate::api::operations::OperationService;
 use crate::api::placement::PlacementService;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
@@ -141,6 +143,10 @@ impl Service for Owners {
     }
 
     fn links(self: Arc<Self>) -> Arc<dyn LinkService> {
+        self
+    }
+
+    fn operations(self: Arc<Self>) -> Arc<dyn OperationService> {
         self
     }
 
@@ -334,7 +340,7 @@ impl SnapshotService for Owners {
             = restores.add_to_upload(caller, image, offset, part);
         fn finish_image(caller: Caller, image: DigestHex) -> UploadReceived = restores.finish_upload(caller, image);
         fn restore_by(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
-            = restores.restore_by(caller.author(), fsm, restore, deadline);
+            = restore_requests.restore(&caller, fsm, restore, deadline);
         fn cancel_restore(fsm: String, deadline: Instant) -> Removed = cancellations.cancel(fsm, deadline);
         fn snapshots(fsm: String, deadline: Instant) -> SnapshotList
             = snapshots.list(fsm, deadline);
@@ -345,6 +351,18 @@ impl SnapshotService for Owners {
             = verifier.verify_file(&fsm, index, deadline);
         fn entries(fsm: String, from: u64, deadline: Instant) -> Bytes
             = snapshots.recorded(&fsm, from, deadline);
+    }
+}
+
+impl OperationService for Owners {
+    serve! {
+        fn begin_restore(caller: Caller, restore: RestoreFsms, key: Option<String>, deadline: Instant) -> OperationInfo
+            = restore_requests.begin(&caller, restore, key, deadline);
+        fn list_operations(caller: Caller, deadline: Instant) -> OperationList = operations.list(&caller, deadline);
+        fn get_operation(caller: Caller, id: u64, deadline: Instant) -> OperationInfo
+            = operations.get(&caller, id, deadline);
+        fn cancel_operation(caller: Caller, id: u64, deadline: Instant) -> OperationInfo
+            = operations.cancel(&caller, id, deadline);
     }
 }
 

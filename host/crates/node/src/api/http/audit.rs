@@ -5,11 +5,11 @@ use std::time::Duration;
 use axum::http::request::Parts;
 use axum::response::Response;
 use coracle_client::{Code, ConfigChange, Grant, HookHosts};
-use coracle_driver::directory::{Deed, HookHost, Scope};
+use coracle_driver::directory::{Deed, HookHost, Scope, tenant_of};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{Api, gate, links, request};
+use super::{Api, cluster_operations, gate, links, request};
 use crate::access;
 use crate::api::admission::{Entrance, Needs};
 use crate::api::record::stored_target;
@@ -40,7 +40,8 @@ pub(super) async fn begin(
         principal: caller.access.principal.clone(),
         from: gate::came(&parts.extensions).from.to_string(),
         operation: entrance.name.to_owned(),
-        place: place_of(entrance.needs, caller, place),
+        place: restored_place(entrance.name, caller, body)
+            .unwrap_or_else(|| place_of(entrance.needs, caller, place)),
         target: stored_target(
             parts.uri.path(),
             subject(entrance.name, parts, body).as_deref(),
@@ -81,6 +82,7 @@ fn subject(operation: &str, parts: &Parts, body: &[u8]) -> Option<String> {
             let change: ConfigChange = request::json(body).ok()?;
             Some(Vec::from_iter(change.set.into_keys()).join(", "))
         }
+        "beginRestore" => Some(cluster_operations::restored_fsms(body)?.join(", ")),
         "setLink" => links::subject(body),
         "removeLink" | "removeSender" => links::removal_subject(&parts.uri),
         "setHookHosts" => {
@@ -90,6 +92,18 @@ fn subject(operation: &str, parts: &Parts, body: &[u8]) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// A restore belongs in the trail of its fsms, although its path does not name them.
+fn restored_place(operation: &str, caller: &Caller, body: &[u8]) -> Option<Scope> {
+    if operation != "beginRestore" {
+        return None;
+    }
+    let place = match &cluster_operations::restored_fsms(body)?[..] {
+        [only] => Scope::Fsm(only.clone()),
+        all => Scope::Tenant(tenant_of(all.first()?).to_owned()),
+    };
+    caller.access.scope.covers(&place).then_some(place)
 }
 
 /// Where a deed belongs. Those of a tenant must not push others out of the trail.

@@ -173,6 +173,15 @@ struct NewFsm {
     replicas: Option<u8>,
 }
 
+pub(super) fn check_base(base: u64) -> Result<(), ApiError> {
+    if base > MAX_BASE {
+        return Err(request::bad_request(format!(
+            "index_above is {base}, and may be {MAX_BASE} at most"
+        )));
+    }
+    Ok(())
+}
+
 /// More than a user may choose, or the backups of an fsm that began there could not be restored. Every index stays below
 /// 2^53, which JSON and JavaScript hold exactly.
 const MAX_BASE: u64 = MAX_INDEX_ABOVE + MAX_INDEX_ABOVE / 2;
@@ -215,11 +224,7 @@ async fn create(
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let new: NewFsm = request::json(&body)?;
     let base = new.index_above;
-    if base > MAX_BASE {
-        return Err(request::bad_request(format!(
-            "index_above is {base}, and may be {MAX_BASE} at most"
-        )));
-    }
+    check_base(base)?;
     let (service, deadline) = (api.service(), time.deadline());
     let spec = spec_of(new.plugin, new.config, new.limits)?;
     let created = match new.for_restore {

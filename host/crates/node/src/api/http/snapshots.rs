@@ -29,7 +29,7 @@ use crate::api::admission::clients::PIECE_BYTES;
 use crate::api::{ApiError, Caller, OpenSnapshot};
 
 /// Time for what verifies or copies a whole snapshot.
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Time for work that grows with a file, unless the client names a time.
 const FILE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);

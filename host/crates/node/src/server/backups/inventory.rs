@@ -13,6 +13,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::links::Receiver;
+use coracle_driver::operations::OperationPhase;
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
@@ -20,6 +21,7 @@ use crate::api::ApiError;
 use crate::backup::catalog::record_of;
 use crate::backup::{is_carried, scope_of};
 use crate::server::known::Known;
+use crate::server::operations::outcome::created_groups;
 use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::settings::Settings;
@@ -50,10 +52,16 @@ impl Inventories {
         let scope = allowed(access, of)?;
         self.router.catch_up(deadline).await?;
         let (index, directory) = self.known.latest_directory();
+        // An fsm that an undecided restore has created has never had a state, so a backup is complete without it.
+        let undecided = directory
+            .active_operations()
+            .filter(|operation| operation.phase == OperationPhase::Preparing);
+        let tentative = BTreeSet::from_iter(undecided.flat_map(created_groups));
+        let is_saved = |fsm: &Fsm| !fsm.retiring && !tentative.contains(&fsm.group);
         let exists = match &scope {
             Scope::Cluster => true,
             Scope::Tenant(name) => name == DEFAULT_TENANT || directory.tenants.contains_key(name),
-            Scope::Fsm(name) => directory.fsm(name).is_some_and(|it| !it.retiring),
+            Scope::Fsm(name) => directory.fsm(name).is_some_and(is_saved),
         };
         if !exists {
             let detail = format!("there is no {}", scope_of(&scope));
@@ -61,7 +69,7 @@ impl Inventories {
         }
         let fsms = directory.fsms.iter();
         let fsms =
-            fsms.filter(|(name, fsm)| !fsm.retiring && scope.covers(&Scope::Fsm((*name).clone())));
+            fsms.filter(|(name, fsm)| is_saved(fsm) && scope.covers(&Scope::Fsm((*name).clone())));
         let fsms = Vec::from_iter(fsms);
         let nodes = directory.members.nodes.iter();
         let nodes = nodes.filter(|(_, it)| it.role != NodeRole::Witness && !it.leaving);
@@ -189,6 +197,7 @@ pub(super) fn links(directory: &DirectoryState, groups: &BTreeSet<GroupId>) -> V
             origin: link.hook.as_ref().map(|it| it.url.to_string()),
             queue_bytes: link.route.queue_bytes,
             is_open: false,
+            is_ordered: link.route.receiver == Receiver::Hook { is_ordered: true },
         })
     });
     records.collect()

@@ -2,6 +2,7 @@
 
 mod budget;
 mod cuts;
+mod restores;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -148,6 +149,7 @@ impl States {
         let (this, fsm) = (Arc::clone(self), fsm.to_owned());
         Budget::answer(deadline, move |budget| async move {
             let group = this.router.group_of(&fsm, deadline).await?;
+            this.wait_for_restores(&[group], deadline).await?;
             let taken = this.current((&fsm, group), true, &budget).await?;
             this.stream(group, this.bring((&fsm, group), taken, &budget).await?)
         })

@@ -1,13 +1,14 @@
 //! Removes an fsm only if it still waits for its restore.
 //!
-//! The directory does not know whether an fsm has a state. So the fsm's leader first retires it in its own log, in turn with
-//! the restores. After that entry none can succeed, and the name can go as in any removal.
+//! That is a replicated operation. In a cluster without the feature `operations`, the fsm's leader instead retires the
+//! fsm in its own log, in turn with the restores, and then has the directory remove the name.
 
 use std::sync::Arc;
 
 use coracle_client::{Code, Removed};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
+use coracle_driver::operations::OperationKind;
 use coracle_driver::payload::Body;
 use coracle_proto::GroupId;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
@@ -17,6 +18,8 @@ use crate::server::deploy::lifecycle::Lifecycle;
 use crate::server::deploy::turns::Turns;
 use crate::server::features::Features;
 use crate::server::known::Known;
+use crate::server::operations::outcome::failure_of;
+use crate::server::operations::{Operations, Support};
 use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
@@ -38,6 +41,7 @@ pub(crate) struct Cancellations {
     features: Arc<Features>,
     turns: Arc<Turns>,
     lifecycle: Arc<Lifecycle>,
+    operations: Arc<Operations>,
 }
 
 impl Cancellations {
@@ -46,6 +50,7 @@ impl Cancellations {
         features: &Arc<Features>,
         turns: &Arc<Turns>,
         lifecycle: &Arc<Lifecycle>,
+        operations: &Arc<Operations>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -54,6 +59,7 @@ impl Cancellations {
             features: Arc::clone(features),
             turns: Arc::clone(turns),
             lifecycle: Arc::clone(lifecycle),
+            operations: Arc::clone(operations),
         })
     }
 
@@ -65,6 +71,10 @@ impl Cancellations {
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&fsm, deadline).await?;
         self.check_may_go(group)?;
+        if let Support::Enabled = self.operations.enable(deadline).await? {
+            self.cancel_atomically(group, deadline).await?;
+            return Ok(Removed { name: fsm });
+        }
         let here = |it| self.cancel_here(it, deadline);
         let request = request::CancelRestore { group };
         let cancelled = async {
@@ -78,6 +88,21 @@ impl Cancellations {
             cancelled = cancelled => cancelled.map_err(|it| it.of(&fsm, &self.known.hints))?,
         }
         Ok(Removed { name: fsm })
+    }
+
+    async fn cancel_atomically(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
+        let ended = self
+            .operations
+            .run(OperationKind::CancelRestore { group }, deadline)
+            .await;
+        if let Some(failure) = ended.map_or_else(Some, |operation| failure_of(&operation)) {
+            // Another request may have removed the same fsm meanwhile.
+            let is_current = self.router.catch_up(deadline).await.is_ok();
+            if !is_current || !self.lifecycle.is_removed(group) {
+                return Err(failure);
+            }
+        }
+        self.lifecycle.wait_gone(group, deadline).await
     }
 
     /// Refuses what needs no word of the fsm's leader.

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_client::{Code, MAX_CREATED_FSMS};
-use coracle_driver::directory::{DirectoryCommand, DirectoryState, NewFsm, NodeRole, tenant_of};
+use coracle_client::{Code, MAX_CREATED_FSMS, PlaceFsm};
+use coracle_driver::directory::{
+    DirectoryCommand, DirectoryState, NewFsm, NodeRole, Placement, Refusal, tenant_of,
+};
 use coracle_driver::features::Feature;
 use coracle_driver::payload::Attachment;
 use coracle_proto::{Configuration, GroupId, Index, NodeId, ReadMode};
 use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::starts::Starts;
@@ -27,6 +30,14 @@ use crate::server::settings::Settings;
 
 /// How long the other nodes may take to say what they remember of a name.
 const LAST_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Where a new fsm runs, and above which index its log begins. It travels as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct CreationPlan {
+    pub(super) nodes: Vec<NodeId>,
+    pub(super) replicas: Option<u8>,
+    pub(super) base: Index,
+}
 
 #[derive(Debug)]
 pub(crate) struct Creator {
@@ -92,6 +103,71 @@ impl Creator {
             [Err(failure)] => Err(failure.clone()),
             _ => Ok(Created(each)),
         }
+    }
+
+    /// Prepares the creation of one fsm, and returns its [`CreationPlan`]. The directory does not change.
+    pub(crate) async fn plan(
+        &self,
+        request::PlanCreation(request): request::PlanCreation,
+        deadline: Instant,
+    ) -> Result<Observed, Failure> {
+        self.check(&request, deadline).await?;
+        let (name, plugin, directory) = (
+            &request.fsm.name,
+            request.fsm.plugin,
+            self.known.directory(),
+        );
+        if directory.fsm(name).is_some() {
+            let words = format!("fsm {name} exists already: see `coracle fsm show {name}`");
+            return Err(Failure::not_applied(Code::Conflict, words));
+        }
+        directory
+            .check_signed(name, plugin)
+            .map_err(Why::Directory)?;
+        self.library.stage_everywhere(plugin, deadline).await?;
+        let (nodes, replicas, base) = match self.commands(&request, deadline).await?.pop() {
+            Some(DirectoryCommand::CreatePlacedFsm {
+                fsm,
+                replicas,
+                base,
+                ..
+            }) => (fsm.nodes, Some(replicas), base),
+            Some(DirectoryCommand::CreateFsmForRestore { fsm, base }) => (fsm.nodes, None, base),
+            _ => return Err(Why::Directory(Refusal::Malformed).into()),
+        };
+        Ok(Observed(
+            serde_json::json!(CreationPlan {
+                nodes,
+                replicas,
+                base
+            })
+            .to_string(),
+        ))
+    }
+
+    /// The placement that was asked for and its first voters, if a new fsm could commit there now.
+    pub(super) async fn usable_placement(
+        &self,
+        wanted: &PlaceFsm,
+    ) -> Option<(Placement, Vec<NodeId>)> {
+        let mut voters = self.first_voters();
+        let Some(named) = &wanted.nodes else {
+            return Some((Placement::All, voters));
+        };
+        let (directory, mut nodes) = (self.known.directory(), self.known.all_nodes());
+        nodes.retain(|node| {
+            named.contains(&node.0) && directory.members.check_staying(*node).is_ok()
+        });
+        nodes.sort_unstable();
+        voters.retain(|node| nodes.contains(node));
+        let is_up = |node: &NodeId| *node == self.known.node || self.peers.reaches(*node);
+        if nodes.len() != named.len() || voters.is_empty() || !voters.iter().all(is_up) {
+            return None;
+        }
+        let zones = self.inbox.look(|node| node.zones().clone()).await?;
+        let configuration = Configuration::initial(voters.iter().copied());
+        (!zones.are_awaited() || zones.are_spanned(&configuration, |_| true))
+            .then_some((Placement::Nodes(nodes), voters))
     }
 
     /// Refuses what no node should compile the plugin for.
@@ -272,7 +348,7 @@ impl Creator {
     }
 }
 
-fn new_fsm(like: &request::CreateFsm, name: &str, nodes: Vec<NodeId>) -> NewFsm {
+pub(super) fn new_fsm(like: &request::CreateFsm, name: &str, nodes: Vec<NodeId>) -> NewFsm {
     NewFsm {
         name: name.to_owned(),
         plugin: like.plugin,

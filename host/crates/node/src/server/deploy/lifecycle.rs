@@ -1,5 +1,7 @@
 //! Creates, shows and removes fsms.
 
+mod restore_targets;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
+use coracle_driver::operations::OperationKind;
 use coracle_proto::GroupId;
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -22,7 +25,8 @@ use crate::config::new_fsm_limits;
 use crate::server::deploy::creation::Creator;
 use crate::server::features::Features;
 use crate::server::known::Known;
-use crate::server::links::reader::{LinkReader, after_closing};
+use crate::server::links::reader::{LinkReader, after_closing, check_removed};
+use crate::server::operations::{Operations, Support};
 use crate::server::parts::Parts;
 use crate::server::placement::Placements;
 use crate::server::replicas::{Replicas, halfway, state_of};
@@ -60,6 +64,7 @@ pub(crate) struct Lifecycle {
     settings: Arc<Settings>,
     features: Arc<Features>,
     links: Arc<LinkReader>,
+    operations: Arc<Operations>,
 }
 
 impl Lifecycle {
@@ -69,6 +74,7 @@ impl Lifecycle {
         placements: &Arc<Placements>,
         creator: &Arc<Creator>,
         links: &Arc<LinkReader>,
+        operations: &Arc<Operations>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -79,6 +85,7 @@ impl Lifecycle {
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
             links: Arc::clone(links),
+            operations: Arc::clone(operations),
         })
     }
 
@@ -288,6 +295,55 @@ impl Lifecycle {
         // The request names no group, so this node must not take an earlier fsm of the name for the one that goes.
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&name, deadline).await?;
+        let directory = self.known.directory();
+        // Without links a removal is a single entry, which is no reason to enable the feature.
+        let has_operations = directory.uses(Feature::Operations)
+            || directory.is_linked(group)
+                && matches!(self.operations.enable(deadline).await?, Support::Enabled);
+        if !has_operations {
+            return self.remove_stepwise(name, group, deadline).await;
+        }
+        if !self.is_removed(group) {
+            let removed = self.remove_atomically(&name, group, deadline).await;
+            // Another request may have removed the same fsm meanwhile.
+            if !self.is_removed(group) {
+                removed?;
+            }
+        }
+        self.wait_gone(group, deadline).await?;
+        Ok(Removed { name })
+    }
+
+    /// Whether the directory has decided the removal of a group.
+    pub(super) fn is_removed(&self, group: GroupId) -> bool {
+        self.known
+            .directory()
+            .fsm_of(group)
+            .is_none_or(|(_, fsm)| fsm.retiring)
+    }
+
+    async fn remove_atomically(
+        &self,
+        name: &str,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        // This also finds the backlog of a queue without a route, which the operation does not seal.
+        self.links.check_no_backlog(name, group, deadline).await?;
+        let kind = OperationKind::Remove {
+            group,
+            is_lost: false,
+        };
+        check_removed(&self.operations.run(kind, deadline).await?)
+    }
+
+    /// Removes an fsm in a cluster without the feature `operations`.
+    async fn remove_stepwise(
+        &self,
+        name: String,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<Removed, ApiError> {
         let closed = self.links.close_all(&name, group, deadline).await?;
         let remove = request::RemoveFsm { name: name.clone() };
         let here = |it| self.remove_here(it, deadline);

@@ -17,6 +17,7 @@ use crate::server::data::methods::timers_of;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
 use crate::server::membership::zones::zone_status;
+use crate::server::operations::outcome::describe;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::moves;
@@ -101,6 +102,7 @@ impl Reporter {
         });
         report.links = links.collect();
         report.moves = moves(&directory);
+        report.operations = directory.active_operations().map(describe).collect();
         report.unfit = self.fitness.reasons();
         report.clock = self.clocks.clock_info();
         report.zones = zone_status(&self.inbox, &self.known, &self.peers, &statuses).await;

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_client::{Code, FsmLinks, LinkState};
+use coracle_client::{Code, FsmLinks, LinkState, Outcome};
 use coracle_driver::features::Feature;
 use coracle_driver::links::{HoldReason, LinkEntry};
+use coracle_driver::operations::{AbortReason, Obstacle, Operation, OperationPhase};
 use coracle_proto::GroupId;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use crate::server::couriers::ends::{EndedLinks, Ends};
 use crate::server::couriers::{Couriers, error_at, listing};
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
+use crate::server::operations::outcome::failure_of;
 use crate::server::parts::Parts;
 use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
@@ -146,7 +148,7 @@ impl LinkReader {
     }
 
     /// Refuses the removal of an fsm while messages wait to leave it or to reach it.
-    async fn check_no_backlog(
+    pub(crate) async fn check_no_backlog(
         &self,
         fsm: &str,
         group: GroupId,
@@ -245,11 +247,21 @@ impl LinkReader {
     }
 }
 
+/// Returns the error of an aborted removal of a link or an fsm. Nothing has changed in that case.
+pub(crate) fn check_removed(operation: &Operation) -> Result<(), ApiError> {
+    if let OperationPhase::Aborted(AbortReason::Refused { fsm, obstacle }) = &operation.phase
+        && let Obstacle::Backlog { link, messages } = obstacle
+    {
+        return Err(LinkError::Backlog(*messages).of(LinkName::new(fsm, link)));
+    }
+    failure_of(operation).map_or(Ok(()), |failure| Err(failure.into()))
+}
+
 /// The error of a removal of an fsm that has failed after it had closed so many of its links.
 pub(crate) fn after_closing(error: ApiError, fsm: &str, closed: usize) -> ApiError {
     match closed {
         0 => error,
-        _ => error.with_hint(format!(
+        _ => error.with_outcome(Outcome::Unknown).with_hint(format!(
             "links of {fsm} are closed by now: remove it again, or make them anew with `coracle fsm link`"
         )),
     }

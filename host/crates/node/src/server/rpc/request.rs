@@ -43,6 +43,7 @@ impl Question for LinkEnds {}
 impl Question for PauseCourier {}
 impl Question for PauseWrites {}
 impl Question for UpgradeStatus {}
+impl Question for PlanCreation {}
 
 macro_rules! calls {
     ($($request:ident -> $reply:ty,)*) => {
@@ -136,6 +137,7 @@ calls! {
     CancelUpgrade -> (),
     CheckRoom -> (),
     Inspect -> reply::Observed,
+    PlanCreation -> reply::Observed,
     OwnsUpload -> (),
     PauseWrites -> Index,
 }
@@ -519,6 +521,10 @@ impl CreateFsms {
     }
 }
 
+/// Check and place an fsm that a restore is to create: at the leader of group 0. Needs the feature `operations`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PlanCreation(pub(crate) CreateFsms);
+
 /// Like `LastIndex`, with 0 for a name that is not remembered. Only with the feature `create-many`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LastIndexes {
@@ -730,6 +736,7 @@ impl Call {
             | Self::Leading(_)
             | Self::OwnsUpload(_)
             | Self::CheckRoom(_)
+            | Self::PlanCreation(_)
             | Self::Stage(_) => None,
         }
     }
@@ -786,6 +793,7 @@ impl Call {
             | Self::CancelUpgrade(_)
             | Self::PauseWrites(_)
             | Self::OwnsUpload(_) |  Self::CheckRoom(_)
+            | Self::PlanCreation(_)
             | Self::CancelRestore(_)
             | Self::RemoveRetired(_)
             | Self::Named(_)

@@ -11,6 +11,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::{Duration, Instant};
 
 use super::budget::{Budget, Pieces, failed};
+use super::restores::last_restores;
 use super::{Opened, States, Taken};
 use crate::api::ApiError;
 use crate::backup::links::{Ends, continues};
@@ -63,11 +64,16 @@ impl States {
         for fsm in &fsms {
             groups.push(self.router.group_of(fsm, budget.deadline()).await?);
         }
+        self.router.catch_up(budget.deadline()).await?;
+        let restores = self.wait_for_restores(&groups, budget.deadline()).await?;
         let routed = self.links_of(&groups, &budget).await?;
         let all = self.open_paused(&fsms, &groups, &budget).await?;
         let conflict = |words: String| ApiError::new(Code::Conflict, words);
         if routed != self.links_of(&groups, &budget).await? {
             return Err(conflict("a link was changed meanwhile".into()));
+        }
+        if restores != last_restores(&self.known.directory(), &groups) {
+            return Err(conflict("an fsm was restored meanwhile".into()));
         }
         let (mut states, mut files) = (BTreeMap::new(), Vec::new());
         for ((fsm, group), opened) in fsms.into_iter().zip(groups).zip(all) {

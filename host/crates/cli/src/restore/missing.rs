@@ -1,0 +1,88 @@
+//! Fails a restore whose backup lacks an fsm that was asked for, and names the backups that have it.
+
+use coracle_backup::Scope;
+use coracle_client::{Client, Code};
+use coracle_contract::printable;
+use coracle_driver::backups::{Owned, Rivals, Soundness};
+use coracle_node::backup::catalog::Contents;
+
+use super::awaiting::is_awaiting;
+use crate::Failure;
+use crate::backup::place::Choice;
+use crate::failure::Exit;
+
+/// Those of `names` that have no state in the cluster. Without `--replace`, a restore is not asked for the others.
+pub(super) async fn without_state(
+    client: &Client,
+    names: Vec<String>,
+) -> Result<Vec<String>, Failure> {
+    let mut found = Vec::new();
+    for name in names {
+        match client.exact().get_fsm(&name).await {
+            Ok(fsm) if !is_awaiting(&fsm) => {}
+            Err(error) if error.code() != Some(Code::NotFound) => return Err(error.into()),
+            _ => found.push(name),
+        }
+    }
+    Ok(found)
+}
+
+/// The failure for these fsms, which the backup `id` lacks.
+pub(super) async fn failure(choice: &Choice, id: &str, names: &[String]) -> Failure {
+    let words = format!(
+        "not restored, because backup {} lacks their state: {}",
+        printable(id),
+        names.join(", ")
+    );
+    naming_backups(Failure::new(Exit::NotFound, words), choice, names).await
+}
+
+/// Adds the backup that has the fsm of `--fsm` to a failure to open the chosen one.
+pub(super) async fn explain(failure: Failure, choice: &Choice) -> Failure {
+    match choice.wanted().scope {
+        Some(Scope::Fsm(name)) => naming_backups(failure, choice, &[name]).await,
+        _ => failure,
+    }
+}
+
+async fn naming_backups(failure: Failure, choice: &Choice, names: &[String]) -> Failure {
+    let Ok(contents) = choice.place.contents().await else {
+        return failure;
+    };
+    let cluster = choice.wanted().cluster;
+    let hints = names
+        .iter()
+        .map(|name| hint(&contents, cluster.as_deref(), name));
+    hints.fold(failure, |failure, hint| failure.then(&printable(&hint)))
+}
+
+fn hint(contents: &Contents, cluster: Option<&str>, name: &str) -> String {
+    let has_state = |backup: &Owned| {
+        let surveyed = contents.survey.get(&backup.listing.id);
+        Contents::is_named(&backup.owner, cluster)
+            && surveyed.is_some_and(|surveyed| surveyed.manifest.states.contains_key(name))
+    };
+    let is_sound = |backup: &Owned| backup.listing.soundness > Soundness::Failed;
+    let newest = match contents
+        .catalog
+        .newest(|backup| has_state(backup) && is_sound(backup))
+    {
+        // The damage in a backup may be in the state of another fsm.
+        Ok(None) => contents.catalog.newest(has_state),
+        sound => sound,
+    };
+    match newest {
+        Ok(Some(backup)) => format!(
+            "the newest copy of {name} is restored with `--id {} --fsm {name}`",
+            backup.listing.id
+        ),
+        Ok(None) => format!("no readable backup in this location has {name}"),
+        Err(Rivals(backups)) => {
+            let ids = Vec::from_iter(backups.iter().map(|backup| backup.listing.id.as_str()));
+            format!(
+                "backups of several clusters have {name}: {}",
+                ids.join(", ")
+            )
+        }
+    }
+}

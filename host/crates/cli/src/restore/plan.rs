@@ -1,0 +1,236 @@
+//! Decides what a restore into a running cluster does with each fsm.
+
+use coracle_client::{Client, ClientError, Code, CreateFsm, DigestHex, Exact, FsmInfo, FsmState};
+use coracle_node::backup::saved::{Saved, SavedFsm};
+use serde::Serialize;
+
+use super::awaiting::{is_awaiting, is_restore, unused_log};
+use crate::failure::Exit;
+use crate::{Failure, Global, console, snapshot};
+
+/// What is to become of an fsm, or has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Step {
+    Created,
+    /// The fsm was there and had never had a command, as an interrupted restore leaves it.
+    Filled,
+    /// The fsm was restored and has had no command since, so an interrupted restore may have left its placement out.
+    Placed,
+    Replaced,
+    Kept,
+    Failed,
+}
+
+/// One fsm of a restore, as the report shows it.
+#[derive(Debug, Serialize)]
+pub(super) struct Job<'a> {
+    pub(super) fsm: &'a str,
+    pub(super) result: Step,
+    /// The index of the entry that has restored the fsm.
+    pub(super) index: Option<u64>,
+    /// The linked fsm whose failure has kept this one from being restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stopped_by: Option<&'a str>,
+    /// The fsm as the plan has found it.
+    #[serde(skip)]
+    pub(super) existing: Option<FsmInfo>,
+    /// The name of the fsm in the backup.
+    #[serde(skip)]
+    pub(super) saved_as: &'a str,
+    #[serde(skip)]
+    pub(super) saved: &'a SavedFsm,
+}
+
+impl Job<'_> {
+    /// Whether the fsm has yet to get the saved state.
+    pub(super) fn needs_state(&self) -> bool {
+        self.index.is_none() && matches!(self.result, Step::Created | Step::Filled | Step::Replaced)
+    }
+
+    pub(super) fn has_other_plugin(&self) -> bool {
+        self.existing
+            .as_ref()
+            .is_some_and(|fsm| fsm.plugin.0 != self.saved.plugin().0)
+    }
+
+    /// The flags that choose this fsm and no other.
+    pub(super) fn choice(&self) -> String {
+        match (self.saved_as, self.fsm) {
+            (saved_as, name) if saved_as == name => format!("--fsm {name}"),
+            (saved_as, name) => format!("--fsm {saved_as} --as {name}"),
+        }
+    }
+
+    /// The failure for an error with which the cluster has refused the state.
+    pub(super) fn refusal(&self, error: ClientError) -> Failure {
+        let name = self.fsm;
+        match self.has_other_plugin() {
+            // An fsm without a state cannot be upgraded.
+            true if self.result == Step::Filled && error.code() == Some(Code::RestoreFailed) => Failure::from(error).then(&format!(
+                "{name} runs another plugin than the backup's: `--fsm {} --as NEW` restores with that plugin", self.saved_as
+            )),
+            true => of_other_plugin(error, self.fsm, DigestHex(self.saved.plugin().0)),
+            false => error.into(),
+        }
+    }
+}
+
+/// Compares the fsms of a backup with those of the cluster.
+pub(super) struct Planner<'a> {
+    pub(super) global: &'a Global,
+    pub(super) client: &'a Client,
+    pub(super) saved: &'a Saved,
+    pub(super) new_name: Option<&'a String>,
+    pub(super) replace: bool,
+}
+
+impl<'a> Planner<'a> {
+    /// Returns the jobs, and a failure for each fsm that does not answer. Such an fsm stops only the rest of its cut.
+    pub(super) async fn plan(&self) -> Result<(Vec<Job<'a>>, Vec<Failure>), Failure> {
+        let (mut jobs, mut failures) = (Vec::new(), Vec::new());
+        for (saved_as, saved) in &self.saved.fsms {
+            let fsm = self.new_name.unwrap_or(saved_as);
+            let (result, existing) = match self.client.exact().get_fsm(fsm).await {
+                Err(error) if error.code() == Some(Code::NotFound) => (Step::Created, None),
+                Err(error) => return Err(error.into()),
+                Ok(found) => (
+                    self.step(&found, (saved_as, saved), &mut failures).await?,
+                    Some(found.into_known()),
+                ),
+            };
+            jobs.push(Job {
+                fsm,
+                result,
+                index: None,
+                stopped_by: None,
+                existing,
+                saved_as,
+                saved,
+            });
+        }
+        Ok((jobs, failures))
+    }
+
+    async fn step(
+        &self,
+        found: &Exact<FsmInfo>,
+        (saved_as, saved): (&str, &SavedFsm),
+        failures: &mut Vec<Failure>,
+    ) -> Result<Step, Failure> {
+        let (client, fsm) = (self.client, &found.name);
+        if is_awaiting(found) && is_created_for(found, saved) {
+            return Ok(Step::Filled);
+        }
+        if self.replace {
+            return Ok(Step::Replaced);
+        }
+        if is_awaiting(found) {
+            console::say(&format!(
+                "warning: {fsm} keeps its plugin, config and limits, which differ from the backup's"
+            ));
+            return Ok(Step::Filled);
+        }
+        if is_unseen(self.global, found).await? {
+            console::say(&format!(
+                "warning: {fsm} is kept even if it is unused: only a node with a replica can tell, and no endpoint \
+                 has one"
+            ));
+            return Ok(Step::Kept);
+        }
+        Ok(match is_ready_for(client, found, saved).await {
+            Ok(true) => Step::Filled,
+            // Without its leader, not even an fsm that waits for its restore says so.
+            Err(failure) if failure.is_outage() => {
+                failures.push(unanswered(fsm, &failure));
+                Step::Failed
+            }
+            _ if is_placed_afterwards(self.saved, saved_as)
+                && is_just_restored(client, fsm).await =>
+            {
+                Step::Placed
+            }
+            _ => Step::Kept,
+        })
+    }
+}
+
+fn unanswered(fsm: &str, outage: &Failure) -> Failure {
+    let words = format!("{fsm} exists, and may have no state: {}", outage.message());
+    Failure::new(Exit::Unavailable, words)
+        .hint("run the restore again when it answers; see `coracle health`")
+}
+
+/// The failure of an fsm that runs another plugin than the `saved` one. A plugin's own advice is for upgrades, and may lose data.
+fn of_other_plugin(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
+    let failure = Failure::from(error);
+    match failure.has_code(Code::RestoreFailed) {
+        true => failure.then(&format!(
+            "{fsm} runs another plugin than the backup's: drop nothing to make the state fit, but run `coracle upgrade \
+             {fsm} {saved}`, and then the restore again"
+        )),
+        false => failure,
+    }
+}
+
+/// Whether a look at its log could only time out.
+async fn is_unseen(global: &Global, fsm: &FsmInfo) -> Result<bool, Failure> {
+    Ok(fsm.state == FsmState::Elsewhere && global.is_out_of_reach(&fsm.name).await?)
+}
+
+/// Whether an fsm is as a restore would have created it.
+fn is_created_for(fsm: &FsmInfo, saved: &SavedFsm) -> bool {
+    let wanted = creation(saved);
+    (fsm.plugin, &fsm.config) == (wanted.plugin, &wanted.config)
+        && wanted
+            .limits
+            .iter()
+            .all(|(limit, it)| fsm.limits.get(limit) == Some(it))
+}
+
+/// Whether an fsm that serves is as an interrupted restore leaves it. The restore's entry checks again that it is unused.
+async fn is_ready_for(client: &Client, fsm: &FsmInfo, saved: &SavedFsm) -> Result<bool, Failure> {
+    let name = &fsm.name;
+    Ok(is_created_for(fsm, saved)
+        && client.barrier(name).await?.index > saved.header.last.index
+        && client.snapshots(name).await?.snapshots.is_empty()
+        && unused_log(client, name).await?.is_some())
+}
+
+pub(super) fn creation(saved: &SavedFsm) -> CreateFsm {
+    let spec = &saved.header.spec;
+    CreateFsm {
+        plugin: DigestHex(spec.plugin.0),
+        config: spec.config.iter().cloned().collect(),
+        limits: snapshot::limits_for_new(&saved.header),
+    }
+}
+
+async fn is_just_restored(client: &Client, fsm: &str) -> bool {
+    let log = unused_log(client, fsm).await.ok().flatten();
+    log.is_some_and(|log| log.iter().any(is_restore))
+}
+
+/// Whether an fsm may be created on other nodes than it had: they were named, or all of them despite a default.
+fn is_placed_afterwards(saved: &Saved, name: &str) -> bool {
+    saved.placed(name).is_some()
+        || saved.inventory.placement.is_some() && saved.replicas(name).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_client::Problem;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_by_another_plugin_names_the_upgrade_to_that_of_the_backup() {
+        let saved = DigestHex([7; 32]);
+        for (code, expected) in [(Code::RestoreFailed, true), (Code::Unavailable, false)] {
+            let error = ClientError::Problem(Box::new(Problem::new(code, "no")));
+            let shown = of_other_plugin(error, "bank", saved).json().to_string();
+            let remedy = format!("`coracle upgrade bank {saved}`");
+            assert_eq!(shown.contains(&remedy), expected, "{shown}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Restores a cut one fsm at a time, in a cluster that cannot enable the feature `operations`.
+
+use std::sync::Arc;
+
+use coracle_client::{Client, ClientError, Code, DigestHex, Restore};
+use coracle_contract::printable;
+use coracle_node::backup::saved::Saved;
+
+use super::awaiting::{self, is_awaiting};
+use super::plan::{Job, Step, creation};
+use super::trial;
+use super::upload::Uploads;
+use crate::{Failure, console, progress};
+
+/// Restores the fsms of a cut, whose states are all uploaded. `reason` says why there are no operations.
+pub(super) async fn restore(
+    client: &Client,
+    saved: &Arc<Saved>,
+    cut: &mut [&mut Job<'_>],
+    uploads: &Uploads<'_>,
+    reason: &str,
+) -> Result<(), Failure> {
+    let mut jobs = Vec::from_iter(cut.iter_mut().filter(|job| job.needs_state()));
+    if jobs.len() > 1 {
+        console::say(&format!(
+            "warning: linked fsms are restored one at a time, so an interruption leaves them inconsistent: {}",
+            printable(reason)
+        ));
+        for job in &mut jobs {
+            let tried = trial::check_limits(saved, job).await;
+            tried.inspect_err(|_| job.result = Step::Failed)?;
+        }
+    }
+    // The likeliest refusals come first, while no state is overwritten yet.
+    jobs.sort_by_key(|job| (!job.has_other_plugin(), job.result == Step::Replaced));
+    let mut restored = Vec::new();
+    for job in jobs {
+        match restore_one(job, client, saved, uploads[job.fsm]).await {
+            Ok(index) => job.index = Some(index),
+            Err(failure) => {
+                job.result = Step::Failed;
+                return Err(after_restoring(failure, &restored));
+            }
+        }
+        restored.push(job.fsm);
+        for hook in saved.ordered_hooks(job.saved_as).keys() {
+            console::say(&format!(
+                "warning: give --ordered when you link the hook {hook} of {} again",
+                job.fsm
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn after_restoring(failure: Failure, restored: &[&str]) -> Failure {
+    if restored.is_empty() {
+        return failure;
+    }
+    failure.then(&format!(
+        "the linked fsms now disagree, since only a part of them is restored ({}): their links stay held until you \
+         have fixed the cause and repeated this restore",
+        restored.join(", ")
+    ))
+}
+
+async fn restore_one(
+    job: &Job<'_>,
+    client: &Client,
+    saved: &Saved,
+    image: DigestHex,
+) -> Result<u64, Failure> {
+    if job.result == Step::Created {
+        create(job, client, saved).await?;
+    }
+    let fresh = job.result != Step::Replaced;
+    let restored = client.restore_sized(job.fsm, Restore { image, fresh }, job.saved.chunks.bytes);
+    match progress::during(&format!("restoring {}", job.fsm), restored).await {
+        Ok(restored) => Ok(restored.index),
+        Err(error)
+            if fresh && matches!(error.code(), Some(Code::RestoreFailed | Code::InitFailed)) =>
+        {
+            Err(give_up(job, client, error).await?)
+        }
+        Err(error) => Err(job.refusal(error)),
+    }
+}
+
+/// Creates the fsm so that it waits for its restore. Where the cluster cannot do that, it serves meanwhile.
+async fn create(job: &Job<'_>, client: &Client, saved: &Saved) -> Result<(), Failure> {
+    let (name, fsm) = (job.fsm, job.saved);
+    let (spec, index) = (creation(fsm), saved.index_above(fsm.header.last.index)?);
+    let replicas = saved.replicas(job.saved_as);
+    if replicas.is_some()
+        && awaiting::create(client, name, &spec, index, replicas)
+            .await?
+            .is_ok()
+    {
+        return Ok(());
+    }
+    // Its state matters more than its number, which the cluster may be unable to take.
+    let waiting = awaiting::create(client, name, &spec, index, None).await?;
+    if let Err(warning) = &waiting {
+        client.create_fsm_above(name, &spec, index).await?;
+        console::say(warning);
+    }
+    if let Some(count) = replicas
+        && let Err(error) = client.set_replicas(name, count).await
+    {
+        console::say(&format!(
+            "warning: {name} does not get its number of replicas, {count}: {error}; see `coracle fsm place`"
+        ));
+    }
+    Ok(())
+}
+
+/// Removes the fsm that a failed restore has created, if that loses nothing. Returns what the user is told.
+async fn give_up(job: &Job<'_>, client: &Client, error: ClientError) -> Result<Failure, Failure> {
+    let (name, failure) = (job.fsm, Failure::from(error));
+    if job.result == Step::Created && awaiting::remove_if_awaiting(client, name).await? {
+        return Ok(failure);
+    }
+    let awaits = is_awaiting(&client.exact().get_fsm(name).await?);
+    Ok(failure.hint(&match awaits {
+            true => format!("it still has no state; `coracle fsm remove {name}` frees its name"),
+            false => format!(
+                "it stays and serves, since a client may have come between: `{} --replace` gives its commands up",
+                job.choice()
+            ),
+        }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_cut_that_is_restored_in_part_is_said_to_disagree() {
+        let shown = |restored: &[&str]| {
+            after_restoring(Failure::other("no"), restored)
+                .json()
+                .to_string()
+        };
+        assert!(!shown(&[]).contains("disagree"));
+        for part in ["now disagree", "(a, b)", "stay held", "repeated"] {
+            assert!(shown(&["a", "b"]).contains(part), "{part}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Tries a state on this machine, for clusters that cannot try it without installing it.
+
+use std::sync::Arc;
+
+use coracle_driver::SnapshotReader;
+use coracle_driver::fsm::{SoloError, restore_and_compare};
+use coracle_node::backup::saved::{Saved, SavedFsm};
+use tokio::runtime::Handle;
+
+use super::plan::Job;
+use crate::failure::Exit;
+use crate::replay::sides::{engine, stage, with_stack};
+use crate::{Failure, console};
+
+/// Fails if the saved state does not load under the limits that the fsm has now.
+pub(super) async fn check_limits(saved: &Arc<Saved>, job: &Job<'_>) -> Result<(), Failure> {
+    let mut header = job.saved.header.clone();
+    let limits = job
+        .existing
+        .as_ref()
+        .and_then(|fsm| header.spec.limits.with(&fsm.limits).ok());
+    // The state has run under its own limits, and says nothing about the needs of another plugin.
+    let Some(limits) =
+        limits.filter(|limits| *limits != header.spec.limits && !job.has_other_plugin())
+    else {
+        return Ok(());
+    };
+    let Some(plugin) = saved.plugin(job.saved.plugin()).await? else {
+        return Ok(());
+    };
+    header.spec.limits = limits;
+    let fsm = SavedFsm {
+        header,
+        chunks: job.saved.chunks.clone(),
+    };
+    let (saved, name, runtime) = (Arc::clone(saved), job.fsm.to_owned(), Handle::current());
+    let refusal = with_stack(move || {
+        let machines = stage(&engine()?, &plugin)?;
+        let load = |reader: &mut dyn SnapshotReader| match restore_and_compare(&*machines, reader) {
+            Err(SoloError::Guest(reason)) => Ok(Some(reason)),
+            loaded => loaded.map(|_| None),
+        };
+        Ok(saved.read((&name, &fsm), &runtime, &drop, load)?)
+    });
+    let name = job.fsm;
+    match refusal.await {
+        Ok(None) => {}
+        Ok(Some(reason)) => {
+            let words = format!("the state does not load under the fsm's current limits: {reason}");
+            return Err(Failure::new(Exit::Refused, words)
+                .hint(&format!("raise them with `coracle fsm limits {name}`")));
+        }
+        Err(failure) => console::say(&format!(
+            "warning: this machine cannot try the state of {name}: {}",
+            failure.message()
+        )),
+    }
+    Ok(())
+}

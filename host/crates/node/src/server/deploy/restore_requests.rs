@@ -1,0 +1,246 @@
+//! Turns a client's request to restore fsms into a replicated operation.
+
+use std::sync::Arc;
+
+use coracle_client::{
+    Code, FsmToRestore, OperationInfo, Restore, RestoreFsms, Restored, exact_code, time_for_bytes,
+};
+use coracle_contract::Digest;
+use coracle_driver::directory::{Role, Scope};
+use coracle_driver::features::Feature;
+use coracle_driver::operations::{
+    NewOperation, OperationId, OperationKind, RestoreLink, RestoreState, RestoreTarget,
+};
+use tokio::time::{Duration, Instant};
+
+use crate::access;
+use crate::api::admission::Needs;
+use crate::api::{ApiError, Caller};
+use crate::server::deploy::lifecycle::Lifecycle;
+use crate::server::deploy::restores::Restores;
+use crate::server::deploy::revisions::Revisions;
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::operations::outcome::{describe, failure_of};
+use crate::server::operations::{Operations, Support, random_key, whole_seconds};
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+
+/// How long a restore may go without progress, in addition to the time for the size of its uploads.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Begins restores on whichever node a client has reached.
+#[derive(Debug)]
+pub(crate) struct RestoreRequests {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    features: Arc<Features>,
+    operations: Arc<Operations>,
+    lifecycle: Arc<Lifecycle>,
+    revisions: Arc<Revisions>,
+    restores: Arc<Restores>,
+}
+
+impl RestoreRequests {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        operations: &Arc<Operations>,
+        lifecycle: &Arc<Lifecycle>,
+        revisions: &Arc<Revisions>,
+        restores: &Arc<Restores>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            features: Arc::clone(features),
+            operations: Arc::clone(operations),
+            lifecycle: Arc::clone(lifecycle),
+            revisions: Arc::clone(revisions),
+            restores: Arc::clone(restores),
+        })
+    }
+
+    /// Restores one existing fsm, and waits for the outcome.
+    pub(crate) async fn restore(
+        &self,
+        caller: &Caller,
+        fsm: String,
+        restore: Restore,
+        deadline: Instant,
+    ) -> Result<Restored, ApiError> {
+        let mut target = FsmToRestore::new(&fsm, restore.image);
+        target.fresh = restore.fresh;
+        self.check_access(caller, &target, deadline).await?;
+        if let Support::Lacking(_) = self.operations.enable(deadline).await? {
+            return self
+                .restores
+                .restore_by(caller.author(), fsm, restore, deadline)
+                .await;
+        }
+        let mut request = RestoreFsms::default();
+        request.fsms.push(target);
+        self.router.catch_up(deadline).await?;
+        let id = self
+            .record(caller, request, random_key()?, deadline)
+            .await?;
+        let operation = self.operations.wait(id, deadline).await?;
+        if let Some(failure) = failure_of(&operation) {
+            return Err(failure.of(&fsm, &self.known.hints));
+        }
+        let group = operation.members.first().and_then(|member| member.group);
+        let index = describe(&operation).indexes.remove(&fsm);
+        let (group, index) = group
+            .zip(index)
+            .ok_or_else(|| Failure::from(Why::Nonsense))?;
+        self.replicas.follow(group, index, deadline).await;
+        Ok(Restored { index })
+    }
+
+    /// Begins a restore, and does not wait for it.
+    pub(crate) async fn begin(
+        &self,
+        caller: &Caller,
+        request: RestoreFsms,
+        key: Option<String>,
+        deadline: Instant,
+    ) -> Result<OperationInfo, ApiError> {
+        for target in &request.fsms {
+            self.check_access(caller, target, deadline).await?;
+        }
+        if let Support::Lacking(failure) = self.operations.enable(deadline).await? {
+            return Err(ApiError::from(failure).with_exact_code(exact_code::NO_OPERATIONS));
+        }
+        let key = match key {
+            Some(key) => operation_key(&caller.own_key(key), &request),
+            None => random_key()?,
+        };
+        // A repeated request would otherwise be refused because of the fsms that the first one has created.
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let earlier = directory
+            .operations()
+            .find(|operation| operation.key == key);
+        let id = match earlier {
+            Some(operation) => operation.id,
+            None => self.record(caller, request, key, deadline).await?,
+        };
+        Ok(self
+            .operations
+            .shown_to(caller, &self.operations.recorded(id)?))
+    }
+
+    async fn check_access(
+        &self,
+        caller: &Caller,
+        target: &FsmToRestore,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let scope = Scope::Fsm(target.fsm.clone());
+        Needs::Role(Role::Deploy).check(caller, &scope)?;
+        if target
+            .create
+            .as_ref()
+            .is_some_and(|create| create.placement.is_some())
+        {
+            Needs::Cluster(Role::Admin).check(caller, &scope)?;
+        }
+        let (tenant, upload) = (caller.access.scope.tenant(), Digest(target.upload.0));
+        Ok(self
+            .library
+            .check_upload_owner(tenant, upload, deadline)
+            .await?)
+    }
+
+    /// Records the operation. This node's directory must be current.
+    async fn record(
+        &self,
+        caller: &Caller,
+        request: RestoreFsms,
+        key: u128,
+        deadline: Instant,
+    ) -> Result<OperationId, ApiError> {
+        let (mut states, mut bytes) = (Vec::new(), 0_u64);
+        for wanted in request.fsms {
+            let target = match &wanted.create {
+                Some(create) => {
+                    self.lifecycle
+                        .restore_target(&wanted.fsm, create, deadline)
+                        .await?
+                }
+                None => self.existing_target(&wanted, deadline).await?,
+            };
+            let image = Digest(wanted.upload.0);
+            let file = self
+                .library
+                .image_here(image, &self.known.serving_nodes())
+                .await?;
+            bytes = bytes.saturating_add(file.bytes);
+            states.push(RestoreState {
+                image,
+                target,
+                ordered_hooks: wanted.ordered_hooks,
+            });
+        }
+        let links = Vec::from_iter(request.links.into_iter().map(|link| RestoreLink {
+            from: link.from,
+            link: link.name,
+            to: link.to,
+            queue_bytes: link.queue_bytes,
+        }));
+        if !links.is_empty() || states.iter().any(|state| !state.ordered_hooks.is_empty()) {
+            self.features
+                .use_feature_soon(Feature::Messages, deadline)
+                .await?;
+        }
+        // The directory adds the restore to each fsm's history only if that feature is in use.
+        self.revisions.are_noted(true, deadline).await;
+        let new = NewOperation {
+            key,
+            by: caller.author(),
+            timeout_seconds: whole_seconds(PREPARE_TIMEOUT + time_for_bytes(bytes)),
+            kind: OperationKind::Restore { states, links },
+        };
+        Ok(self.operations.begin(new, deadline).await?)
+    }
+
+    async fn existing_target(
+        &self,
+        wanted: &FsmToRestore,
+        deadline: Instant,
+    ) -> Result<RestoreTarget, ApiError> {
+        let (name, fresh) = (&wanted.fsm, wanted.fresh);
+        let group = self.router.group_of(name, deadline).await?;
+        if let Some(expected) = wanted.group.filter(|expected| *expected != group.0) {
+            let detail = format!(
+                "{name} has group {}, not {expected}: it is another fsm of that name",
+                group.0
+            );
+            return Err(ApiError::new(Code::Conflict, detail)
+                .with_hint(format!("see `coracle fsm show {name}`")));
+        }
+        // A member without a leader would keep the others frozen until the operation expires.
+        if let Err(failure) = self.router.confirm(group, false, deadline).await
+            && !failure.is_final()
+        {
+            return Err(ApiError::new(
+                Code::Unavailable,
+                format!("{name} does not answer: {failure}"),
+            ));
+        }
+        Ok(RestoreTarget::Existing { group, fresh })
+    }
+}
+
+/// The key includes the request, so that a client's key never stands for another restore.
+fn operation_key(client_key: &str, request: &RestoreFsms) -> u128 {
+    let digest = access::digest(&serde_json::json!([client_key, request]).to_string());
+    u128::from_le_bytes(std::array::from_fn(|at| digest.0[at]))
+}
