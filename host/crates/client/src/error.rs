@@ -90,7 +90,7 @@ fn describe(problem: &Problem) -> String {
     if is_aborted_upgrade || problem.exact_code() == crate::exact_code::NOT_YET {
         text.clone_from(&problem.detail);
     } else if let Some(reply) = &problem.reply {
-        if problem.code == crate::Code::RestoreFailed && reply.starts_with("table `") {
+        if problem.code == crate::Code::RestoreFailed && reply.contains("] cannot be converted: ") {
             "the plugin cannot take over the rows".clone_into(&mut text);
         }
         text = format!("{text}: {reply}");

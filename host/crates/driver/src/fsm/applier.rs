@@ -9,8 +9,7 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index, LogId};
 use super::base::Base;
 use super::calls::{Applied, Calls};
 use super::chain::ChainLink;
-use super::checkpoint::{Checkpoint, Conclusion, Staged, has_timers, replaces_state};
-use super::dormancy::Dormancy;
+use super::checkpoint::{Checkpoint, Conclusion, Staged, has_timers};
 use super::effects::Change;
 use super::entries::{configuration, decode, environment, read};
 use super::firing::Round;
@@ -24,6 +23,7 @@ use super::migrating::Migrating;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::participant::Participant;
+use super::plugin_stats::PluginStats;
 use super::replicated::{Phase, Replicated};
 use super::row_monitor::RowMonitor;
 use super::runs::EntryResult;
@@ -38,6 +38,7 @@ use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
+use crate::rollback::Rollback;
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
 
@@ -58,7 +59,6 @@ pub(super) struct Applier {
     /// The entry that could not be applied, if it is one that can be skipped.
     stuck: Option<Index>,
     totals: Totals,
-    dormancy: Dormancy,
     unpublished: Unpublished,
     /// What the last entry has done to timers and events.
     changes: Vec<Change>,
@@ -87,7 +87,6 @@ impl Applier {
             lookahead: Lookahead::after(base, 0),
             stuck: None,
             totals: Totals::default(),
-            dormancy: Dormancy::default(),
             unpublished: Unpublished::default(),
             changes: Vec::new(),
             lockstep: None,
@@ -225,7 +224,7 @@ impl Applier {
             failures: replicated.failures(),
             totals: Totals {
                 beginnings: guest.histories_begun(),
-                ..self.totals
+                ..replicated.stats().report(self.totals)
             },
             memory_bytes: guest.live().map_or(0, Instance::memory_bytes),
             asks_caller: guest.asks_caller(),
@@ -275,8 +274,6 @@ impl Applier {
         self.totals.failed_at_snapshot = self.totals.failed;
         self.totals.time = replicated.time();
         (self.replicated, self.staged) = (replicated, None);
-        self.totals.replaced = last;
-        self.dormancy = Dormancy::behind_snapshot(&self.replicated, &mut self.totals);
         self.guest.reset(Some(Base::of(&header, &snapshot)));
         self.guest.wake();
         self.snapshots.install(&header, snapshot, outbox);
@@ -419,7 +416,7 @@ impl Applier {
         self.note_rows();
         self.snapshots.count_fuel(self.row_monitor.take_fuel());
         self.totals.count(&result.verdicts);
-        self.totals.fuel += fuel;
+        self.totals.fuel += fuel + self.guest.take_conversion_fuel();
         self.totals.time = time;
         if link.is_checkpoint() {
             self.totals.failed_at_snapshot = self.totals.failed;
@@ -467,24 +464,9 @@ impl Applier {
             | Body::CreateFrom { .. } => {
                 self.checkpoint(position, environment, outbox).apply(body)?
             }
-            Body::Activate(_) | Body::Rollback(_) => {
-                let (plugin, dormancy) = (self.plugin(), Dormancy::inheriting(&self.replicated));
-                let conclusion = self.checkpoint(position, environment, outbox).apply(body)?;
-                let fills = self
-                    .guest
-                    .schema()
-                    .is_some_and(|schema| schema.tables.is_none());
-                if conclusion.saved.is_some() && fills && self.row_monitor.migration().is_some() {
-                    // Each start from this entry's snapshot would fill the plugin's indexes again.
-                    self.snapshots.make_urgent();
-                }
-                self.replicated.mark_used();
-                self.totals.note_change(conclusion.saved.is_some());
-                if self.plugin() != plugin {
-                    self.totals.begin_plugin(0);
-                    self.dormancy = dormancy;
-                }
-                conclusion
+            Body::Activate(MachineSpec { plugin, .. })
+            | Body::Rollback(Rollback { plugin, .. }) => {
+                self.switch(position, environment, (body, *plugin), outbox)?
             }
             Body::Retire => {
                 self.retire(outbox);
@@ -514,11 +496,8 @@ impl Applier {
             // It is in the environment.
             Body::Rewind => Verdict::DONE.into(),
         };
-        if conclusion.saved.is_some() && replaces_state(body) {
-            self.totals.replaced = position.index;
-            if body.fills_indexes() {
-                self.snapshots.make_urgent();
-            }
+        if conclusion.saved.is_some() && body.fills_indexes() {
+            self.snapshots.make_urgent();
         }
         let link = conclusion
             .saved
@@ -528,6 +507,37 @@ impl Applier {
             link: Some(link),
             ..Applied::default()
         })
+    }
+
+    /// Applies an upgrade, a change of limits or a rollback, after which `plugin` is to run.
+    fn switch(
+        &mut self,
+        position: LogId,
+        environment: &Environment,
+        (body, plugin): (&Body, Digest),
+        outbox: &mut Outbox,
+    ) -> Result<Conclusion, Stop> {
+        // The entry's snapshot must have the new plugin's counts, so they are set first and undone if the entry fails.
+        let previous = (self.plugin() != Some(plugin)).then(|| {
+            let stats = PluginStats::inheriting(self.replicated.host_state());
+            self.replicated.replace_stats(stats)
+        });
+        let conclusion = self.checkpoint(position, environment, outbox).apply(body);
+        if let Some(stats) = previous.filter(|_| self.plugin() != Some(plugin)) {
+            self.replicated.replace_stats(stats);
+        }
+        let conclusion = conclusion?;
+        let fills = self
+            .guest
+            .schema()
+            .is_some_and(|schema| schema.tables.is_none());
+        if conclusion.saved.is_some() && fills && self.row_monitor.migration().is_some() {
+            // Each start from this entry's snapshot would fill the plugin's indexes again.
+            self.snapshots.make_urgent();
+        }
+        self.replicated.mark_used();
+        self.totals.note_change(conclusion.saved.is_some());
+        Ok(conclusion)
     }
 
     fn apply_operation(
@@ -554,7 +564,6 @@ impl Applier {
             guest: &mut self.guest,
             snapshots: &mut self.snapshots,
             totals: &mut self.totals,
-            dormancy: &mut self.dormancy,
             changes: &mut self.changes,
             lockstep: self.lockstep.as_mut(),
             has_chained: &mut self.has_chained,

@@ -6,7 +6,7 @@ use coracle_proto::{Configuration, LogId, NodeId};
 
 use super::batch;
 use super::chain::ChainLink;
-use super::dormancy::{Dormancy, Trap};
+use super::dormancy::Trap;
 use super::effects::{Change, Effects};
 use super::firing::{self, Round};
 use super::guest::Guest;
@@ -33,7 +33,6 @@ pub(super) struct Calls<'a> {
     pub(super) guest: &'a mut Guest,
     pub(super) snapshots: &'a mut Snapshots,
     pub(super) totals: &'a mut Totals,
-    pub(super) dormancy: &'a mut Dormancy,
     pub(super) changes: &'a mut Vec<Change>,
     pub(super) lockstep: Option<&'a mut Lockstep>,
     pub(super) has_chained: &'a mut bool,
@@ -125,8 +124,6 @@ impl Calls<'_> {
             self.guest.published().publish_trap(trap);
         }
         let applied = self.record_changes(environment, &mut effects);
-        self.dormancy
-            .count(self.changes, self.replicated, self.totals);
         let extra_bytes = effects
             .fired
             .iter()

@@ -27,7 +27,6 @@ use super::status::Mode;
 use super::stop::{GuestFailure, StepError, Stop};
 use super::verdict::Verdict;
 use crate::payload::Body;
-use crate::rollback::StateAfter;
 use crate::task::Progress;
 
 /// One such entry, and the parts of the worker that it has borrowed.
@@ -176,16 +175,5 @@ impl Checkpoint<'_> {
             self.outbox.progress(Progress::CheckpointFailed { tail });
         }
         Ok(conclusion)
-    }
-}
-
-/// Returns true if an entry puts an upload in the place of the state when it saves a snapshot.
-pub(super) fn replaces_state(body: &Body) -> bool {
-    match body {
-        Body::Rollback(it) => matches!(it.state, StateAfter::Replayed { .. }),
-        other => matches!(
-            other,
-            Body::Restore { .. } | Body::CreateFrom { .. } | Body::Operation(_)
-        ),
     }
 }

@@ -52,6 +52,8 @@ pub(super) struct Guest {
     asks_caller: Option<bool>,
     schema: Option<Arc<Schema>>,
     histories_begun: u64,
+    /// The fuel with which temporary instances have converted rows within the current entry.
+    conversion_fuel: u64,
     output_mark: OutputMark,
     published: Published,
 }
@@ -73,6 +75,7 @@ impl Guest {
             asks_caller: None,
             schema: None,
             histories_begun: 0,
+            conversion_fuel: 0,
             output_mark: OutputMark::default(),
             published: Published::default(),
         }
@@ -87,6 +90,14 @@ impl Guest {
     /// The entries up to this one were applied before, so what the guest writes for them is not shown again.
     pub(super) fn repeat_through(&mut self, index: Index) {
         self.output_mark = self.output_mark.max(OutputMark::through(index));
+    }
+
+    pub(super) fn add_conversion_fuel(&mut self, fuel: u64) {
+        self.conversion_fuel += fuel;
+    }
+
+    pub(super) fn take_conversion_fuel(&mut self) -> u64 {
+        std::mem::take(&mut self.conversion_fuel)
     }
 
     pub(super) fn set_options(&mut self, options: WorkerOptions) {

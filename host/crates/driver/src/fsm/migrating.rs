@@ -184,14 +184,14 @@ impl Migrating<'_> {
 pub(super) struct StateBuffer(Vec<u8>);
 
 impl StateBuffer {
-    /// Converts the remaining rows with this state, and switches the tables.
+    /// Converts the remaining rows with this state, and switches the tables. Returns the fuel used.
     pub(super) fn finish_migration(
         &self,
         machines: &dyn Machines,
         target: &Target<'_>,
         rows: &mut Rows,
         old_plugin: Option<Digest>,
-    ) -> Result<(), StepError> {
+    ) -> Result<u64, StepError> {
         let restore = |spec: &MachineSpec, source: &mut dyn Source| {
             machines.start_again(spec, target.environment, Some(source), false)
         };

@@ -14,6 +14,7 @@ use super::keys::{Keyed, Keys};
 use super::label::Label;
 use super::options::{MAX_FAILURES, WorkerContext};
 use super::plan::{Intake, Plan, Verdicts};
+use super::plugin_stats::PluginStats;
 use super::runs::EntryResult;
 use super::sessions::Sessions;
 use super::state_file::{read_header, write_sessions};
@@ -98,7 +99,10 @@ impl Replicated {
         group: GroupId,
         snapshot: &SnapshotRef,
     ) -> Result<(Self, SnapshotHeader), Stop> {
-        let (header, (sessions, host_state)) = read_header(context, group, snapshot)?;
+        let (header, (mut sessions, host_state)) = read_header(context, group, snapshot)?;
+        sessions
+            .stats
+            .resume(header.last.index, host_state.as_ref());
         let (applied, mut chain) = (header.last.index, header.chain.clone());
         if header.image.is_some() {
             chain.push_history_point(applied);
@@ -221,6 +225,15 @@ impl Replicated {
         }
     }
 
+    pub(super) fn stats(&self) -> &PluginStats {
+        &self.sessions.stats
+    }
+
+    /// Returns the previous counts.
+    pub(super) fn replace_stats(&mut self, stats: PluginStats) -> PluginStats {
+        std::mem::replace(&mut self.sessions.stats, stats)
+    }
+
     /// The last operation in the log.
     pub(super) fn mark(&self) -> Option<&Mark> {
         self.sessions.mark.as_ref()
@@ -284,6 +297,7 @@ impl Replicated {
 
     /// Takes the timers of a snapshot that a user has brought, at the entry `index`.
     pub(super) fn replace_host_state(&mut self, index: Index, saved: Option<HostState>) {
+        self.sessions.stats.replaced = index;
         if let Some(host_state) = &mut self.host_state {
             host_state.replace(index, saved);
         }
@@ -293,7 +307,9 @@ impl Replicated {
     pub(super) fn record_changes(&mut self, entry: &Environment, changes: &[Change]) -> ChainLink {
         match (&mut self.host_state, &self.phase) {
             (Some(host_state), Phase::Running(spec)) if !changes.is_empty() => {
-                ChainLink::Effects(host_state.record(entry, changes, &spec.limits))
+                let effects = host_state.record(entry, changes, &spec.limits);
+                self.sessions.stats.count_timers(changes, host_state);
+                ChainLink::Effects(effects)
             }
             _ => ChainLink::Plain,
         }
@@ -503,6 +519,7 @@ impl Replicated {
         link: ChainLink,
     ) -> Option<ChainHead> {
         (self.applied, self.time) = (index, time);
+        self.sessions.stats.count_calls(verdicts);
         if link.is_checkpoint() {
             self.failures = 0;
             self.mark_used();

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::{Key, Keys};
 use super::options::{MAX_SESSIONS, SESSION_BYTES, SESSION_OVERHEAD};
+use super::plugin_stats::PluginStats;
 use super::verdict::Verdict;
 use crate::Sequence;
 use crate::operations::Mark;
@@ -23,6 +24,8 @@ pub(super) struct Sessions {
     pub(super) keys: Keys,
     /// Deduplicates the entries of operations. Like a session, it belongs to the log, and no upload brings it along.
     pub(super) mark: Option<Mark>,
+    /// These counts belong to the log too.
+    pub(super) stats: PluginStats,
     by_id: BTreeMap<Key, Session>,
     /// All sessions by their last use.
     by_use: BTreeSet<(Index, Key)>,

@@ -10,6 +10,7 @@ use super::header::{HeaderError, SnapshotHeader};
 use super::host_state::HostState;
 use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
+use super::plugin_stats::PluginStats;
 use super::rows_file::read_rows;
 use super::sessions::{Record, Sessions};
 use super::stop::{GuestFailure, StepError, Stop};
@@ -182,6 +183,7 @@ pub(super) fn write_sessions(
     });
     let mut records = label
         .chain(mark)
+        .chain(sessions.stats.encode().map(Ok))
         .chain(records)
         .chain(host_state)
         .peekable();
@@ -245,6 +247,8 @@ pub(super) fn read_sessions(
             host_state = Some(HostState::default());
         } else if behind_keys && let Some(mark) = decode_mark(record) {
             sessions.mark = Some(mark);
+        } else if behind_keys && let Some(stats) = PluginStats::decode(record) {
+            sessions.stats = stats;
         } else if behind_keys {
             sessions.restore(postcard::from_bytes(record)?);
         } else if record.is_empty() {

@@ -35,15 +35,15 @@ pub struct Totals {
     pub fuel_of_failed: u64,
     /// What `failed` was at the last snapshot.
     pub failed_at_snapshot: u64,
-    /// What [`calls`](Self::calls) and `failed` were when the plugin began that runs now, or at a later snapshot that was
-    /// installed.
-    pub before_plugin: (u64, u64),
+    /// The calls since the running plugin began. This field and the next four survive a restart after an upgrade.
+    pub plugin_calls: u64,
+    pub plugin_failures: u64,
     /// How often a timer has become dormant since then that was not so before this plugin.
     pub made_dormant: u64,
-    /// The latest time for which a timer was set that became dormant. It stands in for `made_dormant` behind an installed
-    /// snapshot, where nobody knows which timers were dormant before.
+    /// The latest time for which a timer was set that became dormant. It stands in for `made_dormant` wherever
+    /// nobody knows which timers were dormant before.
     pub dormant_due: u64,
-    /// The last entry at which a snapshot or an upload has replaced the state.
+    /// The last entry at which an upload, or a snapshot without these counts, has replaced the state.
     pub replaced: Index,
     /// Time of the last entry, nanoseconds since the Unix epoch.
     pub time: u64,
@@ -102,12 +102,6 @@ impl Totals {
     /// Commands and timers that the guest was called for.
     pub fn calls(&self) -> u64 {
         self.ok + self.refused + self.failed
-    }
-
-    /// Calls and dormant timers are counted anew.
-    pub(super) fn begin_plugin(&mut self, dormant_due: u64) {
-        self.before_plugin = (self.calls(), self.failed);
-        (self.made_dormant, self.dormant_due) = (0, dormant_due);
     }
 
     /// Another plugin or other limits were tried. If they have come, earlier commands say nothing of them.

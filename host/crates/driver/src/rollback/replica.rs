@@ -22,7 +22,7 @@ pub struct Replica {
     pub leads: bool,
     pub applied: Index,
     pub plugin: Digest,
-    /// The calls of that plugin which it has made itself, and those of them that have failed.
+    /// The calls of that plugin, and those of them that have failed.
     pub calls: u64,
     pub failed: u64,
     /// This field and the next two are as in [`Totals`](crate::fsm::Totals).
@@ -38,13 +38,13 @@ pub struct Replica {
 impl Replica {
     /// `plugin`: the one that it runs, or is to run once it has a state.
     pub fn of(status: &WorkerStatus, plugin: Digest, leads: bool) -> Self {
-        let (totals, (calls, failed)) = (&status.totals, status.totals.before_plugin);
+        let totals = &status.totals;
         Self {
             leads,
             applied: status.applied,
             plugin,
-            calls: totals.calls() - calls,
-            failed: totals.failed - failed,
+            calls: totals.plugin_calls,
+            failed: totals.plugin_failures,
             made_dormant: totals.made_dormant,
             dormant_due: totals.dormant_due,
             replaced: totals.replaced,

@@ -16,6 +16,7 @@ use crate::fsm::migrating::StateBuffer;
 use crate::fsm::options::MAX_SAVES;
 use crate::fsm::replicated::Replicated;
 use crate::fsm::saver::Save;
+use crate::fsm::status::Mode;
 use crate::fsm::stop::{StepError, Stop};
 use crate::{SnapshotRef, SnapshotWriter};
 
@@ -28,6 +29,20 @@ pub(super) enum Cause {
 }
 
 impl Checkpoint<'_> {
+    /// Saves the running state with `next` in the place of what is replicated, and returns when the file is durable.
+    pub(in crate::fsm) fn save_durably(
+        &mut self,
+        next: Replicated,
+    ) -> Result<ChainLink, StepError> {
+        let spec = next.spec().expect("invariant: the fsm runs").clone();
+        if self.guest.mode() == Mode::Logical {
+            return self.save_logical_with(&spec, next);
+        }
+        let frozen = Frozen::behind(self.environment, self.guest.freeze()?);
+        let save = self.save_of(&spec, frozen, next, Ancestry::default());
+        self.begin_from_image(save)
+    }
+
     /// Saves the logical form and goes on from it, as `spec`.
     pub(in crate::fsm) fn save_logical(
         &mut self,
@@ -118,12 +133,13 @@ impl Checkpoint<'_> {
         // Two instances at once would need twice the memory.
         self.guest.discard();
         let running = self.replicated.spec().map(|spec| spec.plugin);
-        buffer.finish_migration(
+        let fuel = buffer.finish_migration(
             machines,
             &target,
             rows,
             running.filter(|_| cause == Cause::Upgrade),
         )?;
+        self.guest.add_conversion_fuel(fuel);
         Ok(Some(buffer))
     }
 

@@ -338,3 +338,35 @@ fn the_result_of_a_replay_counts_only_right_behind_it_and_leaves_the_keys() {
     rig.keyed(&[("put a 2", Some("later"))]);
     assert_eq!(rig.ask("get a"), "1");
 }
+
+#[test]
+fn after_an_upgrade_snapshots_carry_the_calls_and_the_outcomes_of_restores() {
+    let mut rig = Rig::created(&[]);
+    let image = image(&mut rig);
+    let upgrade = |plugin, config| {
+        Body::Activate(coracle_contract::MachineSpec {
+            plugin: Digest([plugin; 32]),
+            ..spec(config)
+        })
+    };
+    let after_restart = |rig: &mut Rig| {
+        rig.checkpoint();
+        rig.restart();
+        let totals = rig.worker.status().totals;
+        (totals.plugin_calls, totals.plugin_failures, totals.replaced)
+    };
+    assert_eq!(outcome(rig.host(upgrade(2, &[]))), Outcome::Done);
+    rig.commands(&["put a 2", "trap"]);
+    let fresh = Body::Restore {
+        image: image.digest,
+        fresh: true,
+        fills_indexes: false,
+    };
+    for refused in [fresh, upgrade(3, &[("restore", "refuse")])] {
+        assert_ne!(outcome(rig.host(refused)), Outcome::Done);
+        assert_eq!(after_restart(&mut rig), (2, 1, 0));
+    }
+    rig.host(restore(&image));
+    let index = rig.status().applied;
+    assert_eq!(after_restart(&mut rig), (2, 1, index));
+}

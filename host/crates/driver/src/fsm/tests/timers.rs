@@ -154,7 +154,7 @@ fn a_plugin_answers_for_the_timers_that_it_makes_dormant_and_not_for_those_that_
             // From the upgrade's snapshot, and then from a later one.
             for _ in 0..2 {
                 rig.restart();
-                assert_eq!(counts(rig), (0, LATER + 20));
+                assert_eq!(counts(rig), (1, 0));
                 rig.checkpoint();
             }
         });

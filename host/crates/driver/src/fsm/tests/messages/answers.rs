@@ -101,7 +101,7 @@ fn a_dormant_answer_counts_against_a_plugin_and_a_full_queue_does_not_also_after
             assert_eq!(counts(rig), (u64::from(is_broken), false));
             rig.checkpoint();
             rig.restart();
-            assert_eq!(counts(rig), (0, is_broken));
+            assert_eq!(counts(rig), (u64::from(is_broken), false));
         });
     }
 }
