@@ -5,6 +5,7 @@ mod lineage;
 mod links;
 mod meant;
 mod new_cluster;
+mod operations;
 mod pruning;
 mod running;
 pub(crate) mod schedule;

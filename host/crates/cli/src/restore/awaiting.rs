@@ -3,7 +3,6 @@
 use coracle_client::{
     AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo, FsmState,
 };
-use coracle_driver::operations::{OperationAction, Preparation};
 use coracle_driver::payload::Body;
 
 use crate::{Failure, history};
@@ -56,13 +55,7 @@ pub(crate) async fn remove_if_awaiting(client: &Client, name: &str) -> Result<bo
 }
 
 pub(super) fn is_restore(body: &Body) -> bool {
-    match body {
-        Body::Operation(entry) => matches!(
-            entry.action,
-            OperationAction::Prepare(Preparation::Restore { .. })
-        ),
-        _ => matches!(body, Body::Restore { .. } | Body::CreateFrom { .. }),
-    }
+    body.restored_upload().is_some()
 }
 
 /// The whole log of an fsm, if the node has that and it has no command.

@@ -4,6 +4,7 @@ use coracle_contract::{MAX_LINK_NAME_BYTES, is_link_name};
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
+use super::DirectoryCommand;
 use super::hook::{Hook, HookHosts, HookSecret, HookUrl, MAX_HOOK_HOSTS};
 use super::link_table::Link;
 use super::refusal::Refusal;
@@ -215,6 +216,14 @@ impl DirectoryState {
         let tenant = tenant_of(self.linkable(sender)?).to_owned();
         let queue_bytes = queue_bytes.clamp(MIN_QUEUE_BYTES, MAX_QUEUE_BYTES);
         self.check_quotas(&tenant, [(Quota::MessageBytes, queue_bytes)])?;
+        let target = LinkTarget::Hook {
+            url: None,
+            secret: None,
+            is_ordered: Some(true),
+        };
+        let mut equivalent = NewLink::new(sender, name, target);
+        equivalent.queue_bytes = Some(queue_bytes);
+        self.check_measured_usage(&DirectoryCommand::Links(LinkStep::Link(equivalent)))?;
         self.links.generation = self.links.generation.saturating_add(1);
         let route = Route {
             generation: self.links.generation,

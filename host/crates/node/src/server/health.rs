@@ -3,6 +3,7 @@
 mod backups;
 mod limits;
 mod links;
+mod lost;
 mod operations;
 mod placement;
 pub(super) mod scrape;
@@ -476,7 +477,12 @@ impl Monitor {
         let survey = self.survey(deadline).await;
         let nodes = self.known.serving_nodes();
         let (directory, now) = (self.known.directory(), self.known.time.seconds());
-        let mut health = verdict::judge(&directory, &nodes, &survey);
+        let mut health = verdict::judge(
+            &directory,
+            &nodes,
+            &survey,
+            lost::findings(&directory, &survey),
+        );
         operations::add(&mut health, &directory);
         limits::add(&mut health, &survey);
         links::add(&mut health, &survey);
@@ -488,20 +494,34 @@ impl Monitor {
     }
 
     /// What an upgraded cluster could take up now. It is healthy without.
-    fn advice(&self, directory: &DirectoryState, nodes: &[NodeId]) -> Option<Finding> {
-        let feature = Feature::TimerOrder;
-        let names_it = |node: &NodeId| {
-            let introduction = self.peers.introduction(*node);
-            introduction.is_some_and(|it| it.features.contains(feature.name()))
+    fn advice(&self, directory: &DirectoryState, nodes: &[NodeId]) -> Vec<Finding> {
+        let can_enable = |feature: Feature| {
+            let mut introductions = nodes.iter().map(|node| self.peers.introduction(*node));
+            !directory.uses(feature)
+                && introductions
+                    .all(|said| said.is_some_and(|said| said.features.contains(feature.name())))
         };
-        let lacks_it = directory.uses(Feature::Methods) && !directory.uses(feature);
-        (lacks_it && nodes.iter().all(names_it)).then(|| {
-            Finding::new(
-                Condition::Healthy,
+        let wanted = [
+            directory.uses(Feature::Methods).then_some((
+                Feature::TimerOrder,
                 "after an outage, timers may fire out of the order of their due times",
-                format!("once no node is to go back to an earlier release, run `coracle feature use {feature}`"),
-            )
-        })
+            )),
+            directory.fsms.values().next().map(|_| {
+                (
+                    Feature::Operations,
+                    "while a node is down, restores and removals are not atomic",
+                )
+            }),
+        ];
+        let possible = wanted
+            .into_iter()
+            .flatten()
+            .filter(|(feature, _)| can_enable(*feature));
+        let findings = possible.map(|(feature, problem)| {
+            let remedy = format!("once no node is to go back to an earlier release, run `coracle feature use {feature}`");
+            Finding::new(Condition::Healthy, problem, remedy)
+        });
+        findings.collect()
     }
 }
 

@@ -203,7 +203,9 @@ fn of_a_restore_that_replaces() {
     for step in steps_of(&store, &cluster, line, 1) {
         note(&cluster, "kayak");
         kill_at(&store, &cluster, line, &step);
-        is_done |= step.0.starts_with("after") && step.0.contains("/restore");
+        is_done |= step.0 == "after POST /v1/operations";
+        // The cluster completes a restore that has begun.
+        ok(&cluster, "health --wait 2m");
         check_note(&cluster, "diary", if is_done { "dinghy" } else { "kayak" });
         store.ok(&cluster, line);
         check_note(&cluster, "diary", "dinghy");

@@ -37,7 +37,15 @@ fn create_waiting(cluster: &Cluster, name: &str) {
 
 #[test]
 fn a_failed_restore_leaves_the_fsm_that_another_has_filled_before_it_clears_up() {
-    let cluster = with_a_file();
+    // Only without the feature `operations` does the command line clear up by itself.
+    let mut cluster = Cluster::start_as_upgraded();
+    add_notebooks(&cluster);
+    ok(&cluster, "snapshot save diary file");
+    create_waiting(&cluster, "first");
+    // A rule forbids its number of replicas, which shows only once the fsm waits.
+    ok(&cluster, "placement set --max 3");
+    cluster.stop(3);
+    cluster.wait_for_leader();
     let relay = Relay::to(cluster.http(1));
     let ((arrive, arrived), (go_on, may_go_on)) = (channel(), channel::<()>());
     let may_go_on = Mutex::new(may_go_on);
@@ -48,8 +56,6 @@ fn a_failed_restore_leaves_the_fsm_that_another_has_filled_before_it_clears_up()
         }
         true
     });
-    // A rule forbids its number of replicas, which shows only once the fsm waits.
-    ok(&cluster, "placement set --max 3");
     let line = format!(
         "fsm create copy --from-snapshot file --replicas 5 --endpoint {}",
         relay.url()

@@ -13,8 +13,11 @@ const MONEY: u64 = 1_000_000;
 const TRANSFER: &str = "call bank transfer source=ann target=ann amount=1";
 
 /// `bank` has all the money, and a link to `savings`. Both run `teller`, after an upgrade if they begin with another plugin.
-fn banks(nodes: u64, first: &str) -> Cluster {
-    let cluster = Cluster::start(nodes);
+pub(super) fn banks(nodes: u64, first: &str) -> Cluster {
+    add_banks(Cluster::start(nodes), first)
+}
+
+pub(super) fn add_banks(cluster: Cluster, first: &str) -> Cluster {
     for (fsm, amount) in [("bank", MONEY), ("savings", 0)] {
         cluster.create_fsm(fsm, first, &[]);
         ok(&cluster, &format!("call {fsm} open id=ann amount={amount}"));
@@ -30,7 +33,7 @@ fn banks(nodes: u64, first: &str) -> Cluster {
 }
 
 /// Runs a line that must succeed, and returns its stderr.
-fn said(cluster: &Cluster, line: &str) -> String {
+pub(super) fn said(cluster: &Cluster, line: &str) -> String {
     let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
     let output = command.current_dir(cluster.folder()).output().unwrap();
     let text = String::from_utf8(output.stderr).unwrap();
@@ -39,7 +42,7 @@ fn said(cluster: &Cluster, line: &str) -> String {
 }
 
 /// Runs a line that must fail, and returns all that it has printed.
-fn refused(cluster: &Cluster, line: &str) -> String {
+pub(super) fn refused(cluster: &Cluster, line: &str) -> String {
     let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
     let output = command.current_dir(cluster.folder()).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -58,12 +61,12 @@ fn until(cluster: &Cluster, field: &str, value: impl Into<Value>) {
     });
 }
 
-fn total(cluster: &Cluster, fsm: &str) -> u64 {
+pub(super) fn total(cluster: &Cluster, fsm: &str) -> u64 {
     ok(cluster, &format!("call {fsm} total")).parse().unwrap()
 }
 
 /// The link carries another transfer, and no money has come or gone.
-fn check_money(cluster: &Cluster) {
+pub(super) fn check_money(cluster: &Cluster) {
     ok(cluster, TRANSFER);
     until(cluster, "backlog", 0);
     assert_eq!(total(cluster, "bank") + total(cluster, "savings"), MONEY);

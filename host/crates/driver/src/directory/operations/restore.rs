@@ -8,6 +8,7 @@ use crate::directory::{
     DirectoryState, HistoryStep, LinkTarget, NewLink, Refusal, Release, Revision, RevisionKind,
 };
 use crate::features::Feature;
+use crate::links::MIN_QUEUE_BYTES;
 use crate::operations::{
     AbortReason, MemberState, Operation, OperationId, OperationKind, RestoreLink, RestoreTarget,
 };
@@ -101,6 +102,16 @@ impl DirectoryState {
                     },
                 );
                 debug_assert!(resumed.is_ok(), "an existing route needs no further quota");
+            }
+        }
+        for (member, state) in operation.restores() {
+            if let (Some(group), MemberState::Done(_)) = (member.group, member.state) {
+                for (hook, &bytes) in &state.ordered_hooks {
+                    // The order matters more than the size. A refused hook stays held without a route.
+                    let _refused = self
+                        .keep_ordered_hook(group, hook, bytes)
+                        .or_else(|_| self.keep_ordered_hook(group, hook, MIN_QUEUE_BYTES));
+                }
             }
         }
     }

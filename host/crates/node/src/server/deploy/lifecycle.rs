@@ -228,6 +228,26 @@ impl Lifecycle {
         })
     }
 
+    /// Enables the features that a creation needs.
+    async fn use_features(
+        &self,
+        request: &request::CreateFsms,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let features = [
+            request.fsm.limits.need_store().then_some(Feature::Store),
+            (!request.fsm.limits.suit_older_nodes()).then_some(Feature::Methods),
+            (request.base > 0).then_some(Feature::IndexAbove),
+            request.for_restore.then_some(Feature::Restores),
+            request.replicas.map(|_| Feature::Placement),
+            (!request.more.is_empty()).then_some(Feature::CreateMany),
+        ];
+        for feature in features.into_iter().flatten() {
+            self.features.use_feature_soon(feature, deadline).await?;
+        }
+        Ok(())
+    }
+
     /// Sends a creation in the oldest form that holds all of it.
     async fn send(
         &self,
@@ -235,17 +255,7 @@ impl Lifecycle {
         deadline: Instant,
     ) -> Result<Created, Failure> {
         let (base, for_restore) = (request.base, request.for_restore);
-        let features = [
-            request.fsm.limits.need_store().then_some(Feature::Store),
-            (!request.fsm.limits.suit_older_nodes()).then_some(Feature::Methods),
-            (base > 0).then_some(Feature::IndexAbove),
-            for_restore.then_some(Feature::Restores),
-            request.replicas.map(|_| Feature::Placement),
-            (!request.more.is_empty()).then_some(Feature::CreateMany),
-        ];
-        for feature in features.into_iter().flatten() {
-            self.features.use_feature_soon(feature, deadline).await?;
-        }
+        self.use_features(&request, deadline).await?;
         let router = &self.router;
         if request.replicas.is_some() || !request.more.is_empty() {
             let here = |it| self.creator.create(it, deadline);

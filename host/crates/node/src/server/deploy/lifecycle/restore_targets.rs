@@ -1,7 +1,6 @@
 //! Plans the fsms that a restore creates. The operation creates them, so that an abort can remove them again.
 
 use coracle_client::{Code, CreateFsm, CreateOptions, FsmToCreate};
-use coracle_driver::features::Feature;
 use coracle_driver::operations::RestoreTarget;
 use tokio::time::Instant;
 
@@ -60,15 +59,7 @@ impl Lifecycle {
         request: &request::CreateFsms,
         deadline: Instant,
     ) -> Result<CreationPlan, Failure> {
-        // Every release with `operations` can read what `restores` and `index-above` guard.
-        let features = [
-            request.fsm.limits.need_store().then_some(Feature::Store),
-            (!request.fsm.limits.suit_older_nodes()).then_some(Feature::Methods),
-            request.replicas.map(|_| Feature::Placement),
-        ];
-        for feature in features.into_iter().flatten() {
-            self.features.use_feature_soon(feature, deadline).await?;
-        }
+        self.use_features(request, deadline).await?;
         let here = |asked| self.creator.plan(asked, deadline);
         let Observed(json) = self
             .router

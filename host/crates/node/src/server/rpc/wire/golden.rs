@@ -313,6 +313,19 @@ fn calls() -> Vec<Call> {
             id: 5,
             is_paused: true,
         }),
+        C::PlanCreation(request::PlanCreation(request::CreateFsms {
+            fsm: request::CreateFsm {
+                name: "a".into(),
+                plugin: Digest([7; 32]),
+                config: BTreeMap::new(),
+                limits: Limits::default(),
+            },
+            more: Vec::new(),
+            replicas: Some(3),
+            base: 300,
+            for_restore: true,
+        })),
+        C::Survivor(request::Survivor { group: GroupId(9) }),
     ]
 }
 

@@ -1,0 +1,186 @@
+//! Where a call goes, and whether it may be repeated.
+
+use coracle_proto::GroupId;
+
+use super::{
+    Apply, Call, CancelRestore, CancelUpgrade, Checkpoint, Deliver, Describe, Events, Export,
+    Inspect, IsStuck, Keeps, LinkEnds, OpenSession, PauseCourier, PauseWrites, ProposeLink, Query,
+    ReadPoint, Recall, Restore, RestoreBy, Rewind, RollBack, Run, SetLimits, Skip, Transfer, Try,
+    TryWay, Upgrade, UpgradeBy, UpgradeStatus,
+};
+
+impl Call {
+    /// Whether the call changes nothing that lasts.
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(
+            self,
+            Self::Query(_)
+                | Self::ReadPoint(_)
+                | Self::OpenSession(_)
+                | Self::Events(_)
+                | Self::Describe(_)
+                | Self::Inspect(_)
+                | Self::UpgradeStatus(_)
+                | Self::Recall(_)
+                | Self::LinkEnds(_)
+                | Self::PlanCreation(_)
+                | Self::PauseCourier(_)
+                | Self::PauseWrites(_)
+        )
+    }
+
+    /// The group whose leader it is for, if it names one.
+    pub(crate) fn group(&self) -> Option<GroupId> {
+        match self {
+            Self::Apply(Apply { group, .. })
+            | Self::Try(Try(Apply { group, .. }))
+            | Self::Events(Events { group, .. })
+            | Self::Describe(Describe { group })
+            | Self::Inspect(Inspect { group, .. })
+            | Self::Run(Run { group, .. })
+            | Self::OpenSession(OpenSession { group })
+            | Self::Query(Query { group, .. })
+            | Self::ReadPoint(ReadPoint { group, .. })
+            | Self::Transfer(Transfer { group, .. })
+            | Self::Upgrade(Upgrade { group, .. })
+            | Self::UpgradeBy(UpgradeBy(Upgrade { group, .. }, ..))
+            | Self::RestoreBy(RestoreBy(Restore { group, .. }, _))
+            | Self::RollBack(RollBack { group, .. })
+            | Self::Keeps(Keeps { group, .. })
+            | Self::TryWay(TryWay { group, .. })
+            | Self::Recall(Recall { group, .. })
+            | Self::SetLimits(SetLimits { group, .. })
+            | Self::Restore(Restore { group, .. })
+            | Self::Skip(Skip { group, .. })
+            | Self::IsStuck(IsStuck { group, .. })
+            | Self::Rewind(Rewind { group, .. })
+            | Self::Deliver(Deliver { group, .. })
+            | Self::ProposeLink(ProposeLink { group, .. })
+            | Self::LinkEnds(LinkEnds { group, .. })
+            | Self::PauseWrites(PauseWrites { group, .. })
+            | Self::PauseCourier(PauseCourier { group, .. })
+            | Self::CancelRestore(CancelRestore { group })
+            | Self::UpgradeStatus(UpgradeStatus { group })
+            | Self::CancelUpgrade(CancelUpgrade { group, .. })
+            | Self::Export(Export { group })
+            | Self::Checkpoint(Checkpoint { group }) => Some(*group),
+            Self::Directory(_)
+            | Self::CreateFsm(_)
+            | Self::CreateFsmAbove(_)
+            | Self::CreateFsmForRestore(_)
+            | Self::RemoveFsm(_)
+            | Self::RemoveRetired(_)
+            | Self::Member(_)
+            | Self::Join(_)
+            | Self::AuthorityKey(_)
+            | Self::Certify(_)
+            | Self::CertifyClient(_)
+            | Self::Identity(_)
+            | Self::ReplaceAuthority(_)
+            | Self::FinishAuthority(_)
+            | Self::Draining(_)
+            | Self::Clock(_)
+            | Self::AcceptClock(_)
+            | Self::Health(_)
+            | Self::Timings(_)
+            | Self::SlowRecords(_)
+            | Self::Counters(_)
+            | Self::Resources(_)
+            | Self::Testify(_)
+            | Self::Rule(_)
+            | Self::Staging(_)
+            | Self::Moved(_)
+            | Self::Configure(_)
+            | Self::StageImage(_)
+            | Self::Named(_)
+            | Self::LastIndex(_)
+            | Self::CreateFsms(_)
+            | Self::LastIndexes(_)
+            | Self::Started(_)
+            | Self::Load(_)
+            | Self::Leading(_)
+            | Self::OwnsUpload(_)
+            | Self::CheckRoom(_)
+            | Self::PlanCreation(_)
+            | Self::Survivor(_)
+            | Self::Stage(_) => None,
+        }
+    }
+
+    /// Whether it may be sent again when nobody knows what became of it.
+    pub(crate) fn is_idempotent(&self) -> bool {
+        match self {
+            Self::Apply(Apply { key, .. }) | Self::Try(Try(Apply { key, .. })) => key.is_some(),
+            Self::Query(_)
+            | Self::Events(_)
+            | Self::Describe(_)
+            | Self::Inspect(_)
+            | Self::ReadPoint(_)
+            | Self::Run(_)
+            | Self::OpenSession(_)
+            | Self::Export(_)
+            | Self::Checkpoint(_)
+            | Self::Configure(_)
+            | Self::StageImage(_)
+            | Self::Stage(_)
+            | Self::Member(_)
+            | Self::Join(_)
+            | Self::AuthorityKey(_)
+            | Self::Certify(_)
+            | Self::CertifyClient(_)
+            | Self::Identity(_)
+            | Self::ReplaceAuthority(_)
+            | Self::FinishAuthority(_)
+            | Self::Draining(_)
+            | Self::Clock(_)
+            | Self::AcceptClock(_)
+            | Self::Health(_)
+            | Self::Timings(_)
+            | Self::SlowRecords(_)
+            | Self::Counters(_)
+            | Self::Resources(_)
+            | Self::Testify(_)
+            | Self::Rule(_)
+            | Self::Staging(_)
+            | Self::IsStuck(_)
+            | Self::Survivor(_)
+            | Self::Keeps(_)
+            | Self::TryWay(_)
+            | Self::Recall(_)
+            | Self::LastIndex(_)
+            | Self::LastIndexes(_)
+            | Self::Started(_)
+            | Self::Load(_)
+            | Self::Leading(_)
+            | Self::Rewind(_)
+            | Self::Deliver(_)
+            | Self::LinkEnds(_)
+            | Self::PauseCourier(_)
+            | Self::UpgradeStatus(_)
+            | Self::CancelUpgrade(_)
+            | Self::PauseWrites(_)
+            | Self::OwnsUpload(_) |  Self::CheckRoom(_)
+            | Self::PlanCreation(_)
+            | Self::CancelRestore(_)
+            | Self::RemoveRetired(_)
+            | Self::Named(_)
+            | Self::Moved(_)
+            // Those that are sent on their own: registering, reporting, dropping.
+            | Self::Directory(_) => true,
+            Self::CreateFsm(_)
+            | Self::CreateFsmAbove(_)
+            | Self::CreateFsmForRestore(_)
+            | Self::RemoveFsm(_)
+            | Self::CreateFsms(_)
+            | Self::Transfer(_)
+            | Self::Restore(_)
+            | Self::UpgradeBy(_)
+            | Self::RestoreBy(_)
+            | Self::RollBack(_)
+            | Self::Skip(_)
+            | Self::SetLimits(_)
+            | Self::ProposeLink(_)
+            | Self::Upgrade(_) => false,
+        }
+    }
+}
