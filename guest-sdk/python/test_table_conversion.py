@@ -10,11 +10,11 @@ from unittest.mock import patch
 from uuid import UUID
 
 import test_methods
-from coracle import Table, emit, host, register, table
+from coracle import Refused, Table, emit, host, register, table
 from coracle.catalog import catalog
 from coracle.definition import definitions
 from coracle.storage import keys
-from coracle.testing import Harness
+from coracle.testing import Harness, upgraded
 from test_table_upgrades import build, in_months, record
 from test_tables import machine_of, steps
 
@@ -108,6 +108,27 @@ class Conversion(PluginTest):
             self.assertEqual(node.apply(request(b'{"town":"a","age":2}', version=version), due=1), [(0, expected, [])])
         self.assertEqual(host.store.journal, [])
         self.assertEqual(node.apply(request(b"{}"))[0][0], 3)
+
+    def test_a_migration_reads_an_index_that_is_being_built(self):
+        row = record(("n", int))
+        old = Harness(machine_of({}, users=(Table[int, row], table()), rates=(Table[int, row], table())))
+        old._store.put(b"users", KEY, 1, b'{"n":0}')
+        for key, number in enumerate([30, 10, 20]):
+            old._store.put(b"rates", keys.encode([key]), 1, b'{"n":%d}' % number)
+
+        def upgrade(source):
+            def migrate(*_):
+                found = getattr(machine(), source).by("n").scan(end=30, reverse=True)
+                return {"n": int("".join(str(key) for key, _ in found) or 0)}
+
+            users, rates = table(indexes=["n"], version=2, migrate=migrate), table(indexes=["n"])
+            machine = machine_of({}, users=(Table[int, row], users), rates=(Table[int, row], rates))
+            return upgraded(old, machine)
+
+        self.assertEqual(upgrade("rates").state.users[7].n, 21)
+        self.assertRaisesRegex(Refused, "users.n depends on the migration", upgrade, "users")
+        with patch("coracle.storage.unbuilt.MAX_ROWS", 2):
+            self.assertRaisesRegex(Refused, "separate upgrade", upgrade, "rates")
 
     def test_refusals(self):
         node = self.start(build(version=2, migrate=lambda *_: steps.pop()()))

@@ -11,7 +11,20 @@ from enum import StrEnum
 from unittest.mock import patch
 from uuid import UUID
 
-from coracle import Table, after, at, cancel, command, emit, machine, table, timer
+import test_methods
+from coracle import (
+    Table,
+    after,
+    at,
+    cancel,
+    command,
+    emit,
+    machine,
+    query,
+    table,
+    timer,
+)
+from coracle.definition import definitions
 from coracle.signatures import Method
 from coracle.storage import values
 from coracle.testing import BadCall, Harness, Trap
@@ -52,6 +65,10 @@ class Values(unittest.TestCase):
             def take(self, holds: list[timedelta], opens: time_of_day | None = None, either: Either = 0) -> None:
                 test.taken = holds, opens, either
 
+            @command
+            def rank(self, fees: dict[timedelta, int]) -> None:
+                test.taken = fees
+
             @timer
             def remind(self, total: Decimal, due: datetime | None = None) -> None:
                 test.taken = str(total), due.hour
@@ -75,6 +92,29 @@ class Values(unittest.TestCase):
             for path in paths:
                 with self.subTest(name), self.assertRaisesRegex(Trap, rf"\.{name}\S* is the"):
                     path(Invoice(**{name: value}))
+
+    def test_a_plugin_passes_mistyped_results_on_and_warns_once_for_each_method(self):
+        @machine
+        class Till:
+            @command
+            def add(self) -> list[int]:
+                return [0.5]
+
+            @command
+            def right(self) -> int:
+                return 1
+
+            @query
+            def name(self) -> str:
+                return 7
+
+        self.enterContext(patch("coracle.signatures.timer_targets", list))
+        node = test_methods.Host(self, definitions[Till].plugin)
+        with self.assertLogs() as logs:
+            for _ in range(600):
+                self.assertEqual(node.apply(b"add", b"right"), [(0, "[0.5]", []), (0, "1", [])])
+                self.assertEqual(node.plugin.answer(node.plugin.state, b"name"), b"7")
+        self.assertRegex("\n".join(sorted(logs.output)), r"^.*add: result\[0\] is the float.*\n.*name: result is .*$")
 
     def test_an_equal_value_is_stored_with_the_declared_type(self):
         self.store(Invoice(total=sum([]), count=4 / 2, status="open", paid=0))
@@ -111,6 +151,24 @@ class Values(unittest.TestCase):
         self.books.caller = "fsm:go"
         with self.assertRaisesRegex(BadCall, "`holds`.*nanoseconds"):
             self.books.take([10**9])
+
+    def test_unmarked_milliseconds_and_keys_from_go_are_refused(self):
+        self.books.caller = "fsm:go"
+        for nanoseconds in 10**6, -500 * 10**6, 90 * 10**9:
+            for name, argument in ("take", [nanoseconds]), ("rank", {str(nanoseconds): 1}):
+                with self.subTest(name):
+                    self.assertRaisesRegex(BadCall, "nanoseconds", self.books.fire, name, argument)
+                    self.assertRaisesRegex(BadCall, "nanoseconds", getattr(self.books, name), argument)
+
+    def test_a_machines_own_timers_take_any_duration(self):
+        fees = {timedelta(seconds=seconds): 1 for seconds in (0, 90, 10**6, 10**9)}
+        self.books.caller = "fsm:go"
+        self.act(lambda books: after(0, books.rank, fees))
+        self.books.advance(0)
+        self.assertEqual(self.taken, fees)
+        self.act(lambda books: after(0, books.take, [10**6]))
+        self.books.advance(0)
+        self.assertEqual(self.taken[0], [timedelta(seconds=10**6)])
 
     def test_a_timer_is_named_by_the_declared_types(self):
         self.act(lambda books: after(9, books.remind, 5, "2027-01-05T00:00:00Z"))

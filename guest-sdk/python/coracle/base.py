@@ -73,6 +73,10 @@ class Ambiguous(Unfit):
     """A command fits several types."""
 
 
+class UnknownUnit(Unfit):
+    """A plain number for a duration may be seconds or nanoseconds."""
+
+
 class Inexact(Unfit):
     """A float would be another whole number."""
 

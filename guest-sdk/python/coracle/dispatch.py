@@ -1,5 +1,6 @@
 """The contract with the host for a machine with methods (docs/contract.md)."""
 
+import logging
 from collections.abc import Callable
 from functools import partial
 from reprlib import repr as short
@@ -7,11 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from . import host
 from .host import running
-from .messages import result_json, to_json
+from .messages import result_json
 from .methods import HEAD, LENGTH, Wait
 from .plugin import Plugin, Refused, TableRefused, refusing, text_of
 from .schema import CONVERT, schema_of
 from .signatures import COMMAND, QUERY, TIMER, BadCall, Method, Methods, topic_of
+from .typecheck import check_output
 
 if TYPE_CHECKING:
     from .storage.database import Database
@@ -19,6 +21,9 @@ if TYPE_CHECKING:
 OK, REFUSED, NOT_YET, BAD_CALL = range(4)
 # Added to a status, it has the host put the memory back. The frame ends there.
 UNDO = 128
+# One in so many results is checked against its type. The period is prime, so that alternating calls all get a turn.
+SAMPLE_PERIOD = 251
+MAX_SAMPLED_BYTES = 4096
 # A query has no status, so these begin its error.
 QUERY_WAITS, BAD_QUERY = "\x02not yet: ", "\x03bad call: "
 
@@ -33,6 +38,8 @@ class Dispatcher(Plugin):
         self.cls, self.database = cls, database
         self.schema = schema_of(methods, database.declaration() if database else None)
         self.commands, self.queries, self.timers = of_kind(COMMAND), of_kind(QUERY), of_kind(COMMAND, TIMER)
+        self.unchecked_results = 0
+        self.mistyped: set[str] = set()
         self.on_query = self.answer
         running.targets = {each.function: each for each in methods.all if each.kind != QUERY}
         running.position = 0
@@ -71,7 +78,7 @@ class Dispatcher(Plugin):
                 if method is None:
                     raise BadCall(unknown(name, methods, "method for timers" if running.due else COMMAND))
                 if database:
-                    answer = database.run(partial(answer_of, method, state, data), may_write=True)
+                    answer = database.run(partial(self.answer_of, method, state, data), may_write=True)
                 else:
                     result = method.function(state, **method.arguments(data))
             except BadCall as wrong:
@@ -83,6 +90,9 @@ class Dispatcher(Plugin):
             else:
                 if not database:
                     answer = b"null" if result is None or method.kind == TIMER else result_json(result)
+                    self.unchecked_results += 1
+                    if self.unchecked_results >= SAMPLE_PERIOD:
+                        self.check_result(method, result, answer)
                 parts += HEAD(OK, len(answer)), answer, LENGTH(len(effects)), *effects
                 effects.clear()
                 continue
@@ -104,12 +114,31 @@ class Dispatcher(Plugin):
             if method is None:
                 raise BadCall(unknown(name, self.queries, QUERY))
             if self.database:
-                return self.database.run(partial(answer_of, method, state, data), may_write=False)
-            return to_json(method.function(state, **method.arguments(data)))
+                return self.database.run(partial(self.answer_of, method, state, data), may_write=False)
+            return self.answer_of(method, state, data)
         except BadCall as wrong:
             raise Refused(BAD_QUERY + text_of(wrong).decode()) from None
         except Wait as wait:
             raise Refused(QUERY_WAITS + topic_of(wait.topic).decode()) from None
+
+    def answer_of(self, method: Method, state: Any, data: bytes) -> bytes:
+        """The result is JSON before the tables are written, so that it refers to no row by then."""
+        result = method.function(state, **method.arguments(data))
+        answer = b"null" if method.kind == TIMER else result_json(result)
+        self.unchecked_results += 1
+        if self.unchecked_results >= SAMPLE_PERIOD:
+            self.check_result(method, result, answer)
+        return answer
+
+    def check_result(self, method: Method, result: object, answer: bytes) -> None:
+        self.unchecked_results = 0
+        if method.kind != TIMER and len(answer) <= MAX_SAMPLED_BYTES and method.name not in self.mistyped:
+            try:
+                check_output(method.result, result, "result")
+            except TypeError as wrong:
+                # Failing the call would break the existing clients that read the value as it is.
+                self.mistyped.add(method.name)
+                logging.getLogger(__package__).warning("%s: %s", method.name, str(wrong))
 
 
 def conversion_outcome(database: "Database", request: bytes) -> list[bytes]:
@@ -119,12 +148,6 @@ def conversion_outcome(database: "Database", request: bytes) -> list[bytes]:
         reason = text_of(refusal)
         return [HEAD(REFUSED, len(reason)), reason]
     return [HEAD(OK, len(answer)), answer, LENGTH(0)]
-
-
-def answer_of(method: Method, state: Any, data: bytes) -> bytes:
-    """The result is JSON before the tables are written, so that it refers to no row by then."""
-    result = method.function(state, **method.arguments(data))
-    return b"null" if method.kind == TIMER else result_json(result)
 
 
 def unknown(name: bytes, methods: dict[bytes, Method], kind: str) -> str:

@@ -44,7 +44,7 @@ class Running:
         self.position: int | None = None
         # The arguments of the call, as JSON.
         self.arguments = b""
-        # "message" or "result" while either is being converted to JSON.
+        # "message", "result" or "timer" while such a value is being converted to JSON.
         self.writing = ""
         # A test harness sets this to a function that checks the topic and data of an event.
         self.check_event: Any = None

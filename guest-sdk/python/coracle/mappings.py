@@ -9,7 +9,18 @@ from reprlib import repr as short
 from typing import Any
 from uuid import UUID
 
-from .base import ESCAPE, SCALARS, TAG, TEXT, Compound, Form, Mismatch, Unfit, tag_of
+from .base import (
+    ESCAPE,
+    SCALARS,
+    TAG,
+    TEXT,
+    Compound,
+    Form,
+    Mismatch,
+    Unfit,
+    UnknownUnit,
+    tag_of,
+)
 from .scalars import INT
 from .splitting import Long, shape_of
 from .text import marked_text, parse, with_decimals
@@ -227,6 +238,8 @@ class Mapping(Compound):
         if type(text) is str and not self.textual:
             try:
                 return read(parse(text))
+            except UnknownUnit:
+                raise
             except ValueError:
                 pass
         return read(text)

@@ -19,6 +19,7 @@ from .scalars import STR, Spelled
 from .sequences import in_order
 from .state import unlimited
 from .text import DIGITS, SPACE, WHOLE, lenient, parse, strict, with_decimals
+from .times import resembles_nanoseconds
 
 LIMIT = 128
 ALIKE = bytes.maketrans(b"{}123456789", b"[]000000000")
@@ -161,4 +162,7 @@ def spelled(key: Any) -> str:
     if type(key) is timedelta and (running.writing == "message" or running.writing == "result" and is_message()):
         # Go would read a key without a point as nanoseconds.
         json += "" if "." in json else ".0"
+    elif type(key) is timedelta and running.writing == "timer" and "." not in json and resembles_nanoseconds(int(json)):
+        # The point distinguishes the key from that of a timer which a Go plugin has set.
+        json += ".0"
     return json if type(json) is str else strict(json)

@@ -139,7 +139,11 @@ def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwarg
     if found is None:
         name = getattr(method, "__qualname__", method)
         raise TypeError(f"a timer cannot call {name!r}: give it a method of the machine that is no query, such as `self.expire`")
-    names = found.timer_names(found.bind(args, kwargs), to_cancel=time is None)
+    running.writing = "timer"
+    try:
+        names = found.timer_names(found.bind(args, kwargs), to_cancel=time is None)
+    finally:
+        running.writing = ""
     effects = [] if time is None else [setting(time, names.pop(0))]
     # The other names come first, because a host that compares values would cancel the new timer too.
     return [HEAD(CANCEL, len(name)) + name for name in names] + effects

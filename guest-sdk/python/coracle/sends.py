@@ -59,4 +59,8 @@ def call_of(callback: Callback) -> bytes:
         raise TypeError(f"{name!r} cannot take an answer: give a method of the machine with `@timer` and a parameter `answer: Answer`")
     if "answer" in named:
         raise TypeError(f"the host gives {method.name} its `answer`: leave that out")
-    return method.command(method.bind(tuple(positional), named, is_callback=True), is_callback=True)
+    running.writing = "timer"
+    try:
+        return method.command(method.bind(tuple(positional), named, is_callback=True), is_callback=True)
+    finally:
+        running.writing = ""

@@ -8,7 +8,7 @@ from functools import lru_cache
 from reprlib import repr as short
 from typing import Any
 
-from .base import NUMBERS, Mismatch, Unfit
+from .base import NUMBERS, Mismatch, Unfit, UnknownUnit
 from .host import is_message, running
 from .scalars import Spelled
 from .walks import Reader, Writer
@@ -21,6 +21,7 @@ BEYOND_MICROSECONDS = re.compile(r"(?<=[.,][0-9]{6})[0-9]+")
 NANOSECONDS = re.compile(rb'(?<![0-9])(-?[0-9]+)"?\t')
 # A number of this size is either a second in nanoseconds, or more than 31 years in seconds.
 MIN_AMBIGUOUS = 10**9
+NANOSECONDS_PER_MILLISECOND = 10**6
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MICROSECOND = timedelta(microseconds=1)
 # A `timedelta` has 14 digits before the point, and 6 behind it.
@@ -51,6 +52,11 @@ def from_rust(json: Any, suffix: str, origin: Any) -> Any:
 @lru_cache(maxsize=1)
 def nanosecond_counts(arguments: bytes) -> frozenset[bytes]:
     return frozenset(NANOSECONDS.findall(arguments))
+
+
+def resembles_nanoseconds(number: int) -> bool:
+    """True for the usual lengths of a Go duration, which are implausible as a number of seconds."""
+    return abs(number) >= MIN_AMBIGUOUS or number != 0 and number % NANOSECONDS_PER_MILLISECOND == 0
 
 
 def key_of(zone: tzinfo | None) -> str | None:
@@ -152,8 +158,10 @@ class Durations(Spelled):
         if type(json) not in NUMBERS:
             return super().take(truncated(json))
         is_from_go = type(json) is int and b"%d" % json in nanosecond_counts(running.arguments)
-        if type(json) is int and not is_from_go and abs(json) >= MIN_AMBIGUOUS and (running.due or is_message()):
-            raise Unfit(f"{json} may be the nanoseconds of a Go machine: declare an int, or pass seconds as a string")
+        is_doubtful = type(json) is int and not is_from_go and resembles_nanoseconds(json)
+        if is_doubtful and running.writing != "timer" and (running.due or is_message()):
+            remedy = f'declare an int, or pass seconds as "{json}.0"'
+            raise UnknownUnit(f"{json} may be the nanoseconds of a Go machine: {remedy}")
         seconds = Decimal(f"{json}e-9" if is_from_go else str(json))
         if abs(seconds.adjusted()) > MAX_EXPONENT:
             raise Mismatch(json, self)

@@ -11,6 +11,7 @@ from .held import Held, Watch
 from .indexes import Index, Indexed
 from .shapes import Shape, Unreadable
 from .store import FIRST_PAGE, MAX_VALUE_BYTES, Span, scanned
+from .unbuilt import UnbuiltIndex
 
 if TYPE_CHECKING:
     from .database import Database
@@ -24,11 +25,15 @@ class Rows:
         # The layout that this build writes, and the author's version for each layout in the catalog.
         self.layout = 0
         self.versions: dict[int, int] = {}
+        self.unbuilt: dict[Index, UnbuiltIndex] = {}
         self.forget()
 
     def use_catalog(self, record: Json) -> None:
         self.layout = record["current"]
         self.versions = {int(number): layout["version"] for number, layout in record["layouts"].items()}
+        filling = {name for name, entry in record.get("indexes", {}).items() if entry.get("state") == "filling"}
+        indexes = self.shape.indexes.values()
+        self.unbuilt = {index: UnbuiltIndex(self, index) for index in indexes if index.name in filling}
 
     def forget(self) -> None:
         # None is a deleted row, which the page of a running scan may still have.
@@ -208,6 +213,9 @@ class Rows:
                 yield key, held
 
     def by_index(self, index: Index, span: Span, most: int) -> Iterator[tuple[bytes, Held]]:
+        if index in self.unbuilt:
+            yield from filter(None, (self.row_at(index, entry) for entry in self.unbuilt[index].scan(span)))
+            return
         seen: set[bytes] = set()
         while True:
             if self.database.may_write:

@@ -30,7 +30,9 @@ def prepare_tables(database: Database, store: MemoryStore) -> None:
         if (replaced := store.replaced.get(table)) and can_return(rows.shape, replaced, store):
             old[table], store.contents[table] = replaced.record, store.replaced.pop(table).contents
         record = plan(rows, old.get(table, {}), [*map(str, +store.of(table).versions)])
-        rows.use_catalog(record)
+        is_converted = old.get(table, {}).get("current") != record["current"]
+        unbuilt = [index for index in rows.shape.indexes.values() if is_converted or not store.count(index.table)]
+        rows.use_catalog(record | {"indexes": {index.name: {"state": "filling"} for index in unbuilt}})
         converted.put(CATALOG, table, 0, json.dumps(record).encode())
     for rows in database.rows.values():
         convert_table(rows, converted)

@@ -78,6 +78,7 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/storage/rows.py" = "python/coracle/storage/rows.py"
         "coracle/storage/shapes.py" = "python/coracle/storage/shapes.py"
         "coracle/storage/store.py" = "python/coracle/storage/store.py"
+        "coracle/storage/unbuilt.py" = "python/coracle/storage/unbuilt.py"
         "coracle/storage/values.py" = "python/coracle/storage/values.py"
         "coracle/tables.py" = "python/coracle/tables.py"
         "coracle/testing/__init__.py" = "python/coracle/testing/__init__.py"
