@@ -6,6 +6,7 @@ import { SHORT, asciiBytes, encoded, fromLetters, fromUtf8, isAscii, number, toB
 import { running } from "./effects.js";
 import { Refusal, Wait } from "./endings.js";
 import { declared, wireName } from "./methods.js";
+import { SAMPLE_PERIOD, warnIfMistyped } from "./outputs.js";
 import { drain, isAsync, settled } from "./promise.js";
 
 /** @import { Classes } from "./classes.js" */
@@ -42,6 +43,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
   const only = (...kinds) => new Map([...methods].filter(([, it]) => kinds.includes(it.kind)));
   const [commands, queries, ofTimers] = [only("command"), only("query"), only("command", "timer")];
   const toJson = jsonWriter(answerWriter(classes));
+  let results = 0;
   Object.assign(running, { host, toJson, method: (/** @type {string} */ name) => methods.get(wireName(name)) });
 
   return {
@@ -87,6 +89,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
           tables?.begin(true);
           const outcome = method.code.call(machine, args);
           const json = toJson(isAsync ? settled(outcome) : outcome, method.givesFloats);
+          if (++results % SAMPLE_PERIOD === 0) warnIfMistyped(method, json);
           tables?.commit();
           tables?.end(true);
           reply[slot + 1] = SHORT[json.length] ?? number(json.length);
@@ -119,6 +122,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
         const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
         tables?.begin(false);
         const json = toJson(settled(method.code.call(machine, args)), method.givesFloats);
+        if (++results % SAMPLE_PERIOD === 0) warnIfMistyped(method, json);
         tables?.commit();
         tables?.end(false);
         return toBytes(json);

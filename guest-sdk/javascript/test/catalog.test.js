@@ -209,6 +209,23 @@ test("a migration reads the state and other rows, and changes neither", () => {
   assert.throws(() => old.upgrade(shop(2, ({ t }) => ({ n: t.by("n").size }))), /t.n is being built/);
 });
 
+test("a migration reads another table's index that is being built", () => {
+  const shop = (version) => (machine) => ({
+    t: new Table(Integer, N, {
+      version,
+      migrate: () => ({ n: Number([...machine.rates.by("n").keys({ start: 10, end: 30, reverse: true })].join("")) }),
+    }),
+    rates: new Table(Integer, N, { indexes: ["n"], version, migrate: ({ n }) => ({ n: n * 10 }) }),
+  });
+  const old = filled(1, shop(1));
+  old.change(({ rates }) => [3, 1, 2, 0].forEach((n, key) => rates.set(key, { n })));
+  const next = old.upgrade(shop(2));
+  assert.equal(next.look(({ t }) => t.get(0).n), 21);
+  assert.equal(next.change(({ rates }) => rates.set(9, { n: 10 }).by("n", 10).size), 2);
+  old.change(({ rates }) => void Array.from({ length: 2001 }, (_, n) => rates.set(n, { n })));
+  assert.throws(() => old.upgrade(shop(2)), /rates.n is being built.*separate upgrade/);
+});
+
 test("an unreadable row can be replaced or deleted, and leaves no entries", () => {
   let least = 0;
   const store = new MemoryStore();

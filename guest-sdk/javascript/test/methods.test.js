@@ -233,3 +233,30 @@ test("doc comments are those of the default class", () => {
   assert.deepEqual(docsOf(`${other}export default class A ${members}${other}`), { add: "Adds one." });
   assert.deepEqual(docsOf(`${other}class A ${members}export default A;`), { add: "Adds one." });
 });
+
+test("a plugin passes mistyped results on, and warns once for each method", (context) => {
+  const warn = context.mock.method(console, "warn", () => {}).mock;
+  const node = hosted(
+    class {
+      static commands = { add: { gives: { total: Integer } }, right: { gives: Integer } };
+      static queries = { name: { gives: String } };
+
+      add() {
+        return { total: 0.5 };
+      }
+
+      right() {
+        return 1;
+      }
+
+      name() {
+        return 7;
+      }
+    },
+  );
+  for (let round = 0; round < 600; round++) {
+    assert.deepEqual([...node.apply("add", "right"), node.query("name")], [[0, '{"total":0.5}'], [0, "1"], "7"]);
+  }
+  const warnings = warn.calls.map((call) => call.arguments[0]).sort();
+  assert.match(warnings.join("\n"), /^add: .*result.total is 0.5.*\nname: .*result is 7.*$/);
+});

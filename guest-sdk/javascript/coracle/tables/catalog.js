@@ -5,6 +5,7 @@ import { StateError } from "../places.js";
 import { readerFingerprint } from "./fingerprint.js";
 import { canonical } from "./forms.js";
 import { HostTable } from "./store.js";
+import { UnbuiltIndex } from "./unbuilt.js";
 
 /** @import { Rows } from "./rows.js" */
 /**
@@ -12,7 +13,7 @@ import { HostTable } from "./store.js";
  * @property {string[]} key
  * @property {number} current
  * @property {Rows["layouts"]} layouts
- * @property {Record<string, { unique: boolean }>} [indexes]
+ * @property {Record<string, { unique: boolean, state?: string }>} [indexes]
  */
 
 export const CATALOG = ".catalog";
@@ -51,6 +52,9 @@ export function readLayouts(rows) {
   }
   rows.layout = entry.current;
   rows.layouts = entry.layouts;
+  for (const index of rows.indexes) {
+    if (entry.indexes?.[index.name].state === "filling") index.unbuilt = new UnbuiltIndex(index);
+  }
 }
 
 /** @type {(rows: Rows, entry: Entry) => string | undefined} */

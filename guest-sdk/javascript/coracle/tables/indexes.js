@@ -7,6 +7,7 @@ import { FieldType } from "./sought.js";
 import { HostTable } from "./store.js";
 
 /** @import { Rows } from "./rows.js" */
+/** @import { UnbuiltIndex } from "./unbuilt.js" */
 
 const EMPTY = new Uint8Array(0);
 
@@ -25,6 +26,8 @@ export function partOf(value) {
 export class Index {
   /** @type {Set<string>} The values that rows have got in this command, if it is unique. */
   claimed = new Set();
+  /** @type {UnbuiltIndex | undefined} Replaces the host's entries while an upgrade builds them. */
+  unbuilt;
 
   /** @param {Rows} rows @param {string[]} fields @param {boolean} unique */
   constructor(rows, fields, unique) {

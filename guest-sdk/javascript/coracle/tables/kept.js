@@ -16,6 +16,7 @@ export class KeptParts {
   #copies = new Map();
   #characters = 0;
   #allowance = 0;
+  #hasWarned = false;
 
   /** @param {string} table @param {(part: object) => string} encode */
   constructor(table, encode) {
@@ -46,6 +47,7 @@ export class KeptParts {
       const [reference, before] = this.#shift();
       const after = this.#copyOf(reference);
       if (after === undefined) continue;
+      if (!this.#hasWarned) this.#warnOfKeeping();
       this.#allowance -= before.length + OVERHEAD;
       if (after === before) this.#push(reference, before);
       else {
@@ -53,6 +55,17 @@ export class KeptParts {
         console.warn(`a part of a row was changed after its command, which does not change ${this.table}. ${remedy}`);
       }
     }
+  }
+
+  #warnOfKeeping() {
+    this.#hasWarned = true;
+    // Node.js frees objects late, so a part that is still alive in a unit test may not be kept.
+    const probe = new WeakRef({});
+    if (probe.deref()) return;
+    console.warn(
+      `the machine keeps a part of a row of ${this.table} after its command. Changing that part never changes the ` +
+        "table, and is not detected after an upgrade or a restore: keep the key or a copy",
+    );
   }
 
   /** @param {WeakRef<object>} reference */

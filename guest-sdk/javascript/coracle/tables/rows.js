@@ -142,7 +142,7 @@ export class Rows {
     if (index && call?.canWrite) this.#updateIndexes();
     // A row that the loop moves ahead in the index would come again, and so for ever.
     const given = index && new Set();
-    for (const stored of (index ?? this).host.scan(span, left)) {
+    for (const stored of index?.unbuilt?.scan(span) ?? (index ?? this).host.scan(span, left)) {
       const held = index ? this.behind(index, stored.key) : this.#fetch(stored.key, stored);
       if (!held || given?.has(held.key)) continue;
       given?.add(held.key);

@@ -6,6 +6,7 @@ import { CATALOG, catalogEntry, declarationOf } from "../tables/catalog.js";
 import { decodedParts, shownKey } from "../tables/keys.js";
 import { messageOf } from "../tables/rows.js";
 import { HostTable } from "../tables/store.js";
+import { UnbuiltIndex } from "../tables/unbuilt.js";
 import { structuredClone } from "../web/clone.js";
 import { obstacleOf } from "./compatibility.js";
 import { snapshotOf } from "./upgrade.js";
@@ -41,7 +42,7 @@ export function startTables(tables, store, root, load) {
     });
   } finally {
     globalThis.structuredClone = native;
-    store.building.clear();
+    for (const index of changed.flatMap((rows) => rows.indexes)) index.unbuilt = undefined;
     tables.end(false);
   }
 }
@@ -93,8 +94,9 @@ function prepare(rows, store) {
     if (reinstated) layouts[reinstated] = layouts[current];
     const obstacle = obstacleOf(rows, old.key, reinstated ? layouts[current] : layout);
     if (obstacle) throw new StateError(`the table ${name} ${obstacle}`);
+    const isConverted = JSON.stringify(layout) !== JSON.stringify(layouts[current]);
     for (const index of rows.indexes) {
-      if (layout.version !== version || !old.indexes?.[index.name]) store.building.add(index.fullName);
+      if (isConverted || !old.indexes?.[index.name]) index.unbuilt = new UnbuiltIndex(index);
     }
   }
   const entry = JSON.stringify({ key, current, layouts, indexes });

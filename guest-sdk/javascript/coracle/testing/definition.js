@@ -9,8 +9,8 @@ import { jsonWriter } from "../dispatch.js";
 import { Refusal } from "../endings.js";
 import { hasMethods } from "../kind.js";
 import { declared, wireName } from "../methods.js";
+import { checkedOutput, resultType } from "../outputs.js";
 import { ALIAS_HINT, hasOtherCopies } from "./copies.js";
-import { checkedOutput } from "./outputs.js";
 
 /** @import { MachineClass } from "../kind.js" */
 /** @import { Method } from "../methods.js" */
@@ -58,8 +58,7 @@ function withMethods(Machine, classes, toJson) {
   const callables = new Map();
   for (const method of methods.values()) {
     const name = ["onStart", "onMembers"].find((it) => wireName(it) === method.name && it in Machine.prototype) ?? method.name;
-    // A result of null may be a guess from the method's source, which a test can replace.
-    const type = method.kind === "timer" || method.result.type === "null" ? {} : method.result;
+    const type = resultType(method);
     /** @type {Callable["answer"]} */
     const answer = (outcome) => checkedOutput(type, parseExact(toJson(outcome, method.givesFloats)), "result");
     callables.set(name, { ...method, spell: (args = {}) => toJson(args, true), answer });

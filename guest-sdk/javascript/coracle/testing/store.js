@@ -1,6 +1,6 @@
 // Stands in for the host's interface `store`, with its limits and its undo.
 
-import { fromLetters, fromUtf8, number, toLetters, toText } from "../bytes.js";
+import { fromLetters, fromUtf8, number, toLetters } from "../bytes.js";
 import { MAX_KEY_BYTES } from "../tables/keys.js";
 import { MAX_NAME_BYTES, MAX_TABLES, MAX_VALUE_BYTES, sized } from "../tables/store.js";
 
@@ -25,8 +25,6 @@ export class MemoryStore {
   #tables = new Map();
   /** @type {(() => void)[]} */
   #undos = [];
-  /** @type {Set<string>} The indexes that the running upgrade builds. */
-  building = new Set();
   /** @type {Map<string, { layout: string, before: Row[], after: Row[] }>} The last conversion of each table. */
   #retained = new Map();
 
@@ -90,9 +88,6 @@ export class MemoryStore {
 
   /** @type {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} */
   scan(table, start, end, reverse, most) {
-    if (this.building.has(toText(table))) {
-      throw new TypeError(`the index ${toText(table)} is being built, so a migration cannot read it`);
-    }
     const rows = this.#rows(table);
     let [from, to] = [below(rows, toLetters(start)), end.length > 0 ? below(rows, toLetters(end)) : rows.length];
     let answer = "";

@@ -1,7 +1,7 @@
 // Compares timers as a node does. The SDK writes each Date in one way, but a schema can declare a string as a time.
 
 import { parseExact } from "../bare.js";
-import { mismatch, partOf } from "./outputs.js";
+import { mismatch, partOf } from "../outputs.js";
 
 /** @import { Described } from "../described.js" */
 /** @import { Method } from "../methods.js" */
