@@ -41,6 +41,9 @@ func (w *writer) entries(p *plan, at unsafe.Pointer) {
 		}
 	}
 	if !named {
+		w.sortPairs(p, entries, firstKey, firstValue)
+	}
+	if w.restoreOrder(m, keys, entries); !named {
 		w.pairs(p, entries, firstKey, firstValue)
 		return
 	}
@@ -98,7 +101,7 @@ func (w *writer) keyName(p *plan, at unsafe.Pointer) (string, bool) {
 	return "", false
 }
 
-func (w *writer) pairs(p *plan, entries []entry, firstKey, firstValue unsafe.Pointer) {
+func (w *writer) sortPairs(p *plan, entries []entry, firstKey, firstValue unsafe.Pointer) {
 	for index := range entries {
 		entries[index] = entry{w.sketch(p.key, p.key.item(firstKey, index)), index}
 	}
@@ -108,6 +111,9 @@ func (w *writer) pairs(p *plan, entries []entry, firstKey, firstValue unsafe.Poi
 		}
 		return cmp.Compare(w.sketch(p.elem, p.elem.item(firstValue, a.index)), w.sketch(p.elem, p.elem.item(firstValue, b.index)))
 	})
+}
+
+func (w *writer) pairs(p *plan, entries []entry, firstKey, firstValue unsafe.Pointer) {
 	w.tag("map", func() {
 		if !w.open('[') {
 			return
@@ -181,6 +187,8 @@ func (r *reader) readMap(p *plan, m, first reflect.Value) {
 		if r.err == nil {
 			if m.SetMapIndex(key, value); m.Len() != n+1 {
 				r.fail("the key comes twice")
+			} else if r.state != nil && r.state.orders != nil {
+				r.state.orders.record(m, key, n)
 			}
 		}
 		if r.err != nil {

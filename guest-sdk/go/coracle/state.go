@@ -35,6 +35,8 @@ type keeper struct {
 	dropsUnknown bool
 	// parts are the pointers, maps and slices that reading a row has made.
 	parts []reference
+	// orders is nil unless a row is being converted.
+	orders mapOrders
 }
 
 // keep takes a pointer to a state that has its first values. An error says all that is wrong with its types.

@@ -73,17 +73,19 @@ func (t *table) convert(c conversion) (row convertedRow, wrong *fault) {
 	if wrong = t.readKey(storedKeys, c.key, key); wrong != nil {
 		return row, wrong
 	}
-	k, wrong := t.readRow(c.value, c.version, c.flags)
+	k, wrong := t.readRow(c.value, c.version, c.flags, mapOrders{})
 	if wrong != nil {
 		return row, wrong
 	}
-	chunks, err := t.keeperOf(k.root).save()
+	converted := t.keeperOf(k.root)
+	converted.orders = k.orders
+	chunks, err := converted.save()
 	if err != nil {
 		return row, faultf("the converted row cannot be saved: %v", err)
 	}
 	row = convertedRow{t.keys.encode(key), bytes.Join(chunks, nil), make([]string, len(t.indexes))}
 	if t.traits.hasCustomReader {
-		k, wrong = t.readRow(row.value, t.version, 0)
+		k, wrong = t.readRow(row.value, t.version, 0, nil)
 	}
 	for at := 0; at < len(t.indexes) && wrong == nil; at++ {
 		row.entries[at], wrong = t.indexes[at].entry(row.key, k.root)

@@ -81,6 +81,33 @@ func TestOnlyTheHostConvertsAndOnlyARollbackDropsFields(t *testing.T) {
 	}
 }
 
+type menu struct {
+	Prices map[string]int
+	Sizes  map[float64]int
+	Extra  any
+}
+
+func (m *menu) Migrate(old *Old) error {
+	old.Take("Costs", &m.Prices)
+	delete(m.Prices, "gone")
+	m.Prices["added"] = 0
+	return nil
+}
+
+func TestAConversionKeepsTheOrderOfMaps(t *testing.T) {
+	enterDepot(t)
+	menus := *databaseOf(served).tables[0]
+	menus.row, menus.zero, menus.indexes, menus.version = planFor[menu](), planFor[menu]().fresh(), nil, 2
+	rest := `,"Sizes":{"~#map":[[2.5,1],[1.5,2]]},"Extra":[{"b":1,"a":2},{"a":1,"b":2}]}`
+	wanted := `{"Prices":{"tea":1,"ale":2,"added":0}` + rest
+	for version, stored := range map[int]string{1: `{"Costs":{"tea":1,"gone":3,"ale":2}` + rest, 2: wanted} {
+		row, wrong := menus.convert(conversion{version: version, key: "\x03", value: []byte(stored)})
+		if wrong != nil || !strings.Contains(string(row.value), wanted) {
+			t.Errorf("version %d: %s, %v", version, row.value, wrong)
+		}
+	}
+}
+
 func TestANodeWarnsAboutMistakesThatItCannotRuleOut(t *testing.T) {
 	var output strings.Builder
 	defer log.SetOutput(log.Writer())
@@ -91,6 +118,7 @@ func TestANodeWarnsAboutMistakesThatItCannotRuleOut(t *testing.T) {
 		"":               func(d *depot, row *parcel) { d.Counts = make([][]int, 99); d.Parcels.Put(true, *row) },
 		"use Set":        func(d *depot, _ *parcel) { d.Parcels.Put(true, parcel{}) },
 		"to be searched": func(d *depot, _ *parcel) { d.Tags = make([][]string, 99) },
+		"or a restore":   func(d *depot, row *parcel) { d.Tags = [][]string{row.Tags[:1]} },
 		"SDK can watch":  func(d *depot, row *parcel) { d.Tags = [][]string{row.Tags} },
 	} {
 		d := enterDepot(t)

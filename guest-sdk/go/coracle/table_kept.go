@@ -60,6 +60,10 @@ func (db *database) watchKeptParts() {
 		search.seen = map[reference]bool{}
 	}
 	search.walk(reflect.ValueOf(state).Elem(), maxSearchedReferences)
+	if len(added) > 0 {
+		warnOnce("the state keeps a map, slice or pointer of a table row; changing it in a later command changes no " +
+			"row, and is not detected after an upgrade or a restore, so keep the key or a clone instead")
+	}
 	room := maxWatchedBytes
 	// Parts count all together or not at all, since the order of a map must not decide which are watched.
 	db.kept = nil

@@ -260,7 +260,7 @@ func (t *table) encode(key string, at unsafe.Pointer) []byte {
 }
 
 func (t *table) decode(stored storedRow) (row unsafe.Pointer, parts []reference) {
-	k, wrong := t.readRow(stored.value, t.versions[stored.layout], 0)
+	k, wrong := t.readRow(stored.value, t.versions[stored.layout], 0, nil)
 	t.mustBeReadable(stored.key, wrong)
 	return k.root, k.parts
 }
@@ -271,10 +271,10 @@ func (t *table) mustBeReadable(key string, wrong *fault) {
 	}
 }
 
-// readRow migrates a value of an earlier version. The flags are those of a conversion.
-func (t *table) readRow(value []byte, version int, flags byte) (*keeper, *fault) {
+// readRow migrates a value of an earlier version. The flags and orders are those of a conversion.
+func (t *table) readRow(value []byte, version int, flags byte, orders mapOrders) (*keeper, *fault) {
 	k := t.keeperOf(t.row.fresh())
-	k.dropsUnknown = flags&dropUnknownFields != 0
+	k.dropsUnknown, k.orders = flags&dropUnknownFields != 0, orders
 	if version < t.version {
 		// Other rows may or may not have been converted yet, so a migration must not depend on tables.
 		defer func(before access) { t.db.access = before }(t.db.access)
