@@ -49,6 +49,18 @@ impl Environment {
     }
 }
 
+/// Logs a probable mistake that a correct program could also make on purpose.
+pub(crate) fn warn(warning: &str) {
+    #[cfg(target_family = "wasm")]
+    Environment::HOST.log(Level::Warn, warning);
+    // The test runner would hide the output of `eprintln!` in a test that passes.
+    #[cfg(not(target_family = "wasm"))]
+    drop(std::io::Write::write_fmt(
+        &mut std::io::stderr(),
+        format_args!("warning: {warning}\n"),
+    ));
+}
+
 /// The level of a line in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]

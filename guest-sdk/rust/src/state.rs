@@ -40,7 +40,8 @@ pub fn save<T: Serialize>(state: &T, sink: &mut impl Write) -> Result<(), Error>
     write(state, sink).map(drop)
 }
 
-/// As [`save`], and then reads a state of up to 1 MiB back and compares. [`machine!`](crate::machine!) saves in this way.
+/// As [`save`], and then reads the state back and compares. On a node, the comparison is limited to states of 1 MiB.
+/// [`machine!`](crate::machine!) saves in this way.
 ///
 /// # Errors
 /// Also if a field that `skip_serializing_if` leaves out, or a variant of an untagged enum, would come back as another.

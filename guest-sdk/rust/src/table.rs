@@ -10,6 +10,7 @@ mod instant; // times as ordered texts
 pub(crate) mod key; // keys as ordered bytes
 pub(crate) mod open; // a table without its types
 pub(crate) mod scan; // ranges of rows
+mod time_text; // times in custom formats
 pub(crate) mod unwritten; // names that a row type only reads
 
 use std::borrow::Borrow;

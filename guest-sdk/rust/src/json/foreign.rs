@@ -3,6 +3,8 @@
 //! The SDK depends on none of these crates, so it knows their types by name. Each function answers JSON, or `None` if the
 //! type is not one of its own.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use data_encoding::BASE64;
 
 use super::{Error, Result};
@@ -62,6 +64,25 @@ pub(super) fn from_nanoseconds(digits: &str) -> Result<String> {
 fn is_bytes(target: &str) -> bool {
     let names = ["Vec<u8>", "VecDeque<u8>", "::ByteBuf", "::Bytes"];
     target.starts_with("[u8;") || names.iter().any(|name| target.ends_with(name))
+}
+
+/// Checks a client's string that a byte buffer would take as raw text. Client libraries write bytes in base64.
+pub(super) fn check_raw_text(text: &str, target: &str) -> Result<()> {
+    const PROBLEM: &str = "the string looks like base64, but a byte buffer takes a client's string as raw text: \
+         send a list of numbers, or declare `Vec<u8>` for base64 or `String` for text";
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+
+    if text.is_empty() || !is_bytes(target) || base64(text).is_err() {
+        return Ok(());
+    }
+    if text.ends_with('=') {
+        return Err(Error::new(PROBLEM));
+    }
+    // Without padding, the string may be an ordinary word such as "test".
+    if !HAS_WARNED.swap(true, Ordering::Relaxed) {
+        crate::environment::warn(PROBLEM);
+    }
+    Ok(())
 }
 
 pub(super) fn base64(text: &str) -> Result<Vec<u8>> {

@@ -431,7 +431,7 @@ macro_rules! like {
 impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
     type Error = Error;
 
-    wanting!(deserialize_unit Unit, deserialize_f32 F32, deserialize_f64 F64, deserialize_bytes Bytes);
+    wanting!(deserialize_unit Unit, deserialize_f32 F32, deserialize_f64 F64);
     like!(deserialize_u64: deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u128());
     like!(deserialize_u64: deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128());
     like!(deserialize_str: deserialize_char() deserialize_string());
@@ -459,6 +459,14 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de, '_> {
             }
         }
         self.any(Want::Any, None, visitor)
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        let mut ahead = self.scanner;
+        if self.dialect == Dialect::Command && ahead.peek() == b'"' && !(self.is_from_machine)() {
+            foreign::check_raw_text(&ahead.string()?, type_name::<V::Value>())?;
+        }
+        self.any(Want::Bytes, None, visitor)
     }
 
     #[inline]

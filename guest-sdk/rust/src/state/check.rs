@@ -9,11 +9,18 @@ use std::io::{self, Write};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::mark;
-use crate::json::{letters, step};
+use crate::json::{Dialect, Reader, letters, step};
 use crate::{Error, Value};
 
-/// A larger state is not read back, for it would be in memory three times.
-const MAX_CHECKED_BYTES: usize = 1 << 20;
+/// A node does not read a larger state back: three copies could exceed the memory limit and prevent every export.
+const MAX_CHECKED_BYTES: usize = if cfg!(target_family = "wasm") {
+    1 << 20
+} else {
+    isize::MAX as usize
+};
+
+const UNCHECKED: &str = "the state exceeds 1 MiB, so the SDK has not checked that fields with `skip_serializing_if` \
+     and untagged enums are restored unchanged: test an upgrade in a unit test, or move the data into a table";
 
 /// For [`machine!`](crate::machine!): `(&Shown::new(state)).debug()` is the state's `Debug`, if it has one.
 #[derive(Debug)]
@@ -57,10 +64,19 @@ pub fn save<T: Serialize + DeserializeOwned>(
     debug: fn(&T) -> Option<&dyn Debug>,
     sink: &mut dyn Write,
 ) -> Result<(), Error> {
-    let copy = Some(Vec::new());
-    let mut tee = Tee { sink, copy };
+    let mut tee = Tee {
+        sink,
+        copy: Vec::new(),
+        is_truncated: false,
+    };
     let has_skipped = super::write(state, &mut tee)?;
-    let Some(saved) = tee.copy.and_then(|it| String::from_utf8(it).ok()) else {
+    if tee.is_truncated {
+        if has_skipped || has_hidden_types::<T>(&tee.copy) {
+            crate::environment::warn(UNCHECKED);
+        }
+        return Ok(());
+    }
+    let Ok(saved) = String::from_utf8(tee.copy) else {
         return Ok(());
     };
     // What this build cannot read, a mended one may. The host says that it cannot be restored.
@@ -71,6 +87,17 @@ pub fn save<T: Serialize + DeserializeOwned>(
         }
         _ => Ok(()),
     }
+}
+
+/// Whether the start of a state has a value that serde buffers, such as an untagged enum.
+fn has_hidden_types<T: DeserializeOwned>(start: &[u8]) -> bool {
+    let text = start.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let mut reader = Reader::new(text, Dialect::Marked)
+        .shallow()
+        .without_probes();
+    // Reading fails where the text is truncated.
+    drop(reader.all::<T>());
+    reader.has_buffered()
 }
 
 /// Checks that the JSON that was just written for a row of a table is read as the same row.
@@ -123,16 +150,16 @@ fn compare<T: Serialize>(
 
 struct Tee<'s> {
     sink: &'s mut dyn Write,
-    copy: Option<Vec<u8>>,
+    copy: Vec<u8>,
+    is_truncated: bool,
 }
 
 impl Write for Tee<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.sink.write_all(bytes)?;
-        self.copy
-            .take_if(|it| it.len() + bytes.len() > MAX_CHECKED_BYTES);
-        if let Some(copy) = &mut self.copy {
-            copy.extend_from_slice(bytes);
+        self.is_truncated |= self.copy.len() + bytes.len() > MAX_CHECKED_BYTES;
+        if !self.is_truncated {
+            self.copy.extend_from_slice(bytes);
         }
         Ok(bytes.len())
     }

@@ -9,8 +9,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::index::Index;
 use super::key::{self, Wanted};
 use super::open::Open;
-use super::{Ref, Table, sure};
+use super::{Ref, Table, sure, time_text};
 use crate::Value;
+use crate::environment::warn;
 use crate::store::{MAX_SCAN_BYTES, Row, Store};
 
 const FIRST_PAGE_ROWS: usize = 8;
@@ -222,8 +223,7 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: Wanted, part: 
         return;
     }
     // A field may have a custom serde format, which only a stored value reveals.
-    let last = Pages::all(table, true).next(&open.store, 1);
-    let stored = last.and_then(|row| key::decode(&row.key).into_iter().nth(position));
+    let stored = last_part(open, table, position);
     assert!(
         stored.is_none_or(|stored| stored == Value::Null || wanted.is_malformed(&stored)),
         "`{table}` cannot have the bound {:.80}: give a date or time up to the year 9999, such as 2026-01-31",
@@ -231,22 +231,34 @@ fn check_bound(open: &Open, table: &str, position: usize, wanted: Wanted, part: 
     );
 }
 
-/// Only warns, because values of a fixed width do sort correctly.
-fn warn_of_text_order(open: &Open, table: &str) {
-    if open.has_warned.replace(true) {
-        return;
+/// Checks a bound of `start` or `end` against times that serde has written as plain strings.
+fn check_time_format(open: &Open, table: &str, position: usize, bound: &str) {
+    if time_text::sorts_wrongly(bound) {
+        warn_of_text_order(open, table, "times as text, which is not chronological");
     }
-    let warning = format!(
-        "a range of `{table}` compares decimals or durations as text, so 10 sorts before 9: store an integer instead"
-    );
-    #[cfg(target_family = "wasm")]
-    crate::Environment::HOST.log(crate::Level::Warn, warning);
-    // The test runner would hide the output of `eprintln!` in a test that passes.
-    #[cfg(not(target_family = "wasm"))]
-    drop(std::io::Write::write_fmt(
-        &mut std::io::stderr(),
-        format_args!("warning: {warning}\n"),
-    ));
+    if time_text::is_iso(bound)
+        && let Some(Value::Text(stored)) = last_part(open, table, position)
+    {
+        assert!(
+            !time_text::is_custom(&stored),
+            "`{table}` has times such as {stored:.80?}, which cannot be compared with the bound {bound:.80?}: \
+             store the times in their default serde format, or as integers"
+        );
+    }
+}
+
+fn last_part(open: &Open, table: &str, position: usize) -> Option<Value> {
+    let last = Pages::all(table, true).next(&open.store, 1)?;
+    key::decode(&last.key).into_iter().nth(position)
+}
+
+/// Only warns, because some sets of values do sort correctly, such as decimals of a fixed width.
+fn warn_of_text_order(open: &Open, table: &str, problem: &str) {
+    if !open.has_warned.replace(true) {
+        warn(&format!(
+            "a range of `{table}` compares {problem}: store an integer instead"
+        ));
+    }
 }
 
 impl Range {
@@ -283,10 +295,15 @@ impl Range {
         for (bound, value) in &self.bounds {
             let rest = parts(value, values.len());
             for (part, position) in rest.iter().zip(values.len()..) {
-                if kinds[position].is_unordered
-                    && matches!((bound, part), (Bound::Start | Bound::End, Value::Text(_)))
-                {
-                    warn_of_text_order(open, &table);
+                if let (Bound::Start | Bound::End, Value::Text(text)) = (bound, part) {
+                    if kinds[position].is_unordered {
+                        warn_of_text_order(
+                            open,
+                            &table,
+                            "decimals or durations as text, so 10 sorts before 9",
+                        );
+                    }
+                    check_time_format(open, &table, position, text);
                 }
                 // A cursor comes from a stored row, whose year may be above 9999.
                 let is_cursor = matches!((bound, part), (Bound::After, Value::Text(text)) if text.starts_with('+'));

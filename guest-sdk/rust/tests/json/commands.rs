@@ -170,3 +170,48 @@ fn an_answer_has_the_bare_form_of_any_float_and_key() {
         r#"{"[1,2]":null}"#
     );
 }
+
+/// The SDK recognizes the type of `serde_bytes` by its name.
+struct ByteBuf(Vec<u8>);
+
+impl serde::de::Visitor<'_> for ByteBuf {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("bytes")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Self, E> {
+        Ok(Self(bytes.to_vec()))
+    }
+}
+
+impl<'de> Deserialize<'de> for ByteBuf {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_byte_buf(Self(Vec::new()))
+    }
+}
+
+coracle_guest::methods! {
+    struct Files {}
+
+    impl Files {
+        #[command]
+        fn put(&mut self, data: ByteBuf) -> usize {
+            data.0.len()
+        }
+    }
+}
+
+#[test]
+fn a_byte_buffer_does_not_take_padded_base64_as_text() {
+    let mut files = coracle_guest::testing::Harness::<Files>::new();
+    for text in ["", "hello", "test", "a = b ="] {
+        assert_eq!(files.call("put", [text]).unwrap(), text.len());
+    }
+    let error = files.call("put", ["AP/+gA=="]).unwrap_err().to_string();
+    assert!(
+        error.contains("data") && error.contains("base64"),
+        "{error}"
+    );
+}

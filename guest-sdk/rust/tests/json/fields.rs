@@ -161,6 +161,10 @@ fn a_field_that_is_left_out_must_come_back_the_same() {
         checked([item(Some(7), 50), item(None, 0)]),
         "`[1].stock` would come back as another value",
     );
+    refused(
+        checked(("x".repeat(1 << 20), item(None, 0))),
+        "`[1].stock` would come back",
+    );
 }
 
 #[derive(Debug, Serialize, Deserialize)]

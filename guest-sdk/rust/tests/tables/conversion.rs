@@ -221,6 +221,30 @@ fn times_with_zones_sort_chronologically() {
 }
 
 #[test]
+fn a_time_cannot_bound_a_range_of_times_in_another_format() {
+    let count = |at: &'static str, start: &'static str| {
+        std::panic::catch_unwind(|| {
+            let harness = table!(#[index(at)] <u32, At<String>>, [(1, At { at })]);
+            harness.state().rows.iter().index("at").start(start).count()
+        })
+    };
+    let morning = "2026-01-31T08:00:00Z";
+    for at in [
+        "2026-01-31 09:00:00",
+        "01/02/2026 09:00",
+        "1.2.2026",
+        "Sat, 31 Jan 2026 09:00:00 +0000",
+    ] {
+        let error = count(at, morning).unwrap_err();
+        assert!(error.downcast_ref::<String>().unwrap().contains(at));
+        assert_eq!(count(at, at).unwrap(), 1);
+    }
+    for at in ["2026-01-31T09:00:00Z", "2026-02-01", "never"] {
+        assert_eq!(count(at, morning).unwrap(), 1);
+    }
+}
+
+#[test]
 fn a_range_of_decimals_with_a_fixed_width_works() {
     let rows = [(1, At { at: "0.25" }), (2, At { at: "0.75" })];
     let harness = table!(#[index(at)] <u32, At<rust_decimal::Decimal>>, rows);
