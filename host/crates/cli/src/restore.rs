@@ -69,15 +69,19 @@ impl Restore {
             Err(failure) => return Err(missing::explain(failure, &self.choice).await),
         };
         // Both `--tenant` and `--fsm` name the tenant that is to get the data.
-        let excluded = match self.choice.wanted().scope {
-            Some(_) => None,
+        let (tenant_ids, excluded) = match self.choice.wanted().scope {
+            Some(_) => (namesakes::TenantIds::new(), None),
             None => namesakes::exclude(&client, &mut saved).await?,
         };
         let lacking = self.lacking(&client, &saved).await?;
-        let failed = self.running.run(global, &Arc::new(saved)).await.err();
+        let failed = self
+            .running
+            .run(global, &Arc::new(saved), tenant_ids)
+            .await
+            .err();
         // The first failure decides the exit code. Scripts take a conflict to mean that all fsms exist.
         let failures = match failed {
-            Some(failure) if failure.exit == Exit::Conflict => [lacking, Some(failure), excluded],
+            Some(failure) if failure.exit == Exit::Conflict => [lacking, excluded, Some(failure)],
             failed => [failed, lacking, excluded],
         };
         let mut failures = failures.into_iter().flatten();

@@ -21,6 +21,9 @@ pub struct RestoreFsms {
     /// The links between these fsms that resume. All other links are held.
     #[serde(default)]
     pub links: Vec<LinkToRestore>,
+    /// The id that the tenant must have, as the inventory of a backup shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_id: Option<DigestHex>,
 }
 
 /// One fsm of a restore.

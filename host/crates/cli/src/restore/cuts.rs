@@ -8,9 +8,11 @@ use coracle_client::{
     BackupOf, Client, FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, RestoreFsms,
 };
 use coracle_driver::directory::tenant_of;
+use coracle_driver::directory::tenant_of;
 use coracle_node::backup::links::linked_sets;
 use coracle_node::backup::saved::Saved;
 
+use super::namesakes::TenantIds;
 use super::operation::{self, Attempt};
 use super::plan::{Job, Step, creation};
 use super::surroundings::Surroundings;
@@ -54,6 +56,7 @@ pub(super) struct CutRestorer<'a> {
     pub(super) uploads: Uploads<'a>,
     /// A link is a permission, which a backup that is not trusted does not get.
     pub(super) may_link: bool,
+    pub(super) tenant_ids: TenantIds,
 }
 
 impl CutRestorer<'_> {
@@ -89,6 +92,7 @@ impl CutRestorer<'_> {
         let wanted = Vec::from_iter(cut.iter().map(|job| &**job).filter(|job| job.needs_state()));
         for job in &wanted {
             self.around.plugin_of(job.fsm, job.saved.plugin()).await?;
+            request.tenant_id = self.tenant_ids.get(tenant_of(job.fsm)).copied();
             request.fsms.push(self.target(job).await?);
             bytes = bytes.saturating_add(job.saved.chunks.bytes);
         }

@@ -1,26 +1,28 @@
 //! Keeps a saved tenant's data away from another tenant that has the same name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_backup::{Inventory, Scope};
-use coracle_client::{BackupOf, Client, Code};
+use coracle_client::{BackupOf, Client, Code, DigestHex};
 use coracle_contract::printable;
 use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
 use coracle_node::backup::saved::Saved;
 
 use crate::Failure;
-use crate::failure::Exit;
+
+/// The id that each tenant must still have when its fsms are restored, which can be long after the check.
+pub(super) type TenantIds = BTreeMap<String, DigestHex>;
 
 /// Removes from `saved` every tenant whose name now belongs to another tenant.
 ///
-/// Returns the failure with which the restore must end after it has restored the rest.
+/// Returns the ids of the tenants, and the failure with which the restore must end after it has restored the rest.
 pub(super) async fn exclude(
     client: &Client,
     saved: &mut Saved,
-) -> Result<Option<Failure>, Failure> {
-    let tenants = find(client, saved).await?;
+) -> Result<(TenantIds, Option<Failure>), Failure> {
+    let (ids, tenants) = compare(client, saved).await?;
     let Some(first) = tenants.first() else {
-        return Ok(None);
+        return Ok((ids, None));
     };
     let is_kept = |fsm: &String| !tenants.contains(tenant_of(fsm));
     saved.fsms.retain(|fsm, _| is_kept(fsm));
@@ -39,32 +41,44 @@ pub(super) async fn exclude(
         "if the present tenant may have that data, name the tenant: repeat the restore with `--id {} --tenant {first}`",
         printable(&saved.id)
     );
-    Ok(Some(Failure::new(Exit::Conflict, text).hint(&hint)))
+    // Not a conflict, because scripts take that exit code to mean that all fsms exist.
+    Ok((ids, Some(Failure::other(text).hint(&hint))))
 }
 
-async fn find(client: &Client, saved: &Saved) -> Result<BTreeSet<String>, Failure> {
+/// Returns the expected ids, and the names that belong to other tenants now.
+async fn compare(client: &Client, saved: &Saved) -> Result<(TenantIds, BTreeSet<String>), Failure> {
     let owners = saved.fsms.keys().map(|fsm| tenant_of(fsm).to_owned());
     let mut names = BTreeSet::from_iter(owners.chain(saved.inventory.tenants.keys().cloned()));
     names.remove(DEFAULT_TENANT);
+    let (mut ids, mut others) = (TenantIds::new(), BTreeSet::new());
     if names.is_empty() {
-        return Ok(names);
+        return Ok((ids, others));
     }
-    if let Some(present) = inventory(client, None).await? {
-        // A tenant's own token may restore any file that the tenant has.
-        names.retain(|name| {
-            present.scope == Scope::Cluster && saved.inventory.is_other_tenant(name, &present)
-        });
-        return Ok(names);
+    let whole = inventory(client, None).await?;
+    // A tenant's own token may restore any file that the tenant has.
+    if whole
+        .as_ref()
+        .is_some_and(|whole| whole.scope != Scope::Cluster)
+    {
+        return Ok((ids, others));
     }
-    // The role `deploy` on the cluster can read the inventory of only one tenant at a time.
-    let mut others = BTreeSet::new();
     for name in names {
-        let present = inventory(client, Some(&name)).await?;
-        if present.is_some_and(|present| saved.inventory.is_other_tenant(&name, &present)) {
+        // The role `deploy` on the cluster can read the inventory of only one tenant at a time.
+        let present = match &whole {
+            Some(whole) => whole,
+            None => &inventory(client, Some(&name)).await?.unwrap_or_default(),
+        };
+        let record = present
+            .tenants
+            .get(&name)
+            .or_else(|| saved.inventory.tenants.get(&name));
+        if saved.inventory.is_other_tenant(&name, present) {
             others.insert(name);
+        } else if let Some(id) = record.and_then(|record| record.id) {
+            ids.insert(name, DigestHex(id.0));
         }
     }
-    Ok(others)
+    Ok((ids, others))
 }
 
 /// The inventory of a tenant, or else of the token's scope. Returns `None` if it is missing or forbidden.

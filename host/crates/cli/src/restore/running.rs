@@ -11,6 +11,7 @@ use coracle_node::backup::saved::{Saved, SavedFsm};
 use futures_util::{StreamExt as _, stream};
 
 use super::cuts::{self, CutRestorer};
+use super::namesakes::TenantIds;
 use super::plan::{Job, Planner, Step};
 use super::surroundings::Surroundings;
 use super::upload::{self, Uploads};
@@ -39,7 +40,12 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) async fn run(&self, global: &Global, saved: &Arc<Saved>) -> Result<(), Failure> {
+    pub(super) async fn run(
+        &self,
+        global: &Global,
+        saved: &Arc<Saved>,
+        tenant_ids: TenantIds,
+    ) -> Result<(), Failure> {
         // Only a node with a replica can say whether an fsm is unused.
         let client = &global.following_client().await?;
         let mut around = Surroundings::of(client, saved, self.data_only).await?;
@@ -78,6 +84,7 @@ impl Options {
             saved,
             around,
             uploads,
+            tenant_ids,
             may_link: !self.data_only,
         };
         for mut cut in cuts::group(client, saved, &mut jobs).await? {

@@ -1,7 +1,6 @@
 //! The stored form of tenant ids and measured storage, and the commands that change them.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
@@ -37,18 +36,11 @@ pub enum OwnershipStep {
 }
 
 /// The directory is copied for every entry, so a copy shares all unchanged records with the original.
-#[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(from = "Stored", into = "Stored")]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ownership {
     pub(super) identities: Pages<String, TenantIdentity>,
     /// Each usage has the index of the entry that recorded it.
     pub(super) storage: Pages<GroupId, (Index, StorageUsage)>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Stored {
-    identities: Vec<(String, TenantIdentity)>,
-    storage: Vec<(GroupId, (Index, StorageUsage))>,
 }
 
 impl Ownership {
@@ -77,42 +69,5 @@ impl DirectoryState {
                 Ok(Vec::new())
             }
         }
-    }
-}
-
-impl From<Ownership> for Stored {
-    fn from(ownership: Ownership) -> Self {
-        Self {
-            identities: ownership.identities.iter().cloned().collect(),
-            storage: ownership.storage.iter().cloned().collect(),
-        }
-    }
-}
-
-impl From<Stored> for Ownership {
-    fn from(stored: Stored) -> Self {
-        let mut ownership = Self::default();
-        for (tenant, identity) in stored.identities {
-            ownership.identities.insert(tenant, identity);
-        }
-        for (group, usage) in stored.storage {
-            ownership.storage.insert(group, usage);
-        }
-        ownership
-    }
-}
-
-impl PartialEq for Ownership {
-    fn eq(&self, other: &Self) -> bool {
-        self.identities.iter().eq(other.identities.iter())
-            && self.storage.iter().eq(other.storage.iter())
-    }
-}
-
-impl Eq for Ownership {}
-
-impl fmt::Debug for Ownership {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Stored::from(self.clone()).fmt(f)
     }
 }

@@ -230,6 +230,7 @@ fn the_routes_of_a_restore_come_first_and_no_measurement_erases_its_reservation(
     let mut log = Log::with_fsms(Quota::MessageBytes, 2 * MIB);
     let states = [A, B].map(|group| RestoreState {
         image: PLUGIN,
+        ordered_hooks: BTreeMap::new(),
         target: RestoreTarget::Existing {
             group,
             fresh: false,

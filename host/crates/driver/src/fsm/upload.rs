@@ -209,7 +209,7 @@ impl Source for UploadSource<'_> {
 
 /// This node's copy is of no use, and another one may be.
 fn missing(digest: Digest, reason: impl Display) -> StepError {
-    // Every role sees why a replica waits, and whoever knows the whole digest can restore from the upload.
+    // Every role sees why a replica waits, and a node of an earlier release lets anyone restore a known digest.
     let whole = digest.to_string();
     let words = format!("upload {whole}: {reason}").replace(&whole, &whole[..SHOWN_DIGITS]);
     Stop::ImageMissing(digest, words).into()

@@ -122,7 +122,7 @@ fn a_tenant_saves_only_its_own_and_restores_within_its_quotas_and_signers() {
         "signed",
     );
     by(&new, TOKEN, &format!("{restore} --data-only"), 2);
-    has(&by(&new, TOKEN, &restore, 6), "--tenant blog");
+    has(&by(&new, TOKEN, &restore, 1), "--tenant blog");
     ok(&new, &format!("{restore} --tenant blog"));
     ok(&new, &restore.replacen("restore", "backup", 1));
     has(&blog("restore saved --replace", 1), "different clusters");

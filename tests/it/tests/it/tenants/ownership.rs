@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use coracle_client::{Client, Code, DigestHex, Endpoint, Restore};
+use coracle_client::{Client, Code, DigestHex, Endpoint, FsmToRestore, Restore, RestoreFsms};
 use coracle_it::{Cluster, TOKEN, eventually};
 
 use super::Tenant;
 use crate::backups::{by, has, json, ok};
 
-const CONFLICT: i32 = 6;
+const FAILED: i32 = 1;
 
 fn with_orders(cluster: &Cluster) -> Tenant<'_> {
     let shop = Tenant::create(cluster, "shop", &[]);
@@ -60,7 +60,7 @@ fn a_backup_reaches_a_recreated_tenant_only_on_request() {
         (TOKEN, "restore own"),
         (&deployer, "restore saved --replace"),
     ] {
-        has(&by(&cluster, token, line, CONFLICT), "--tenant shop");
+        has(&by(&cluster, token, line, FAILED), "--tenant shop");
         let fsms = ok(&cluster, "fsm list");
         assert!(fsms.contains("other") && !fsms.contains("orders"), "{fsms}");
         assert_eq!(new.ok(&["plugin", "list"]), plugins);
@@ -83,12 +83,12 @@ fn a_backup_without_ids_does_not_reach_a_tenant_that_was_created_later() {
     remove_shop(&cluster);
     ok(&cluster, "tenant create shop");
     has(
-        &by(&cluster, TOKEN, "restore saved", CONFLICT),
+        &by(&cluster, TOKEN, "restore saved", FAILED),
         "--tenant shop",
     );
     ok(&cluster, "feature use operations");
     has(
-        &by(&cluster, TOKEN, "restore saved", CONFLICT),
+        &by(&cluster, TOKEN, "restore saved", FAILED),
         "--tenant shop",
     );
 
@@ -154,6 +154,11 @@ fn an_upload_belongs_to_the_tenants_that_have_sent_all_of_it() {
         );
     }
     assert_eq!(send(&cluster, &bank, &file), None);
+    let mut stale = RestoreFsms::default();
+    stale.fsms.push(FsmToRestore::new("shop/orders", image));
+    stale.tenant_id = Some(DigestHex([7; 32]));
+    let refused = cluster.run(cluster.client().begin_restore(&stale));
+    assert_eq!(refused.unwrap_err().code(), Some(Code::Conflict));
     assert_eq!(restore(&cluster, 3, &bank, "bank/orders"), None);
     assert_eq!(ok(&cluster, "query bank/orders get k"), "private");
 }

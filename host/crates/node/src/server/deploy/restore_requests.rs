@@ -6,7 +6,7 @@ use coracle_client::{
     Code, FsmToRestore, OperationInfo, Restore, RestoreFsms, Restored, exact_code, time_for_bytes,
 };
 use coracle_contract::Digest;
-use coracle_driver::directory::{Role, Scope};
+use coracle_driver::directory::{Role, Scope, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::operations::{
     NewOperation, OperationId, OperationKind, RestoreLink, RestoreState, RestoreTarget,
@@ -28,6 +28,7 @@ use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
+use crate::server::security::tenants::name_is_taken;
 
 /// How long a restore may go without progress, in addition to the time for the size of its uploads.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -167,6 +168,10 @@ impl RestoreRequests {
         key: u128,
         deadline: Instant,
     ) -> Result<OperationId, ApiError> {
+        let tenant = request
+            .fsms
+            .first()
+            .map(|first| tenant_of(&first.fsm).to_owned());
         let (mut states, mut bytes) = (Vec::new(), 0_u64);
         for wanted in request.fsms {
             let target = match &wanted.create {
@@ -202,6 +207,15 @@ impl RestoreRequests {
         }
         // The directory adds the restore to each fsm's history only if that feature is in use.
         self.revisions.are_noted(true, deadline).await;
+        if let Some((tenant, id)) = tenant.zip(request.tenant_id)
+            && self
+                .known
+                .directory()
+                .tenant_id(&tenant)
+                .is_some_and(|present| present.0 != id.0)
+        {
+            return Err(name_is_taken(&tenant));
+        }
         let new = NewOperation {
             key,
             by: caller.author(),

@@ -414,7 +414,7 @@ fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> R
         .sum();
     let (more, used) = (
         needed.saturating_sub(granted),
-        directory.usage(tenant).remove(&quota).unwrap_or(0),
+        directory.routed_queue_bytes(tenant),
     );
     match directory.tenants.get(tenant).and_then(|it| it.get(&quota)) {
         Some(&most) if more > most.saturating_sub(used) => {

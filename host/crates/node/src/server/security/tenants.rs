@@ -94,11 +94,7 @@ impl Tenants {
         if directory.tenant_created(&name) != saved.created
             || id.is_some_and(|id| directory.tenant_id(&name) != Some(id))
         {
-            let error = ApiError::new(
-                Code::Conflict,
-                format!("another tenant has the name {name}"),
-            );
-            return Err(error.with_hint("to restore into that tenant, name it with `--tenant`"));
+            return Err(name_is_taken(&name));
         }
         Ok(self.tenant_info(&directory, &name))
     }
@@ -237,6 +233,17 @@ impl Tenants {
 /// Whether there is such a tenant; the default one is always there.
 pub(super) fn is_known(directory: &DirectoryState, tenant: &str) -> bool {
     tenant == DEFAULT_TENANT || directory.tenants.contains_key(tenant)
+}
+
+/// The refusal of a restore that was meant for another tenant with this name.
+pub(crate) fn name_is_taken(name: &str) -> ApiError {
+    ApiError::new(
+        Code::Conflict,
+        format!("another tenant has the name {name} now"),
+    )
+    .with_hint(format!(
+        "if that tenant may have the data, restore with `--tenant {name}`"
+    ))
 }
 
 fn unknown(name: &str) -> ApiError {
