@@ -142,6 +142,26 @@ impl LinkTable {
         }
     }
 
+    /// Moves the links from an fsm, and those to it, to another group. Their generations stay.
+    pub(super) fn move_fsm(&mut self, old: GroupId, new: GroupId) {
+        let Ends { outgoing, incoming } = self.ends(old).cloned().unwrap_or_default();
+        for (sender, name) in outgoing.into_keys().map(|name| (old, name)).chain(incoming) {
+            // A link from the fsm to itself is listed twice.
+            let Some(mut link) = self
+                .ends(sender)
+                .and_then(|ends| ends.outgoing.get(&name))
+                .cloned()
+            else {
+                continue;
+            };
+            self.remove(sender, &name);
+            if link.route.receiver == Receiver::Fsm(old) {
+                link.route.receiver = Receiver::Fsm(new);
+            }
+            self.insert(if sender == old { new } else { sender }, name, link);
+        }
+    }
+
     fn change_ends<T>(&mut self, group: GroupId, change: impl FnOnce(&mut Ends) -> T) -> T {
         let ends = self.ends.get_mut(&group).map(std::mem::take);
         let mut ends = ends.unwrap_or_default();

@@ -1,6 +1,7 @@
 //! The directory as the coordinator of [operations](crate::operations): its records, and their lookup.
 
 mod begin;
+mod halted;
 mod locks;
 mod restore;
 mod steps;
@@ -57,7 +58,7 @@ impl Operations {
         if operation.is_active() {
             return self.active.insert(operation.id, operation);
         }
-        for group in operation.groups() {
+        for group in operation.groups().chain(operation.halted_groups()) {
             // An abandoned member may belong to another operation by now.
             if self
                 .locks

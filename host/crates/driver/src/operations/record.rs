@@ -3,7 +3,7 @@
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
-use super::{AbortReason, OperationId, OperationKind, RestoreState};
+use super::{AbortReason, OperationId, OperationKind, RestoreState, RestoreTarget};
 use crate::directory::Author;
 
 /// An operation that is in progress or has ended recently.
@@ -71,6 +71,14 @@ impl Operation {
     /// The groups of the members that exist.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> {
         self.members.iter().filter_map(|member| member.group)
+    }
+
+    /// The groups that a restore replaces with new groups. They are locked, but are not members.
+    pub fn halted_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.restores().filter_map(|(_, state)| match state.target {
+            RestoreTarget::Halted { group, .. } => Some(group),
+            RestoreTarget::Existing { .. } | RestoreTarget::New { .. } => None,
+        })
     }
 
     /// The members that must report before the next phase begins.

@@ -109,6 +109,13 @@ pub enum RestoreTarget {
         base: Index,
         placement: Option<Placement>,
     },
+    /// No replica of the fsm can apply entries. The operation restores into a new group, which takes over the name and
+    /// the routes at the commit.
+    Halted {
+        group: GroupId,
+        /// The new log begins above this index.
+        base: Index,
+    },
 }
 
 /// A link between two members of a restore, by their full names.

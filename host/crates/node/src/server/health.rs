@@ -1,6 +1,7 @@
 //! How this node and the cluster are: `/readyz`, what a node tells another of itself, and `coracle health`.
 
 mod backups;
+mod halted;
 mod limits;
 mod links;
 mod lost;
@@ -72,6 +73,9 @@ pub(crate) struct Report {
     failing: Vec<Check>,
     /// By group, also those of tenants.
     troubles: BTreeMap<u64, Trouble>,
+    /// See [`Monitor::halted_here`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    halted: BTreeMap<u64, u64>,
     /// The groups of which it knows no leader.
     leaderless: BTreeSet<u64>,
     unexportable: BTreeSet<u64>,
@@ -425,6 +429,7 @@ impl Monitor {
             links: links::findings(linked.filter_map(|it| self.couriers.links_here(it))),
             is_short: self.fitness.has(Unfit::Disk),
             is_full: self.inbox.is_full(),
+            halted: self.halted_here(),
             zone: self.settings.file.zone.clone(),
             commit_zones: self.settings.get().raft.commit_zones as usize,
             time: match self.known.time.read().standing {

@@ -49,6 +49,7 @@ use crate::server::links::Links;
 use crate::server::links::reader::LinkReader;
 use crate::server::membership::joins::Joins;
 use crate::server::membership::members::Members;
+use crate::server::membership::recoveries::Recoveries;
 use crate::server::membership::roster::Roster;
 use crate::server::membership::tickets::Tickets;
 use crate::server::observe::resources::Gauges;
@@ -121,6 +122,7 @@ pub(crate) struct Owners {
     pub(crate) restores: Arc<Restores>,
     pub(crate) restore_requests: Arc<RestoreRequests>,
     pub(crate) operations: Arc<Operations>,
+    pub(crate) recoveries: Arc<Recoveries>,
     pub(crate) skips: Arc<Skips>,
     pub(crate) divergence: Arc<Divergence>,
     pub(crate) inventories: Arc<Inventories>,
@@ -221,6 +223,7 @@ impl Owners {
                 &lifecycle,
                 &revisions,
                 &restores,
+                Arc::<Monitor>::clone(&monitor),
             ),
             lifecycle,
             placements,
@@ -235,6 +238,7 @@ impl Owners {
             restores,
             trials: Trials::new(&parts, &histories, &plans, &rollbacks),
             rollbacks,
+            recoveries: Recoveries::new(&parts, &features),
             skips: Skips::new(&parts),
             divergence: Arc::clone(&divergence),
             inventories: Inventories::new(&parts),

@@ -12,6 +12,7 @@ use super::{
     FSM, assert_rows, checkpoint, command, fill, filled, read_on, remove, row_files,
     until_no_row_files,
 };
+use crate::backups::{self, ok};
 use crate::metrics::sum;
 use crate::rollback::crash;
 
@@ -302,4 +303,49 @@ fn scrubbing_repairs_damage_that_nothing_reads() {
     });
     cluster.kill(leader);
     read_on(&cluster, follower, Consistency::Stale, &(0..1000)).unwrap();
+}
+
+#[test]
+fn a_restore_replaces_a_sole_replica_with_damaged_rows() {
+    for restarts in [false, true] {
+        let mut cluster = filled(1, "scrub_interval_ms = 200\n");
+        cluster.create_fsm("peer", "rows", &[]);
+        ok(&cluster, "fsm link rows peer");
+        ok(&cluster, "fsm link peer rows");
+        ok(&cluster, "backup saved");
+        ok(&cluster, "fsm limits rows memory_bytes=33554432");
+        ok(&cluster, "tenant quota default fsms=2");
+        fill(&cluster, 1000..1001);
+        let last_index = checkpoint(&cluster);
+        let before = cluster.run(cluster.client().get_fsm(FSM)).unwrap();
+        cut_files(&cluster, 1);
+        if restarts {
+            cluster.kill(1);
+            cluster.start_node(1);
+        }
+        eventually("the damage to show", || {
+            match cluster.fsm_status(1, FSM)?.state {
+                FsmState::Halted | FsmState::Waiting => Ok(()),
+                state => Err(state.to_string()),
+            }
+        });
+
+        ok(&cluster, "restore saved --replace");
+
+        assert_rows(&cluster, 0..1000);
+        assert!(checkpoint(&cluster) > last_index);
+        assert_eq!(
+            cluster.run(cluster.client().get_fsm(FSM)).unwrap().limits,
+            before.limits
+        );
+        eventually("the links to resume and the halted group to go", || {
+            let shown = ["fsm links rows", "fsm list"].map(|line| backups::json(&cluster, line));
+            let is_done = ["outgoing", "incoming"]
+                .iter()
+                .all(|end| shown[0][end][0]["state"] == "open")
+                && shown[1]["fsms"].as_array().unwrap().len() == 2;
+            is_done.then_some(()).ok_or(format!("{shown:?}"))
+        });
+        ok(&cluster, "health --wait 1m");
+    }
 }

@@ -62,7 +62,7 @@ impl DirectoryState {
             return Err(OperationRefusal::TooMany.into());
         }
         self.operations.last_id = id;
-        for group in operation.groups() {
+        for group in operation.groups().chain(operation.halted_groups()) {
             self.operations.locks.insert(group, id);
         }
         self.advance(now, operation);
@@ -153,6 +153,13 @@ impl DirectoryState {
                 }
                 Ok(member)
             }
+            RestoreTarget::Halted { group, .. } => {
+                self.linkable(*group)?;
+                Ok(Member {
+                    group: None,
+                    ..self.unlocked_member(*group)?
+                })
+            }
             RestoreTarget::New { fsm, .. } => {
                 check_fsm_name(&fsm.name)?;
                 self.check_unreserved(&fsm.name)?;
@@ -202,6 +209,9 @@ fn has_same_subject(earlier: &Operation, kind: &OperationKind) -> bool {
                     && match &again.target {
                         RestoreTarget::Existing { group, .. } => member.group == Some(*group),
                         RestoreTarget::New { fsm, .. } => member.fsm == fsm.name,
+                        RestoreTarget::Halted { group, .. } => {
+                            earlier.halted_groups().any(|halted| halted == *group)
+                        }
                     }
             })
 }

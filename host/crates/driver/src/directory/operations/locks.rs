@@ -43,7 +43,7 @@ impl DirectoryState {
 
     fn is_being_restored(&self, group: GroupId) -> bool {
         self.lock_of(group)
-            .is_some_and(|operation| operation.restore_of(group).is_some())
+            .is_some_and(|operation| operation.restores().next().is_some())
     }
 
     pub(super) fn check_unlocked(&self, group: GroupId) -> Result<(), OperationRefusal> {

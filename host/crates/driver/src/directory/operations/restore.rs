@@ -31,30 +31,12 @@ impl DirectoryState {
                 (member.fsm == name && member.group.is_none())
                     .then(|| (position, state.target.clone()))
             });
-        let Some((
-            position,
-            RestoreTarget::New {
-                fsm,
-                replicas,
-                base,
-                placement,
-            },
-        )) = missing
-        else {
+        let Some((position, target)) = missing else {
             return Ok(());
         };
-        debug_assert!(self.fsm(name).is_none(), "the name is reserved");
-        let created = self.atomically(|state| {
-            match replicas {
-                Some(count) => state.create_placed(index, *fsm, count, (base, true))?,
-                None => state.create_for_restore(index, *fsm, base)?,
-            };
-            placement
-                .map(|placement| state.place(name.to_owned(), placement))
-                .transpose()
-        });
+        let created = self.atomically(|state| state.create_target(index, target));
         match created {
-            Ok(_) => {
+            Ok(()) => {
                 operation.members[position].group = Some(GroupId(index));
                 self.operations.locks.insert(GroupId(index), id);
                 self.operations.store(operation);
@@ -66,12 +48,34 @@ impl DirectoryState {
         Ok(())
     }
 
+    fn create_target(&mut self, index: Index, target: RestoreTarget) -> Result<(), Refusal> {
+        match target {
+            RestoreTarget::New {
+                fsm,
+                replicas,
+                base,
+                placement,
+            } => {
+                let name = fsm.name.clone();
+                debug_assert!(self.fsm(&name).is_none(), "the name is reserved");
+                match replicas {
+                    Some(count) => self.create_placed(index, *fsm, count, (base, true))?,
+                    None => self.create_for_restore(index, *fsm, base)?,
+                };
+                placement.map_or(Ok(()), |placement| self.place(name, placement).map(drop))
+            }
+            RestoreTarget::Halted { group, base } => self.create_replacement(index, group, base),
+            RestoreTarget::Existing { .. } => Err(Refusal::Malformed),
+        }
+    }
+
     /// Writes the routes while a refusal can still abort the restore. With `seen` at 0 they end no hold.
     pub(super) fn decide_restore(
         &mut self,
         (index, time): (Index, u64),
         operation: &Operation,
     ) -> Result<(), Refusal> {
+        self.replace_halted(operation)?;
         for (link, _) in routes_of(operation) {
             self.set_link(index, time, link)?;
         }

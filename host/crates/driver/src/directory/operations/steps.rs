@@ -153,7 +153,9 @@ impl DirectoryState {
     pub(super) fn abort_operation(&mut self, mut operation: Operation, reason: AbortReason) {
         debug_assert_eq!(operation.phase, OperationPhase::Preparing);
         for (member, state) in operation.restores() {
-            if let (Some(group), RestoreTarget::New { .. }) = (member.group, &state.target) {
+            if let (Some(group), RestoreTarget::New { .. } | RestoreTarget::Halted { .. }) =
+                (member.group, &state.target)
+            {
                 self.retire_group(group);
             }
         }
@@ -167,9 +169,9 @@ impl DirectoryState {
             .lock_of(group)
             .and_then(|operation| self.undecided(operation.id))
         {
-            let fsm = operation
-                .member(group)
-                .map(|member| member.fsm.clone())
+            let fsm = self
+                .fsm_of(group)
+                .map(|(name, _)| name.to_owned())
                 .unwrap_or_default();
             self.abort_operation(operation, AbortReason::Overridden { fsm });
         }

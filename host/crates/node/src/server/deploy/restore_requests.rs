@@ -1,5 +1,7 @@
 //! Turns a client's request to restore fsms into a replicated operation.
 
+use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use coracle_client::{
@@ -11,6 +13,8 @@ use coracle_driver::features::Feature;
 use coracle_driver::operations::{
     NewOperation, OperationId, OperationKind, RestoreLink, RestoreState, RestoreTarget,
 };
+use coracle_proto::{GroupId, Index};
+use futures_util::future::BoxFuture;
 use tokio::time::{Duration, Instant};
 
 use crate::access;
@@ -33,6 +37,12 @@ use crate::server::security::tenants::name_is_taken;
 /// How long a restore may go without progress, in addition to the time for the size of its uploads.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// What restores need from the health monitor, which belongs to a higher layer.
+pub(crate) trait HaltedFsms: Debug + Send + Sync {
+    /// Returns the fsms that are halted on every voter that answers, each with its highest applied index.
+    fn halted_fsms(&self, deadline: Instant) -> BoxFuture<'_, BTreeMap<GroupId, Index>>;
+}
+
 /// Begins restores on whichever node a client has reached.
 #[derive(Debug)]
 pub(crate) struct RestoreRequests {
@@ -45,6 +55,7 @@ pub(crate) struct RestoreRequests {
     lifecycle: Arc<Lifecycle>,
     revisions: Arc<Revisions>,
     restores: Arc<Restores>,
+    health: Arc<dyn HaltedFsms>,
 }
 
 impl RestoreRequests {
@@ -55,6 +66,7 @@ impl RestoreRequests {
         lifecycle: &Arc<Lifecycle>,
         revisions: &Arc<Revisions>,
         restores: &Arc<Restores>,
+        health: Arc<dyn HaltedFsms>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -66,6 +78,7 @@ impl RestoreRequests {
             lifecycle: Arc::clone(lifecycle),
             revisions: Arc::clone(revisions),
             restores: Arc::clone(restores),
+            health,
         })
     }
 
@@ -173,6 +186,14 @@ impl RestoreRequests {
             .first()
             .map(|first| tenant_of(&first.fsm).to_owned());
         let (mut states, mut bytes) = (Vec::new(), 0_u64);
+        let halted = match request
+            .fsms
+            .iter()
+            .any(|wanted| wanted.create.is_none() && !wanted.fresh)
+        {
+            true => self.health.halted_fsms(deadline).await,
+            false => BTreeMap::new(),
+        };
         for wanted in request.fsms {
             let target = match &wanted.create {
                 Some(create) => {
@@ -180,7 +201,7 @@ impl RestoreRequests {
                         .restore_target(&wanted.fsm, create, deadline)
                         .await?
                 }
-                None => self.existing_target(&wanted, deadline).await?,
+                None => self.existing_target(&wanted, &halted, deadline).await?,
             };
             let image = Digest(wanted.upload.0);
             let file = self
@@ -228,6 +249,7 @@ impl RestoreRequests {
     async fn existing_target(
         &self,
         wanted: &FsmToRestore,
+        halted: &BTreeMap<GroupId, Index>,
         deadline: Instant,
     ) -> Result<RestoreTarget, ApiError> {
         let (name, fresh) = (&wanted.fsm, wanted.fresh);
@@ -241,7 +263,8 @@ impl RestoreRequests {
                 .with_hint(format!("see `coracle fsm show {name}`")));
         }
         // A member without a leader would keep the others frozen until the operation expires.
-        if let Err(failure) = self.router.confirm(group, false, deadline).await
+        let committed = self.router.confirm(group, false, deadline).await;
+        if let Err(failure) = &committed
             && !failure.is_final()
         {
             return Err(ApiError::new(
@@ -249,7 +272,15 @@ impl RestoreRequests {
                 format!("{name} does not answer: {failure}"),
             ));
         }
-        Ok(RestoreTarget::Existing { group, fresh })
+        let Some(applied) = halted.get(&group).filter(|_| !fresh) else {
+            return Ok(RestoreTarget::Existing { group, fresh });
+        };
+        // Indexes are fencing tokens. As for any fsm created from a backup, they jump at least to the clock's microseconds.
+        let base = committed
+            .unwrap_or(0)
+            .max(*applied)
+            .max(self.known.time.now() / 1000);
+        Ok(RestoreTarget::Halted { group, base })
     }
 }
 

@@ -34,8 +34,9 @@ impl Narrator {
     pub(super) fn take(&mut self, (index, directory): (Index, &DirectoryState)) -> Vec<Named> {
         let mut named = Vec::new();
         for (group, what) in std::mem::take(&mut self.unnamed) {
-            if !self.names.contains_key(&group)
-                && let Some((name, _)) = directory.fsm_of(group)
+            // The restore of a halted fsm renames two groups.
+            if let Some((name, _)) = directory.fsm_of(group)
+                && self.name(group) != Some(name)
             {
                 self.names.insert(group, name.to_owned());
             }

@@ -70,7 +70,7 @@ pub(crate) fn is_restore(operation: &Operation) -> bool {
     matches!(operation.kind, OperationKind::Restore { .. })
 }
 
-/// The groups that a restore has created for missing fsms.
+/// The groups that a restore has created for missing or halted fsms.
 pub(crate) fn created_groups(operation: &Operation) -> impl Iterator<Item = GroupId> {
     let states = match &operation.kind {
         OperationKind::Restore { states, .. } => states.as_slice(),
@@ -78,6 +78,11 @@ pub(crate) fn created_groups(operation: &Operation) -> impl Iterator<Item = Grou
     };
     let pairs = states.iter().zip(&operation.members);
     pairs
-        .filter(|(state, _)| matches!(state.target, RestoreTarget::New { .. }))
+        .filter(|(state, _)| {
+            matches!(
+                state.target,
+                RestoreTarget::New { .. } | RestoreTarget::Halted { .. }
+            )
+        })
         .filter_map(|(_, member)| member.group)
 }

@@ -1,0 +1,84 @@
+//! Restores an fsm that is halted on all its replicas, and therefore cannot prepare.
+//!
+//! A new group prepares under a temporary name. The halted group is untouched until the commit swaps the two names.
+
+use coracle_proto::{GroupId, Index};
+
+use crate::directory::{DirectoryState, Fsm, Refusal};
+use crate::operations::{Operation, RestoreTarget};
+
+impl DirectoryState {
+    /// Creates an empty fsm with the settings of `halted`. No quota applies, because only one of the two will remain.
+    pub(super) fn create_replacement(
+        &mut self,
+        index: Index,
+        halted: GroupId,
+        base: Index,
+    ) -> Result<(), Refusal> {
+        let group = GroupId(index);
+        if self.fsm_of(group).is_some() {
+            return Err(Refusal::SameEntry { index });
+        }
+        let (name, old) = self.copy_of_fsm(halted)?;
+        let name = match name.split_once('/') {
+            Some((tenant, _)) => format!("{tenant}/restoring-{index}"),
+            None => format!("restoring-{index}"),
+        };
+        self.check_unreserved(&name)?;
+        if let Some(other) = self.fsm(&name) {
+            return Err(Refusal::NameTaken {
+                name,
+                group: other.group.0,
+            });
+        }
+        let nodes = Vec::from_iter(self.wanted(&old).voters);
+        if nodes.is_empty() {
+            return Err(Refusal::BadNodes);
+        }
+        let new = Fsm {
+            group,
+            created: old.plugin,
+            planned: None,
+            limits: self.limits_of(&old),
+            nodes,
+            members: None,
+            ..old
+        };
+        let base = base
+            .max(self.base_of(halted))
+            .max(self.highest_index_of(halted));
+        self.fsms.insert(name, new);
+        self.bases.extend((base > 0).then_some((group, base)));
+        self.for_restore.insert(group);
+        Ok(())
+    }
+
+    /// Gives each replacement the name and the routes of its halted fsm, and retires that fsm.
+    pub(super) fn replace_halted(&mut self, operation: &Operation) -> Result<(), Refusal> {
+        for (member, state) in operation.restores() {
+            let (Some(group), &RestoreTarget::Halted { group: halted, .. }) =
+                (member.group, &state.target)
+            else {
+                continue;
+            };
+            let (name, old) = self.copy_of_fsm(halted)?;
+            let (temporary, mut new) = self.copy_of_fsm(group)?;
+            // The lock does not prevent a change of placement.
+            new.placement.clone_from(&old.placement);
+            self.fsms.remove(&temporary);
+            self.fsms.insert(name, new);
+            self.fsms.insert(temporary, old);
+            self.links.move_fsm(halted, group);
+            self.operations.locks.remove(&halted);
+            self.retire_group(halted);
+        }
+        Ok(())
+    }
+
+    fn copy_of_fsm(&self, group: GroupId) -> Result<(String, Fsm), Refusal> {
+        let (name, fsm) = self
+            .fsm_of(group)
+            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
+        Ok((name.to_owned(), fsm.clone()))
+    }
+}
