@@ -31,6 +31,10 @@ fn steps_have_their_golden_bytes() {
     });
     let targets = [
         RestoreTarget::Existing { group, fresh: true },
+        RestoreTarget::Halted {
+            group: GroupId(11),
+            base: 900,
+        },
         RestoreTarget::New {
             fsm,
             replicas: Some(3),

@@ -19,7 +19,9 @@ use coracle_client::{Happening, RecoveredInfo};
 use coracle_contract::Gate;
 use coracle_contract::migration::{MigrationStatus, Operation};
 use coracle_driver::LeaderChange;
-use coracle_driver::directory::{DirectoryHandle, DirectoryState, Fsm, NodeRole, Refusal};
+use coracle_driver::directory::{
+    DirectoryHandle, DirectoryState, Fsm, NodeRole, Placement, Refusal,
+};
 use coracle_driver::divergence::Quarantine;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::rollback::Replica;
@@ -167,8 +169,8 @@ impl Known {
             let mut placed = directory
                 .fsms
                 .values()
-                .filter(|it| it.replica_set().is_some());
-            placed.any(|it| it.present().voters.contains(node))
+                .filter(|fsm| fsm.placement != Placement::All);
+            placed.any(|fsm| fsm.present().voters.contains(node))
         };
         let serving = nodes
             .iter()
@@ -447,7 +449,13 @@ impl Known {
 
     /// The name of the fsm of a group that is hosted here, also once the directory has dropped it.
     pub(super) fn name_of(&self, group: GroupId) -> Option<String> {
-        self.narrator().name(group).map(str::to_owned)
+        let narrated = self.narrator().name(group)?.to_owned();
+        // A restore may have renamed the group since its last event.
+        Some(
+            self.directory()
+                .fsm_of(group)
+                .map_or(narrated, |(name, _)| name.to_owned()),
+        )
     }
 
     /// Tells those who follow what happened to this node.

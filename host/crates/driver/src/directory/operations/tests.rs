@@ -283,3 +283,57 @@ fn a_state_with_operations_has_its_golden_bytes() {
         decode,
     );
 }
+
+#[test]
+fn a_halted_fsm_loses_its_name_and_routes_only_when_its_replacement_commits() {
+    for commits in [false, true] {
+        let mut rig = Rig::new();
+        rig.apply(link(C, C)).unwrap();
+        let before = rig.state.routes(C);
+        let target = RestoreTarget::Halted {
+            group: C,
+            base: 900,
+        };
+        let states = vec![RestoreState {
+            image: IMAGE,
+            target,
+            ordered_hooks: [].into(),
+        }];
+        let restore = OperationKind::Restore {
+            states,
+            links: Vec::new(),
+        };
+        let id = rig.begin(restore.clone()).unwrap();
+        rig.step(coordinator_step(rig.state.operation(id).unwrap()).unwrap())
+            .unwrap();
+        let new = rig.state.operation(id).unwrap().members[0].group.unwrap();
+        for rival in [restore, remove(C, false)] {
+            assert_eq!(
+                rig.begin(rival),
+                Err(OperationRefusal::Locked {
+                    fsm: "c".into(),
+                    id
+                }
+                .into())
+            );
+        }
+        assert_eq!(
+            (rig.state.routes(C), rig.state.base_of(new)),
+            (before.clone(), 900)
+        );
+
+        let (kept, retired) = if commits {
+            rig.report(id, new, MemberReport::Prepared);
+            rig.report(id, new, MemberReport::Done(903));
+            (new, C)
+        } else {
+            rig.report(id, new, MemberReport::Refused(Obstacle::BadState));
+            (C, new)
+        };
+
+        assert_eq!(rig.state.fsm("c").unwrap().group, kept);
+        assert!(rig.is_retiring(retired) && !rig.is_retiring(kept));
+        assert_eq!(rig.state.routes(kept).incoming, before.incoming);
+        assert_eq!((rig.state.lock_of(C), rig.state.lock_of(new)), (None, None));
+    }
+}
