@@ -83,6 +83,7 @@ pub(crate) const SLICES: &[Tier] = &[
         programs: &[Node, Tests("--test it"), Tests("--test hostile")],
         rules: &[
             ("tests/it", "backups::links::"),
+            ("tests/it", "backups::operations::"),
             ("tests/it", "messages::"),
             ("tests/hostile", "messages::"),
         ],

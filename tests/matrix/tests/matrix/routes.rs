@@ -109,6 +109,15 @@ const WITHOUT_A_ROW: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "it concerns the directory's record of an operation, which the row of a restore also writes and reads",
+        &[
+            "GET /v1/operations",
+            "POST /v1/operations",
+            "GET /v1/operations/{number}",
+            "DELETE /v1/operations/{number}",
+        ],
+    ),
+    (
         "it is the former name of another",
         &[
             "POST /v1/images/{digest}",

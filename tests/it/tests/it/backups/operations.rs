@@ -199,8 +199,13 @@ fn a_request_is_checked_before_it_begins_and_begins_once() {
 
 #[test]
 fn a_waiting_restore_is_shown_fails_no_backup_and_can_be_cancelled() {
-    let mut cluster = Cluster::start(3);
+    if !coracle_it::can_hang_disks() {
+        return;
+    }
+    let mut cluster = Cluster::start_without_features();
+    let gate = cluster.start_node_with_sync_gate(3);
     cluster.create_fsm("kv", "kv", &[]);
+    ok(&cluster, "health --wait 2m");
     ok(&cluster, "feature use operations");
     let mut target = upload(&cluster, "kv");
     let mut create = FsmToCreate::new(spec_of(&cluster, "kv"), 100);
@@ -210,7 +215,8 @@ fn a_waiting_restore_is_shown_fails_no_backup_and_can_be_cancelled() {
     (target.fsm, target.create) = ("copy".into(), Some(create));
     let mut request = RestoreFsms::default();
     request.fsms.push(target);
-    // Each of the two replicas is needed for the first election, so the operation waits once either is gone.
+    // Each of the two replicas is needed for the first election, and n3 cannot store its vote.
+    gate.lock().unwrap();
     let client = cluster.client_of(&[1]);
     let id = cluster.run(client.begin_restore(&request)).unwrap().id;
     cluster.kill(3);
