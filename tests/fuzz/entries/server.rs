@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
+use coracle_driver::operations::{AbortReason, Obstacle};
 use coracle_proto::{GroupId, LogId, NodeId};
 
 use super::configurator::wanted;
@@ -140,6 +141,14 @@ pub fn answers() -> Vec<Vec<u8>> {
 /// Reads an answer.
 pub fn read_answer(bytes: &[u8]) -> Vec<u8> {
     let _ = super::deploy::migrations::intent::Intent::decode(bytes);
+    let obstacle = Obstacle::Rejected {
+        message: String::new(),
+        detail: bytes.to_vec(),
+    };
+    let _ = Failure::from(&AbortReason::Refused {
+        fsm: String::new(),
+        obstacle,
+    });
     let answer = decode_result(bytes);
     if let Ok(CallReply::Health { json }) = &answer {
         let _ = serde_json::from_str::<coracle_client::UpgradeStatus>(json);
@@ -251,8 +260,9 @@ pub fn manifest() -> Vec<u8> {
     serde_json::to_vec(&manifest).expect("plain data encodes")
 }
 
-/// Whether this is the file of a quarantine, or the report of a bundle.
+/// Whether this is the file of a quarantine or of skips, or the report of a bundle.
 pub fn tells_of_divergence(bytes: &[u8]) -> bool {
     serde_json::from_slice::<coracle_driver::divergence::Quarantine>(bytes).is_ok()
         || serde_json::from_slice::<crate::bundle::Report>(bytes).is_ok()
+        || super::library::skip_holds::decode(bytes, tokio::time::Instant::now()).is_ok()
 }

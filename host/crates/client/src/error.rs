@@ -85,12 +85,12 @@ fn list(attempts: &[AttemptError]) -> String {
 fn describe(problem: &Problem) -> String {
     let mut text = problem.title.clone();
     // An aborted upgrade shares its code with a failed restore, whose title would mislead.
-    let is_aborted_upgrade = problem.code == crate::Code::RestoreFailed
+    let is_aborted_upgrade = problem.code == Code::RestoreFailed
         && problem.detail.starts_with("the upgrade was aborted");
     if is_aborted_upgrade || problem.exact_code() == crate::exact_code::NOT_YET {
         text.clone_from(&problem.detail);
     } else if let Some(reply) = &problem.reply {
-        if problem.code == crate::Code::RestoreFailed && reply.contains("] cannot be converted: ") {
+        if problem.code == Code::RestoreFailed && reply.contains("] cannot be converted: ") {
             "the plugin cannot take over the rows".clone_into(&mut text);
         }
         text = format!("{text}: {reply}");

@@ -351,6 +351,7 @@ fn divergences() {
     let head = "ab".repeat(32);
     let seeds = [
         r#"{"ruling":{"index":7,"own":null,"finding":"Undecided"},"through":9,"skipped":0}"#.into(),
+        "[[9,7]]".into(),
         format!(r#"{{"node":1,"release":"1","index":7,"heads":{{"7":"{head}"}}}}"#).into_bytes(),
     ];
     assert!(seeds.iter().all(|seed| fuzzing::tells_of_divergence(seed)));

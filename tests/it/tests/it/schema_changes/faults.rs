@@ -9,7 +9,7 @@ use super::{
     runs_v2, spawn_upgrade, status_when, with_depot,
 };
 use crate::backups::{has, ok};
-use crate::rollback::{crash, history_when, run_as};
+use crate::rollback::{crash, expect, history_when, run_as};
 
 #[test]
 fn an_upgrade_survives_a_leader_change_and_a_restart_of_all_nodes() {
@@ -119,8 +119,15 @@ fn a_backup_during_an_upgrade_restores_the_old_plugin_and_all_rows() {
         "restored, and the same",
     );
 
+    expect(
+        &cluster,
+        "restore saved --replace",
+        CONFLICT,
+        &["a schema change is in progress"],
+    );
+    ok(&cluster, "upgrade shop/depot --cancel");
     ok(&cluster, "restore saved --replace");
-    has(&finish(upgrade, CONFLICT), "superseded");
+    has(&finish(upgrade, CONFLICT), "was cancelled");
     let (restored, _) = Cluster::restore(&[cluster.folder().join("saved").to_str().unwrap()]);
 
     for cluster in [&cluster, &restored] {

@@ -76,7 +76,7 @@ fn encode(holds: &Holds) -> Vec<u8> {
     serde_json::to_vec(&pairs).expect("invariant: plain data encodes")
 }
 
-fn decode(bytes: &[u8], now: Instant) -> serde_json::Result<Holds> {
+pub(crate) fn decode(bytes: &[u8], now: Instant) -> serde_json::Result<Holds> {
     let pairs: Vec<(u64, Index)> = serde_json::from_slice(bytes)?;
     Ok(pairs
         .into_iter()
