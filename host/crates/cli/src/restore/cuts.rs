@@ -8,7 +8,6 @@ use coracle_client::{
     BackupOf, Client, FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, RestoreFsms,
 };
 use coracle_driver::directory::tenant_of;
-use coracle_driver::directory::tenant_of;
 use coracle_node::backup::links::linked_sets;
 use coracle_node::backup::saved::Saved;
 
