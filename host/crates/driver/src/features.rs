@@ -75,6 +75,8 @@ features! {
     TimerValues = "timer-values",
     /// Plugins that declare their tables, [migration entries](crate::migration), and snapshots with internal tables.
     SchemaChanges = "schema-changes",
+    /// The directory, logs and snapshots may have [operations](crate::operations).
+    Operations = "operations",
 }
 
 impl Feature {
@@ -162,6 +164,13 @@ impl Census {
             named: nodes.map(|node| (node, named(node))).collect(),
             guaranteed: Feature::guaranteed(directory),
         }
+    }
+
+    /// Leaves out nodes that will never run again.
+    #[must_use]
+    pub fn without(mut self, lost: &BTreeSet<NodeId>) -> Self {
+        self.named.retain(|node, _| !lost.contains(node));
+        self
     }
 
     /// The nodes that were counted, in ascending order.

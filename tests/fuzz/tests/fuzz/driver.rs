@@ -9,6 +9,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
 use coracle_driver::migration::MigrationEntry;
+use coracle_driver::operations::{OperationAction, OperationEntry, Preparation};
 use coracle_driver::payload::{self, Body};
 use coracle_driver::recording;
 use coracle_driver::rollback::{Field, Rollback, StateAfter};
@@ -85,6 +86,13 @@ fn payloads() -> Vec<Vec<u8>> {
         Body::Migration(MigrationEntry::Abort {
             id: 5,
             reason: "cancelled".into(),
+        }),
+        Body::Operation(OperationEntry {
+            id: 5,
+            action: OperationAction::Prepare(Preparation::Seal {
+                links: [("out".into(), 7)].into(),
+                give_up: false,
+            }),
         }),
         Body::Migration(MigrationEntry::Release {
             plugin: Digest([4; 32]),

@@ -239,6 +239,7 @@ fn commands() -> Vec<DirectoryCommand> {
             id: None,
             created: Some(300),
         }),
+        DirectoryCommand::Recovery(crate::recovery::RecoveryStep::RequireBackupReview),
     ]
 }
 
@@ -448,13 +449,14 @@ fn state() -> DirectoryState {
         links: link_table::LinkTable::default(),
         operations: operations::Operations::default(),
         ownership: ownership::Ownership::default(),
+        recoveries: recoveries::Recoveries::default(),
     }
 }
 
 #[test]
 fn every_command_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-commands.v8.hex",
+        "golden/directory-commands.v9.hex",
         commands(),
         DirectoryCommand::encode,
         DirectoryCommand::decode,
@@ -472,14 +474,16 @@ fn the_commands_of_earlier_releases_are_written_as_before() {
         "golden/directory-commands.v5.hex",
         "golden/directory-commands.v6.hex",
         "golden/directory-commands.v7.hex",
+        "golden/directory-commands.v8.hex",
     ] {
-        assert!(kept("golden/directory-commands.v8.hex").starts_with(&kept(before)));
+        assert!(kept("golden/directory-commands.v9.hex").starts_with(&kept(before)));
     }
     for before in [
         "golden/directory-refusals.v1.hex",
         "golden/directory-refusals.v2.hex",
+        "golden/directory-refusals.v3.hex",
     ] {
-        assert!(kept("golden/directory-refusals.v3.hex").starts_with(&kept(before)));
+        assert!(kept("golden/directory-refusals.v4.hex").starts_with(&kept(before)));
     }
 }
 
@@ -529,7 +533,7 @@ fn a_state_with_a_feature_in_use_has_its_golden_bytes() {
 #[test]
 fn every_refusal_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-refusals.v3.hex",
+        "golden/directory-refusals.v4.hex",
         refusals(),
         Refusal::encode,
         |bytes| Refusal::decode(bytes).ok_or("it is none"),

@@ -6,6 +6,7 @@ mod deliveries;
 mod hooks;
 mod restores;
 mod rollbacks;
+mod seals;
 mod sends;
 
 use std::sync::Arc;

@@ -163,7 +163,7 @@ fn a_commit_waits_for_disk_space_and_then_succeeds() {
 fn timers_wait_for_the_end_of_a_freeze() {
     in_each_mode(&with_methods(&[]), |rig| {
         let upload = rig.export();
-        rig.call(&["at 5 (put a rung)"]);
+        rig.call(&["at 5 put a rung"]);
         let timers = rig.timers();
         rig.operate(5, restore(&upload, false, None));
         assert_eq!(rig.worker.applier().next_timer().0, None);

@@ -6,4 +6,5 @@ mod fsms;
 mod healing;
 mod moves;
 mod nodes;
+mod operations;
 mod rig;
