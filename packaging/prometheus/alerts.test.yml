@@ -299,6 +299,14 @@ tests:
     promql_expr_test:
       - {eval_time: 0m, exp_samples: [], expr: *firing}
       - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleBackupHurt",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleBackupScheduleNeedsReview
+    interval: 1m
+    input_series:
+      - {series: 'coracle_backup_schedule_needs_review{job="bad"}', values: 0 1x40}
+      - {series: 'coracle_backup_schedule_needs_review{job="reviewed"}', values: 0x20 1x3 0x20}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleBackupScheduleNeedsReview",job="bad"}', value: 1}], expr: *firing}
   - name: CoracleBackupFails
     interval: 1m
     input_series:

@@ -241,6 +241,13 @@ groups:
         annotations:
           summary: "A backup does not restore"
           runbook_url: docs/alerts.md#backups
+      - alert: CoracleBackupScheduleNeedsReview
+        expr: max by (job) (coracle_backup_schedule_needs_review) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup schedule has not been set again since a recovery or a restore"
+          runbook_url: docs/alerts.md#backups
       - alert: CoracleBackupFails
         expr: max by (job) (coracle_backup_failures) > 0
         for: 15m

@@ -117,7 +117,11 @@ function remove(name) {
   };
   ask(
     `Remove ${name}?`,
-    [h("p", "", "Its data is deleted on every node. Only a backup brings it back."), field("Type its name", typed)],
+    [
+      h("p", "", "Its data is deleted on every node. Only a backup brings it back."),
+      h("p", "", "If it has lost its majority, ", h("code", "", `coracle fsm recover ${name}`), " can keep its data."),
+      field("Type its name", typed),
+    ],
     "Remove",
     act,
     { danger: true },

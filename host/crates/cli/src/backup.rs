@@ -16,6 +16,7 @@ use coracle_backup::{Key, Manifest};
 use serde_json::json;
 
 use self::place::{Part, Place};
+pub(crate) use self::schedule::schedule_command;
 use super::{Failure, Global, console};
 use coracle_node::backup::layout::{failed, sync};
 use coracle_node::files::private_file;

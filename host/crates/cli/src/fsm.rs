@@ -4,6 +4,7 @@ mod create;
 mod deploy;
 mod many;
 mod place;
+mod recover;
 mod unchanged;
 mod upgrade;
 
@@ -62,6 +63,8 @@ pub(super) enum Fsm {
     Skip(SkipEntry),
     /// Choose whose state counts, where the replicas of an fsm have diverged without a majority
     Trust(Trust),
+    /// Continue an fsm that has lost its majority from a surviving replica
+    Recover(recover::Recover),
     /// Remove an fsm and its data, for good
     Remove {
         /// The fsm
@@ -265,6 +268,7 @@ impl Fsm {
             Self::Rollback(rollback) => rollback.run(&client, global).await,
             Self::Place(place) => place.run(&client, global).await,
             Self::Trust(trust) => trust.run(&client, global).await,
+            Self::Recover(recover) => recover.run(&client, global).await,
             Self::Skip(skip) => skip.run(&client, global).await,
             Self::Remove { name } => remove(&client, name, global).await,
         }

@@ -70,7 +70,8 @@ Example:
 pub(super) struct Remove {
     #[command(flatten)]
     target: Target,
-    /// Record the change although no majority of the others answers; it is made once one does
+    /// Record the change although no majority of the others answers; it is made once one does. If the node is
+    /// down, also place the fsms that name no other voter on all nodes
     #[arg(long)]
     force: bool,
 }

@@ -9,6 +9,7 @@ use coracle_client::node_id;
 use coracle_contract::printable;
 use coracle_proto::NodeId;
 
+use super::backup::schedule_command;
 use super::failure::Exit;
 use super::{Failure, Global, console, start};
 use coracle_node::config::Config;
@@ -25,8 +26,8 @@ The survivors become the only nodes. They continue from the best log among them;
 nodes had acknowledged is gone. Never start a lost node again. Each folder is copied before it is
 changed.
 
-Name the folders of all nodes that are left, also of learners: an fsm that is in none of them begins
-anew, empty. Each survivor gets a copy of every fsm; those with a number of replicas return to that
+Name the folders of all nodes that are left, also of learners: an fsm that is in none of them waits
+for a restore. Each survivor gets a copy of every fsm; those with a number of replicas return to that
 number once the nodes run.
 
 Examples:
@@ -200,7 +201,7 @@ fn warnings(report: &Report) -> Vec<String> {
     }
     for lost in &report.lost {
         lines.push(format!(
-            "LOST: no folder holds fsm {} (g{}): it begins anew, empty",
+            "LOST: no folder holds fsm {} (g{}): it serves nothing until it is restored",
             lost.fsm, lost.group
         ));
     }
@@ -243,16 +244,16 @@ fn about_backups(backups: &ScheduleReport) -> String {
     let to = printable(&schedule.to);
     let key = schedule.key_file.as_ref();
     let key = key.map_or_else(String::new, |it| format!(" --key {}", printable(it)));
-    let verify = schedule.verify_every_seconds;
-    let verify = verify.map_or_else(String::new, |it| format!(" --verify-every {it}s"));
-    let (every, keep) = (schedule.every_seconds, schedule.keep);
     format!(
-        "BACKUPS: the schedule ends, so that it prunes no backup that has more than these logs. Once the nodes \
-         run, restore each fsm that is lost or older than its backup, and only then schedule again. Fsms that are \
-         newer than these logs are not named above, so compare the backups with `coracle fsm list`:\n  \
+        "BACKUPS: the schedule continues, but prunes nothing, because a backup may have more than these logs. Once \
+         the nodes run, take the ID of the last backup from before the loss. The second command restores the lost \
+         fsms and replaces nothing. The third restores a copy to compare with an fsm that may be older than its \
+         backup. The last resumes pruning:\n  \
          coracle backup list {to}{key}\n  \
-         coracle restore {to}{key} --fsm NAME --replace\n  \
-         coracle backup schedule {to}{key} --every {every}s --keep {keep}{verify}"
+         coracle restore {to}{key} --id ID\n  \
+         coracle restore {to}{key} --id ID --fsm NAME --as COPY\n  \
+         {}",
+        schedule_command(schedule)
     )
 }
 
@@ -260,9 +261,8 @@ fn closing(report: &Report) -> String {
     if !report.written {
         return "nothing was written; add --yes to do it".to_owned();
     }
-    // Last, and also beside JSON: no alert fires for a schedule that has ended.
     let backups = match report.backups {
-        Some(_) => "\nwarning: no backups are taken until you run `coracle backup schedule` again",
+        Some(_) => "\nwarning: no backup is pruned until you run `coracle backup schedule` again",
         None => "",
     };
     format!(
@@ -273,7 +273,7 @@ fn closing(report: &Report) -> String {
     )
 }
 
-fn names(nodes: &[u64]) -> String {
+pub(super) fn names(nodes: &[u64]) -> String {
     let names: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
     names.join(", ")
 }

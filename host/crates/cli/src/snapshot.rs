@@ -283,10 +283,10 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
     if restored.index <= image.index {
         console::say(&format!(
             "warning: the log index of {fsm} is {}, and the snapshot was saved at {}, so fencing tokens may repeat.\n\
-             If they must not, remove the fsm and use `coracle fsm create {fsm} --from-snapshot {}`.",
+             If they must not, {}.",
             restored.index,
             image.index,
-            file.display()
+            raise_index_advice(fsm, image.index)
         ));
     }
     if global.json() {
@@ -294,4 +294,13 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
     } else {
         console::index(restored.index, &format!("{fsm} is restored at"))
     }
+}
+
+/// Explains how to give a running fsm a higher log index without losing the commands that it has applied meanwhile.
+pub(crate) fn raise_index_advice(fsm: &str, index: u64) -> String {
+    let file = format!("{}-current.snapshot", fsm.replace('/', "-"));
+    format!(
+        "stop its clients and run `coracle snapshot save {fsm} {file}`. If that succeeds, run `coracle fsm remove \
+         {fsm}` and `coracle fsm create {fsm} --from-snapshot {file} --index-above {index}`, then link and place it again"
+    )
 }

@@ -72,6 +72,9 @@ pub struct BackupStatus {
     /// Old backups stay, since the credentials may not delete.
     #[serde(default)]
     pub may_not_delete: bool,
+    /// Old backups stay after a recovery, until the schedule is set again.
+    #[serde(default)]
+    pub pruning_suspended: bool,
 }
 
 /// One run of the schedule.

@@ -23,6 +23,7 @@ mod operations;
 mod placement;
 mod pool;
 mod proxy;
+mod recovery;
 mod releases;
 mod saved;
 pub(crate) mod send;

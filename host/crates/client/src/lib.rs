@@ -69,6 +69,7 @@ mod operations;
 mod placement;
 mod policy;
 mod problem;
+mod recovery;
 mod releases;
 mod session_id;
 mod snapshots;
@@ -132,6 +133,7 @@ pub use placement::{
     ReplicaRule,
 };
 pub use problem::{Code, Outcome, Problem};
+pub use recovery::FsmRecovery;
 pub use releases::{EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabled};
 pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{

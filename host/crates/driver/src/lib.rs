@@ -23,6 +23,7 @@ pub mod operations;
 pub mod payload;
 pub mod placement;
 pub mod recording;
+pub mod recovery;
 pub mod rollback;
 mod run;
 pub mod shares;

@@ -14,6 +14,7 @@
 //! Link:              a LinkEntry in postcard
 //! Migration:         a MigrationEntry in postcard
 //! Operation:         an OperationEntry in postcard
+//! Recovery:          a RecoveryEntry in postcard
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8 | u8 1 if it fills indexes
 //! Rollback:          a Rollback in postcard
@@ -40,6 +41,7 @@ use self::reader::Reader;
 use crate::links::{DeliveryHeader, LinkEntry};
 use crate::migration::MigrationEntry;
 use crate::operations::{OperationAction, OperationEntry, Preparation};
+use crate::recovery::RecoveryEntry;
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
@@ -80,6 +82,7 @@ const DELIVERY: u8 = 17;
 const LINK: u8 = 18;
 const MIGRATION: u8 = 19;
 const OPERATION: u8 = 20;
+const RECOVERY: u8 = 21;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -183,6 +186,8 @@ pub enum Body {
     Migration(MigrationEntry),
     /// Prepare, commit or abort an operation. Only with the feature `operations`.
     Operation(OperationEntry),
+    /// A step of a recovery. Only with the feature `operations`.
+    Recovery(RecoveryEntry),
 }
 
 impl Body {
@@ -545,6 +550,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Link(_) => LINK,
         Body::Migration(_) => MIGRATION,
         Body::Operation(_) => OPERATION,
+        Body::Recovery(_) => RECOVERY,
         Body::Create(_) => CREATE,
         Body::Activate(_) => ACTIVATE,
         Body::Checkpoint => CHECKPOINT,
@@ -570,6 +576,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::CreateFrom { image, spec, .. } => put_record(&mut out, &(image, spec)),
         Body::Link(entry) => put_record(&mut out, entry),
         Body::Migration(entry) => put_record(&mut out, entry),
+        Body::Recovery(entry) => put_record(&mut out, entry),
         Body::Operation(entry) => put_record(&mut out, entry),
         Body::Epoch(epoch) => out.put_u32_le(*epoch),
         Body::Restore { image, fresh, .. } => {
@@ -698,6 +705,7 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
                 fills_indexes: reader.trailing_flag(),
             }
         }
+        RECOVERY => Body::Recovery(reader.record()?),
         START => Body::Start,
         MIGRATION => Body::Migration(reader.record()?),
         OPERATION => Body::Operation(reader.record()?),

@@ -392,4 +392,6 @@ pub enum Progress {
     TimersChained,
     /// Its rows have so many bytes, which a follower must copy once the log that it lacks is gone.
     RowBytes(u64),
+    /// A [recovery](crate::recovery) has saved the state at a higher index. This snapshot is to replace the log.
+    IndexRaised(SnapshotRef),
 }

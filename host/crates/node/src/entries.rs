@@ -70,6 +70,7 @@ fn of_body(body: Body) -> Content {
             OperationAction::Commit => format!("(operation {id} committed)"),
             OperationAction::Abort => format!("(operation {id} aborted)"),
         },
+        Body::Recovery(_) => "(recovered from a surviving replica)".into(),
         Body::Start => "(restored from a backup)".into(),
         Body::Activate(spec) => format!(
             "(asked to go on with plugin {}{})",

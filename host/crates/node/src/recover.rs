@@ -1,12 +1,14 @@
 //! Recovery of a cluster that has lost the majority of its nodes for good (`coracle recover`).
 //!
 //! It works on the data folders of stopped nodes. Every group gets a forced configuration: an entry
-//! in a new term on top of the best log, in which the survivors are the only voters. Everything in
-//! that log counts as committed from then on. Each folder is copied before anything is written.
+//! in a new term on top of the best log, in which the survivors are the only members. Everything in
+//! that log counts as committed from then on. The fsms finish their [recoveries](coracle_driver::recovery) when the
+//! nodes start. Each folder is copied before anything is written.
 
 mod copy;
 mod directory;
 mod error;
+mod evidence;
 mod folder;
 mod hosts;
 mod links;
@@ -64,9 +66,6 @@ pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, Recover
         .for_each(|folder| folder.warn_of_quarantines(said));
     let directory = directory::best(&folders);
     let plan = Plan::make(&folders, request.survivors.as_ref(), directory.as_ref())?;
-    if let Some(directory) = &directory {
-        plan.warn_of_short_logs(directory, said);
-    }
     let mut report = report::report(&folders, &plan, directory.as_ref());
     if request.write {
         // What was repaired while looking is in memory; from here on it is the disk.

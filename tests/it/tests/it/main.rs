@@ -3,6 +3,7 @@
 
 mod access;
 mod addresses;
+mod advice;
 mod alerts;
 mod answers;
 mod backup_faults;

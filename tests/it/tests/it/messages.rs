@@ -2,6 +2,7 @@
 
 mod hooks;
 mod queues;
+mod recovery;
 mod rights;
 mod transfers;
 

@@ -271,6 +271,7 @@ fn a_recovery_keeps_the_numbers_and_the_survivors_share_the_replicas() {
         ok(&cluster, &format!("fsm place {name} --replicas 1"));
         ok(&cluster, &format!("apply {name} put boat coracle"));
     }
+    ok(&cluster, "backup saved --fsm c");
     for node in cluster.ids() {
         cluster.kill(node);
     }
@@ -282,6 +283,7 @@ fn a_recovery_keeps_the_numbers_and_the_survivors_share_the_replicas() {
     cluster.start_node(2);
 
     assert_eq!(settled(&cluster, "wide", Some(3), 2), [1, 2]);
+    ok(&cluster, "restore saved --fsm c");
     for name in singles {
         eventually("one survivor to run it", || {
             let [one, two] = [1, 2].map(|node| cluster.fsm_status(node, name));
@@ -294,7 +296,7 @@ fn a_recovery_keeps_the_numbers_and_the_survivors_share_the_replicas() {
         settled(&cluster, name, Some(1), 1);
         ok(&cluster, &format!("apply {name} put after 1"));
     }
-    for name in ["wide", "a", "b"] {
+    for name in ["wide", "a", "b", "c"] {
         assert_eq!(ok(&cluster, &format!("query {name} get boat")), "coracle");
     }
     assert_eq!(cluster.members().unwrap().members.len(), 2);

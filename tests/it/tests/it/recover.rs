@@ -7,6 +7,7 @@ use std::process::Output;
 use coracle_client::MemberRole;
 use coracle_it::{Cluster, Load, plugin, skip};
 
+use crate::advice::{follow, last_index, remedy};
 use crate::backups::schedule::{listed, run_once};
 use crate::backups::{has, ok};
 
@@ -224,6 +225,7 @@ fn kv_beside_node_3(base: u64) -> Cluster {
     cluster.coracle_ok(&["fsm", "create", "kv", &file, "--index-above", &base]);
     cluster.coracle_ok(&["apply", "kv", "put", "gone", "1"]);
     cluster.coracle_ok(&["fsm", "place", "kv", "--node", "n1,n2"]);
+    ok(&cluster, "backup saved");
     coracle_it::eventually("node 3 to be without kv", || {
         match cluster.fsm_status(3, "kv")?.applied_index {
             0 => Ok(()),
@@ -234,8 +236,8 @@ fn kv_beside_node_3(base: u64) -> Cluster {
 }
 
 #[test]
-fn an_fsm_of_which_nothing_is_left_begins_again_without_data() {
-    assert_kv_begins_again(kv_beside_node_3(0), 0);
+fn an_fsm_of_which_nothing_is_left_waits_for_a_restore() {
+    assert_kv_waits(kv_beside_node_3(0), 0);
 }
 
 #[test]
@@ -263,10 +265,11 @@ fn an_fsm_whose_last_replica_waited_for_its_snapshot_is_lost_too() {
     });
     placing.kill().unwrap();
     placing.wait().unwrap();
-    assert_kv_begins_again(cluster, BASE);
+    assert_kv_waits(cluster, BASE);
 }
 
-fn assert_kv_begins_again(mut cluster: Cluster, base: u64) {
+fn assert_kv_waits(mut cluster: Cluster, base: u64) {
+    let lost_index = last_index(&cluster, "kv").max(base);
     for id in 1..=3 {
         cluster.kill(id);
     }
@@ -276,25 +279,18 @@ fn assert_kv_begins_again(mut cluster: Cluster, base: u64) {
 
     cluster.start_node(3);
     cluster.wait_for_leader();
-    cluster.wait_for_fsm_leader("kv");
-    cluster.coracle_ok(&["apply", "kv", "put", "new", "2"]);
-    assert!(cluster.run(cluster.client().barrier("kv")).unwrap().index > base);
-    assert_eq!(
-        cluster
-            .coracle_ok(&["query", "kv", "get", "new"])
-            .trim_end(),
-        "2"
-    );
-    assert!(
-        !cluster
-            .coracle(&["query", "kv", "get", "gone"])
-            .stdout
-            .starts_with(b"1")
-    );
+    let hint = remedy(&cluster, "kv: waiting for a restore");
+    let write = cluster.coracle(&["apply", "kv", "put", "new", "2", "--timeout", "1s"]);
+    assert!(!write.status.success());
+
+    follow(&cluster, &hint);
+
+    assert_eq!(ok(&cluster, "query kv get gone"), "1");
+    assert!(last_index(&cluster, "kv") > lost_index);
 }
 
 #[test]
-fn the_loss_of_an_fsm_ends_the_schedule_and_its_backups_stay() {
+fn the_advice_of_a_recovery_restores_a_lost_fsm_and_the_schedule_continues() {
     let mut cluster = kv_beside_node_3(0);
     let saved = cluster.folder().join("saved").display().to_string();
     let run = run_once(&cluster, &format!("{saved} --every 1h --keep 1"));
@@ -312,7 +308,7 @@ fn the_loss_of_an_fsm_ends_the_schedule_and_its_backups_stay() {
     }
 
     let whole = report(&recover(&cluster, &[1, 2, 3], &[]));
-    assert_eq!(whole["backups"]["ends"], true, "{whole}");
+    assert_eq!(whole["backups"]["ends"], false, "{whole}");
     let folder = cluster.data(3).display().to_string();
     let said = cluster.coracle_ok(&["recover", &folder, "--yes"]);
     has(
@@ -321,11 +317,23 @@ fn the_loss_of_an_fsm_ends_the_schedule_and_its_backups_stay() {
     );
     cluster.start_node(3);
     cluster.wait_for_leader();
-    cluster.wait_for_fsm_leader("kv");
+    remedy(&cluster, "kv: waiting for a restore");
 
-    assert_eq!(schedule(&cluster), Ok(None));
-    assert_eq!(listed(&cluster, &saved), before);
-    ok(&cluster, &format!("restore {saved} --fsm kv --replace"));
+    assert!(schedule(&cluster).unwrap().is_some());
+    assert!(listed(&cluster, &saved).starts_with(&before));
+    let id = format!("--id {}", run.backup.unwrap());
+    for line in said
+        .lines()
+        .filter_map(|line| line.strip_prefix("  coracle "))
+    {
+        ok(
+            &cluster,
+            &line
+                .replace("--id ID", &id)
+                .replace("NAME --as COPY", "kv --as copy"),
+        );
+    }
+    assert_eq!(ok(&cluster, "query copy get gone"), "1");
     assert_eq!(ok(&cluster, "query kv get gone"), "1");
 }
 
@@ -351,24 +359,53 @@ fn a_backup_that_is_newer_than_the_recovered_log_stays() {
     ok(&cluster, "apply kv put boat 2");
     assert_eq!(run_once(&cluster, "--now").error, None);
     let before = listed(&cluster, &saved);
+    let lost_index = last_index(&cluster, "kv");
     cluster.kill(1);
     cluster.kill(2);
 
     let output = recover(&cluster, &[3], &["--yes"]);
     let done = report(&output);
     let told = String::from_utf8_lossy(&output.stderr);
-    assert!(told.contains("warning: no backups are taken"), "{told}");
+    assert!(told.contains("warning: no backup is pruned"), "{told}");
     assert!(told.contains("check `coracle token list`"), "{told}");
     assert_eq!(done["lost"], serde_json::json!([]), "{done}");
-    assert_eq!(done["backups"]["ends"], true, "{done}");
+    assert_eq!(done["backups"]["ends"], false, "{done}");
     cluster.start_node(3);
     cluster.wait_for_leader();
     cluster.wait_for_fsm_leader("kv");
 
-    assert_eq!(schedule(&cluster), Ok(None));
-    assert_eq!(listed(&cluster, &saved), before);
-    ok(&cluster, &format!("restore {saved} --fsm kv --replace"));
+    assert!(last_index(&cluster, "kv") > lost_index + 1_000_000);
+    for _ in 0..2 {
+        assert_eq!(run_once(&cluster, "--now").error, None);
+    }
+    assert!(listed(&cluster, &saved).starts_with(&before));
+    let newer = before.last().unwrap();
+    ok(
+        &cluster,
+        &format!("restore {saved} --id {newer} --fsm kv --replace"),
+    );
     assert_eq!(ok(&cluster, "query kv get boat"), "2");
+
+    let needs_review = |cluster: &Cluster| {
+        let metrics = cluster.run(cluster.client().metrics()).unwrap();
+        crate::metrics::sum(&metrics, "coracle_backup_schedule_needs_review") > 0.0
+    };
+    assert!(needs_review(&cluster));
+    let status = follow(&cluster, &remedy(&cluster, "pruning is suspended"));
+    follow(&cluster, &status);
+    assert!(!needs_review(&cluster));
+    coracle_it::eventually("pruning to resume", || {
+        let ids = listed(&cluster, &saved);
+        (!ids.contains(newer))
+            .then_some(())
+            .ok_or_else(|| ids.join(" "))
+    });
+
+    let (restored, _) = Cluster::restore(&[&saved]);
+    remedy(&restored, "takes no backups itself");
+    assert!(needs_review(&restored));
+    ok(&restored, "backup schedule --off");
+    assert!(!needs_review(&restored));
 }
 
 /// A file or folder, and all below it.

@@ -12,6 +12,7 @@ use coracle_driver::task::{Command, Outcome};
 use coracle_history::{Action, Logged, Outcome as Said};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
+use super::freeze::Freeze;
 use super::methods::{PREFIX, is_set};
 use super::{Check, Violation, violated};
 use crate::client::{session_key, session_of};
@@ -27,6 +28,7 @@ pub(super) struct ExactlyOnce {
     /// There is a state machine: it was created, and not retired yet.
     runs: bool,
     retired: bool,
+    freeze: Freeze,
     /// The machine keeps rows, whose sum enters the chain with every batch.
     has_rows: bool,
     state: State,
@@ -132,7 +134,10 @@ impl ExactlyOnce {
             invariant: NAME,
             detail: format!("entry {}: {error}", entry.id()),
         })?;
-        match payload.body {
+        let Some(body) = self.freeze.translate(payload.body) else {
+            return Ok(None);
+        };
+        match body {
             Body::Create(spec) => (self.runs, self.has_rows) = (true, is_set(&spec, "rows")),
             Body::Commands(group) => {
                 let mut fates = Vec::with_capacity(group.len());
@@ -179,6 +184,8 @@ impl ExactlyOnce {
             | Body::RewindWithHooks
             | Body::CreateFrom { .. }
             | Body::Migration(_)
+            | Body::Recovery(_)
+            | Body::Operation(_)
             | Body::Start
             | Body::Link(_)
             | Body::Epoch(_)

@@ -80,6 +80,21 @@ impl Schedule {
     }
 }
 
+/// Returns the command line that sets this schedule.
+pub(crate) fn schedule_command(schedule: &BackupSchedule) -> String {
+    let key = schedule
+        .key_file
+        .as_ref()
+        .map_or_else(String::new, |file| format!(" --key {file}"));
+    let verify = schedule.verify_every_seconds;
+    let verify = verify.map_or_else(String::new, |seconds| format!(" --verify-every {seconds}s"));
+    let (to, every, keep) = (&schedule.to, schedule.every_seconds, schedule.keep);
+    printable(&format!(
+        "coracle backup schedule {to}{key} --every {every}s --keep {keep}{verify}"
+    ))
+    .into_owned()
+}
+
 pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure> {
     if global.json() {
         return console::json(status);
@@ -125,6 +140,12 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
         console::data(&format!(
             "hurt backups: {}; `coracle backup verify --all` says which",
             status.hurt
+        ))?;
+    }
+    if status.pruning_suspended {
+        console::data(&format!(
+            "pruning is suspended since a recovery; once you need nothing from older backups, run `{}`",
+            schedule_command(schedule)
         ))?;
     }
     if status.may_not_delete {

@@ -119,7 +119,8 @@ impl Create {
         let info = progress::during(&label, client.create_fsm_with(name, spec, options)).await?;
         let low_index = Some(format!(
             "warning: the log index of {name} does not begin above {index}, so fencing tokens may repeat: {why}\n\
-             If they must not, remove the fsm, and create it again when all nodes are up and run this release."
+             If they must not, wait until all nodes are up and run this release. Then {}.",
+            crate::snapshot::raise_index_advice(name, index)
         ));
         Ok(Created { info, low_index })
     }

@@ -136,7 +136,8 @@ impl CutRestorer<'_> {
         if let Some(index) = job.index.filter(|index| *index <= saved_at) {
             console::say(&format!(
                 "warning: the log of {name} is at {index} and was at {saved_at}, so fencing tokens may repeat; if \
-                 they must not, remove the fsm and restore it again"
+                 they must not, {}",
+                crate::snapshot::raise_index_advice(name, saved_at)
             ));
         }
         if matches!(job.result, Step::Created | Step::Filled | Step::Placed) {

@@ -225,6 +225,9 @@ impl Scheduler {
         let (Some((_, own)), Some(backups)) = (&self.run.surveyed, &directory.backups) else {
             return Vec::new();
         };
+        if directory.needs_backup_review() {
+            return Vec::new();
+        }
         // Whatever has replaced the run may keep more.
         let counts = |_: &Series<'_>| !self.is_replaced(directory);
         let series = scheduled(catalog, own).filter(counts);

@@ -161,6 +161,7 @@ impl DirectoryState {
     }
 
     fn set_schedule(&mut self, time: u64, schedule: Option<BackupSchedule>, every: Option<u64>) {
+        self.recoveries.needs_backup_review = false;
         match (schedule, &mut self.backups) {
             (Some(schedule), Some(it)) if it.schedule.to == schedule.to => {
                 (it.schedule, it.is_wanted, it.running) = (schedule, true, None);

@@ -22,6 +22,7 @@ use super::signatures::Signer;
 use super::tenant::Quotas;
 use super::token::JoinToken;
 use crate::operations::OperationStep;
+use crate::recovery::RecoveryStep;
 
 /// Version of the encoding of commands.
 const VERSION: u8 = 1;
@@ -188,6 +189,8 @@ pub enum DirectoryCommand {
     Operation(OperationStep),
     /// Only with the feature `operations`.
     Ownership(OwnershipStep),
+    /// Only with the feature `operations`.
+    Recovery(RecoveryStep),
 }
 
 impl DirectoryCommand {

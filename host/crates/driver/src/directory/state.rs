@@ -20,6 +20,7 @@ use super::node::NodeRole;
 use super::operations::Operations;
 use super::ownership::Ownership;
 use super::plugins::Plugin;
+use super::recoveries::Recoveries;
 use super::refusal::Refusal;
 use super::replicas::PlacementRules;
 use super::signatures::Signer;
@@ -82,6 +83,7 @@ pub struct DirectoryState {
     pub(super) operations: Operations,
     /// The ids of tenants, and the storage that fsms use beyond their routes and limits.
     pub(super) ownership: Ownership,
+    pub(super) recoveries: Recoveries,
 }
 
 impl DirectoryState {
@@ -149,6 +151,7 @@ impl DirectoryState {
             links: self.links.is_used(),
             operations: self.operations.is_used(),
             ownership: self.ownership.is_used(),
+            recoveries: self.recoveries.is_used(),
         };
         versions::pack(&present, in_use)
     }
@@ -227,6 +230,7 @@ impl DirectoryState {
             } => self.create_placed(index, fsm, replicas, (base, for_restore)),
             C::Placement(step) => self.step_placement(step),
             C::Links(step) => self.step_links(index, time, step),
+            C::Recovery(step) => self.step_recovery(index, time, step),
             C::Operation(step) => self.step_operation((index, time), step),
             C::Ownership(step) => self.step_ownership(index, time, step),
             C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
@@ -510,6 +514,7 @@ impl DirectoryState {
                 self.fsms.remove(&name);
                 self.limits.remove(&group);
                 self.bases.remove(&group);
+                self.recoveries.remove(group);
                 self.for_restore.remove(&group);
                 self.histories.remove(group);
                 self.operations.forget_group(group);

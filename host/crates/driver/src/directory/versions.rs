@@ -4,11 +4,11 @@
 use std::borrow::Cow;
 
 /// The version that has all fields.
-const PRESENT: u8 = 14;
+const PRESENT: u8 = 15;
 
 /// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
 /// trail and for the authorities.
-const ADDED: [(u8, usize); 13] = [
+const ADDED: [(u8, usize); 14] = [
     (2, 7),  // `access` to `trail`
     (3, 2),  // `authorities`
     (4, 1),  // `limits`
@@ -22,6 +22,7 @@ const ADDED: [(u8, usize); 13] = [
     (12, 4), // `links`
     (13, 5), // `operations`
     (14, 2), // `ownership`
+    (15, 2), // `recoveries`
 ];
 
 /// The last fields of a state, and whether each is in use.
@@ -38,11 +39,15 @@ pub(super) struct InUse {
     pub(super) links: bool,
     pub(super) operations: bool,
     pub(super) ownership: bool,
+    pub(super) recoveries: bool,
 }
 
 /// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
 pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
+        InUse {
+            recoveries: true, ..
+        } => 15,
         InUse {
             ownership: true, ..
         } => 14,

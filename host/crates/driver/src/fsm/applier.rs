@@ -24,6 +24,7 @@ use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::participant::Participant;
 use super::plugin_stats::PluginStats;
+use super::recovering::{require_restore, save_at_raised_index};
 use super::replicated::{Phase, Replicated};
 use super::row_monitor::RowMonitor;
 use super::runs::EntryResult;
@@ -38,6 +39,7 @@ use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
+use crate::recovery::{RecoveryEntry, TERMS_AHEAD};
 use crate::rollback::Rollback;
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
@@ -375,6 +377,10 @@ impl Applier {
                 }
                 return Err(stop);
             }
+            // A recovery has raised the index, so the rest of this log is obsolete.
+            if self.applied() > entry.index {
+                break;
+            }
             // A replay may still need the state from before the entry.
             if self.lockstep.is_none() {
                 self.guest.freeze_if_due()?;
@@ -407,6 +413,9 @@ impl Applier {
                 self.apply_body(entry.id(), &environment, &payload.body, outbox)?
             }
         };
+        if self.applied() > entry.index {
+            return Ok(());
+        }
         let (index, bytes) = (entry.index, entry.payload.len() + applied.extra_bytes);
         let (result, link) = (applied.result, applied.link.unwrap_or(ChainLink::Plain));
         let head = self.replicated.settle(index, time, &result.verdicts, link);
@@ -437,6 +446,9 @@ impl Applier {
         }
         let conclusion: Conclusion = match body {
             Body::Operation(entry) => self.apply_operation(position, environment, entry, outbox)?,
+            Body::Recovery(entry) => self
+                .apply_recovery(position, environment, *entry, outbox)?
+                .into(),
             Body::Commands(batch) => return self.calls().apply_batch(position, environment, batch),
             Body::Link(entry) => return self.calls().apply_link(position, environment, entry),
             Body::Timers { founders } => {
@@ -555,6 +567,35 @@ impl Applier {
         let conclusion = participant.apply(entry);
         self.staged = staged;
         conclusion
+    }
+
+    fn apply_recovery(
+        &mut self,
+        position: LogId,
+        environment: &Environment,
+        entry: RecoveryEntry,
+        outbox: &mut Outbox,
+    ) -> Result<Verdict, Stop> {
+        match entry {
+            _ if self.lookahead.skips(position.index) => return Ok(Verdict::SKIPPED),
+            _ if self.replicated.spec().is_none() => return Ok(self.replicated.refusal()),
+            RecoveryEntry::RequireRestore(id) => {
+                require_restore(&self.replicated, id, position.index)?
+            }
+            RecoveryEntry::RaiseIndex(index) if index > position.index => {
+                let term = position.term.saturating_add(TERMS_AHEAD);
+                let environment = Environment {
+                    index,
+                    ..*environment
+                };
+                let checkpoint = self.checkpoint(LogId { term, index }, &environment, outbox);
+                let snapshot = save_at_raised_index(checkpoint, position.index)?;
+                outbox.progress(Progress::IndexRaised(snapshot.clone()));
+                self.install(snapshot, outbox)?;
+            }
+            RecoveryEntry::RaiseIndex(_) => {}
+        }
+        Ok(Verdict::DONE)
     }
 
     fn calls(&mut self) -> Calls<'_> {

@@ -125,6 +125,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Epoch(_)
         | Body::Activate(_)
         | Body::Rollback(_)
+        | Body::Recovery(_)
         | Body::Restore { .. } => true,
         Body::Operation(_) => payload.body.restored_upload().is_some(),
         Body::Link(entry) => matches!(entry, LinkEntry::Receipts { .. }),

@@ -158,6 +158,7 @@ impl Rerun {
             Body::Activate(_)
             | Body::Rollback(_)
             | Body::Restore { .. }
+            | Body::Recovery(_)
             | Body::CreateFrom { .. } => (None, None),
             // A step may need a third plugin. Without the steps, a rollback converts all rows itself.
             Body::Migration(MigrationEntry::Step { .. }) => (None, None),

@@ -9,6 +9,7 @@ use coracle_proto::{
 };
 
 use crate::payload::Body;
+use crate::recovery::ForcedEntries;
 use crate::task::{Progress, WaiterId};
 use crate::{Proposal, SnapshotRef};
 
@@ -213,6 +214,13 @@ pub enum Event {
     },
     /// The feature [`timer-order`](crate::features::Feature::TimerOrder) is in use.
     OrderTimers,
+    /// Force entries into the log of a [recovery](crate::recovery)'s source.
+    Recover {
+        group: GroupId,
+        /// The index of the configuration that this was decided on. With another configuration, nothing happens.
+        configuration: Index,
+        entries: Box<ForcedEntries>,
+    },
     /// Like `ProposeHost`, but refused if another term or the abort of a schema change has followed `seen` in the log.
     ProposeRevision {
         group: GroupId,

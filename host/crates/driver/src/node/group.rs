@@ -14,6 +14,7 @@ mod indexes;
 mod members;
 mod notices;
 mod propose;
+mod recovery;
 mod skips;
 mod snapshot;
 mod witness;
@@ -29,7 +30,7 @@ use coracle_proto::{
 };
 
 use crate::task::{NotApplied, Task, WaiterId};
-use crate::{Floor, LogError, RecoveredGroup, Write, WriteKind, payload};
+use crate::{Floor, LogError, RecoveredGroup, SnapshotRef, Write, WriteKind, payload};
 
 use super::hosting::{Heritage, Succession};
 use super::queue::CommandQueue;
@@ -48,6 +49,7 @@ use hand_over::HandOver;
 use indexes::Indexes;
 use notices::Notices;
 use propose::Verdict;
+use recovery::RECOVERY_LEADER;
 use skips::Skips;
 use snapshot::Snapshotting;
 use write_pause::WritePause;
@@ -79,6 +81,8 @@ pub(super) struct Group {
     committed: Configuration,
     tail: Tail,
     snapshots: Snapshotting,
+    /// The snapshot at the index to which a recovery has raised the worker, until it replaces the log.
+    raised: Option<Box<SnapshotRef>>,
     /// Entries that lagging peers need from the log.
     wanted: VecDeque<Wanted>,
 
@@ -183,6 +187,7 @@ impl Group {
             committed,
             tail: Tail::default(),
             snapshots: Snapshotting::default(),
+            raised: None,
             wanted: VecDeque::new(),
             queue: CommandQueue::default(),
             callers: Callers::default(),
@@ -480,6 +485,7 @@ impl Group {
                 };
                 self.write(turn, Some(id), kind);
             }
+            Effect::Send(envelope) if envelope.to == RECOVERY_LEADER => {}
             Effect::Send(envelope) => self.notices.send(turn, envelope, may_wait),
             Effect::ReadLog {
                 to,
@@ -516,7 +522,13 @@ impl Group {
                 self.notices.release(turn);
                 self.configuration_committed(turn, configuration);
             }
-            Effect::LeaderChanged { term, leader } => self.leader_changed(turn, term, leader),
+            Effect::LeaderChanged { term, leader } => {
+                self.leader_changed(
+                    turn,
+                    term,
+                    leader.filter(|leader| *leader != RECOVERY_LEADER),
+                );
+            }
             Effect::Fatal { reason } => self.stop(turn, reason),
         }
     }

@@ -165,6 +165,15 @@ impl Groups<'_> {
                 born,
                 configuration,
             } => self.remove(turn, group, born, configuration),
+            Event::Recover {
+                group,
+                configuration,
+                entries,
+            } => {
+                self.with(turn, group, |replica, turn| {
+                    replica.force(turn, configuration, &entries)
+                });
+            }
             Event::Campaign { group } => {
                 self.with(turn, group, Group::campaign);
             }
@@ -295,6 +304,7 @@ impl Groups<'_> {
         self.with(turn, group, |replica, turn| match progress {
             Progress::Applied(index) => replica.applied(turn, index),
             Progress::Checkpointed(snapshot) => replica.checkpointed(turn, snapshot),
+            Progress::IndexRaised(snapshot) => replica.index_raised(turn, snapshot),
             Progress::CheckpointDue { urgent } => replica.checkpoint_due(urgent),
             Progress::CheckpointFailed { tail } => replica.checkpoint_failed(turn, tail),
             Progress::NextTimer(due) => replica.next_timer(turn, due),

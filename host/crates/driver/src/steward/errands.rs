@@ -8,6 +8,7 @@ use coracle_proto::{GroupId, Instant};
 
 use crate::directory::DirectoryCommand;
 use crate::operations::{MAX_MEMBERS, OperationId, OperationStep};
+use crate::recovery::RecoveryStep;
 
 use super::{Ended, Errand, Fetch, Wish};
 
@@ -75,6 +76,7 @@ impl Subject {
             }
             Errand::Command(
                 DirectoryCommand::ReportMembers { group, .. }
+                | DirectoryCommand::Recovery(RecoveryStep::Finish { group, .. })
                 | DirectoryCommand::SetFsmPlugin { group, .. },
             ) => Self::Report(*group),
             Errand::Operation { group, .. }

@@ -109,7 +109,9 @@ impl Focus {
 
 fn group_of(wish: &Wish) -> Option<GroupId> {
     match wish {
-        Wish::Tell(Event::Host { group, .. } | Event::Remove { group, .. })
+        Wish::Tell(
+            Event::Host { group, .. } | Event::Remove { group, .. } | Event::Recover { group, .. },
+        )
         | Wish::Retry(group) => Some(*group),
         Wish::Begin(errand) => errands::group_of(errand),
         Wish::Tell(_) | Wish::Disconnect(_) | Wish::Stop(_) | Wish::Discard { .. } => None,

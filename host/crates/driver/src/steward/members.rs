@@ -22,6 +22,10 @@ pub(super) fn led(view: &View) -> Vec<Wish> {
         let Some(status) = status.filter(|status| status.raft.role == Role::Leader) else {
             continue;
         };
+        // A recovery discards the entries that follow its own, including changes of members.
+        if !fsm.retiring && view.directory.1.recovery_of(fsm.group).is_some() {
+            continue;
+        }
         if fsm.retiring {
             wishes.push(retire(view, fsm.group));
         } else if view

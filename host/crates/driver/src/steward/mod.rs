@@ -36,6 +36,7 @@ mod nodes;
 mod operations;
 mod orphans;
 mod plan;
+mod recoveries;
 mod since;
 mod spread;
 #[cfg(test)]
@@ -147,6 +148,7 @@ impl Steward {
             wishes.extend(self.begun(view));
             wishes.extend(hosting::ended(view));
             wishes.extend(self.nodes.turn(now, &self.config, view));
+            wishes.extend(recoveries::next_steps(view));
             wishes.extend(members::led(view));
             wishes.extend(self.coordinator.turn(now, view));
             wishes.extend(operations::led(view));

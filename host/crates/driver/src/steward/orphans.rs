@@ -4,12 +4,11 @@
 
 use std::time::Duration;
 
-use coracle_proto::quorum::majority;
-use coracle_proto::{Instant, NodeId};
+use coracle_proto::Instant;
 
 use super::since::Since;
 use super::{Peer, View, Wish, command};
-use crate::directory::{DirectoryCommand, Fsm};
+use crate::directory::DirectoryCommand;
 
 /// A node that an operator has removed counts as lost once it has not answered for so long.
 const LOST_AFTER: Duration = Duration::from_secs(30);
@@ -21,7 +20,7 @@ pub(super) struct Orphans {
 }
 
 impl Orphans {
-    /// What the leader of group 0 wants. An fsm that runs on all voters has a majority whenever that group has one.
+    /// What the leader of group 0 wants.
     pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
         let leaving = view
             .directory
@@ -34,20 +33,14 @@ impl Orphans {
             .map(|(node, _)| *node)
             .filter(|it| view.peers.get(it) == Some(&Peer::Away));
         let lost = self.silent.lasting(now, silent, LOST_AFTER);
-        if lost.is_empty() {
-            return Vec::new();
-        }
-        let orphans = view.fsms().into_iter().filter(|it| is_orphan(it, &lost));
+        let retiring = view.fsms().into_iter().filter(|fsm| fsm.retiring);
+        let orphans = retiring.filter(|fsm| {
+            view.directory
+                .1
+                .has_lost_majority(fsm, |node| lost.contains(&node))
+        });
         orphans
             .map(|it| command(DirectoryCommand::DropFsm { group: it.group }))
             .collect()
     }
-}
-
-fn is_orphan(fsm: &Fsm, lost: &[NodeId]) -> bool {
-    if !fsm.retiring || fsm.replica_set().is_none() {
-        return false;
-    }
-    let voters = fsm.voters();
-    voters.iter().filter(|it| !lost.contains(it)).count() < majority(voters.len())
 }

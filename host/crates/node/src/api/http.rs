@@ -57,6 +57,7 @@ mod placement;
 mod plugin;
 mod queries;
 mod query;
+mod recovery;
 mod reply;
 mod request;
 mod serve;
@@ -130,6 +131,7 @@ fn operations() -> Vec<Operation> {
         authority::operations(),
         tenants::operations(),
         time::operations(),
+        recovery::operations(),
         leader::operations(),
         node::operations(),
         observe::operations(),

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Checked, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
-    DigestHex, Drained, EventFilter, FsmHistory, FsmInfo, Health, Leaders, Leadership, LimitsSet,
-    PluginInfo, Probation, QueryOptions, Releases, Removed, Rollback, RollbackPlan, RolledBack,
-    SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, StatusReport, TakeSnapshot,
-    Trust, Trusted, UpgradePlan, UpgradeStatus, Upgraded, Version, Way,
+    DigestHex, Drained, EventFilter, FsmHistory, FsmInfo, FsmRecovery, Health, Leaders, Leadership,
+    LimitsSet, PluginInfo, Probation, QueryOptions, Releases, Removed, Rollback, RollbackPlan,
+    RolledBack, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, StatusReport,
+    TakeSnapshot, Trust, Trusted, UpgradePlan, UpgradeStatus, Upgraded, Version, Way,
 };
 use tokio::time::Instant;
 
@@ -481,6 +481,16 @@ pub trait Service:
 
     /// Has the state of one node count, where the replicas of an fsm have diverged.
     fn trust(self: Arc<Self>, name: String, trust: Trust, deadline: Instant) -> Future<Trusted> {
+        not_served()
+    }
+
+    /// Shows what [`recover_fsm`](Self::recover_fsm) would do.
+    fn plan_fsm_recovery(self: Arc<Self>, name: String, deadline: Instant) -> Future<FsmRecovery> {
+        not_served()
+    }
+
+    /// Continues an fsm that has lost its majority from a surviving replica.
+    fn recover_fsm(self: Arc<Self>, name: String, deadline: Instant) -> Future<FsmRecovery> {
         not_served()
     }
 

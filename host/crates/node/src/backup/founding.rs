@@ -13,6 +13,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::placement::Placer;
+use coracle_driver::recovery::RecoveryStep;
 use coracle_proto::{Index, Instant, NodeId};
 
 use super::saved::{Saved, now_in_micros, rule_of};
@@ -84,6 +85,13 @@ impl<'a> Founding<'a> {
         // Last, because an fsm goes on that was there before a quota, a signer or a rule.
         new.restrict_tenants()?;
         new.restrict_replicas()?;
+        // The schedule is not copied, because the cluster of a drill would then write to the original's repository.
+        if saved.is_scheduled {
+            new.state
+                .features
+                .insert(Feature::Operations.name().to_owned());
+            new.apply(C::Recovery(RecoveryStep::RequireBackupReview))?;
+        }
         if inventory.tokens.len() > MAX_ACCESS_TOKENS {
             return Err(saved.unusable(format!("it has more than {MAX_ACCESS_TOKENS} tokens")));
         }

@@ -46,6 +46,7 @@ pub struct Saved {
     pub uncut: BTreeMap<String, String>,
     /// The ancestors of a cluster that is made from this backup now.
     pub(super) ancestors: Vec<Parting>,
+    pub(super) is_scheduled: bool,
     plugins: BTreeMap<Hash, Vec<Hash>>,
     repository: Repository,
 }
@@ -115,6 +116,7 @@ impl Saved {
             missing: manifest.missing,
             uncut: manifest.uncut,
             ancestors: contents.catalog.ancestors_after(chosen),
+            is_scheduled: manifest.is_scheduled,
             plugins: manifest.plugins,
             repository,
         };

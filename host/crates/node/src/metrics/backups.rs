@@ -14,6 +14,7 @@ pub(crate) struct Backups {
     verified_age: Gauge,
     verify_interval: Gauge,
     hurt: Gauge,
+    needs_review: Gauge,
 }
 
 impl Backups {
@@ -40,11 +41,14 @@ impl Backups {
                 "Time between trial restores; 0 if the cluster records none",
             ),
             hurt: c.gauge("backups_hurt", "Scheduled backups that are known not to restore"),
+            needs_review: c.gauge("backup_schedule_needs_review", "1 from a recovery or a restore of the cluster until the schedule is set again"),
         }
     }
 
     /// `now`: seconds since 1970.
     pub(crate) fn show(&self, directory: &DirectoryState, now: u64) {
+        self.needs_review
+            .set(directory.needs_backup_review().into());
         let (backups, its) = (directory.backups.as_ref(), Verification::of(directory));
         let runs = backups.map(|it| [it.age(now), it.schedule.every_seconds, it.failures.into()]);
         let verified = backups.filter(|_| directory.uses(Feature::VerifiedBackups));

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use coracle_contract::{Digest, Environment, Fault, Machine, MachineSpec, Machines, Source};
 use coracle_driver::directory::{
-    BackupStep, DirectoryCommand, DirectoryHandle, DirectoryState, Fsm, MoveReason, NativeMachines,
-    NewFsm, NodeRole, Placement, PlacementStep, tenant_of,
+    DirectoryCommand, DirectoryHandle, DirectoryState, Fsm, MoveReason, NativeMachines, NewFsm,
+    NodeRole, Placement, PlacementStep, tenant_of,
 };
+use coracle_driver::features::Feature;
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
+use coracle_driver::operations::OperationStep;
 use coracle_driver::payload::MAX_GROUP_COMMANDS;
-use coracle_driver::task::{Command, Task};
-use coracle_proto::{GroupId, NodeId};
+use coracle_driver::recovery::{OperationEvidence, RecoveryStep, unused_index};
+use coracle_driver::task::Task;
+use coracle_proto::{GroupId, Index, NodeId};
 
 use super::folder::Folder;
 use super::hosts::Hosts;
@@ -60,9 +62,33 @@ pub(super) fn nodes(state: &DirectoryState) -> Vec<NodeId> {
     state.members.nodes.keys().copied().collect()
 }
 
+/// Returns the commands that enable the features of a recovery and decide the unfinished operations, and applies them.
+pub(super) fn settle(
+    state: &mut DirectoryState,
+    evidence: &OperationEvidence,
+) -> Vec<DirectoryCommand> {
+    let features = [Feature::IndexAbove, Feature::Restores, Feature::Operations];
+    let missing = features.into_iter().filter(|feature| !state.uses(*feature));
+    let mut commands = Vec::from_iter(missing.map(|feature| DirectoryCommand::UseFeature {
+        name: feature.name().to_owned(),
+        members: state.members.index,
+    }));
+    commands.extend(
+        evidence
+            .decisions(state)
+            .into_iter()
+            .map(DirectoryCommand::Operation),
+    );
+    for command in &commands {
+        // The nodes will refuse the same commands.
+        let _refused = state.apply(state.members.index + 1, 0, command.clone());
+    }
+    commands
+}
+
 /// The entries after which it names the survivors only, as voters, and every fsm has somewhere to
 /// run. Those who were left are gone for ever: their ids are not given out again. An fsm whose
-/// replicas are all lost is created once more, without data: its old group may have had members that
+/// replicas are all lost is created again, and waits for a restore: its old group may have had members that
 /// nobody remembers, so it gets another.
 pub(super) fn removals(
     state: &DirectoryState,
@@ -70,17 +96,21 @@ pub(super) fn removals(
     left: &BTreeSet<NodeId>,
     lost: &BTreeMap<GroupId, String>,
     links: &Remembered,
-) -> Vec<Vec<Command>> {
+    now_micros: u64,
+) -> Vec<Vec<DirectoryCommand>> {
     let mut commands = promotions(state, survivors);
     let mut hosts = Hosts::after(state, survivors, &commands);
     // Any log may lack what a backup has, and no folder tells. The schedule would prune the only copies of that.
     if state.backups.is_some() {
-        commands.push(DirectoryCommand::Backups(BackupStep::Set(None)));
+        commands.push(DirectoryCommand::Recovery(
+            RecoveryStep::RequireBackupReview,
+        ));
     }
     commands.extend(super::links::fences(state, links));
-    for (group, name) in lost {
-        let name = name.clone();
-        commands.push(DirectoryCommand::RetireFsm { name });
+    for group in lost.keys() {
+        commands.push(DirectoryCommand::Operation(OperationStep::Retire {
+            group: *group,
+        }));
         commands.push(DirectoryCommand::DropFsm { group: *group });
     }
     let kept = state
@@ -98,22 +128,22 @@ pub(super) fn removals(
     }
     let created = lost.values().filter_map(|name| {
         let fsm = state.fsms.get(name).filter(|fsm| !fsm.retiring)?;
+        let known = state
+            .base_of(fsm.group)
+            .max(state.highest_index_of(fsm.group));
         Some(created_again(
             state,
             (name.as_str(), fsm),
             survivors,
             &mut hosts,
+            unused_index(known, now_micros),
         ))
     });
-    let command = |command: &DirectoryCommand| Command {
-        body: Bytes::from(command.encode()),
-        key: None,
-        caller: None,
-    };
     // The group of an fsm is the index of its entry, so each has one to itself.
     let entries = commands.chunks(MAX_GROUP_COMMANDS).map(<[_]>::to_vec);
-    let entries = entries.chain(created.map(|created| vec![created]));
-    entries.map(|it| it.iter().map(command).collect()).collect()
+    entries
+        .chain(created.map(|created| vec![created]))
+        .collect()
 }
 
 /// The commands that make every survivor a voter.
@@ -171,6 +201,7 @@ fn created_again(
     (name, fsm): (&str, &Fsm),
     survivors: &BTreeSet<NodeId>,
     hosts: &mut Hosts,
+    base: Index,
 ) -> DirectoryCommand {
     let on = |nodes| NewFsm {
         name: name.to_owned(),
@@ -179,14 +210,9 @@ fn created_again(
         limits: state.limits_of(fsm),
         nodes,
     };
-    // Or its indexes would repeat those of the fsm that it was restored from, or whose name it has taken.
-    let base = state.base_of(fsm.group);
     let Some(set) = fsm.replica_set() else {
         let fsm = on(survivors.iter().copied().collect());
-        return match base {
-            0 => DirectoryCommand::CreateFsm(fsm),
-            _ => DirectoryCommand::CreateFsmAbove { fsm, base },
-        };
+        return DirectoryCommand::CreateFsmForRestore { fsm, base };
     };
     // The rule may be newer than the fsm, and would refuse its number.
     let (min, max) = state.placement.of(tenant_of(name)).bounds().into_inner();
@@ -195,7 +221,7 @@ fn created_again(
         fsm: on(hosts.complete(Vec::new(), replicas)),
         replicas,
         base,
-        for_restore: false,
+        for_restore: true,
     }
 }
 

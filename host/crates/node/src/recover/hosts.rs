@@ -1,6 +1,6 @@
 //! The survivors that take the place of lost nodes in fsms with a number of replicas.
 //!
-//! A recovery makes every survivor a voter of every group. The stewards then remove those that are not chosen here, so no
+//! A recovery makes every survivor a member of every group. The stewards then remove those that are not chosen here, so no
 //! choice takes a transfer.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,16 +3,10 @@
 use std::collections::BTreeSet;
 
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, LinkStep, LinkTarget, NewLink};
-use coracle_driver::fsm::read_links;
-use coracle_driver::links::{LinkEntry, Receiver, Resumption, Route};
-use coracle_driver::payload::{Body, decode};
-use coracle_driver::{LogReader as _, SnapshotStore as _};
-use coracle_proto::{EntryKind, GroupId};
-
-use super::folder::Folder;
-
-/// Bytes of a log that are read at once.
-const PIECE_BYTES: usize = 4 << 20;
+use coracle_driver::links::{LinkEntry, Links, Receiver};
+use coracle_driver::payload::Body;
+use coracle_driver::recovery::link_holds;
+use coracle_proto::GroupId;
 
 /// What the fsms know of links. The directory may have lost some of it.
 #[derive(Debug, Default)]
@@ -23,24 +17,11 @@ pub(super) struct Remembered {
 }
 
 impl Remembered {
-    pub(super) fn of(folders: &[Folder], directory: Option<&DirectoryState>) -> Self {
-        let mut all = Self::default();
-        if let Some(directory) = directory {
-            all.linked.extend(directory.linked_groups());
-            all.generation = directory.link_generation();
+    pub(super) fn of(directory: &DirectoryState) -> Self {
+        Self {
+            linked: directory.linked_groups().collect(),
+            generation: directory.link_generation(),
         }
-        for folder in folders {
-            for &group in folder
-                .recovered
-                .groups
-                .keys()
-                .filter(|it| **it != GroupId::SYSTEM)
-            {
-                all.read_snapshot(folder, group);
-                all.read_log(folder, group);
-            }
-        }
-        all
     }
 
     /// The generation of the recovery itself, which passes every fence.
@@ -48,48 +29,21 @@ impl Remembered {
         self.generation.saturating_add(1)
     }
 
-    /// Notes the links in a group's snapshot. Answers none if the folder cannot tell.
-    fn read_snapshot(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
-        let snapshot = folder
-            .recovered
-            .groups
-            .get(&group)?
-            .floor
-            .snapshot
-            .as_ref()?;
-        let mut file = folder
-            .snapshots
-            .open(group, snapshot.last, &snapshot.digest)
-            .ok()?;
-        let links = read_links(file.as_mut()).ok()??.links;
+    pub(super) fn add_snapshot(&mut self, group: GroupId, links: &Links) {
         self.generation = self.generation.max(links.highest_generation());
         if !links.is_empty() {
             self.linked.insert(group);
         }
-        Some(())
     }
 
-    fn read_log(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
-        let log = &folder.recovered.groups.get(&group)?.initial;
-        let mut after = log.floor.index;
-        while after < log.last {
-            let entries = folder
-                .reader
-                .entries(group, after + 1, log.last, PIECE_BYTES)
-                .ok()?;
-            for entry in entries.iter().filter(|it| it.kind == EntryKind::Normal) {
-                let generation = match decode(&entry.payload).map(|it| it.body) {
-                    Ok(Body::Link(LinkEntry::Open { route, .. })) => route.generation,
-                    Ok(Body::Link(LinkEntry::Accept(accept))) => accept.generation,
-                    Ok(Body::Link(_)) => 0,
-                    _ => continue,
-                };
-                self.generation = self.generation.max(generation);
-                self.linked.insert(group);
-            }
-            after = entries.last()?.index;
-        }
-        Some(())
+    pub(super) fn add_entry(&mut self, group: GroupId, entry: &LinkEntry) {
+        let generation = match entry {
+            LinkEntry::Open { route, .. } => route.generation,
+            LinkEntry::Accept(accept) => accept.generation,
+            _ => 0,
+        };
+        self.generation = self.generation.max(generation);
+        self.linked.insert(group);
     }
 }
 
@@ -98,24 +52,11 @@ pub(super) fn holds(
     remembered: &Remembered,
     directory: Option<&DirectoryState>,
     group: GroupId,
-) -> Vec<LinkEntry> {
+) -> Vec<Body> {
     if !remembered.linked.contains(&group) {
         return Vec::new();
     }
-    // A queue that the log has lost would be made anew, and its receiver forced to forget what it has applied.
-    let opens = directory
-        .into_iter()
-        .flat_map(|it| it.links_of(group))
-        .map(|(link, it)| LinkEntry::Open {
-            link: link.clone(),
-            route: Route {
-                resumption: Resumption::Exact,
-                seen: 0,
-                generation: remembered.next_generation(),
-                ..it.route
-            },
-        });
-    opens.chain([LinkEntry::HoldAll]).collect()
+    link_holds(directory, group, Some(remembered.next_generation()))
 }
 
 /// The commands after which no route ends a hold. One may have seen an index that its sender's log has not reached again.

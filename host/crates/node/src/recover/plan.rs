@@ -10,7 +10,8 @@ use bytes::Bytes;
 use coracle_driver::directory::{
     DirectoryCommand, DirectoryState, GroupMembers, MAX_CLUSTER_NODES, NodeRole,
 };
-use coracle_driver::payload::{Body, MAX_GROUP_COMMANDS, encode_commands, encode_host};
+use coracle_driver::payload::{MAX_GROUP_COMMANDS, encode_commands};
+use coracle_driver::recovery::{ForcedEntries, Recovery, RecoveryStep, TERMS_AHEAD, unused_index};
 use coracle_driver::task::Command;
 use coracle_driver::{RecoveredGroup, SnapshotRef};
 use coracle_proto::{
@@ -18,18 +19,11 @@ use coracle_proto::{
 };
 
 use super::error::{RecoverError, io_error};
+use super::evidence::Evidence;
 use super::folder::Folder;
-use super::links::Remembered;
 
 /// Most folders at once: as many as a cluster has nodes.
 pub(super) const MAX_FOLDERS: usize = MAX_CLUSTER_NODES;
-
-/// Distance of the new term from the highest one that was found. Lost nodes that come back by
-/// mistake may have held elections; their terms must remain lower.
-const TERMS_AHEAD: Term = 1000;
-
-/// Most no-ops by which a recovery lengthens logs, in all groups together. They are written in one commit.
-const MAX_NOOPS: Index = 1 << 20;
 
 /// Why a log that is better than the source's is not used.
 const WITNESSED: &str = "a witness stores no data";
@@ -47,12 +41,12 @@ pub(super) struct Plan {
     /// The term of the forced entries.
     pub(super) term: Term,
     pub(super) groups: BTreeMap<GroupId, GroupPlan>,
-    /// Groups of which no folder has any data, with the names of their fsms, which begin again without data.
+    /// Groups of which no folder has any data, with the names of their fsms, which then wait for a restore.
     pub(super) lost: BTreeMap<GroupId, String>,
     /// Groups whose links are held.
     pub(super) held: BTreeSet<GroupId>,
-    /// No-ops that may still be forced.
-    spare_noops: Index,
+    /// Nanoseconds since the Unix epoch.
+    now: u64,
 }
 
 /// The plan for one group.
@@ -64,6 +58,8 @@ pub(super) struct GroupPlan {
     pub(super) last: LogId,
     /// Entries that are forced on top of it.
     pub(super) forced: Vec<Entry>,
+    /// What the directory records about an fsm; none for group 0.
+    recovery: Option<Recovery>,
     /// The replica of each survivor, and whether its log is replaced by that of the source.
     pub(super) replicas: BTreeMap<NodeId, (Index, bool)>,
     /// Logs that could not be used, with the reasons.
@@ -94,6 +90,13 @@ impl Plan {
             None => BTreeSet::from([best_folder(folders, directory)]),
         };
         let term = highest_term(folders) + TERMS_AHEAD;
+        let evidence = Evidence::read(folders, directory);
+        let mut settled = directory.cloned();
+        let decisions = settled
+            .as_mut()
+            .map(|state| super::directory::settle(state, &evidence.operations));
+        let directory = settled.as_ref();
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let mut plan = Self {
             left: members(folders, directory)
                 .difference(&survivors)
@@ -104,7 +107,7 @@ impl Plan {
             groups: BTreeMap::new(),
             lost: BTreeMap::new(),
             held: BTreeSet::new(),
-            spare_noops: MAX_NOOPS,
+            now: now.map_or(0, |now| u64::try_from(now.as_nanos()).unwrap_or(u64::MAX)),
         };
         let all: BTreeSet<GroupId> = folders
             .iter()
@@ -112,20 +115,20 @@ impl Plan {
             .copied()
             .collect();
         for group in all {
-            let made = plan.group(folders, directory, group)?;
+            let made = plan.group(folders, (directory, &evidence), group)?;
             plan.groups.insert(group, made);
         }
         plan.lost = plan.lost_groups(directory);
-        let links = Remembered::of(folders, directory);
-        plan.add_removals(&links, directory)?;
-        plan.add_holds(&links, directory);
+        if let Some((directory, decisions)) = directory.zip(decisions) {
+            plan.add_directory_entries(directory, &evidence, &decisions)?;
+        }
         Ok(plan)
     }
 
     fn group(
         &mut self,
         folders: &[Folder],
-        directory: Option<&DirectoryState>,
+        known: (Option<&DirectoryState>, &Evidence),
         group: GroupId,
     ) -> Result<GroupPlan, RecoverError> {
         let [mut candidates, mut bare] = <[Vec<Candidate<'_>>; 2]>::default();
@@ -158,7 +161,7 @@ impl Plan {
             // A witness that is ahead knows of entries that nobody has.
             let ahead = bare.iter().filter(|it| last(it.found) > last(source.found));
             unusable.extend(ahead.map(|it| (it.node, WITNESSED.to_owned())));
-            return Ok(self.going_on_from(folders, directory, group, source, unusable));
+            return self.going_on_from(folders, known, group, source, unusable);
         }
         let reason = unusable.into_values().next().unwrap_or_default();
         Err(RecoverError::NoSource { group, reason })
@@ -167,18 +170,104 @@ impl Plan {
     fn going_on_from(
         &mut self,
         folders: &[Folder],
-        directory: Option<&DirectoryState>,
+        (directory, evidence): (Option<&DirectoryState>, &Evidence),
         group: GroupId,
         source: Candidate<'_>,
         unusable: BTreeMap<NodeId, String>,
-    ) -> GroupPlan {
+    ) -> Result<GroupPlan, RecoverError> {
         let last = last(source.found);
-        // The directory takes whatever a group reports at an index below those that it knows for a late repetition.
-        let known = directory.map_or(0, |it| it.highest_index_of(group));
-        let noops = Some(known.saturating_sub(last.index)).filter(|it| *it <= self.spare_noops);
-        let noops = noops.unwrap_or(0);
-        self.spare_noops -= noops;
-        let index = last.index + noops + 1;
+        let first = LogId {
+            term: self.term,
+            index: last.index + 1,
+        };
+        let mut plan = GroupPlan {
+            source: source.node,
+            last,
+            forced: Vec::new(),
+            recovery: None,
+            replicas: BTreeMap::new(),
+            unusable,
+        };
+        if group == GroupId::SYSTEM {
+            plan.replicas = self.replicas(folders, directory, group, source, first.index);
+            let configuration = Configuration {
+                index: first.index,
+                voters: plan.members().collect(),
+                ..Configuration::default()
+            };
+            plan.append(self.term, EntryKind::Configuration, configuration.encode());
+            return Ok(plan);
+        }
+        let holds = super::links::holds(&evidence.links, directory, group);
+        self.held.extend((!holds.is_empty()).then_some(group));
+        let mut settlement = directory.map_or_else(Vec::new, |state| {
+            evidence.operations.settlement(state, group)
+        });
+        settlement.extend(holds);
+        plan.replicas = self.replicas(
+            folders,
+            directory,
+            group,
+            source,
+            first.index + settlement.len() as Index,
+        );
+        let recovery = self.recovery(folders, directory, group, source.node);
+        let (sources, learners): (BTreeSet<_>, _) = plan
+            .members()
+            .partition(|replica| replica.node == recovery.source);
+        let entries = ForcedEntries {
+            settlement,
+            source: *sources
+                .first()
+                .expect("invariant: the source is a survivor"),
+            learners,
+            index: recovery.index,
+        };
+        plan.forced = entries.encode(first, random_seed()?);
+        plan.recovery = Some(recovery);
+        Ok(plan)
+    }
+
+    /// Every survivor gets the best log, so any can be the source. An unfinished recovery keeps its source.
+    fn recovery(
+        &self,
+        folders: &[Folder],
+        directory: Option<&DirectoryState>,
+        group: GroupId,
+        best: NodeId,
+    ) -> Recovery {
+        let earlier = directory.and_then(|state| state.recovery_of(group));
+        let preferred = earlier
+            .map(|recovery| recovery.source)
+            .into_iter()
+            .chain([best]);
+        let source = preferred
+            .chain(self.survivors.iter().copied())
+            .find(|node| self.survivors.contains(node))
+            .expect("invariant: there is a survivor");
+        let logs = folders
+            .iter()
+            .filter_map(|folder| Some(folder.recovered.groups.get(&group)?.initial.last));
+        let known = logs
+            .chain(directory.map(|state| state.highest_index_of(group)))
+            .chain(earlier.map(|recovery| recovery.index));
+        Recovery {
+            source,
+            learners: &self.survivors - &BTreeSet::from([source]),
+            index: unused_index(known.max().unwrap_or(0), self.now / 1000),
+        }
+    }
+
+    /// See [`GroupPlan::replicas`]. `index` is that of the forced configuration.
+    fn replicas(
+        &self,
+        folders: &[Folder],
+        directory: Option<&DirectoryState>,
+        group: GroupId,
+        source: Candidate<'_>,
+        index: Index,
+    ) -> BTreeMap<NodeId, (Index, bool)> {
+        let last = last(source.found);
         let latest = source.found.initial.configurations.last();
         let fsm = directory.and_then(|it| it.fsm_of(group));
         let reported = fsm.and_then(|(_, fsm)| fsm.members.as_ref());
@@ -197,100 +286,69 @@ impl Plan {
             });
             replicas.insert(*node, (born, !same));
         }
-        let voters = replicas
-            .iter()
-            .map(|(node, (born, _))| ReplicaId {
-                node: *node,
-                born: *born,
-            })
-            .collect();
-        let configuration = Configuration {
-            index,
-            voters,
-            ..Configuration::default()
-        };
-        let mut forced = Vec::from_iter((last.index + 1..index).map(|index| Entry {
-            term: self.term,
-            index,
-            kind: EntryKind::Noop,
-            payload: Bytes::new(),
-        }));
-        forced.push(Entry {
-            term: self.term,
-            index,
-            kind: EntryKind::Configuration,
-            payload: configuration.encode(),
-        });
-        GroupPlan {
-            source: source.node,
-            last,
-            forced,
-            replicas,
-            unusable,
-        }
+        replicas
     }
 
-    /// The entries by which the directory forgets the lost nodes, the same in every folder.
-    fn add_removals(
+    /// Adds the entries by which the directory forgets the lost nodes and records the recoveries.
+    fn add_directory_entries(
         &mut self,
-        links: &Remembered,
-        directory: Option<&DirectoryState>,
+        directory: &DirectoryState,
+        evidence: &Evidence,
+        decisions: &[DirectoryCommand],
     ) -> Result<(), RecoverError> {
-        let reports = directory.map_or_else(Vec::new, |it| self.reports(it));
-        let (Some(directory), Some(system)) = (directory, self.groups.get_mut(&GroupId::SYSTEM))
-        else {
+        let removals = super::directory::removals(
+            directory,
+            &self.survivors,
+            &self.left,
+            &self.lost,
+            &evidence.links,
+            self.now / 1000,
+        );
+        let records = self.records(directory);
+        let Some(system) = self.groups.get_mut(&GroupId::SYSTEM) else {
             return Ok(());
         };
-        let mut entries =
-            super::directory::removals(directory, &self.survivors, &self.left, &self.lost, links);
-        entries.extend(reports.chunks(MAX_GROUP_COMMANDS).map(<[_]>::to_vec));
-        if entries.is_empty() {
-            return Ok(());
-        }
-        let mut seed = [0; 32];
-        File::open(RANDOM)
-            .and_then(|mut random| random.read_exact(&mut seed))
-            .map_err(io_error("cannot read", RANDOM.as_ref()))?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.map_or(0, |now| u64::try_from(now.as_nanos()).unwrap_or(u64::MAX));
-        for (at, commands) in entries.iter().enumerate() {
-            system.forced.push(Entry {
-                term: self.term,
-                index: system.last.index + 2 + at as Index,
-                kind: EntryKind::Normal,
-                payload: encode_commands(now, seed, commands),
-            });
+        let entries = decisions
+            .chunks(MAX_GROUP_COMMANDS)
+            .chain(removals.iter().map(Vec::as_slice))
+            .chain(records.chunks(MAX_GROUP_COMMANDS));
+        for entry in entries {
+            let commands = Vec::from_iter(entry.iter().map(|command| Command {
+                body: Bytes::from(command.encode()),
+                key: None,
+                caller: None,
+            }));
+            system.append(
+                self.term,
+                EntryKind::Normal,
+                encode_commands(self.now, random_seed()?, &commands),
+            );
         }
         Ok(())
     }
 
-    /// The commands that tell the directory of the members which it would not take from their leaders.
-    fn reports(&self, directory: &DirectoryState) -> Vec<Command> {
-        let report = |(group, plan): (&GroupId, &GroupPlan)| {
-            let (group, (_, fsm)) = (*group, directory.fsm_of(*group)?);
-            let members = plan.members_in_place_of(fsm.members.as_ref()?)?;
-            Some(Command {
-                body: Bytes::from(DirectoryCommand::ReportMembers { group, members }.encode()),
-                key: None,
-                caller: None,
-            })
-        };
-        self.groups.iter().filter_map(report).collect()
-    }
-
-    fn add_holds(&mut self, links: &Remembered, directory: Option<&DirectoryState>) {
-        for (group, plan) in self.groups.iter_mut().filter(|it| *it.0 != GroupId::SYSTEM) {
-            for entry in super::links::holds(links, directory, *group) {
-                self.held.insert(*group);
-                plan.forced.push(Entry {
-                    term: self.term,
-                    index: plan.last.index + 1 + plan.forced.len() as Index,
-                    kind: EntryKind::Normal,
-                    // The entry calls no machine, so it needs neither a time nor random bytes.
-                    payload: encode_host(0, [0; 32], &Body::Link(entry)),
-                });
-            }
+    /// The commands that record the recovery of each fsm, and the members that it has meanwhile.
+    fn records(&self, directory: &DirectoryState) -> Vec<DirectoryCommand> {
+        let mut commands = Vec::new();
+        for (&group, plan) in &self.groups {
+            let Some(((_, fsm), recovery)) = directory.fsm_of(group).zip(plan.recovery.clone())
+            else {
+                continue;
+            };
+            let members = fsm
+                .members
+                .as_ref()
+                .and_then(|reported| plan.members_in_place_of(reported));
+            commands
+                .extend(members.map(|members| DirectoryCommand::ReportMembers { group, members }));
+            let lost = BTreeSet::new();
+            commands.push(DirectoryCommand::Recovery(RecoveryStep::Begin {
+                group,
+                recovery,
+                lost,
+            }));
         }
+        commands
     }
 
     fn lost_groups(&self, directory: Option<&DirectoryState>) -> BTreeMap<GroupId, String> {
@@ -298,23 +356,6 @@ impl Plan {
         fsms.filter(|(_, fsm)| !self.groups.contains_key(&fsm.group))
             .map(|(name, fsm)| (fsm.group, name.clone()))
             .collect()
-    }
-
-    /// Warns of the fsms whose logs would have needed more than [`MAX_NOOPS`].
-    pub(super) fn warn_of_short_logs(&self, directory: &DirectoryState, said: &dyn Fn(&str)) {
-        for (group, plan) in &self.groups {
-            let known = directory.highest_index_of(*group);
-            if let Some((name, _)) = directory.fsm_of(*group)
-                && plan.forced.last().is_some_and(|it| it.index < known)
-            {
-                said(&format!(
-                    "warning: the log of {name} ends at {} and was at {known} or more, so the fsm may get no further \
-                     replicas, or its changes not be recorded: give a folder with a newer log, or back it up, \
-                     remove it and restore it afterwards",
-                    plan.last.index
-                ));
-            }
-        }
     }
 
     /// Term and vote for a survivor.
@@ -327,22 +368,42 @@ impl Plan {
 }
 
 impl GroupPlan {
+    fn members(&self) -> impl Iterator<Item = ReplicaId> {
+        self.replicas
+            .iter()
+            .map(|(&node, &(born, _))| ReplicaId { node, born })
+    }
+
+    fn append(&mut self, term: Term, kind: EntryKind, payload: Bytes) {
+        let index = self.last.index + 1 + self.forced.len() as Index;
+        self.forced.push(Entry {
+            term,
+            index,
+            kind,
+            payload,
+        });
+    }
+
     /// The forced voters at the index of the `reported` members, if the log stays below that.
     ///
     /// A node deletes a replica that the directory's members are without, and these may be the last.
     fn members_in_place_of(&self, reported: &GroupMembers) -> Option<GroupMembers> {
         let mut forced = self.forced.iter();
         let configuration = forced.find(|it| it.kind == EntryKind::Configuration)?;
-        let voters = self.replicas.iter().map(|(node, (born, _))| ReplicaId {
-            node: *node,
-            born: *born,
-        });
         (configuration.index <= reported.index).then(|| GroupMembers {
             index: reported.index,
-            voters: voters.collect(),
+            voters: self.members().collect(),
             ..GroupMembers::default()
         })
     }
+}
+
+fn random_seed() -> Result<[u8; 32], RecoverError> {
+    let mut seed = [0; 32];
+    File::open(RANDOM)
+        .and_then(|mut random| random.read_exact(&mut seed))
+        .map_err(io_error("cannot read", RANDOM.as_ref()))?;
+    Ok(seed)
 }
 
 /// The last entry of a replica's log.
@@ -479,6 +540,7 @@ mod tests {
                 kind: EntryKind::Configuration,
                 payload: Bytes::new(),
             }],
+            recovery: None,
             replicas: [(node, (10, true))].into(),
             unusable: BTreeMap::new(),
         };
@@ -489,7 +551,7 @@ mod tests {
         };
         let told = |index| plan.members_in_place_of(&members(index, NodeId(1), 0));
         assert_eq!(told(9), None);
-        assert_eq!(told(2 * MAX_NOOPS), Some(members(2 * MAX_NOOPS, node, 10)));
+        assert_eq!(told(1 << 21), Some(members(1 << 21, node, 10)));
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub struct Report {
 #[derive(Debug, Clone, Serialize)]
 pub struct ScheduleReport {
     pub schedule: BackupSchedule,
-    /// Whether the recovery ends it. It always does, since a backup may be newer than the logs.
+    /// Whether the recovery ends it. Since 0.4.0 it only suspends pruning, so this is false.
     pub ends: bool,
 }
 
@@ -205,7 +205,7 @@ fn schedule_report(directory: &DirectoryState) -> Option<ScheduleReport> {
     }
     Some(ScheduleReport {
         schedule,
-        ends: true,
+        ends: false,
     })
 }
 

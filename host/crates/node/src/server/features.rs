@@ -77,6 +77,17 @@ impl Features {
         feature: Feature,
         deadline: Instant,
     ) -> Result<(), Failure> {
+        self.use_feature_without(feature, &BTreeSet::new(), deadline)
+            .await
+    }
+
+    /// Like [`use_feature`](Self::use_feature), but ignores nodes that are lost for good.
+    pub(crate) async fn use_feature_without(
+        &self,
+        feature: Feature,
+        lost: &BTreeSet<NodeId>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
         if self.known.directory().uses(feature) {
             return Ok(());
         }
@@ -92,7 +103,10 @@ impl Features {
             true => Vec::new(),
             false => self.silent(&self.census(&directory, &[]), deadline).await,
         };
-        let command = self.census(&directory, &silent).first_use(feature);
+        let command = self
+            .census(&directory, &silent)
+            .without(lost)
+            .first_use(feature);
         // Trying again does not help, and every client knows this code.
         let command = command.map_err(|it| Failure::not_applied(Code::Conflict, it.to_string()))?;
         self.router.prepare(command, deadline).await?;

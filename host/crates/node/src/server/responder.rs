@@ -258,6 +258,7 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
         FinishAuthority(it) => owners.rotation.finish_authority_here(it.force, deadline).await?,
 
         Skip(it) => owners.skips.skip_here(it, deadline).await?,
+        Survivor(request) => tell(&owners.recoveries.survivor_here(request.group).await?),
         IsStuck(it) => owners.skips.hold(it, deadline).await?,
         Testify(it) => owners.divergence.testify(&it.at),
         Rule(it) => owners.divergence.rule_here(it.group, it.ruling, deadline).await?,

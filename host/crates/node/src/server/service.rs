@@ -23,7 +23,7 @@ use coracle_client::{
     FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, UpgradeStatus, Way,
 };
 use coracle_client::{FsmLinks, HookHosts, SetLink};
-use coracle_client::{FsmTimers, SlowCommands};
+use coracle_client::{FsmRecovery, FsmTimers, SlowCommands};
 use coracle_client::{OperationInfo, OperationList, RestoreFsms};
 use coracle_contract::Digest;
 use coracle_contract::Schema;
@@ -127,6 +127,10 @@ impl Service for Owners {
         ) -> Checked<Snapshotted> = checkpoints.take(name, wanted, force, deadline);
         fn skip(name: String, skip: Skip, deadline: Instant) -> Skipped
             = skips.skip(name, skip, deadline);
+        fn plan_fsm_recovery(name: String, deadline: Instant) -> FsmRecovery
+            = recoveries.preview(name, deadline);
+        fn recover_fsm(name: String, deadline: Instant) -> FsmRecovery
+            = recoveries.recover(name, deadline);
         fn trust(name: String, trust: Trust, deadline: Instant) -> Trusted
             = divergence.trust(name, trust, deadline);
         fn set_config(change: ConfigChange, deadline: Instant) -> ConfigChanged

@@ -147,7 +147,8 @@ fn advise(error: LogError, node: u64) -> anyhow::Error {
     let remedy = match &error {
         LogError::Lost { .. } | LogError::Damaged { .. } => format!(
             ". This node must not go on under its id. While a majority of the others runs another \
-             can take its place. {}. If none runs: `coracle recover`",
+             can take its place. {}. Keep this folder until `coracle health` shows that every fsm serves without it. \
+             If no majority can be started: `coracle recover`",
             another_instead(node)
         ),
         LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => {

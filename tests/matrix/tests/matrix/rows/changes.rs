@@ -35,6 +35,8 @@ pub(super) const ROWS: &[Row] = &[
     row("DELETE /v1/fsms/{fsm}/restore", "an fsm with a state", fsms::RESTORE, TheCluster, cancel_restore),
     row("POST /v1/fsms/{fsm}/skip", "an entry that was applied", fsms::REPAIRS, TheCluster, skip),
     row("POST /v1/fsms/{fsm}/trust", "the leader's state", fsms::REPAIRS, ItsState, trust),
+    row("GET /v1/fsms/{fsm}/recovery", "no node is lost", fsms::REPAIRS, TheCluster, plan_recovery),
+    row("POST /v1/fsms/{fsm}/recovery", "no node is lost", fsms::REPAIRS, TheCluster, recover),
     row(LEADERSHIP, "transfer", fsms::TRANSFER, TheCluster, transfer),
     row(LEADERSHIP, "verify", fsms::READS, ItsState, verify),
 ];
@@ -201,6 +203,15 @@ fn limit(trial: &Trial<'_>) -> Vec<Answer> {
     send(trial, &json!({"limits": {"log_bytes": 2000}}))
         .makes_true(is_set)
         .into()
+}
+
+fn plan_recovery(trial: &Trial<'_>) -> Vec<Answer> {
+    trial.send(&trial.request()).refused_with("conflict").into()
+}
+
+fn recover(trial: &Trial<'_>) -> Vec<Answer> {
+    let answer = trial.send(&trial.request()).refused_with("conflict");
+    answer.makes_true(is_undone).never().into()
 }
 
 fn skip(trial: &Trial<'_>) -> Vec<Answer> {

@@ -120,6 +120,7 @@ impl Schedules {
             (status.hurt, status.may_not_delete) = (found.hurt, found.may_not_delete);
         }
         status.schedule = Some(schedule);
+        status.pruning_suspended = directory.needs_backup_review();
         status.running_on = backups.running.map(|it| it.node.0);
         status.next = Some(backups.due(now));
         status.age_seconds = backups.last_good.map(|_| backups.age(now));

@@ -15,7 +15,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
-use coracle_driver::operations::OperationKind;
+use coracle_driver::operations::{OperationKind, OperationStep};
 use coracle_proto::GroupId;
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -28,6 +28,7 @@ use crate::server::known::Known;
 use crate::server::links::reader::{LinkReader, after_closing, check_removed};
 use crate::server::operations::{Operations, Support};
 use crate::server::parts::Parts;
+use crate::server::peers::Peers;
 use crate::server::placement::Placements;
 use crate::server::replicas::{Replicas, halfway, state_of};
 use crate::server::router::Router;
@@ -57,6 +58,7 @@ fn are_saved(given: &BTreeMap<String, u64>) -> bool {
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     known: Arc<Known>,
+    peers: Arc<Peers>,
     placements: Arc<Placements>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
@@ -78,6 +80,7 @@ impl Lifecycle {
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
             placements: Arc::clone(placements),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
@@ -306,6 +309,14 @@ impl Lifecycle {
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&name, deadline).await?;
         let directory = self.known.directory();
+        let is_unreachable =
+            |node| node != self.known.node && self.peers.introduction(node).is_none();
+        if directory
+            .fsm_of(group)
+            .is_some_and(|(_, fsm)| directory.has_lost_majority(fsm, is_unreachable))
+        {
+            return self.remove_lost(name, group, deadline).await;
+        }
         // Without links a removal is a single entry, which is no reason to enable the feature.
         let has_operations = directory.uses(Feature::Operations)
             || directory.is_linked(group)
@@ -330,6 +341,25 @@ impl Lifecycle {
             .directory()
             .fsm_of(group)
             .is_none_or(|(_, fsm)| fsm.retiring)
+    }
+
+    /// Removes an fsm whose majority is lost for good. No queue from or to it can drain, so its links are given up.
+    async fn remove_lost(
+        &self,
+        name: String,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<Removed, ApiError> {
+        if self.known.directory().uses(Feature::Operations) {
+            let retire = DirectoryCommand::Operation(OperationStep::Retire { group });
+            self.router.record(retire, deadline).await?;
+        } else {
+            let remove = request::RemoveFsm { name: name.clone() };
+            let here = |request| self.remove_here(request, deadline);
+            self.router.change(remove, deadline, here).await?.reply();
+        }
+        self.wait_gone(group, deadline).await?;
+        Ok(Removed { name })
     }
 
     async fn remove_atomically(

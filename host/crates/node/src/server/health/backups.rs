@@ -12,11 +12,26 @@ const GRACE_SECONDS: u64 = 600;
 /// `now`: seconds since 1970.
 pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
     let Some(backups) = &directory.backups else {
+        health.findings.extend(directory.needs_backup_review().then(|| {
+            Finding::new(
+                Condition::Healthy,
+                "the cluster was restored from a scheduled backup, and takes no backups itself",
+                "set a schedule with `coracle backup schedule LOCATION`, or end this notice with `coracle backup schedule --off`",
+            )
+        }));
         return;
     };
     let (verification, feature) = (Verification::of(directory), Feature::VerifiedBackups);
     health.backup_verified_age_seconds = verification.found.time.map(|it| now.saturating_sub(it));
     let mut findings = Vec::from_iter(of_runs(backups, now));
+    findings.extend(directory.needs_backup_review().then(|| {
+        Finding::new(
+            Condition::Degraded,
+            "pruning is suspended since a recovery, because older backups may have data that the cluster has lost",
+            "restore what is missing; then `coracle backup status` shows the command that resumes pruning",
+        )
+        .with_lasting(true)
+    }));
     match directory.uses(feature) {
         true => findings.extend(of_verification(backups, verification, verification.age(directory, now))),
         false => findings.push(Finding::new(
@@ -51,7 +66,7 @@ fn of_verification(
             1 => "a backup is hurt, and does not restore".to_owned(),
             count => format!("{count} backups are hurt, and do not restore"),
         };
-        let remedy = "`coracle backup verify --all` says which and why; remove those that you give up with `coracle backup prune --id`, and run `coracle backup schedule --now`";
+        let remedy = "`coracle backup verify --all` says which and why; run `coracle backup schedule --now`, which rewrites damaged files that are still in use. A hurt backup may still restore its other fsms, so remove it with `coracle backup prune --id` only once a newer one is verified";
         Finding::new(Condition::Degraded, problem, remedy)
     });
     let unpruned = found.may_not_delete.then(|| {
@@ -59,7 +74,7 @@ fn of_verification(
         Finding::new(
             Condition::Healthy,
             problem,
-            "run `coracle backup prune` now and then, with a key that may",
+            "run `coracle backup prune` now and then, with a key that may; `--dry-run` lists what it would remove",
         )
     });
     [overdue, hurt, unpruned]

@@ -21,8 +21,6 @@ struct Voters {
     witnesses: Vec<NodeId>,
     /// The nodes to which a replica moves.
     coming: Vec<NodeId>,
-    /// The group is an fsm with a number of replicas.
-    is_counted: bool,
 }
 
 impl Voters {
@@ -33,7 +31,6 @@ impl Voters {
             all: present.voters.union(&present.witnesses).copied().collect(),
             witnesses: present.witnesses.into_iter().collect(),
             coming: fsm.coming(),
-            is_counted: fsm.replica_set().is_some(),
         }
     }
 
@@ -107,8 +104,6 @@ enum Lack {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Lacks(Lack),
-    /// An fsm with a number of replicas has no majority, but the directory has one: the cluster needs no recovery.
-    Minority,
     Replica(NodeId, Trouble),
     Unexportable,
     Unfilled,
@@ -125,16 +120,10 @@ impl Topic {
                 "no majority of the voters answers".into(),
                 "start the nodes that are down; only if they are lost for good, see `coracle recover --help`",
             ),
-            Self::Minority => (
-                Unavailable,
-                "no majority of the voters answers".into(),
-                "start the nodes that are down; only if they are lost for good, run `coracle members remove` for them and \
-                 `coracle fsm remove` side by side, then restore from a backup",
-            ),
             Self::Lacks(Lack::Room) => (
                 Unavailable,
                 "too few voters have room on their disks".into(),
-                "free some space, start the nodes that are down, take a snapshot or remove an fsm",
+                "free some space, start the nodes that are down, or take a snapshot so that the log shrinks",
             ),
             Self::Lacks(Lack::Zones) => (
                 Unavailable,
@@ -158,7 +147,8 @@ impl Topic {
             Self::Unfilled => (
                 Unavailable,
                 "waiting for a restore to give it its state".into(),
-                "if none is under way, run the same restore again with its `--id`, or give up with `coracle fsm remove`",
+                "if none is under way, run `coracle restore LOCATION --fsm FSM`. It has no state to lose, so without a \
+                 backup, remove it and create it again",
             ),
             Self::Unexportable => (
                 Degraded,
@@ -220,19 +210,26 @@ impl Trouble {
             Self::NoSnapshot => (
                 "without a sound snapshot",
                 "it comes from another replica; if none has one, restart the node, which then goes by its log. \
-                 If that does not help, remove the fsm and restore it from a backup",
+                 Only if that does not help, run `coracle restore LOCATION --fsm FSM --replace`, which loses what is \
+                 newer than the backup",
             ),
             Self::Stuck => (
                 "halted or waiting",
-                "the node's log says why; if an entry stops it on all nodes, see `coracle fsm skip --help`. \
-                 Damaged files heal from another replica; without one, restart the node, or restore a backup",
+                "the node's log says why: remove the cause and restart the node. Damaged files heal from another replica. \
+                 If an entry stops it on all nodes, skipping loses only that entry: see `coracle fsm skip --help`. \
+                 The last resort is `coracle restore LOCATION --fsm FSM --replace`",
             ),
         }
     }
 }
 
-/// `nodes`: those that were asked.
-pub(super) fn judge(directory: &DirectoryState, nodes: &[NodeId], survey: &Survey) -> Health {
+/// `nodes`: those that were asked. `lost`: the advice for fsms without a majority, which requires a working directory.
+pub(super) fn judge(
+    directory: &DirectoryState,
+    nodes: &[NodeId],
+    survey: &Survey,
+    lost: Vec<Finding>,
+) -> Health {
     let votes = |node: &NodeId| {
         directory
             .members
@@ -245,7 +242,6 @@ pub(super) fn judge(directory: &DirectoryState, nodes: &[NodeId], survey: &Surve
         all: nodes.iter().copied().filter(votes).collect(),
         witnesses: Vec::new(),
         coming: Vec::new(),
-        is_counted: false,
     };
     let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
     let fsms = fsms.map(|(name, fsm)| (name.as_str(), Voters::of(fsm)));
@@ -254,6 +250,7 @@ pub(super) fn judge(directory: &DirectoryState, nodes: &[NodeId], survey: &Surve
         |group| AutomaticRollback::of(directory.histories.get(group)?),
         nodes,
         survey,
+        lost,
     )
 }
 
@@ -262,17 +259,18 @@ fn judge_groups<'a>(
     rollback: impl Fn(GroupId) -> Option<AutomaticRollback>,
     nodes: &[NodeId],
     survey: &Survey,
+    lost: Vec<Finding>,
 ) -> Health {
     let (mut topics, mut survives) = (BTreeMap::<Topic, Vec<&str>>::new(), nodes.len());
     // The directory comes first.
-    let mut can_remove = false;
+    let mut has_directory = false;
     for (name, voters) in groups {
         let (group, spare) = (&voters.group.0, voters.spare(survey));
-        can_remove |= voters.group == GroupId::SYSTEM && spare != Err(Lack::Majority);
-        let lacks = spare.err().map(|lack| match lack {
-            Lack::Majority if can_remove && voters.is_counted => Topic::Minority,
-            _ => Topic::Lacks(lack),
-        });
+        has_directory |= voters.group == GroupId::SYSTEM && spare != Err(Lack::Majority);
+        let lack = spare
+            .err()
+            .filter(|lack| *lack != Lack::Majority || !has_directory);
+        let lacks = lack.map(Topic::Lacks);
         survives = survives.min(spare.unwrap_or(0));
         let replicas = survey
             .iter()
@@ -296,7 +294,8 @@ fn judge_groups<'a>(
     let of_nodes = nodes.iter().flat_map(|node| of_node(*node, survey));
     let of_groups = topics.iter().map(|(topic, names)| topic.finding(names));
     let mut health = Health::default();
-    health.findings = of_nodes.chain(of_groups).collect();
+    let lost = lost.into_iter().filter(|_| has_directory);
+    health.findings = of_nodes.chain(lost).chain(of_groups).collect();
     health
         .findings
         .sort_by_key(|it| std::cmp::Reverse(it.condition));
@@ -389,9 +388,14 @@ mod tests {
             all: nodes.to_vec(),
             witnesses: witnesses.iter().copied().map(NodeId).collect(),
             coming: Vec::new(),
-            is_counted: false,
         };
-        let health = judge_groups([("kv", voters)].into_iter(), |_| None, nodes, survey);
+        let health = judge_groups(
+            [("kv", voters)].into_iter(),
+            |_| None,
+            nodes,
+            survey,
+            Vec::new(),
+        );
         (health.condition, health.survives)
     }
 
@@ -457,30 +461,29 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_is_not_advised_while_an_fsm_without_a_majority_can_be_removed() {
-        let remedies = |up: &[u64], is_counted: bool| {
-            let voters = |group: GroupId, nodes: [u64; 3], is_counted: bool| Voters {
+    fn a_recovery_of_the_cluster_is_advised_only_if_the_directory_has_no_majority() {
+        let remedies = |up: &[u64]| {
+            let voters = |group: GroupId, nodes: [u64; 3]| Voters {
                 group,
                 all: nodes.map(NodeId).to_vec(),
                 witnesses: Vec::new(),
                 coming: Vec::new(),
-                is_counted,
             };
             let groups = [
-                ("the directory", voters(GroupId::SYSTEM, [1, 2, 3], false)),
-                ("kv", voters(GroupId(9), [3, 4, 5], is_counted)),
+                ("the directory", voters(GroupId::SYSTEM, [1, 2, 3])),
+                ("kv", voters(GroupId(9), [3, 4, 5])),
             ];
             let survey: Survey = up
                 .iter()
                 .map(|it| (NodeId(*it), Report::default()))
                 .collect();
             let nodes = [1, 2, 3, 4, 5].map(NodeId);
-            let found = judge_groups(groups.into_iter(), |_| None, &nodes, &survey).findings;
-            ["coracle fsm remove", "coracle recover"]
+            let lost = vec![Finding::new(Unavailable, "kv", "coracle fsm recover")];
+            let found = judge_groups(groups.into_iter(), |_| None, &nodes, &survey, lost).findings;
+            ["coracle fsm recover", "coracle recover"]
                 .map(|words| found.iter().any(|it| it.remedy.contains(words)))
         };
-        assert_eq!(remedies(&[1, 2, 3], true), [true, false]);
-        assert_eq!(remedies(&[1, 2, 3], false), [false, true]);
-        assert_eq!(remedies(&[3], true), [false, true]);
+        assert_eq!(remedies(&[1, 2, 3]), [true, false]);
+        assert_eq!(remedies(&[3]), [false, true]);
     }
 }

@@ -133,7 +133,7 @@ impl LinkError {
             Self::Gap(_) => "reconcile the two fsms, then link with --resend, which discards nothing".into(),
             Self::Inexact(_) => "add --resend to send its backlog all the same, or --give-up to answer that `unknown`".into(),
             Self::UnknownBacklog(_) => {
-                format!("try again when {} has a leader; if it is lost for good, give the link up first with `coracle fsm unlink {name} --give-up`", name.fsm)
+                format!("try again when {0} has a leader; if it has lost its majority for good, `coracle fsm recover {0}` can keep its messages, and `coracle fsm unlink {name} --give-up` drops them", name.fsm)
             }
             Self::Backlog(_) | Self::InUse => {
                 format!("wait until it is empty, or have it answered `unknown` with `coracle fsm unlink {name} --give-up`; a held link drains only after `coracle fsm link`")
@@ -141,7 +141,7 @@ impl LinkError {
             Self::MayBeClosed(_) => format!("try again, or use `coracle fsm unlink {name} --give-up`"),
             Self::HeldAgain => format!("`coracle fsm link {name}` says what may be lost or doubled"),
             Self::NotClosed(_) => {
-                format!("if {0} is lost for good, this is enough for `coracle fsm remove {0}`; otherwise unlink it again if `coracle fsm links {0}` goes on showing it", name.fsm)
+                format!("unlink it again if `coracle fsm links {0}` goes on showing it; if {0} has no majority, see `coracle health`", name.fsm)
             }
             Self::HalfRemoved(_) => format!("unlink it again if `coracle fsm links {}` goes on showing it", name.fsm),
         }

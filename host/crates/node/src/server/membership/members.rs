@@ -158,6 +158,14 @@ impl Members {
         let before = tolerance(&system.raft.configuration, |node| {
             is_active(&system.raft, node)
         });
+        if let DirectoryCommand::RemoveNode { node, .. } = &command
+            && force
+            && !is_active(&system.raft, *node)
+        {
+            for placement in state.placements_before(&command).map_err(Why::Directory)? {
+                self.replicas.directory_here(&placement, deadline).await?;
+            }
+        }
         self.replicas.directory_here(&command, deadline).await?;
         let index = self.known.directory().members.index;
         let alive = voters.iter().filter(|node| is_active(&system.raft, **node));

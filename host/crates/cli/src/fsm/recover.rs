@@ -1,0 +1,97 @@
+//! `coracle fsm recover`: continue one fsm from a surviving replica while the cluster runs.
+
+use clap::Args;
+use coracle_client::{Client, FsmRecovery};
+use coracle_contract::printable;
+
+use crate::recover::names;
+use crate::{Failure, Global, console, progress};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+For an fsm that has lost its majority FOR GOOD while the cluster still has one. If its nodes can
+come back, start them instead. Begin their removal first; the recovery makes it final.
+
+The fsm continues from its most recent surviving replica. Commands that only the lost nodes had
+stored are gone. Log indexes jump ahead, so fencing tokens keep increasing, and the fsm's links are
+held. Without --yes nothing changes.
+
+Examples:
+  coracle members remove n3 --no-wait
+  coracle fsm recover kv
+  coracle fsm recover kv --yes")]
+pub(crate) struct Recover {
+    /// The fsm
+    name: String,
+    /// Do it; without --yes the command only shows what may be lost
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Recover {
+    pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let name = &self.name;
+        let recovery = if self.yes {
+            progress::during(&format!("recovering {name}"), client.recover_fsm(name)).await?
+        } else {
+            client.plan_fsm_recovery(name).await?
+        };
+        if global.json() {
+            console::json(&recovery)?;
+        } else {
+            for line in describe(name, &recovery) {
+                console::data(&printable(&line))?;
+            }
+        }
+        if recovery.recovered {
+            console::say(&format!(
+                "fsm {name} is recovered; `coracle health` shows what is left to do"
+            ));
+        } else {
+            console::say("nothing was changed; add --yes to do it");
+        }
+        Ok(())
+    }
+}
+
+fn describe(name: &str, recovery: &FsmRecovery) -> Vec<String> {
+    let (source, last, lost) = (
+        recovery.source,
+        recovery.last_index,
+        names(&recovery.lost_nodes),
+    );
+    let mut lines = vec![
+        format!("{name} continues from the replica on n{source}, whose log ends at index {last}"),
+        format!("MAY BE LOST: commands that were acknowledged with an index above {last}"),
+    ];
+    if recovery.missing_entries > 0 {
+        lines.push(format!(
+            "LOST: at least {} later log entries",
+            recovery.missing_entries
+        ));
+    }
+    lines.push(format!(
+        "log indexes continue above {}",
+        recovery.index_above
+    ));
+    if !lost.is_empty() {
+        lines.push(format!("removed for good: {lost}"));
+    }
+    if !recovery.other_fsms.is_empty() {
+        let others = recovery.other_fsms.join(", ");
+        lines.push(format!(
+            "also without a majority, to be recovered or restored separately: {others}"
+        ));
+    }
+    for (sender, link) in &recovery.held_links {
+        lines.push(format!(
+            "HELD until you run `coracle fsm link {sender} {link}`"
+        ));
+    }
+    if recovery.suspends_pruning {
+        lines.push(
+            "BACKUPS: a backup may be newer than this replica, so none is pruned until you set the schedule again".into(),
+        );
+    }
+    lines
+}

@@ -1,0 +1,194 @@
+//! The directory's record of [recoveries](crate::recovery). Only with the feature `operations`.
+
+use std::collections::BTreeSet;
+
+use coracle_proto::quorum::majority;
+use coracle_proto::{GroupId, Index, NodeId};
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+
+use super::command::DirectoryCommand;
+use super::fsm::{Fsm, Placement};
+use super::refusal::Refusal;
+use super::replicas::MoveReason;
+use super::state::{CommandResult, DirectoryState};
+use crate::operations::OperationPhase;
+use crate::recovery::{Recovery, RecoveryStep};
+
+/// The recoveries in progress. The directory is cloned for every entry, and all fsms may be recovering at once.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
+pub(super) struct Recoveries {
+    fsms: RedBlackTreeMapSync<GroupId, Recovery>,
+    pub(super) needs_backup_review: bool,
+}
+
+type Stored = (Vec<(GroupId, Recovery)>, bool);
+
+impl From<Stored> for Recoveries {
+    fn from((fsms, needs_backup_review): Stored) -> Self {
+        Self {
+            fsms: fsms.into_iter().collect(),
+            needs_backup_review,
+        }
+    }
+}
+
+impl From<Recoveries> for Stored {
+    fn from(recoveries: Recoveries) -> Self {
+        let fsms = recoveries
+            .fsms
+            .iter()
+            .map(|(group, recovery)| (*group, recovery.clone()));
+        (fsms.collect(), recoveries.needs_backup_review)
+    }
+}
+
+impl Recoveries {
+    pub(super) fn is_used(&self) -> bool {
+        !self.fsms.is_empty() || self.needs_backup_review
+    }
+
+    pub(super) fn remove(&mut self, group: GroupId) {
+        self.fsms.remove_mut(&group);
+    }
+}
+
+impl DirectoryState {
+    /// The recovery of an fsm, while it is in progress.
+    pub fn recovery_of(&self, group: GroupId) -> Option<&Recovery> {
+        self.recoveries.fsms.get(&group)
+    }
+
+    /// Returns true from a recovery, or a restore of the cluster, until an admin sets or ends the backup schedule.
+    ///
+    /// Meanwhile the schedule prunes nothing, because an older backup may have data that the cluster has lost.
+    pub fn needs_backup_review(&self) -> bool {
+        self.recoveries.needs_backup_review
+    }
+
+    /// Returns true if an fsm has no majority without the nodes that are removed, or are leaving and unreachable.
+    pub fn has_lost_majority(&self, fsm: &Fsm, is_unreachable: impl Fn(NodeId) -> bool) -> bool {
+        let is_lost = |node: NodeId| match self.members.nodes.get(&node) {
+            Some(member) => member.leaving && is_unreachable(node),
+            None => self.members.is_removed(node),
+        };
+        let voters = fsm.voters();
+        voters.iter().filter(|node| !is_lost(**node)).count() < majority(voters.len())
+    }
+
+    /// Returns the commands that let the `removal` of a lost node succeed: an fsm that names no other voter is placed on
+    /// all nodes. Its data stays, and moves if the node comes back. Fails if the removal would still be refused.
+    pub fn placements_before(
+        &self,
+        removal: &DirectoryCommand,
+    ) -> Result<Vec<DirectoryCommand>, Refusal> {
+        let (mut trial, mut commands) = (self.clone(), Vec::new());
+        let index = self.members.index + 1;
+        loop {
+            let name = match trial.apply(index, 0, removal.clone()) {
+                Err(Refusal::OnlyPlace { name, .. }) => name,
+                result => return result.map(|_| commands),
+            };
+            let command = DirectoryCommand::PlaceFsm {
+                name,
+                placement: Placement::All,
+            };
+            trial.apply(index, 0, command.clone())?;
+            commands.push(command);
+        }
+    }
+
+    pub(super) fn step_recovery(
+        &mut self,
+        index: Index,
+        time: u64,
+        step: RecoveryStep,
+    ) -> CommandResult {
+        match step {
+            RecoveryStep::Begin {
+                group,
+                recovery,
+                lost,
+            } => self.begin_recovery((index, time), group, recovery, &lost)?,
+            RecoveryStep::Finish {
+                group,
+                index,
+                members,
+            } => {
+                if self
+                    .recovery_of(group)
+                    .is_some_and(|recovery| recovery.index == index)
+                    && let Some(fsm) = self.fsms.of_mut(group)
+                {
+                    fsm.members = Some(members);
+                    self.recoveries.remove(group);
+                }
+            }
+            RecoveryStep::RequireBackupReview => self.recoveries.needs_backup_review = true,
+        }
+        Ok(Vec::new())
+    }
+
+    fn begin_recovery(
+        &mut self,
+        (index, time): (Index, u64),
+        group: GroupId,
+        recovery: Recovery,
+        lost: &BTreeSet<NodeId>,
+    ) -> Result<(), Refusal> {
+        self.fsm_of(group)
+            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
+        let remains = |node: NodeId| !self.members.is_removed(node) && !lost.contains(&node);
+        // A second source would form a second group.
+        let has_other_source = self
+            .recovery_of(group)
+            .is_some_and(|earlier| earlier.source != recovery.source && remains(earlier.source));
+        if has_other_source || self.highest_index_of(group) >= recovery.index {
+            return Ok(());
+        }
+        if !remains(recovery.source) {
+            return Err(Refusal::RemovedNode {
+                node: recovery.source.0,
+            });
+        }
+        if !lost.is_empty() {
+            self.drop_lost_nodes(index, lost)?;
+        }
+        if self
+            .lock_of(group)
+            .is_some_and(|operation| operation.phase == OperationPhase::Preparing)
+        {
+            self.abandon_member((index, time), group);
+        }
+        self.vacate_removed_nodes(group, recovery.source);
+        self.recoveries.needs_backup_review |= self.backups.is_some();
+        self.recoveries.fsms.insert_mut(group, recovery);
+        Ok(())
+    }
+
+    /// Drops all of these nodes or none. Other fsms may still count on them, but they must be refused from now on.
+    fn drop_lost_nodes(&mut self, index: Index, lost: &BTreeSet<NodeId>) -> Result<(), Refusal> {
+        let mut members = self.members.clone();
+        for node in lost {
+            members.drop_node(index, *node, None)?;
+        }
+        self.members = members;
+        self.fsms
+            .change_places(|nodes| nodes.retain(|node| !lost.contains(node)));
+        Ok(())
+    }
+
+    /// Keeps the steward of the source from adding the removed nodes to the group again.
+    fn vacate_removed_nodes(&mut self, group: GroupId, source: NodeId) {
+        if let Some(Placement::Replicas(set)) =
+            self.fsms.of_mut(group).map(|fsm| &mut fsm.placement)
+        {
+            set.nodes.retain(|node| !self.members.is_removed(*node));
+            if set.nodes.is_empty() {
+                set.nodes.push(source);
+            }
+            set.reason = MoveReason::Leaving;
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Changes the log of a [recovery](crate::recovery)'s source without a majority.
+//!
+//! The core receives each change as a message from a leader that does not exist, in a term of its own. So the change
+//! is checked and made durable in one write, exactly as on any follower.
+
+use coracle_proto::{Envelope, Index, Input, LogId, Message, NodeId, ReplicaId};
+
+use super::{Group, Turn};
+use crate::SnapshotRef;
+use crate::recovery::{ForcedEntries, TERMS_AHEAD};
+
+/// The sender of those messages. No node has the id 0.
+pub(super) const RECOVERY_LEADER: ReplicaId = ReplicaId {
+    node: NodeId(0),
+    born: 0,
+};
+
+impl Group {
+    /// Appends and commits the forced entries, unless the replica or its configuration has changed meanwhile.
+    pub(in super::super) fn force(
+        &mut self,
+        turn: &mut Turn<'_>,
+        configuration: Index,
+        forced: &ForcedEntries,
+    ) {
+        if forced.source != self.replica || configuration != self.configuration_index() {
+            return;
+        }
+        // The source of an earlier recovery was lost too. The worker applies nothing more from the present log.
+        if self.install_raised(turn) {
+            return;
+        }
+        let status = self.raft.status();
+        let first = LogId {
+            term: status.hard_state.term + TERMS_AHEAD,
+            index: status.last.index + 1,
+        };
+        let entries = forced.encode(first, turn.shared.entropy.bytes());
+        let envelope = Envelope {
+            group: self.id,
+            from: RECOVERY_LEADER,
+            to: self.replica,
+            term: first.term,
+            message: Message::Append {
+                prev: status.last,
+                commit: status.last.index + entries.len() as Index,
+                entries,
+            },
+        };
+        self.step(turn, Input::Received(envelope));
+        self.campaign(turn);
+    }
+
+    /// The worker has saved its state at the raised index. A learner waits for the leader's snapshot instead.
+    pub(in super::super) fn index_raised(&mut self, turn: &mut Turn<'_>, snapshot: SnapshotRef) {
+        self.raised = Some(Box::new(snapshot));
+        if self.raft.configuration().voters.iter().eq([&self.replica]) {
+            self.install_raised(turn);
+        }
+    }
+
+    /// Replaces the log by the snapshot at the raised index. Returns false if no such snapshot is waiting.
+    fn install_raised(&mut self, turn: &mut Turn<'_>) -> bool {
+        let last = self.indexes.last();
+        let Some(snapshot) = self
+            .raised
+            .take()
+            .filter(|snapshot| snapshot.last.index > last)
+        else {
+            return false;
+        };
+        let term = snapshot
+            .last
+            .term
+            .max(self.raft.status().hard_state.term + 1);
+        self.snapshot_arrived(turn, RECOVERY_LEADER, self.replica, term, *snapshot);
+        self.campaign(turn);
+        true
+    }
+}

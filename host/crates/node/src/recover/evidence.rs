@@ -1,0 +1,87 @@
+//! Reads what the replicas of the fsms know about links and operations. The directory may have lost some of it.
+
+use coracle_driver::directory::DirectoryState;
+use coracle_driver::fsm::{read_links, read_mark};
+use coracle_driver::payload::{Body, decode};
+use coracle_driver::recovery::OperationEvidence;
+use coracle_driver::{LogReader as _, SnapshotStore as _};
+use coracle_proto::{EntryKind, GroupId};
+
+use super::folder::Folder;
+use super::links::Remembered;
+
+/// Bytes of a log that are read at once.
+const PIECE_BYTES: usize = 4 << 20;
+
+/// What the snapshots and logs of all folders contain. The plan reports the files that cannot be read.
+#[derive(Debug)]
+pub(super) struct Evidence {
+    pub(super) links: Remembered,
+    pub(super) operations: OperationEvidence,
+}
+
+impl Evidence {
+    pub(super) fn read(folders: &[Folder], directory: Option<&DirectoryState>) -> Self {
+        let mut evidence = Self {
+            links: directory.map(Remembered::of).unwrap_or_default(),
+            operations: OperationEvidence::default(),
+        };
+        for folder in folders {
+            for &group in folder
+                .recovered
+                .groups
+                .keys()
+                .filter(|group| **group != GroupId::SYSTEM)
+            {
+                evidence.read_snapshot(folder, group);
+                evidence.read_log(folder, group);
+            }
+        }
+        evidence
+    }
+
+    fn read_snapshot(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
+        let snapshot = folder
+            .recovered
+            .groups
+            .get(&group)?
+            .floor
+            .snapshot
+            .as_ref()?;
+        let open = || {
+            folder
+                .snapshots
+                .open(group, snapshot.last, &snapshot.digest)
+                .ok()
+        };
+        if let Some(mark) = read_mark(open()?.as_mut()).ok()? {
+            self.operations.add_mark(group, &mark);
+        }
+        self.links
+            .add_snapshot(group, &read_links(open()?.as_mut()).ok()??.links);
+        Some(())
+    }
+
+    fn read_log(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
+        let log = &folder.recovered.groups.get(&group)?.initial;
+        let mut after = log.floor.index;
+        while after < log.last {
+            let entries = folder
+                .reader
+                .entries(group, after + 1, log.last, PIECE_BYTES)
+                .ok()?;
+            for entry in entries
+                .iter()
+                .filter(|entry| entry.kind == EntryKind::Normal)
+            {
+                match decode(&entry.payload).map(|payload| payload.body) {
+                    Ok(Body::Link(entry)) => self.links.add_entry(group, &entry),
+                    Ok(Body::Operation(entry)) => self.operations.add_entry(group, &entry),
+                    _ => {}
+                }
+            }
+            after = entries.last()?.index;
+        }
+        Some(())
+    }
+}

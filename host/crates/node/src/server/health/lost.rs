@@ -1,0 +1,180 @@
+//! What `coracle health` advises for fsms without a majority, while the directory still has one.
+//!
+//! The options are ordered by the data that they keep. Removing an fsm is never advised while a usable replica answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_client::{Condition, Finding};
+use coracle_driver::directory::{DirectoryState, Fsm, Placement};
+use coracle_proto::NodeId;
+use coracle_proto::quorum::majority;
+
+use super::verdict::listed;
+use super::{Survey, Trouble};
+
+/// What the advice for an fsm depends on. Fsms with the same situation share a finding.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Situation {
+    /// The unreachable voters that could still be started.
+    down: Vec<NodeId>,
+    /// Those among them whose removal has not begun.
+    staying: Vec<NodeId>,
+    /// The fsm is placed on named nodes, and none that votes is left.
+    needs_force: bool,
+    outlook: Outlook,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Outlook {
+    Recovering(NodeId),
+    Survivors(Vec<NodeId>),
+    /// No usable replica answers. Contains the newest complete scheduled backup of the fsm.
+    Lost(Option<String>),
+    Retiring,
+}
+
+pub(super) fn findings(directory: &DirectoryState, survey: &Survey) -> Vec<Finding> {
+    let mut situations = BTreeMap::<Situation, Vec<&str>>::new();
+    for (name, fsm) in directory.fsms.iter() {
+        if let Some(situation) = Situation::of(directory, fsm, survey) {
+            situations.entry(situation).or_default().push(name);
+        }
+    }
+    situations
+        .iter()
+        .map(|(situation, names)| situation.finding(names))
+        .collect()
+}
+
+impl Situation {
+    fn of(directory: &DirectoryState, fsm: &Fsm, survey: &Survey) -> Option<Self> {
+        let (present, members) = (fsm.present(), &directory.members);
+        let source = directory
+            .recovery_of(fsm.group)
+            .map(|recovery| recovery.source);
+        let voters = source.map_or_else(
+            || &present.voters | &present.witnesses,
+            |node| BTreeSet::from([node]),
+        );
+        let (up, mut down): (Vec<NodeId>, Vec<NodeId>) =
+            voters.iter().partition(|node| survey.contains_key(*node));
+        if source.is_none() && up.len() >= majority(voters.len()) {
+            return None;
+        }
+        down.retain(|node| !members.is_removed(*node));
+        let is_usable = |node: &NodeId| {
+            survey.get(node).is_some_and(|report| {
+                let trouble = report.troubles.get(&fsm.group.0);
+                !matches!(
+                    trouble,
+                    Some(Trouble::NoSnapshot | Trouble::Quarantined | Trouble::Diverged)
+                )
+            })
+        };
+        let survivors = Vec::from_iter(
+            present
+                .voters
+                .union(&present.learners)
+                .copied()
+                .filter(is_usable),
+        );
+        let outlook = match source.filter(|node| survey.contains_key(node)) {
+            _ if fsm.retiring => Outlook::Retiring,
+            Some(source) => Outlook::Recovering(source),
+            None if survivors.is_empty() => Outlook::Lost(newest_backup(directory, fsm)),
+            None => Outlook::Survivors(survivors),
+        };
+        let is_named = matches!(fsm.placement, Placement::Nodes(_)) && !fsm.retiring;
+        Some(Self {
+            staying: down
+                .iter()
+                .copied()
+                .filter(|node| members.check_staying(*node).is_ok())
+                .collect(),
+            needs_force: is_named
+                && directory
+                    .wanted(fsm)
+                    .voters
+                    .iter()
+                    .all(|node| down.contains(node)),
+            down,
+            outlook,
+        })
+    }
+
+    fn finding(&self, names: &[&str]) -> Finding {
+        const NO_MAJORITY: &str = "no majority of the voters answers";
+        let name = match names {
+            [name] => *name,
+            _ => "FSM",
+        };
+        let (condition, problem, last_step) = match &self.outlook {
+            Outlook::Recovering(source) => (
+                Condition::Unavailable,
+                format!("being recovered from the replica on {source}"),
+                "wait; if that replica halts, `coracle status` says why".to_owned(),
+            ),
+            Outlook::Survivors(nodes) => (
+                Condition::Unavailable,
+                format!("{NO_MAJORITY}; a replica survives on {}", node_list(nodes)),
+                format!(
+                    "see what may be lost with `coracle fsm recover {name}`, and keep the rest with `coracle fsm recover {name} --yes`"
+                ),
+            ),
+            Outlook::Lost(Some(backup)) => (
+                Condition::Unavailable,
+                format!("{NO_MAJORITY}, and no usable replica does"),
+                format!(
+                    "check its newest scheduled backup with `coracle backup verify LOCATION --id {backup} --fsm {name}`. \
+                     If that succeeds, run `coracle fsm remove {name}` and `coracle restore LOCATION --id {backup} --fsm {name}`"
+                ),
+            ),
+            Outlook::Lost(None) => (
+                Condition::Unavailable,
+                format!(
+                    "{NO_MAJORITY}, no usable replica does, and the cluster knows of no backup"
+                ),
+                format!(
+                    "check any backup of your own with `coracle backup verify LOCATION --fsm {name}`. Without one, \
+                     `coracle fsm remove {name}` loses all data; with one, run `coracle restore LOCATION --fsm {name}` next"
+                ),
+            ),
+            Outlook::Retiring => (
+                Condition::Degraded,
+                format!("the removal waits, because {NO_MAJORITY}"),
+                "wait 30 seconds for the removal to finish".to_owned(),
+            ),
+        };
+        Finding::new(
+            condition,
+            format!("{}: {problem}", listed(names)),
+            self.first_steps() + &last_step,
+        )
+    }
+
+    fn first_steps(&self) -> String {
+        if self.down.is_empty() {
+            return String::new();
+        }
+        let mut steps = format!(
+            "start {}, which loses nothing. Only if that is impossible for good, ",
+            node_list(&self.down)
+        );
+        let force = if self.needs_force { " --force" } else { "" };
+        for node in &self.staying {
+            steps += &format!("run `coracle members remove {node} --no-wait{force}`, then ");
+        }
+        steps
+    }
+}
+
+/// A run without an error has saved every fsm that existed when it began.
+fn newest_backup(directory: &DirectoryState, fsm: &Fsm) -> Option<String> {
+    let mut runs = directory.backups.as_ref()?.runs.iter();
+    let run = runs.find(|run| run.outcome.error.is_none() && run.start.index > fsm.group.0)?;
+    run.outcome.backup.clone()
+}
+
+fn node_list(nodes: &[NodeId]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ")
+}

@@ -1,0 +1,232 @@
+//! Plans and begins the recovery of one fsm on behalf of an operator. The steward of the source carries it out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Code, FsmRecovery};
+use coracle_driver::directory::{DirectoryCommand, DirectoryState};
+use coracle_driver::features::Feature;
+use coracle_driver::recovery::{PlanError, RecoveryPlan, RecoveryStep, Survey, Survivor};
+use coracle_proto::{GroupId, NodeId};
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use crate::api::ApiError;
+use crate::server::consensus::Inbox;
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Observed;
+use crate::server::rpc::{Failure, Why, request};
+
+/// How long a node may take to describe its replica.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Recovers fsms that have lost their majority.
+#[derive(Debug)]
+pub(crate) struct Recoveries {
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    router: Arc<Router>,
+    features: Arc<Features>,
+}
+
+impl Recoveries {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            router: Arc::clone(&parts.router),
+            features: Arc::clone(features),
+        })
+    }
+
+    pub(crate) async fn preview(
+        &self,
+        name: String,
+        deadline: Instant,
+    ) -> Result<FsmRecovery, ApiError> {
+        let (group, plan) = self.plan(&name, deadline).await?;
+        Ok(describe(&self.known.directory(), group, &plan))
+    }
+
+    pub(crate) async fn recover(
+        &self,
+        name: String,
+        deadline: Instant,
+    ) -> Result<FsmRecovery, ApiError> {
+        let (group, plan) = self.plan(&name, deadline).await?;
+        let mut description = describe(&self.known.directory(), group, &plan);
+        let RecoveryPlan { recovery, lost, .. } = plan;
+        self.features
+            .use_feature_without(Feature::Operations, &lost, deadline)
+            .await?;
+        let begin = RecoveryStep::Begin {
+            group,
+            recovery,
+            lost,
+        };
+        self.router
+            .record(DirectoryCommand::Recovery(begin), deadline)
+            .await?;
+        let has_ended = || {
+            self.known
+                .directory()
+                .recovery_of(group)
+                .is_none()
+                .then_some(())
+        };
+        if self.known.until(deadline, has_ended).await.is_none() {
+            let message = format!(
+                "the recovery of {name} is recorded and continues by itself: see `coracle health`"
+            );
+            return Err(Failure::unknown(message).into());
+        }
+        if self
+            .known
+            .directory()
+            .fsm_of(group)
+            .is_none_or(|(_, fsm)| fsm.retiring)
+        {
+            return Err(
+                Failure::unknown(format!("fsm {name} was removed during its recovery")).into(),
+            );
+        }
+        description.recovered = true;
+        Ok(description)
+    }
+
+    /// Describes this node's replica of a group.
+    pub(crate) async fn survivor_here(&self, group: GroupId) -> Result<Option<Survivor>, Failure> {
+        let status = self.inbox.look(move |node| node.status(group)).await;
+        let worker = self.known.worker(group);
+        Ok(status
+            .ok_or(Why::Busy)?
+            .map(|status| Survivor::of(&status, worker.as_deref())))
+    }
+
+    async fn plan(
+        &self,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<(GroupId, RecoveryPlan), ApiError> {
+        self.router.catch_up(deadline).await?;
+        let group = self.router.group_of(name, deadline).await?;
+        if self.features.is_known_to_lack(Feature::Operations) {
+            let message =
+                "a node runs a release that cannot recover an fsm: upgrade all running nodes first";
+            return Err(Failure::not_applied(Code::Conflict, message).into());
+        }
+        let survey = self.survey(group, deadline).await?;
+        let directory = self.known.directory();
+        let (_, fsm) = directory.fsm_of(group).ok_or_else(|| {
+            Failure::from(Why::NoFsm {
+                name: name.to_owned(),
+            })
+        })?;
+        let plan = RecoveryPlan::make(&directory, fsm, &survey, self.known.time.now() / 1000);
+        Ok((group, plan.map_err(|error| refusal(name, &error))?))
+    }
+
+    /// Fails if a connected node does not answer, because that node may have the best replica.
+    async fn survey(&self, group: GroupId, deadline: Instant) -> Result<Survey, Failure> {
+        let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
+        let is_connected =
+            |node: &NodeId| *node == self.known.node || self.peers.introduction(*node).is_some();
+        let nodes = Vec::from_iter(
+            self.known
+                .directory()
+                .members
+                .nodes
+                .keys()
+                .copied()
+                .filter(is_connected),
+        );
+        let answers = join_all(nodes.iter().map(|node| self.ask(*node, group, deadline))).await;
+        let mut survey = Survey::new();
+        for (node, answer) in nodes.into_iter().zip(answers) {
+            match answer {
+                Ok(replica) => drop(survey.insert(node, replica)),
+                Err(failure) if is_connected(&node) => {
+                    let message =
+                        format!("{node} has not described its replica, so try again: {failure}");
+                    return Err(Failure::not_applied(Code::Unavailable, message));
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(survey)
+    }
+
+    async fn ask(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<Option<Survivor>, Failure> {
+        if node == self.known.node {
+            return self.survivor_here(group).await;
+        }
+        let Observed(json) = self
+            .peers
+            .ask(node, request::Survivor { group }, deadline)
+            .await?;
+        serde_json::from_str(&json)
+            .map_err(|error| Failure::not_applied(Code::Unavailable, error.to_string()))
+    }
+}
+
+fn refusal(name: &str, error: &PlanError) -> ApiError {
+    let hint = match error {
+        PlanError::NotLeaving(nodes) => {
+            let removals = nodes
+                .iter()
+                .map(|node| format!("`coracle members remove {node} --no-wait`"));
+            let removals = Vec::from_iter(removals).join(" and ");
+            format!(
+                "start them, which loses nothing; only if they are lost for good, run {removals} first"
+            )
+        }
+        PlanError::NoSurvivor => {
+            "start its nodes, and restart any on which it is halted; otherwise it needs a backup"
+                .to_owned()
+        }
+        PlanError::Retiring | PlanError::HasMajority => "see `coracle health`".to_owned(),
+    };
+    let failure = Failure::not_applied(
+        Code::Conflict,
+        format!("fsm {name} is not recovered: {error}"),
+    );
+    ApiError::from(failure).with_hint(hint)
+}
+
+fn describe(directory: &DirectoryState, group: GroupId, plan: &RecoveryPlan) -> FsmRecovery {
+    let outgoing = directory
+        .links_of(group)
+        .map(|(link, _)| (group, link.as_str()));
+    let incoming = directory
+        .links_to(group)
+        .filter(|(sender, _)| *sender != group);
+    let links = outgoing.chain(incoming).filter_map(|(sender, link)| {
+        Some((directory.fsm_of(sender)?.0.to_owned(), link.to_owned()))
+    });
+    let others = directory.fsms.iter().filter(|(_, fsm)| {
+        fsm.group != group
+            && !fsm.retiring
+            && directory.has_lost_majority(fsm, |node| plan.lost.contains(&node))
+    });
+    let mut description = FsmRecovery::default();
+    description.source = plan.recovery.source.0;
+    description.last_index = plan.last_index;
+    description.missing_entries = plan.missing_entries;
+    description.index_above = plan.recovery.index;
+    description.lost_nodes = plan.lost.iter().map(|node| node.0).collect();
+    description.held_links = links.collect();
+    description.other_fsms = others.map(|(name, _)| name.clone()).collect();
+    description.suspends_pruning = directory.backups.is_some();
+    description
+}
