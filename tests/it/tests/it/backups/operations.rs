@@ -207,6 +207,10 @@ fn a_waiting_restore_is_shown_fails_no_backup_and_can_be_cancelled() {
     cluster.create_fsm("kv", "kv", &[]);
     ok(&cluster, "health --wait 2m");
     ok(&cluster, "feature use operations");
+    ok(
+        &cluster,
+        &format!("--endpoint {} node drain", cluster.http(3)),
+    );
     let mut target = upload(&cluster, "kv");
     let mut create = FsmToCreate::new(spec_of(&cluster, "kv"), 100);
     create.placement = Some(coracle_client::PlaceFsm {
@@ -219,8 +223,6 @@ fn a_waiting_restore_is_shown_fails_no_backup_and_can_be_cancelled() {
     gate.lock().unwrap();
     let client = cluster.client_of(&[1]);
     let id = cluster.run(client.begin_restore(&request)).unwrap().id;
-    cluster.kill(3);
-    cluster.wait_for_leader();
     coracle_it::eventually("the operation to create its fsm", || {
         cluster
             .run(client.get_fsm("copy"))
@@ -236,7 +238,7 @@ fn a_waiting_restore_is_shown_fails_no_backup_and_can_be_cancelled() {
         cluster.run(client.cancel_operation(id)).unwrap().phase,
         "aborted"
     );
-    cluster.start_node(3);
+    gate.unlock().unwrap();
     coracle_it::eventually("the name to be free", || {
         match cluster.run(client.get_fsm("copy")) {
             Err(error) if error.code() == Some(Code::NotFound) => Ok(()),
