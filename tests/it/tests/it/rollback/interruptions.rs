@@ -2,10 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle_it::{Cluster, TOKEN, eventually};
+use coracle_it::{Cluster, TOKEN, eventually, plugin};
 use serde_json::json;
 
-use super::{SHORT_LOG, crash, history_when, kinds, ok, play, run_as, spoil, upgrade_to_twin};
+use super::{
+    SHORT_LOG, crash, files, history_when, kinds, ok, play, run_as, spoil, upgrade_to_twin,
+};
 use crate::probe::{self, call};
 
 #[test]
@@ -90,4 +92,40 @@ fn only_accepted_limits_displace_a_kept_state() {
         0,
         &["outgrown the tenant's quota"],
     );
+}
+
+#[test]
+fn the_plugin_of_an_upgrade_that_is_refused_after_a_crash_is_released() {
+    let mut cluster = Cluster::start(1);
+    ok(&cluster, "tenant create shop");
+    ok(&cluster, "tenant quota shop plugins=1");
+    cluster.create_fsm("shop/s", "scores", &[]);
+    // A large state leaves time for the crash while the upgrade writes its snapshot.
+    assert!(play(&cluster, "shop/s", &"x".repeat(900_000), 1));
+    let token = cluster.coracle_ok(&[
+        "token", "create", "access", "ci", "--role", "deploy", "--tenant", "shop",
+    ]);
+    let snapshots = cluster.data(1).join("snapshots");
+    let before = files(&snapshots, "");
+    let mut command = cluster.command(&["upgrade", "shop/s", "--force"]);
+    let mut upgrade = command
+        .arg(plugin("kv"))
+        .env("CORACLE_TOKEN", token.trim())
+        .spawn()
+        .unwrap();
+    while files(&snapshots, "") <= before && upgrade.try_wait().unwrap().is_none() {
+        std::thread::sleep(std::time::Duration::from_micros(200));
+    }
+    upgrade.kill().unwrap();
+    crash(&mut cluster, &[1], "shop/s");
+    upgrade.wait().unwrap();
+
+    eventually("the quota to admit another plugin", || {
+        let output = run_as(&cluster, &token, "plugin add @counter");
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{output:?}"))
+    });
 }

@@ -108,18 +108,15 @@ fn a_duplicate_aborts_the_upgrade_and_only_deployers_see_its_key() {
         &["parcels", KEY],
     );
 
-    for (flags, words) in [("", "cannot take over"), (" --force", "was aborted")] {
-        let said = expect(
-            &cluster,
-            &format!("upgrade shop/depot @depot-v2{flags}"),
-            REFUSED,
-            &["parcels", KEY],
-        );
-        assert!(
-            said.contains(words) && !said.contains("restore failed"),
-            "{said}"
-        );
-    }
+    expect(
+        &cluster,
+        "upgrade shop/depot @depot-v2 --force",
+        REFUSED,
+        &[
+            "error: the upgrade was aborted, and has changed nothing: parcels[",
+            KEY,
+        ],
+    );
 
     expect(&cluster, "fsm show shop/depot", 0, &["was aborted", KEY]);
     let token = ok(

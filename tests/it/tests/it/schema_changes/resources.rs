@@ -12,7 +12,14 @@ use crate::rollback::ok;
 /// Returns whether the plan of the upgrade is sampled, and the `store_bytes` that it needs.
 fn planned_bytes(cluster: &Cluster) -> (bool, u64) {
     let file = plugin("depot-v2");
-    let json = cluster.coracle_ok(&["upgrade", FSM, file.to_str().unwrap(), "--plan", "--json"]);
+    let json = cluster.coracle_ok(&[
+        "upgrade",
+        FSM,
+        file.to_str().unwrap(),
+        "--plan",
+        "--output",
+        "json",
+    ]);
     let plan: coracle_client::UpgradePlan = serde_json::from_str(&json).unwrap();
     (
         plan.sampled,

@@ -10,6 +10,7 @@ use coracle_driver::directory::{DirectoryState, History};
 use coracle_driver::migration::{MigrationEntry, Next, Pacer};
 use coracle_driver::payload::Attachment;
 use coracle_driver::shares::Work;
+use coracle_driver::task::Step;
 use coracle_proto::{GroupId, Index};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Duration, Instant, sleep, timeout};
@@ -291,7 +292,15 @@ fn is_transient(failure: &Failure) -> bool {
 
 /// The report of an abort already says that nothing has changed.
 fn reason_of(failure: &Failure) -> String {
-    let text = failure.to_string();
+    let text = match &failure.why {
+        // A failed conversion is reported as a failed `restore`, but its message stands alone.
+        Why::HostEntry {
+            step: Step::Restore,
+            class: None,
+            message,
+        } if !message.is_empty() => String::from_utf8_lossy(message).into_owned(),
+        _ => failure.to_string(),
+    };
     let text = text.trim_end_matches("; everything is as before");
     match failure.limit() {
         Some(limit) => format!(
