@@ -39,7 +39,7 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What restores need from the health monitor, which belongs to a higher layer.
 pub(crate) trait HaltedFsms: Debug + Send + Sync {
-    /// Returns the fsms that are halted on every voter that answers, each with its highest applied index.
+    /// Returns the commit index of each fsm that has a quorum, but is halted on every voter that answers.
     fn halted_fsms(&self, deadline: Instant) -> BoxFuture<'_, BTreeMap<GroupId, Index>>;
 }
 
@@ -262,9 +262,13 @@ impl RestoreRequests {
             return Err(ApiError::new(Code::Conflict, detail)
                 .with_hint(format!("see `coracle fsm show {name}`")));
         }
+        if let Some(committed) = halted.get(&group).filter(|_| !fresh) {
+            // Indexes are fencing tokens. As for any fsm created from a backup, they jump to the clock's microseconds.
+            let base = (self.known.time.now() / 1000).max(*committed);
+            return Ok(RestoreTarget::Halted { group, base });
+        }
         // A member without a leader would keep the others frozen until the operation expires.
-        let committed = self.router.confirm(group, false, deadline).await;
-        if let Err(failure) = &committed
+        if let Err(failure) = self.router.confirm(group, false, deadline).await
             && !failure.is_final()
         {
             return Err(ApiError::new(
@@ -272,15 +276,7 @@ impl RestoreRequests {
                 format!("{name} does not answer: {failure}"),
             ));
         }
-        let Some(applied) = halted.get(&group).filter(|_| !fresh) else {
-            return Ok(RestoreTarget::Existing { group, fresh });
-        };
-        // Indexes are fencing tokens. As for any fsm created from a backup, they jump at least to the clock's microseconds.
-        let base = committed
-            .unwrap_or(0)
-            .max(*applied)
-            .max(self.known.time.now() / 1000);
-        Ok(RestoreTarget::Halted { group, base })
+        Ok(RestoreTarget::Existing { group, fresh })
     }
 }
 

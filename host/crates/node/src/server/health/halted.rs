@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_driver::fsm::WorkerState;
+use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, Index};
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
@@ -11,7 +12,7 @@ use super::Monitor;
 use crate::server::deploy::restore_requests::HaltedFsms;
 
 impl Monitor {
-    /// Returns the applied index of each replica on this node that is halted or has lost its snapshot, by group.
+    /// Returns the commit index of each replica on this node that is halted or has lost its snapshot, by group.
     pub(super) fn halted_here(&self) -> BTreeMap<u64, Index> {
         let halted = self.known.standing_still().into_iter().filter(|status| {
             matches!(
@@ -20,7 +21,12 @@ impl Monitor {
             )
         });
         halted
-            .map(|status| (status.group.0, status.applied))
+            .filter_map(|status| {
+                Some((
+                    status.group.0,
+                    self.fsms.testimony(status.group, 0)?.committed,
+                ))
+            })
             .collect()
     }
 }
@@ -31,11 +37,16 @@ impl HaltedFsms for Monitor {
             let (survey, directory) = (self.survey(deadline).await, self.known.directory());
             let halted_everywhere = |group: GroupId| {
                 let replicas = directory.fsm_of(group)?.1.present();
+                let voters = replicas.voters.iter().chain(&replicas.witnesses);
+                let connected = voters.clone().filter(|node| self.peers.reaches(**node));
+                if connected.count() < majority(voters.count()) {
+                    return None;
+                }
                 let reports = replicas.voters.iter().filter_map(|node| survey.get(node));
-                let applied: Option<Vec<Index>> = reports
+                let committed: Option<Vec<Index>> = reports
                     .map(|report| report.halted.get(&group.0).copied())
                     .collect();
-                Some((group, applied?.into_iter().max()?))
+                Some((group, committed?.into_iter().max()?))
             };
             let groups: BTreeSet<u64> = survey
                 .values()
