@@ -22,6 +22,7 @@ fn set_quota(directory: &mut DirectoryState, quota: Quota, value: u64) {
 fn a_probation_waits_for_a_lock_and_then_rolls_back() {
     let (mut directory, mut probations) = (directory(true), Probations::default());
     let states = vec![RestoreState {
+        ordered_hooks: [].into(),
         image: OLD,
         target: RestoreTarget::Existing {
             group: GROUP,
