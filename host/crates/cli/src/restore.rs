@@ -17,6 +17,7 @@ mod upload;
 use std::sync::Arc;
 
 use clap::Args;
+use coracle_backup::Scope;
 use coracle_client::Client;
 use coracle_node::backup::saved::Saved;
 
@@ -68,10 +69,13 @@ impl Restore {
             Ok(saved) => saved,
             Err(failure) => return Err(missing::explain(failure, &self.choice).await),
         };
-        // Both `--tenant` and `--fsm` name the tenant that is to get the data.
-        let (tenant_ids, excluded) = match self.choice.wanted().scope {
-            Some(_) => (namesakes::TenantIds::new(), None),
-            None => namesakes::exclude(&client, &mut saved).await?,
+        // `--fsm` alone is not consent: an operator uses it to repair an fsm, and the backup is then chosen by name.
+        let names_owner = matches!(self.choice.wanted().scope, Some(Scope::Tenant(_)))
+            || self.running.name.is_some();
+        let (tenant_ids, excluded) = if names_owner {
+            (namesakes::TenantIds::new(), None)
+        } else {
+            namesakes::exclude(&client, &mut saved).await?
         };
         let lacking = self.lacking(&client, &saved).await?;
         let failed = self

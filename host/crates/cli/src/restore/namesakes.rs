@@ -6,6 +6,7 @@ use coracle_backup::{Inventory, Scope};
 use coracle_client::{BackupOf, Client, Code, DigestHex};
 use coracle_contract::printable;
 use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
+use coracle_node::backup::place_of;
 use coracle_node::backup::saved::Saved;
 
 use crate::Failure;
@@ -37,8 +38,12 @@ pub(super) async fn exclude(
     let text = format!(
         "nothing was restored for {names}: the tenant in the backup is not the tenant that has this name now"
     );
+    let flags = match &saved.scope {
+        Scope::Fsm(fsm) => format!("--fsm {0} --as {0}", printable(fsm)),
+        _ => format!("--tenant {first}"),
+    };
     let hint = format!(
-        "if the present tenant may have that data, name the tenant: repeat the restore with `--id {} --tenant {first}`",
+        "if the present tenant may have that data, repeat the restore with `--id {} {flags}`",
         printable(&saved.id)
     );
     // Not a conflict, because scripts take that exit code to mean that all fsms exist.
@@ -49,7 +54,10 @@ pub(super) async fn exclude(
 async fn compare(client: &Client, saved: &Saved) -> Result<(TenantIds, BTreeSet<String>), Failure> {
     let owners = saved.fsms.keys().map(|fsm| tenant_of(fsm).to_owned());
     let mut names = BTreeSet::from_iter(owners.chain(saved.inventory.tenants.keys().cloned()));
-    names.remove(DEFAULT_TENANT);
+    let scope = place_of(&saved.scope);
+    names.retain(|name| {
+        name != DEFAULT_TENANT && scope.tenant().is_none_or(|wanted| wanted == name)
+    });
     let (mut ids, mut others) = (TenantIds::new(), BTreeSet::new());
     if names.is_empty() {
         return Ok((ids, others));

@@ -65,7 +65,13 @@ fn a_backup_reaches_a_recreated_tenant_only_on_request() {
         assert!(fsms.contains("other") && !fsms.contains("orders"), "{fsms}");
         assert_eq!(new.ok(&["plugin", "list"]), plugins);
     }
+    has(
+        &by(&cluster, TOKEN, "restore saved --fsm shop/orders", FAILED),
+        "--as shop/orders",
+    );
+    ok(&cluster, "restore saved --fsm other --replace");
     for (token, line) in [
+        (TOKEN, "restore saved --fsm shop/orders --as shop/orders"),
         (TOKEN, "restore saved --tenant shop"),
         (&new.token, "restore own"),
     ] {
