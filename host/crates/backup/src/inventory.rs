@@ -78,12 +78,17 @@ pub struct LinkRecord {
     pub queue_bytes: u64,
     /// Both ends are in one cut, and neither is held. Only then does a restore link them again.
     pub is_open: bool,
-    /// The link is a hook that gets one request at a time.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_ordered: bool,
+    /// For a hook, whether it gets one request at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_ordered: Option<bool>,
 }
 
 impl LinkRecord {
+    /// A restored hook has no origin until it is linked again, and backups of 0.3.0 do not record the order.
+    pub fn is_hook(&self) -> bool {
+        self.origin.is_some() || self.is_ordered.is_some()
+    }
+
     /// The sender and the receiver, if both are known fsms.
     pub fn ends(&self) -> Option<[&str; 2]> {
         Some([self.from.as_deref()?, self.to.as_deref()?])

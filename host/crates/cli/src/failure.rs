@@ -119,6 +119,11 @@ impl Failure {
         matches!(self.error.as_deref(), Some(ClientError::Problem(it)) if it.code == code)
     }
 
+    /// Whether the failure is the answer of a node.
+    pub(super) fn is_answer(&self) -> bool {
+        matches!(self.error.as_deref(), Some(ClientError::Problem(_)))
+    }
+
     /// Adds a hint that says what to do.
     pub(super) fn hint(mut self, hint: &str) -> Self {
         self.hint = Some(hint.to_owned());

@@ -126,7 +126,8 @@ pub use model::{
     Stage, Staging, Status, Trust, Trusted, Upgrade, Upgraded, check_fsm_name,
 };
 pub use operations::{
-    FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, OperationList, RestoreFsms,
+    FsmToCreate, FsmToRestore, HookOptions, LinkToRestore, OperationInfo, OperationList,
+    RestoreFsms,
 };
 pub use placement::{
     ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, MAX_CREATED_FSMS, ReplicaMove,

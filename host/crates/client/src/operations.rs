@@ -42,9 +42,9 @@ pub struct FsmToRestore {
     pub fresh: bool,
     /// Create the fsm, which must not exist. An aborted restore removes it again.
     pub create: Option<FsmToCreate>,
-    /// The hooks in the state that were ordered, with the sizes of their queues. A state does not record the order.
+    /// The options of the hooks in the state, by name. They apply once a hook is linked again.
     #[serde(default)]
-    pub ordered_hooks: BTreeMap<String, u64>,
+    pub hooks: BTreeMap<String, HookOptions>,
 }
 
 impl FsmToRestore {
@@ -56,9 +56,20 @@ impl FsmToRestore {
             group: None,
             fresh: false,
             create: None,
-            ordered_hooks: BTreeMap::new(),
+            hooks: BTreeMap::new(),
         }
     }
+}
+
+/// The options of a hook that a restore does not take from the state.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct HookOptions {
+    /// Whether the hook gets one request at a time.
+    pub ordered: bool,
+    /// The size of the queue.
+    pub queue_bytes: u64,
 }
 
 /// How a restore creates a missing fsm.

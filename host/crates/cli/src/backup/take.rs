@@ -141,7 +141,7 @@ pub(super) async fn run(
         .inventory
         .links
         .iter()
-        .filter(|it| !it.is_open && !it.is_ordered && it.origin.is_none())
+        .filter(|it| !it.is_open && !it.is_hook())
     {
         let how = match link
             .ends()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle_backup::{Inventory, LinkRecord};
 use coracle_client::{
-    BackupOf, Client, FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, RestoreFsms,
+    BackupOf, Client, Code, FsmToCreate, FsmToRestore, LinkToRestore, OperationInfo, RestoreFsms,
 };
 use coracle_driver::directory::tenant_of;
 use coracle_node::backup::links::linked_sets;
@@ -15,13 +15,13 @@ use super::namesakes::TenantIds;
 use super::operation::{self, Attempt};
 use super::plan::{Job, Step, creation};
 use super::surroundings::Surroundings;
-use super::upload::{self, Uploads};
+use super::upload::Uploads;
 use super::{links, stepwise};
 use crate::{Failure, console};
 
 /// Groups the jobs by their links in the backup. Fsms that were linked since then belong together too, because they
 /// may have exchanged messages.
-pub(super) async fn group<'j, 'a>(
+async fn group<'j, 'a>(
     client: &Client,
     saved: &Saved,
     jobs: &'j mut [Job<'a>],
@@ -52,15 +52,58 @@ pub(super) struct CutRestorer<'a> {
     pub(super) client: &'a Client,
     pub(super) saved: &'a Arc<Saved>,
     pub(super) around: Surroundings<'a>,
-    pub(super) uploads: Uploads<'a>,
+    pub(super) uploads: &'a Uploads<'a>,
     /// A link is a permission, which a backup that is not trusted does not get.
     pub(super) may_link: bool,
     pub(super) tenant_ids: TenantIds,
 }
 
 impl CutRestorer<'_> {
+    /// Restores the cuts in turn, and collects the failures of single cuts. An error ends the whole restore.
+    pub(super) async fn restore_all(
+        &mut self,
+        jobs: &mut [Job<'_>],
+        failures: &mut Vec<Failure>,
+    ) -> Result<(), Failure> {
+        self.stage_all(jobs).await?;
+        for mut cut in group(self.client, self.saved, jobs).await? {
+            match self.restore(&mut cut).await {
+                Err(failure) if failure.is_outage() => return Err(failure),
+                restored => failures.extend(restored.err()),
+            }
+            cut.iter().for_each(|job| self.uploads.release(job));
+        }
+        Ok(())
+    }
+
+    /// Takes everything out of the backup before any fsm changes, so that a prune cannot leave the restore half done.
+    async fn stage_all(&mut self, jobs: &[Job<'_>]) -> Result<(), Failure> {
+        for job in jobs.iter().filter(|job| job.needs_state()) {
+            let staged = async {
+                self.around
+                    .keep_plugin_of(job.fsm, job.saved.plugin())
+                    .await?;
+                self.uploads.stage(self.client, self.saved, job).await
+            };
+            match staged.await {
+                Err(failure) if failure.has_code(Code::DiskFull) => {
+                    console::say(
+                        "warning: the node has no room for all states at once: keep the backup from being pruned",
+                    );
+                    break;
+                }
+                Err(failure) if failure.is_outage() || !failure.is_answer() => {
+                    return Err(failure.at(job.fsm));
+                }
+                // The node repeats a refusal when the fsm's turn comes, and only that cut fails.
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Restores one cut, and records the result in its jobs.
-    pub(super) async fn restore(&mut self, cut: &mut [&mut Job<'_>]) -> Result<(), Failure> {
+    async fn restore(&mut self, cut: &mut [&mut Job<'_>]) -> Result<(), Failure> {
         let is_blocked = cut.iter().any(|job| job.result == Step::Failed);
         let mut restored = Ok(());
         if !is_blocked && cut.iter().any(|job| job.needs_state()) {
@@ -92,6 +135,7 @@ impl CutRestorer<'_> {
         for job in &wanted {
             self.around.plugin_of(job.fsm, job.saved.plugin()).await?;
             request.tenant_id = self.tenant_ids.get(tenant_of(job.fsm)).copied();
+            self.uploads.stage(client, saved, job).await?;
             request.fsms.push(self.target(job).await?);
             bytes = bytes.saturating_add(job.saved.chunks.bytes);
         }
@@ -102,11 +146,10 @@ impl CutRestorer<'_> {
         {
             request.links = open_links(saved, &wanted);
         }
-        upload::bring_all(client, saved, &wanted, &self.uploads).await?;
         match operation::restore(client, &request, bytes).await? {
             Attempt::Ended(operation) => note_outcome(cut, &operation)?,
             Attempt::Unsupported(reason) => {
-                return stepwise::restore(client, saved, cut, &self.uploads, &reason).await;
+                return stepwise::restore(client, saved, cut, self.uploads, &reason).await;
             }
         }
         for target in &request.fsms {
@@ -116,10 +159,10 @@ impl CutRestorer<'_> {
     }
 
     async fn target(&self, job: &Job<'_>) -> Result<FsmToRestore, Failure> {
-        let mut target = FsmToRestore::new(job.fsm, self.uploads[job.fsm]);
+        let mut target = FsmToRestore::new(job.fsm, self.uploads.digest_of(job));
         target.fresh = job.result != Step::Replaced;
         target.group = job.existing.as_ref().map(|fsm| fsm.group);
-        target.ordered_hooks = self.saved.ordered_hooks(job.saved_as);
+        target.hooks = self.saved.hooks(job.saved_as);
         if job.result == Step::Created {
             let index = self.saved.index_above(job.saved.header.last.index)?;
             let mut create = FsmToCreate::new(creation(job.saved), index);

@@ -226,13 +226,19 @@ pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, Ba
 
 fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route: bool) -> String {
     // Without `--resend`, the command says what is at stake before anything leaves.
-    let flags = match (is_hook, has_route) {
-        (_, true) => "",
-        (true, false) => " --url URL --secret-file FILE",
-        (false, false) => " --to FSM",
+    let (flags, lost) = match (is_hook, has_route) {
+        (_, true) => ("", ""),
+        (true, false) => (
+            " --url URL --secret-file FILE",
+            "; a backup restores `--ordered` and `--queue-bytes`, but a snapshot file does not",
+        ),
+        (false, false) => (
+            " --to FSM",
+            "; `--queue-bytes` is not restored, so give it again if it had that",
+        ),
     };
     format!(
-        "link {link} of {fsm} is held with a backlog of {backlog}: see `coracle fsm link {fsm} {link}{flags}`"
+        "link {link} of {fsm} is held with a backlog of {backlog}: see `coracle fsm link {fsm} {link}{flags}`{lost}"
     )
 }
 

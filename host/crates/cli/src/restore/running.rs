@@ -10,11 +10,11 @@ use coracle_contract::printable;
 use coracle_node::backup::saved::{Saved, SavedFsm};
 use futures_util::{StreamExt as _, stream};
 
-use super::cuts::{self, CutRestorer};
+use super::cuts::CutRestorer;
 use super::namesakes::TenantIds;
 use super::plan::{Job, Planner, Step};
 use super::surroundings::Surroundings;
-use super::upload::{self, Uploads};
+use super::upload::Uploads;
 use super::{links, operation};
 use crate::discards::Discards;
 use crate::failure::Exit;
@@ -30,7 +30,7 @@ const MAX_DESCRIBED: usize = 8;
 pub(super) struct Options {
     /// Give the fsm of --fsm this name
     #[arg(long = "as", value_name = "NAME", requires = "fsm")]
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// Replace the state of all chosen fsms that exist, which is lost then; they keep plugin, config and limits
     #[arg(long)]
     pub(super) replace: bool,
@@ -52,7 +52,7 @@ impl Options {
         let (new_name, replace) = (self.name.as_ref(), self.replace);
         let is_chosen =
             |fsm: &String| new_name.map_or(saved.fsms.contains_key(fsm), |name| name == fsm);
-        operation::wait_for_earlier(client, is_chosen).await?;
+        operation::wait_for_earlier(client, is_chosen, replace).await?;
         let planner = Planner {
             global,
             client,
@@ -83,18 +83,20 @@ impl Options {
             client,
             saved,
             around,
-            uploads,
+            uploads: &uploads,
             tenant_ids,
             may_link: !self.data_only,
         };
-        for mut cut in cuts::group(client, saved, &mut jobs).await? {
-            match restorer.restore(&mut cut).await {
-                Err(failure) if failure.is_outage() => {
-                    failures.push(failure.then("then run the restore again"));
-                    return conclude(global, saved, failures);
-                }
-                restored => failures.extend(restored.err()),
+        let restored = tokio::select! {
+            restored = Box::pin(restorer.restore_all(&mut jobs, &mut failures)) => restored,
+            never = uploads.keep_alive(client) => match never {},
+        };
+        match restored {
+            Err(failure) if failure.is_outage() => {
+                failures.push(failure.then("then run the restore again"));
+                return conclude(global, saved, failures);
             }
+            restored => restored?,
         }
         if let Err(failure) = self.resume_links(client, saved, &jobs).await {
             failures.insert(0, failure);
@@ -218,10 +220,10 @@ async fn check<'a>(
         .map(|fsm| fsm.chunks.bytes)
         .fold(0, u64::saturating_add);
     let progress = Progress::new("checking", Unit::Bytes, Some(bytes));
-    let mut uploads = Uploads::new();
+    let mut uploads = Uploads::default();
     for job in wanted {
         saved.index_above(job.saved.header.last.index)?;
-        uploads.insert(job.fsm, upload::digest(saved, job.saved, &progress).await?);
+        uploads.add(saved, job, &progress).await?;
     }
     progress.finish();
     Ok(uploads)

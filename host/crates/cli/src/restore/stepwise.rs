@@ -35,7 +35,7 @@ pub(super) async fn restore(
     jobs.sort_by_key(|job| (!job.has_other_plugin(), job.result == Step::Replaced));
     let mut restored = Vec::new();
     for job in jobs {
-        match restore_one(job, client, saved, uploads[job.fsm]).await {
+        match restore_one(job, client, saved, uploads.digest_of(job)).await {
             Ok(index) => job.index = Some(index),
             Err(failure) => {
                 job.result = Step::Failed;
@@ -43,10 +43,11 @@ pub(super) async fn restore(
             }
         }
         restored.push(job.fsm);
-        for hook in saved.ordered_hooks(job.saved_as).keys() {
+        for (hook, options) in saved.hooks(job.saved_as) {
+            let order = if options.ordered { " --ordered" } else { "" };
             console::say(&format!(
-                "warning: give --ordered when you link the hook {hook} of {} again",
-                job.fsm
+                "warning: give `--queue-bytes {}{order}` when you link the hook {hook} of {} again",
+                options.queue_bytes, job.fsm
             ));
         }
     }

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use coracle_backup::{Hash, PlacementRecord, RuleRecord, Scope, TenantRecord};
 use coracle_client::{
     Client, ClientError, Code, DigestHex, MemberRole, PlaceFsm, ReplicaRule, RestoreTenant,
@@ -16,6 +17,9 @@ use crate::{Failure, console, progress};
 use coracle_node::backup::saved::Saved;
 use coracle_node::backup::{is_carried, place_of};
 
+/// The total size of the plugins that wait in memory for the restore of their fsms.
+const MAX_KEPT_PLUGIN_BYTES: usize = 128 << 20;
+
 pub(super) struct Surroundings<'a> {
     client: &'a Client,
     saved: &'a Saved,
@@ -25,6 +29,7 @@ pub(super) struct Surroundings<'a> {
     is_data_only: bool,
     /// Plugins, each with the tenant for which it was uploaded.
     uploaded: BTreeSet<(Hash, Option<String>)>,
+    kept_plugins: BTreeMap<Hash, Bytes>,
 }
 
 impl<'a> Surroundings<'a> {
@@ -48,6 +53,7 @@ impl<'a> Surroundings<'a> {
             is_trusted: is_admin && !is_data_only,
             is_data_only,
             uploaded: BTreeSet::new(),
+            kept_plugins: BTreeMap::new(),
         })
     }
 
@@ -172,6 +178,28 @@ impl<'a> Surroundings<'a> {
         Ok(())
     }
 
+    /// Makes the plugin of an fsm independent of the backup. Memory is preferred, because a cluster keeps only a
+    /// limited number of plugins that no fsm runs.
+    pub(super) async fn keep_plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
+        let Some(file) = self.plugin_file(digest).await? else {
+            return Ok(());
+        };
+        self.kept_plugins.insert(digest, file);
+        if self.kept_plugins.values().map(Bytes::len).sum::<usize>() <= MAX_KEPT_PLUGIN_BYTES {
+            return Ok(());
+        }
+        let uploaded = self.plugin_of(fsm, digest).await;
+        self.kept_plugins.remove(&digest);
+        uploaded
+    }
+
+    async fn plugin_file(&self, digest: Hash) -> Result<Option<Bytes>, Failure> {
+        match self.kept_plugins.get(&digest) {
+            Some(file) => Ok(Some(file.clone())),
+            None => Ok(self.saved.plugin(digest).await?),
+        }
+    }
+
     /// Has the plugin of an fsm there.
     pub(super) async fn plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
         self.plugin(digest, tenant_of(fsm)).await
@@ -186,7 +214,7 @@ impl<'a> Surroundings<'a> {
         if self.uploaded.contains(&(digest, owner.clone())) {
             return Ok(());
         }
-        let Some(file) = self.saved.plugin(digest).await? else {
+        let Some(file) = self.plugin_file(digest).await? else {
             return Ok(());
         };
         let label = format!("uploading plugin {}", printable(&record.name));

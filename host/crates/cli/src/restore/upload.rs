@@ -1,6 +1,8 @@
 //! The state of an fsm on its way from a backup to a node, as a snapshot file that lies nowhere between.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,48 +19,76 @@ use coracle_node::backup::saved::{Saved, SavedFsm};
 /// How often completed uploads are renewed. A node discards an upload that nobody has used for 20 minutes.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// The digest of each state's upload, by the name of the fsm that gets it.
-pub(super) type Uploads<'a> = BTreeMap<&'a str, DigestHex>;
+/// The uploads of one restore, by the name of the fsm that gets each.
+#[derive(Debug, Default)]
+pub(super) struct Uploads<'a>(BTreeMap<&'a str, Upload>);
 
-/// Reads and checks all of a state. Answers the name of its upload.
-pub(super) async fn digest(
-    saved: &Saved,
-    fsm: &SavedFsm,
-    progress: &Progress,
-) -> Result<DigestHex, Failure> {
-    parts(saved, fsm, progress, async |_| Ok(())).await
+#[derive(Debug)]
+struct Upload {
+    digest: DigestHex,
+    /// A node has the whole upload, and the restore still needs it.
+    is_staged: AtomicBool,
 }
 
-/// Uploads the states of a cut, and keeps the earlier ones from expiring meanwhile.
-pub(super) async fn bring_all(
-    client: &Client,
-    saved: &Saved,
-    jobs: &[&Job<'_>],
-    uploads: &Uploads<'_>,
-) -> Result<(), Failure> {
-    let mut renewals = tokio::time::interval(RENEWAL_INTERVAL);
-    renewals.reset();
-    for (done, job) in jobs.iter().enumerate() {
-        let mut brought = std::pin::pin!(bring(
-            client,
-            saved,
-            (job.saved_as, job.saved),
-            uploads[job.fsm]
-        ));
-        loop {
-            tokio::select! {
-                result = &mut brought => break result?,
-                _ = renewals.tick() => renew(client, &jobs[..done], uploads).await,
-            }
+impl<'a> Uploads<'a> {
+    /// Reads and checks all of a state, and computes the digest of its upload.
+    pub(super) async fn add(
+        &mut self,
+        saved: &Saved,
+        job: &Job<'a>,
+        progress: &Progress,
+    ) -> Result<(), Failure> {
+        let digest = parts(saved, job.saved, progress, async |_| Ok(())).await?;
+        self.0.insert(
+            job.fsm,
+            Upload {
+                digest,
+                is_staged: AtomicBool::new(false),
+            },
+        );
+        Ok(())
+    }
+
+    pub(super) fn digest_of(&self, job: &Job<'_>) -> DigestHex {
+        self.0[job.fsm].digest
+    }
+
+    /// Uploads a state, unless a node has it already.
+    pub(super) async fn stage(
+        &self,
+        client: &Client,
+        saved: &Saved,
+        job: &Job<'_>,
+    ) -> Result<(), Failure> {
+        let upload = &self.0[job.fsm];
+        // The node that has the upload may have failed since.
+        if !upload.is_staged.load(Ordering::Relaxed)
+            || client.finish_upload(upload.digest).await.is_err()
+        {
+            bring(client, saved, (job.saved_as, job.saved), upload.digest).await?;
+        }
+        upload.is_staged.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Lets the upload of a finished job expire.
+    pub(super) fn release(&self, job: &Job<'_>) {
+        if let Some(upload) = self.0.get(job.fsm) {
+            upload.is_staged.store(false, Ordering::Relaxed);
         }
     }
-    Ok(())
-}
 
-async fn renew(client: &Client, jobs: &[&Job<'_>], uploads: &Uploads<'_>) {
-    for job in jobs {
-        // Another node may have the upload. If none has, the restore is refused before it changes anything.
-        let _renewed = client.finish_upload(uploads[job.fsm]).await;
+    /// Keeps the staged uploads from expiring, for as long as it is polled.
+    pub(super) async fn keep_alive(&self, client: &Client) -> Infallible {
+        loop {
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            for upload in self.0.values() {
+                if upload.is_staged.load(Ordering::Relaxed) {
+                    // An upload that is gone is sent again before its restore.
+                    let _renewed = client.finish_upload(upload.digest).await;
+                }
+            }
+        }
     }
 }
 

@@ -198,20 +198,21 @@ impl DirectoryState {
         self.links.hosts.iter().map(|(tenant, it)| (tenant, it))
     }
 
-    /// Records that a restored hook was ordered, so that it is ordered again once somebody gives it an address.
+    /// Records the options of a restored hook, which apply again once somebody gives it an address.
     ///
     /// The route has no address, and has seen no hold, so the queue stays held. An existing route stays as it is.
-    pub fn keep_ordered_hook(
+    pub fn keep_hook_options(
         &mut self,
         sender: GroupId,
         name: &str,
         queue_bytes: u64,
+        is_ordered: bool,
     ) -> Result<(), Refusal> {
         if self.link(sender, name).is_some() {
             return Ok(());
         }
         check_link_name(name)?;
-        let receiver = Receiver::Hook { is_ordered: true };
+        let receiver = Receiver::Hook { is_ordered };
         self.check_ends(sender, receiver)?;
         let tenant = tenant_of(self.linkable(sender)?).to_owned();
         let queue_bytes = queue_bytes.clamp(MIN_QUEUE_BYTES, MAX_QUEUE_BYTES);
@@ -219,7 +220,7 @@ impl DirectoryState {
         let target = LinkTarget::Hook {
             url: None,
             secret: None,
-            is_ordered: Some(true),
+            is_ordered: Some(is_ordered),
         };
         let mut equivalent = NewLink::new(sender, name, target);
         equivalent.queue_bytes = Some(queue_bytes);

@@ -123,6 +123,7 @@ pub enum RestoreTarget {
 pub struct RestoreLink {
     pub from: String,
     pub link: String,
+    /// Empty for an unordered hook, which gets its size back and stays held.
     pub to: String,
     pub queue_bytes: u64,
 }

@@ -203,8 +203,13 @@ impl<'a> Founding<'a> {
             let Some(group) = self.state.fsm(name).map(|fsm| fsm.group) else {
                 continue;
             };
-            for (hook, bytes) in saved.ordered_hooks(name) {
-                let kept = self.state.keep_ordered_hook(group, &hook, bytes);
+            for (hook, options) in saved.hooks(name) {
+                let kept = self.state.keep_hook_options(
+                    group,
+                    &hook,
+                    options.queue_bytes,
+                    options.ordered,
+                );
                 kept.map_err(|refusal| saved.unusable(refusal))?;
             }
         }

@@ -7,11 +7,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use coracle_backup::{Error, Hash, Inventory, LinkRecord, Repository, RuleRecord, Scope, State};
-use coracle_client::{MAX_INDEX_ABOVE, check_fsm_name};
+use coracle_client::{HookOptions, MAX_INDEX_ABOVE, check_fsm_name};
 use coracle_contract::{is_link_name, printable};
 use coracle_driver::directory::{Parting, ReplicaRule};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::links::DEFAULT_QUEUE_BYTES;
 use coracle_driver::{Section, SnapshotError, SnapshotReader};
 use coracle_proto::Index;
 use futures_util::stream::BoxStream;
@@ -264,13 +265,18 @@ impl Saved {
             .filter(move |it| it.is_open && it.ends().is_some_and(is_wanted))
     }
 
-    /// The ordered hooks of an fsm, with the sizes of their queues.
-    pub fn ordered_hooks(&self, fsm: &str) -> BTreeMap<String, u64> {
+    /// The hooks of an fsm whose options differ from the defaults.
+    pub fn hooks(&self, fsm: &str) -> BTreeMap<String, HookOptions> {
         let links = self.inventory.links.iter();
-        let hooks = links.filter(|link| link.is_ordered && link.from.as_deref() == Some(fsm));
-        hooks
-            .map(|hook| (hook.name.clone(), hook.queue_bytes))
-            .collect()
+        let hooks = links.filter(|link| link.is_hook() && link.from.as_deref() == Some(fsm));
+        let chosen = hooks.filter_map(|hook| {
+            let mut options = HookOptions::default();
+            (options.ordered, options.queue_bytes) =
+                (hook.is_ordered == Some(true), hook.queue_bytes);
+            (options.ordered || options.queue_bytes != DEFAULT_QUEUE_BYTES)
+                .then(|| (hook.name.clone(), options))
+        });
+        chosen.collect()
     }
 
     /// What the state of an fsm says of its links, if it has ever had one. It blocks, so call it beside the `runtime`.

@@ -36,6 +36,28 @@ fn create_waiting(cluster: &Cluster, name: &str) {
 }
 
 #[test]
+fn a_restore_does_not_need_its_backup_once_the_first_fsm_changes() {
+    let cluster = super::with_notebooks();
+    ok(&cluster, "backup saved");
+    super::note(&cluster, "kayak");
+    let (relay, saved) = (Relay::to(cluster.http(1)), cluster.folder().join("saved"));
+    relay.rule(move |step| {
+        if step == "before POST /v1/operations" && saved.exists() {
+            std::fs::remove_dir_all(&saved).unwrap();
+        }
+        true
+    });
+
+    ok(
+        &cluster,
+        &format!("restore saved --replace --endpoint {}", relay.url()),
+    );
+
+    assert!(!cluster.folder().join("saved").exists());
+    super::check_notes(&cluster, "dinghy");
+}
+
+#[test]
 fn a_failed_restore_leaves_the_fsm_that_another_has_filled_before_it_clears_up() {
     // Only without the feature `operations` does the command line clear up by itself.
     let mut cluster = Cluster::start_as_upgraded();

@@ -307,7 +307,7 @@ fn a_restored_hook_keeps_its_order_and_its_size() {
         );
     };
     link(&old, "billing", "--ordered --queue-bytes 4096");
-    link(&old, "mail", "--queue-bytes 8192");
+    link(&old, "mail", "--queue-bytes 67108864");
     ok(&old, "backup saved");
     ok(&old, "fsm remove bank");
     ok(&old, "restore saved");
@@ -317,9 +317,10 @@ fn a_restored_hook_keeps_its_order_and_its_size() {
 
     for cluster in [&old, &new] {
         ok(cluster, "call bank total");
-        for (at, hook, is_ordered, bytes) in
-            [(0_usize, "billing", true, 4096), (1, "mail", false, 8192)]
-        {
+        for (at, hook, is_ordered, bytes) in [
+            (0_usize, "billing", true, 4096),
+            (1, "mail", false, 64 << 20),
+        ] {
             let shown = || json(cluster, "fsm links bank")["outgoing"][at].take();
             assert_eq!(shown()["state"], "held");
             link(cluster, hook, "--resend");

@@ -24,11 +24,7 @@ impl DirectoryState {
         {
             return Ok(earlier.id);
         }
-        if let OperationKind::Remove {
-            group,
-            is_lost: true,
-        } = new.kind
-        {
+        for group in self.overridden_by(&new.kind) {
             self.abandon_member(now, group);
         }
         let members = self.members_for(&new.kind)?;
@@ -67,6 +63,29 @@ impl DirectoryState {
         }
         self.advance(now, operation);
         Ok(id)
+    }
+
+    /// The groups whose locks a request overrides, because they cannot finish their operations.
+    fn overridden_by(&self, kind: &OperationKind) -> Vec<GroupId> {
+        // An undecided operation expires by itself.
+        let is_committed = |group| {
+            self.lock_of(group)
+                .is_some_and(|operation| operation.phase == OperationPhase::Committed)
+        };
+        match kind {
+            OperationKind::Remove {
+                group,
+                is_lost: true,
+            } => vec![*group],
+            OperationKind::Restore { states, .. } => states
+                .iter()
+                .filter_map(|state| match state.target {
+                    RestoreTarget::Halted { group, .. } if is_committed(group) => Some(group),
+                    _ => None,
+                })
+                .collect(),
+            _ => Vec::new(),
+        }
     }
 
     fn members_for(&self, kind: &OperationKind) -> Result<Vec<Member>, Refusal> {
@@ -131,8 +150,9 @@ impl DirectoryState {
             .map(|state| self.member_of_restore(&state.target))
             .collect::<Result<Vec<_>, _>>()?;
         let names = BTreeSet::from_iter(members.iter().map(|member| &member.fsm));
-        let is_internal =
-            |link: &RestoreLink| names.contains(&link.from) && names.contains(&link.to);
+        let is_internal = |link: &RestoreLink| {
+            names.contains(&link.from) && (link.to.is_empty() || names.contains(&link.to))
+        };
         if names.len() != members.len() || !links.iter().all(is_internal) {
             return Err(OperationRefusal::BadMembers.into());
         }

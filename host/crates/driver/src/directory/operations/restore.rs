@@ -113,8 +113,15 @@ impl DirectoryState {
                 for (hook, &bytes) in &state.ordered_hooks {
                     // The order matters more than the size. A refused hook stays held without a route.
                     let _refused = self
-                        .keep_ordered_hook(group, hook, bytes)
-                        .or_else(|_| self.keep_ordered_hook(group, hook, MIN_QUEUE_BYTES));
+                        .keep_hook_options(group, hook, bytes, true)
+                        .or_else(|_| self.keep_hook_options(group, hook, MIN_QUEUE_BYTES, true));
+                }
+                for hook in links_of(operation)
+                    .iter()
+                    .filter(|link| link.to.is_empty() && link.from == member.fsm)
+                {
+                    let _refused =
+                        self.keep_hook_options(group, &hook.link, hook.queue_bytes, false);
                 }
             }
         }

@@ -136,11 +136,11 @@ fn parse(body: &[u8]) -> Result<RestoreFsms, ApiError> {
         )));
     }
     for target in &restore.fsms {
-        let (name, hooks) = (&target.fsm, &target.ordered_hooks);
+        let (name, hooks) = (&target.fsm, &target.hooks);
         check_fsm_name(name).map_err(|error| bad_request(error.to_string()))?;
         if hooks.len() > MAX_OUTGOING_LINKS || !hooks.keys().all(|hook| is_link_name(hook)) {
             return Err(bad_request(format!(
-                "`ordered_hooks` of {name}: want at most {MAX_OUTGOING_LINKS} names of links"
+                "`hooks` of {name}: want at most {MAX_OUTGOING_LINKS} names of links"
             )));
         }
         if let Some(create) = &target.create {
@@ -152,7 +152,14 @@ fn parse(body: &[u8]) -> Result<RestoreFsms, ApiError> {
             }
         }
     }
+    let mut seen = BTreeSet::new();
     for link in &restore.links {
+        if !seen.insert((&link.from, &link.name)) {
+            return Err(bad_request(format!(
+                "link {:.80?} is listed twice",
+                link.name
+            )));
+        }
         if !is_link_name(&link.name) || !names.contains(&link.from) || !names.contains(&link.to) {
             return Err(bad_request(format!(
                 "link {:.80?}: want a valid name, and both ends among `fsms`",

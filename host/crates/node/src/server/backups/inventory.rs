@@ -113,6 +113,8 @@ impl Inventories {
             inventory.tokens = tokens(&directory);
             inventory.settings = self.chosen_settings();
             inventory.features = directory.features.clone();
+            // Older programs refuse a backup that names an unknown feature, and they can skip all that this one adds.
+            inventory.features.remove(Feature::Operations.name());
         } else {
             // Nothing else tells that a plugin without rows may import the store or declare tables.
             let used = [Feature::Store, Feature::SchemaChanges]
@@ -197,7 +199,10 @@ pub(super) fn links(directory: &DirectoryState, groups: &BTreeSet<GroupId>) -> V
             origin: link.hook.as_ref().map(|it| it.url.to_string()),
             queue_bytes: link.route.queue_bytes,
             is_open: false,
-            is_ordered: link.route.receiver == Receiver::Hook { is_ordered: true },
+            is_ordered: match link.route.receiver {
+                Receiver::Hook { is_ordered } => Some(is_ordered),
+                Receiver::Fsm(_) => None,
+            },
         })
     });
     records.collect()

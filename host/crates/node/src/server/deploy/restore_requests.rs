@@ -185,7 +185,7 @@ impl RestoreRequests {
             .fsms
             .first()
             .map(|first| tenant_of(&first.fsm).to_owned());
-        let (mut states, mut bytes) = (Vec::new(), 0_u64);
+        let (mut states, mut links, mut bytes) = (Vec::new(), Vec::new(), 0_u64);
         let halted = match request
             .fsms
             .iter()
@@ -209,13 +209,24 @@ impl RestoreRequests {
                 .image_here(image, &self.known.serving_nodes())
                 .await?;
             bytes = bytes.saturating_add(file.bytes);
+            let (ordered, unordered): (Vec<_>, Vec<_>) =
+                wanted.hooks.into_iter().partition(|(_, hook)| hook.ordered);
+            links.extend(unordered.into_iter().map(|(link, hook)| RestoreLink {
+                from: wanted.fsm.clone(),
+                link,
+                to: String::new(),
+                queue_bytes: hook.queue_bytes,
+            }));
             states.push(RestoreState {
                 image,
                 target,
-                ordered_hooks: wanted.ordered_hooks,
+                ordered_hooks: ordered
+                    .into_iter()
+                    .map(|(link, hook)| (link, hook.queue_bytes))
+                    .collect(),
             });
         }
-        let links = Vec::from_iter(request.links.into_iter().map(|link| RestoreLink {
+        links.extend(request.links.into_iter().map(|link| RestoreLink {
             from: link.from,
             link: link.name,
             to: link.to,

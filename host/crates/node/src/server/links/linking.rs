@@ -9,8 +9,8 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::links::{
-    DEFAULT_QUEUE_BYTES, LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, MIN_QUEUE_BYTES,
-    Receiver, Resumption, Route,
+    DEFAULT_QUEUE_BYTES, LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, Receiver, Resumption,
+    Route,
 };
 use coracle_proto::{GroupId, Index};
 use tokio::time::Instant;
@@ -68,11 +68,6 @@ impl Links {
                 return Err(LinkError::NoReceiver.of(name));
             }
             check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|it| it.of(name))?;
-            // A restored queue keeps its size although its route is gone, unless the quota had no room for it.
-            let restored = own.outgoing.get(name.link).map(|queue| queue.queue_bytes);
-            new.queue_bytes = new
-                .queue_bytes
-                .or(restored.filter(|bytes| *bytes >= MIN_QUEUE_BYTES));
         }
         if let Some(other) = &other
             && let Some(gap) = Gap::find(&self.known.directory(), name, &new, &own, other)
