@@ -1,9 +1,14 @@
 //! Runs a restore as a replicated operation, and watches it.
 
+use std::time::Duration;
+
 use coracle_client::{Client, ClientError, Code, OperationInfo, RestoreFsms, exact_code};
 use coracle_contract::printable;
 
 use crate::{console, progress};
+
+/// How long a restore with `--replace` waits for an earlier operation that is committed.
+const COMMIT_WAIT: Duration = Duration::from_secs(10);
 
 /// The result of asking for an operation.
 #[derive(Debug)]
@@ -54,11 +59,21 @@ pub(crate) fn error_of(operation: &OperationInfo) -> Option<ClientError> {
 pub(super) async fn wait_for_earlier(
     client: &Client,
     is_chosen: impl Fn(&String) -> bool,
+    replace: bool,
 ) -> Result<(), ClientError> {
     for operation in list(client).await?.unwrap_or_default() {
         if operation.active && operation.fsms.iter().any(&is_chosen) {
             console::say(&printable(&format!("waiting, because {operation}")));
-            client.wait_for_operation(operation.id, 0).await?;
+            let ended = client.wait_for_operation(operation.id, 0);
+            if replace && operation.phase == "committed" {
+                // The operation may wait for a halted fsm, which this restore replaces. Otherwise its locks still apply.
+                tokio::time::timeout(COMMIT_WAIT, ended)
+                    .await
+                    .ok()
+                    .transpose()?;
+            } else {
+                ended.await?;
+            }
         }
     }
     Ok(())

@@ -159,12 +159,17 @@ impl DirectoryState {
         Some(match &operation.kind {
             OperationKind::Restore { .. } => {
                 let state = operation.restore_of(group)?;
+                let sender = match state.target {
+                    RestoreTarget::Halted { group: halted, .. } => halted,
+                    RestoreTarget::Existing { .. } | RestoreTarget::New { .. } => group,
+                };
                 Preparation::Restore {
                     image: state.image,
                     fresh: !matches!(state.target, RestoreTarget::Existing { fresh: false, .. }),
                     fills_indexes: false,
                     spec: None,
                     unreserved_queues: BTreeSet::new(),
+                    routes: self.routes(sender).outgoing,
                 }
             }
             OperationKind::Unlink {

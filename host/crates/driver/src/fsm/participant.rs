@@ -62,6 +62,7 @@ impl Participant<'_> {
                 fills_indexes,
                 spec,
                 unreserved_queues,
+                routes,
             } => {
                 // This entry may have aborted an earlier restore, which had dropped the instance.
                 let last = self.parts.replicated.applied();
@@ -72,7 +73,7 @@ impl Participant<'_> {
                 let spec = self.spec_for_restore(*fresh, spec.as_deref());
                 match spec.map(|spec| self.parts.stage(&spec, *image, *fills_indexes)) {
                     Ok(Ok(mut staged)) => {
-                        staged.unreserved_queues.clone_from(unreserved_queues);
+                        staged.set_links(routes, unreserved_queues);
                         *self.staged = Some(Box::new(staged));
                         MarkState::Frozen
                     }

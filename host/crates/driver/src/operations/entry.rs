@@ -7,6 +7,7 @@ use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
 use super::{Obstacle, OperationId};
+use crate::links::Route;
 
 /// The reason with which a frozen fsm is unavailable.
 pub const FROZEN: &str =
@@ -41,6 +42,8 @@ pub enum Preparation {
         spec: Option<Box<MachineSpec>>,
         /// The restored queues for which the tenant's quota has no room.
         unreserved_queues: BTreeSet<String>,
+        /// The fsm's routes. If it has no state yet, they get held queues, so that none opens as a new link.
+        routes: BTreeMap<String, Route>,
     },
     /// Makes sends on these links wait. The commit closes their queues.
     Seal {

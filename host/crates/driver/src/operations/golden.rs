@@ -6,6 +6,7 @@ use coracle_proto::{GroupId, NodeId};
 
 use super::*;
 use crate::directory::{Author, DirectoryCommand, NewFsm, Placement, Refusal};
+use crate::links::{Receiver, Resumption, Route};
 use crate::payload::{Attachment, Body, attachment_of, decode, encode_host};
 
 const IMAGE: Digest = Digest([5; 32]);
@@ -181,6 +182,17 @@ fn entries_have_their_golden_bytes_and_name_their_upload() {
         fills_indexes: false,
         spec: Some(Box::new(spec)),
         unreserved_queues: ["out".into()].into(),
+        routes: [(
+            "out".into(),
+            Route {
+                generation: 7,
+                receiver: Receiver::Fsm(GroupId(9)),
+                queue_bytes: 1024,
+                resumption: Resumption::Exact,
+                seen: 3,
+            },
+        )]
+        .into(),
     };
     let seal = Preparation::Seal {
         links: [("out".into(), 7)].into(),

@@ -43,6 +43,10 @@ pub fn member_step(
             return None;
         }
         if mark.needs_decision() && lock.is_none_or(|operation| operation.id != mark.id) {
+            // An abandoned member that becomes able to continue must still follow the decision.
+            if mark.is_prepared() && directory.last_restore_of(group) == Some(mark.id) {
+                return propose(mark.id, OperationAction::Commit);
+            }
             return propose(mark.id, OperationAction::Abort);
         }
     }

@@ -6,8 +6,9 @@ use coracle_proto::{GroupId, Index};
 use super::MAX_ENDED_PER_TENANT;
 use crate::directory::tests::{PLUGIN, create, register};
 use crate::directory::{
-    Author, DirectoryCommand, DirectoryState, LinkStep, LinkTarget, NewLink, Refusal,
+    Author, DirectoryCommand, DirectoryState, LinkStep, LinkTarget, NewLink, NodeRole, Refusal,
 };
+use crate::features::tests::cluster;
 use crate::links::MIN_QUEUE_BYTES;
 use crate::operations::*;
 use crate::steward::Errand;
@@ -288,6 +289,7 @@ fn a_state_with_operations_has_its_golden_bytes() {
 fn a_halted_fsm_loses_its_name_and_routes_only_when_its_replacement_commits() {
     for commits in [false, true] {
         let mut rig = Rig::new();
+        rig.state.members = cluster(&[NodeRole::Voter]).members;
         rig.apply(link(C, C)).unwrap();
         let before = rig.state.routes(C);
         let target = RestoreTarget::Halted {
@@ -336,4 +338,52 @@ fn a_halted_fsm_loses_its_name_and_routes_only_when_its_replacement_commits() {
         assert_eq!(rig.state.routes(kept).incoming, before.incoming);
         assert_eq!((rig.state.lock_of(C), rig.state.lock_of(new)), (None, None));
     }
+}
+
+#[test]
+fn a_member_that_halts_after_the_decision_can_be_replaced_and_still_commits_if_it_heals() {
+    let mut rig = Rig::new();
+    let (id, new) = rig.begin_restore(MIN_QUEUE_BYTES);
+    for group in [A, new] {
+        rig.report(id, group, MemberReport::Prepared);
+    }
+    rig.report(id, new, MemberReport::Done(4));
+    let targets = [
+        RestoreTarget::Existing {
+            group: new,
+            fresh: false,
+        },
+        RestoreTarget::Halted {
+            group: A,
+            base: 900,
+        },
+    ];
+    let states = targets
+        .map(|target| RestoreState {
+            image: IMAGE,
+            target,
+            ordered_hooks: [].into(),
+        })
+        .into();
+    let second = rig
+        .begin(OperationKind::Restore {
+            states,
+            links: Vec::new(),
+        })
+        .unwrap();
+    assert!(!rig.state.operation(id).unwrap().is_active());
+
+    rig.step(OperationStep::Cancel { id: second }).unwrap();
+    let mark = Mark {
+        id,
+        state: MarkState::Frozen,
+    };
+    let entry = OperationEntry {
+        id,
+        action: OperationAction::Commit,
+    };
+    assert_eq!(
+        member_step(&rig.state, A, Some(&mark)),
+        Some(Errand::Operation { group: A, entry })
+    );
 }

@@ -2,7 +2,7 @@
 //!
 //! The state, timers, links and idempotency keys are replaced. The plugin, config and limits stay.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coracle_contract::migration::require_indexes;
@@ -23,7 +23,7 @@ use crate::fsm::status::Mode;
 use crate::fsm::stop::{GuestFailure, StepError};
 use crate::fsm::timers;
 use crate::fsm::upload::Upload;
-use crate::links::Links;
+use crate::links::{LinkEntry, Links, Route};
 use crate::operations::Mark;
 
 /// An upload that the guest has accepted. It exists only in memory, so a restart stages it again from the log.
@@ -32,10 +32,22 @@ pub(in crate::fsm) struct Staged {
     /// The environment in which the guest loaded the state.
     pub(in crate::fsm) environment: Environment,
     pub(in crate::fsm) fills_indexes: bool,
-    pub(in crate::fsm) unreserved_queues: BTreeSet<String>,
+    unreserved_queues: BTreeSet<String>,
     upload: Digest,
     host: HostPart,
     guest: GuestPart,
+}
+
+impl Staged {
+    /// Adds what the directory knows about the fsm's links.
+    pub(in crate::fsm) fn set_links(
+        &mut self,
+        routes: &BTreeMap<String, Route>,
+        unreserved_queues: &BTreeSet<String>,
+    ) {
+        self.host.routes.clone_from(routes);
+        self.unreserved_queues.clone_from(unreserved_queues);
+    }
 }
 
 /// What a restore changes in the replicated state.
@@ -44,6 +56,7 @@ struct HostPart {
     spec: MachineSpec,
     schema: Option<Arc<Schema>>,
     keys: Keys,
+    routes: BTreeMap<String, Route>,
     host_state: Option<HostState>,
 }
 
@@ -112,6 +125,7 @@ impl Checkpoint<'_> {
             spec: spec.clone(),
             schema: self.guest.schema(),
             keys,
+            routes: BTreeMap::new(),
             host_state,
         };
         self.check_host_part(&host)?;
@@ -199,6 +213,16 @@ impl Checkpoint<'_> {
         if next.spec().is_none() {
             next.begin(self.environment, schema);
             next.run(&host.spec);
+            if let Some(state) = next.host_state_mut() {
+                // These queues stand in for those of the lost state, so the replacement below holds them.
+                for (link, route) in host.routes.clone() {
+                    state.apply_link(
+                        self.position,
+                        self.environment.time,
+                        &LinkEntry::Open { link, route },
+                    );
+                }
+            }
         }
         if let Some(live) = next.host_state_mut() {
             live.replace_links(

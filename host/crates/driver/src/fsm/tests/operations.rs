@@ -6,6 +6,7 @@ use coracle_contract::MachineSpec;
 
 use super::memory::Stage;
 use super::methods::{LATER, in_each_mode, with_methods};
+use super::reruns::rerun;
 use super::rig::{Rig, outcome, spec};
 use crate::SnapshotRef;
 use crate::fsm::sessions::Record;
@@ -28,6 +29,7 @@ fn restore(upload: &SnapshotRef, fresh: bool, spec: Option<MachineSpec>) -> Oper
         fills_indexes: false,
         spec: spec.map(Box::new),
         unreserved_queues: BTreeSet::new(),
+        routes: [].into(),
     })
 }
 
@@ -157,6 +159,33 @@ fn a_commit_waits_for_disk_space_and_then_succeeds() {
         assert_eq!(rig.ask("get a"), "saved");
         rig.assert_repeatable();
     });
+}
+
+#[test]
+fn a_replay_without_the_upload_leaves_out_the_commands_that_met_a_freeze() {
+    for is_refused in [false, true] {
+        in_each_mode(&with_methods(&[]), |rig| {
+            let upload = rig.export();
+            rig.operate(5, restore(&upload, is_refused, None));
+            assert_eq!(rig.commands(&["add a 10"]), [frozen()]);
+            rig.operate(5, Abort);
+            rig.call(&["add a 1"]);
+            let (found, _) = rerun(rig, "sound");
+            assert_eq!((found.commands, found.differences), (1, 0));
+        });
+    }
+}
+
+#[test]
+fn a_restore_starts_only_one_instance() {
+    let mut rig = Rig::created(&[]);
+    let upload = rig.export();
+    rig.operate(5, restore(&upload, false, None));
+    assert!(rig.worker.applier().guest().live().is_none());
+    // Any further start would now wait for the plugin.
+    rig.machines.set_present(upload.plugin, false);
+    rig.operate(5, Commit);
+    assert!(matches!(rig.outcomes(&["put a 1"])[..], [Outcome::Ok(_)]));
 }
 
 #[test]

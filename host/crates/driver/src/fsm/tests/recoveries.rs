@@ -70,6 +70,7 @@ fn a_replica_that_had_prepared_a_committed_restore_installs_it() {
         fills_indexes: false,
         spec: None,
         unreserved_queues: BTreeSet::new(),
+        routes: [].into(),
     })));
 
     recover_after_restore(&mut rig);

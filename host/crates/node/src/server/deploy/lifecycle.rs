@@ -15,7 +15,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
-use coracle_driver::operations::{OperationKind, OperationStep};
+use coracle_driver::operations::{OperationKind, OperationPhase, OperationStep};
 use coracle_proto::GroupId;
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -372,9 +372,31 @@ impl Lifecycle {
         self.links.check_no_backlog(name, group, deadline).await?;
         let kind = OperationKind::Remove {
             group,
-            is_lost: false,
+            is_lost: self.blocks_committed_operation(group, deadline).await,
         };
         check_removed(&self.operations.run(kind, deadline).await?)
+    }
+
+    /// Whether a committed operation waits for an fsm that applies nothing. Such a lock never expires.
+    async fn blocks_committed_operation(&self, group: GroupId, deadline: Instant) -> bool {
+        let is_awaited = || {
+            self.known
+                .directory()
+                .lock_of(group)
+                .is_some_and(|operation| {
+                    operation.phase == OperationPhase::Committed
+                        && operation
+                            .waits_for()
+                            .any(|member| member.group == Some(group))
+                })
+        };
+        is_awaited()
+            && self
+                .router
+                .confirm(group, false, halfway(deadline))
+                .await
+                .is_err()
+            && is_awaited()
     }
 
     /// Removes an fsm in a cluster without the feature `operations`.

@@ -3,7 +3,7 @@
 //! A file with only an image fits no plugin but its own. For another one the leader converts it first. The log then names
 //! an ordinary file with the logical form, so the other replicas need neither the old plugin nor this release.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use coracle_contract::{Digest, MAX_ANSWER_BYTES, MachineSpec};
 use coracle_driver::directory::{Author, DirectoryState, Quota, Refusal, RevisionKind, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{Mode, SnapshotHeader};
-use coracle_driver::links::{LinkView, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES};
+use coracle_driver::links::{LinkView, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES, Route};
 use coracle_driver::operations::{OperationAction, OperationEntry, OperationId, Preparation};
 use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, Index, ReadMode};
@@ -197,6 +197,7 @@ impl Restores {
         id: OperationId,
         group: GroupId,
         (brought, fresh): (Digest, bool),
+        routes: BTreeMap<String, Route>,
         deadline: Instant,
     ) -> Result<(), Failure> {
         let point = self.replicas.confirm_lead(group, deadline).await?;
@@ -228,6 +229,7 @@ impl Restores {
             fills_indexes: upload.fills_indexes,
             spec: spec.map(Box::new),
             unreserved_queues,
+            routes,
         });
         let entry = Body::Operation(OperationEntry { id, action });
         self.replicas

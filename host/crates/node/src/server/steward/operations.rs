@@ -51,7 +51,12 @@ impl Participants {
         entry: OperationEntry,
     ) -> Result<(), Failure> {
         let (id, deadline) = (entry.id, Instant::now() + ATTEMPT_TIMEOUT);
-        let OperationAction::Prepare(Preparation::Restore { image, fresh, .. }) = entry.action
+        let OperationAction::Prepare(Preparation::Restore {
+            image,
+            fresh,
+            routes,
+            ..
+        }) = entry.action
         else {
             return self
                 .replicas
@@ -71,7 +76,7 @@ impl Participants {
                 .then_some(())
         };
         let prepared = tokio::select! {
-            prepared = Box::pin(self.restores.prepare_here(id, group, (image, fresh), deadline)) => prepared,
+            prepared = Box::pin(self.restores.prepare_here(id, group, (image, fresh), routes, deadline)) => prepared,
             Some(()) = self.known.until(deadline, has_ended) => Ok(()),
         };
         match prepared {

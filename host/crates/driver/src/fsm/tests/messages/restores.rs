@@ -6,6 +6,7 @@ use super::super::rig::initial;
 use super::*;
 use crate::fsm::{Label, Seed, WorkerOptions, read_links};
 use crate::links::MAX_QUEUE_BYTES;
+use crate::operations::{OperationAction, Preparation};
 use crate::{SnapshotRef, SnapshotStore as _};
 
 fn links_in(rig: &Rig, saved: &SnapshotRef) -> crate::links::Links {
@@ -26,6 +27,29 @@ fn copy_of(rig: &mut Rig) -> Rig {
         fills_indexes: false,
     });
     copy
+}
+
+#[test]
+fn the_replacement_of_an_fsm_holds_a_route_that_is_newer_than_the_upload() {
+    let mut original = Rig::running(&sending(), None);
+    // The store in memory identifies a file by its position, which must differ from that of the commit.
+    original.call(&["put a 1"]);
+    let (saved, mut rig) = (original.export(), Rig::empty(WorkerOptions::default()));
+    original.snapshots.copy_to(&rig.snapshots);
+    rig.snapshots.add_image(&saved);
+    let route = first_route(HOOK, MIN_QUEUE_BYTES);
+    let restore = Preparation::Restore {
+        image: saved.digest,
+        fresh: true,
+        fills_indexes: false,
+        spec: Some(Box::new(sending())),
+        unreserved_queues: [].into(),
+        routes: [(LINK.into(), route)].into(),
+    };
+    rig.operate(5, OperationAction::Prepare(restore));
+    rig.operate(5, OperationAction::Commit);
+    rig.open(route);
+    assert_eq!(rig.hold_reason(), Some(HoldReason::Restored));
 }
 
 #[test]
