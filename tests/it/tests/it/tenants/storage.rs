@@ -40,7 +40,7 @@ fn restored_queues_grow_only_within_the_quota() {
     assert_eq!(used(&cluster, "message_bytes"), 20_000);
     ok(&cluster, "call shop/a flood link=z count=1 bytes=100");
     let send = "call shop/b flood link=z count=1 bytes=100";
-    let link = "fsm link shop/b z --queue-bytes 10000 --give-up";
+    let link = "fsm link shop/b z --to shop/z --queue-bytes 10000 --give-up";
     has(&refusal(&cluster, send), "--queue-bytes");
     has(&refusal(&cluster, link), "message_bytes");
 
@@ -69,7 +69,7 @@ fn old_tables_count_without_stopping_an_upgrade() {
     ok(&cluster, "call shop/depot add count=1500");
     let upgrade = format!("upgrade shop/depot {}", plugin("depot-v2").display());
     let plan: UpgradePlan =
-        serde_json::from_str(&ok(&cluster, &format!("{upgrade} --plan --json"))).unwrap();
+        serde_json::from_str(&ok(&cluster, &format!("{upgrade} --plan -o json"))).unwrap();
     let needed = plan
         .limits
         .iter()
