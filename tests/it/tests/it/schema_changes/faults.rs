@@ -121,7 +121,10 @@ fn a_backup_during_an_upgrade_restores_the_old_plugin_and_all_rows() {
 
     expect(
         &cluster,
-        "restore saved --replace",
+        &format!(
+            "restore {} --replace",
+            cluster.folder().join("saved").display()
+        ),
         CONFLICT,
         &["a schema change is in progress"],
     );

@@ -65,11 +65,12 @@ fn a_sleeping_fsm_is_upgraded_and_needs_the_space_that_its_plan_estimated() {
 #[test]
 fn the_conversion_within_a_restore_counts_as_fuel() {
     let cluster = depot(1, FEW);
-    ok(&cluster, "snapshot save shop/depot old");
+    let file = cluster.folder().join("old").display().to_string();
+    cluster.coracle_ok(&["snapshot", "save", FSM, &file]);
     ok(&cluster, "upgrade shop/depot @depot-v2");
     let fuel = || metric(&cluster, 1, "coracle_fsm_fuel_total{fsm=\"shop/depot\"}");
     let before = fuel();
-    ok(&cluster, "snapshot restore shop/depot old");
+    cluster.coracle_ok(&["snapshot", "restore", FSM, &file]);
     // Each row's default takes a million rounds.
     let used = fuel() - before;
     assert!(used > FEW as f64 * 1e6, "{used}");
