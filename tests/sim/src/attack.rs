@@ -253,6 +253,13 @@ pub enum Attack {
         /// Which snapshot, modulo how many there are.
         image: u64,
     },
+    /// A group and the next one are restored in one replicated operation.
+    BeginRestore {
+        /// The first group.
+        group: u64,
+        /// Which snapshot, modulo how many there are.
+        image: u64,
+    },
     /// A new machine joins with a ticket.
     Join {
         /// What it is to become.
@@ -516,7 +523,7 @@ impl Attack {
             Self::Priority { .. } => "priority",
             Self::Upgrade { .. } => "upgrade",
             Self::Export { .. } => "export",
-            Self::Restore { .. } => "restore",
+            Self::Restore { .. } | Self::BeginRestore { .. } => "restore",
             Self::Join { .. } => "join",
             Self::Role { .. } => "role",
             Self::Replace { .. } => "replacement",

@@ -27,6 +27,7 @@ mod memory_log;
 pub mod minimise;
 mod nemesis;
 mod network;
+pub mod operations;
 pub mod plan;
 mod process;
 mod random;

@@ -1,13 +1,14 @@
 //! A bank over three fsms, which pay each other and a hook.
 //!
-//! Workers, snapshot files, couriers and the directory are the production ones. Consensus is a model: each fsm has one
-//! committed log, whose next leader keeps or drops what was proposed. The rules see only what the machines and the hook's
-//! server say of themselves.
+//! Workers, snapshot files, couriers, operations and the directory are the production ones. Consensus is a model: each
+//! fsm has one committed log, whose next leader keeps or drops what was proposed. The rules see only what the machines
+//! and the hook's server say of themselves.
 
 mod bank;
 mod cuts;
 mod fsm;
 mod hook;
+mod operations;
 mod operator;
 pub(crate) mod replica;
 mod step;
@@ -16,10 +17,11 @@ mod traffic;
 use std::collections::BTreeMap;
 
 use coracle_driver::payload::Body;
+use coracle_driver::steward::Errand;
 use coracle_driver::task::Task;
 
 use self::bank::Bank;
-use self::cuts::Saved;
+use self::cuts::{Restores, Saved};
 use self::fsm::{Fsm, Proposed};
 use self::operator::Operator;
 use self::step::Weather;
@@ -84,6 +86,8 @@ struct World {
     traffic: Traffic,
     bank: Bank,
     saved: [Option<Saved>; FSMS],
+    restores: Restores,
+    late_errands: Vec<Errand>,
     trace: Trace,
     counts: BTreeMap<&'static str, u64>,
 }
@@ -136,6 +140,8 @@ impl World {
             traffic: Traffic::default(),
             bank: Bank::default(),
             saved: Default::default(),
+            restores: Restores::default(),
+            late_errands: Vec::new(),
             trace: Trace::new(print),
             counts: BTreeMap::new(),
         };
@@ -171,7 +177,12 @@ impl World {
             Step::Learn(fsm, node) => self.learn(fsm, node),
             Step::Move(which, luck) => self.move_one(which, luck)?,
             Step::Round(luck) => self.round(luck)?,
-            Step::Stray(which) => self.land_stray(which)?,
+            Step::Stray(which) => {
+                self.land_late_errand(which);
+                self.land_stray(which)?;
+            }
+            Step::Steward(fsm, node, luck) => self.run_steward(fsm, node, luck),
+            Step::Expire => self.expire(),
             Step::Respond(response) => self.bank.server.response = response,
             Step::Elect(fsm, node) => self.elect(fsm, node)?,
             Step::Crash(fsm, node) => self.crash(fsm, node)?,
@@ -179,11 +190,12 @@ impl World {
             Step::Checkpoint(fsm) => self.commit_host(fsm, Body::Checkpoint)?,
             Step::Upgrade(fsm, version) => self.upgrade(fsm, version)?,
             Step::Link(link, resumption) => self.link(link, resumption),
-            Step::Unlink(link) => self.unlink(link)?,
+            Step::Unlink(link) => self.unlink(link, true),
+            Step::UnlinkIfEmpty(link) => self.unlink(link, false),
             Step::Hold(fsm) => self.hold(fsm)?,
             Step::Pause => self.pause(),
             Step::Save(fsm) => self.save(fsm)?,
-            Step::Restore => self.restore()?,
+            Step::Restore => self.restore(),
         }
         Ok(())
     }
@@ -203,6 +215,7 @@ impl World {
             for node in 0..NODES {
                 self.learn(fsm, node);
                 self.apply(fsm, node)?;
+                self.run_steward(fsm, node, luck);
             }
         }
         Ok(())
@@ -210,10 +223,11 @@ impl World {
 
     fn calm_down(&mut self) -> Check {
         self.bank.server.response = Response::Ok;
-        self.open_gates()?;
         for fsm in &mut self.fsms {
             fsm.end_deposed_couriers();
         }
+        self.finish_operations()?;
+        self.open_gates()?;
         for _ in 0..CALM_ROUNDS {
             self.mend_links();
             self.take_all(&[Step::Round(Luck::Fine), Step::Millis(1000), Step::Stray(0)])?;

@@ -562,10 +562,13 @@ impl Nemesis {
         let group = self.random.between(1, self.groups);
         match self.random.chance(500) {
             true => Attack::Export { node, group },
-            false => Attack::Restore {
-                node: leader,
-                group,
-                image: self.random.below(16),
+            false => match self.random.below(16) {
+                image @ ..8 => Attack::Restore {
+                    node: leader,
+                    group,
+                    image,
+                },
+                image => Attack::BeginRestore { group, image },
             },
         }
     }

@@ -3,7 +3,7 @@
 //! The workers, the migration engine and the pacer are the production ones. Consensus is a model: there is one
 //! committed log, which the nodes apply late, apply again after a crash, or skip with a snapshot.
 
-mod files;
+pub(crate) mod files;
 mod model;
 mod operator;
 mod replica;

@@ -15,6 +15,7 @@ mod members;
 mod methods;
 mod nodes;
 mod notable;
+mod operations;
 mod operator;
 mod pipelines;
 mod placers;

@@ -106,6 +106,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| all([suite.run(tests, &[]), sim::test()]),
     },
     Tier {
+        name: "interleavings",
+        about: "every interleaving of each pair of restores, removals and other changes",
+        minutes: 2,
+        programs: &[Tests("--test sim")],
+        rules: &[("tests/sim", "operations::every_")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "hostile",
         about: "hostile plugins and clients beside a healthy fsm",
         minutes: 7,

@@ -14,6 +14,7 @@ use coracle_driver::payload::{Batch, Body, decode};
 use coracle_driver::task::Outcome;
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, ReplicaId};
 
+use super::freeze::Freeze;
 use super::{Invariants, shadow};
 use rows::{Rows, Totals};
 pub(super) use state::is_set;
@@ -61,6 +62,7 @@ pub(crate) struct Meaning {
     kept: (usize, u64),
     /// That number behind each entry at which there is a machine.
     oldest: BTreeMap<Index, usize>,
+    freeze: Freeze,
     /// The upgrades and restores.
     stirs: Vec<Index>,
     /// Behind each entry at which there is a machine.
@@ -168,7 +170,9 @@ impl Meaning {
         {
             let is_rewind = matches!(payload.body, Body::Rewind | Body::RewindWithHooks);
             self.time = payload.time.max(if is_rewind { 0 } else { self.time });
-            self.take_body(index, payload.body, images);
+            if let Some(body) = self.freeze.translate(payload.body) {
+                self.take_body(index, body, images);
+            }
         }
         if self.summed.0 != self.state.rows {
             self.summed = (self.state.rows.clone(), self.state.rows.totals());

@@ -13,6 +13,7 @@ mod directory;
 mod directory_tests;
 mod election_safety;
 mod exactly_once;
+mod freeze;
 mod fresh_reads;
 mod group;
 mod leader_completeness;

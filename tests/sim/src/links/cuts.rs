@@ -1,10 +1,14 @@
 //! Backups of the bank. Snapshots that the product takes for a cut must keep the sum, and the bank must go on from them.
 
+use coracle_driver::operations::{
+    OperationId, OperationKind, OperationPhase, RestoreLink, RestoreState, RestoreTarget,
+};
 use coracle_driver::payload::Body;
 use coracle_proto::Instant;
 
 use super::bank::Book;
-use super::fsm::Proposed;
+use super::fsm::group_of;
+use super::operator::name_of;
 use super::replica::File;
 use super::{FSMS, LINKS, World};
 use crate::invariants::Check;
@@ -20,6 +24,14 @@ pub(super) struct Saved {
     balance: i64,
 }
 
+#[derive(Debug, Default)]
+pub(super) struct Restores {
+    /// The restore that awaits its decision, with the books of its cut.
+    undecided: Option<(OperationId, [Book; FSMS])>,
+    /// Which fsms have yet to install the state of a restore that is decided.
+    pub(super) is_uncommitted: [bool; FSMS],
+}
+
 impl World {
     pub(super) fn pause(&mut self) {
         for fsm in &mut self.fsms {
@@ -31,6 +43,9 @@ impl World {
 
     pub(super) fn save(&mut self, fsm: usize) -> Check {
         self.commit_host(fsm, Body::Export)?;
+        if self.fsms[fsm].is_frozen() {
+            return Ok(());
+        }
         let reference = &self.fsms[fsm].reference;
         self.saved[fsm] = Some(Saved {
             file: reference
@@ -60,47 +75,87 @@ impl World {
         Some(all)
     }
 
-    pub(super) fn restore(&mut self) -> Check {
-        // Nobody restores while somebody else links.
-        let is_calm = LINKS.iter().all(|it| self.is_open(*it));
-        let Some(cut) = self
-            .cut()
-            .filter(|_| is_calm)
-            .map(|it| it.map(Saved::clone))
-        else {
-            return Ok(());
+    pub(super) fn restore(&mut self) {
+        let Some(cut) = self.cut().map(|cut| cut.map(Saved::clone)) else {
+            return;
         };
-        self.saved = Default::default();
-        self.traffic.drop_requests();
-        self.bank
-            .server
-            .retain(|amount| cut.iter().any(|it| it.book.sent.contains_key(&amount)));
-        for (fsm, saved) in cut.into_iter().enumerate() {
-            let it = &mut self.fsms[fsm];
-            for replica in it.nodes.iter().map(|it| &it.replica).chain([&it.reference]) {
+        let mut states = Vec::new();
+        for (number, (fsm, saved)) in self.fsms.iter().zip(&cut).enumerate() {
+            for replica in fsm
+                .nodes
+                .iter()
+                .map(|node| &node.replica)
+                .chain([&fsm.reference])
+            {
                 replica
                     .upload(&saved.file)
                     .expect("invariant: this disk has no faults");
             }
-            let (image, fresh) = (saved.file.digest, false);
-            self.commit(
-                fsm,
-                Proposed::Host(
-                    Body::Restore {
-                        image,
-                        fresh,
-                        fills_indexes: false,
-                    },
-                    None,
-                ),
-            )?;
-            self.bank.books[fsm] = saved.book;
-            // The model has no place for requests of the history that has ended. Its parcels and entries still come.
+            states.push(RestoreState {
+                image: saved.file.digest,
+                target: RestoreTarget::Existing {
+                    group: group_of(number),
+                    fresh: false,
+                },
+                ordered_hooks: Default::default(),
+            });
+        }
+        let links = LINKS.into_iter().filter_map(|link| {
+            Some(RestoreLink {
+                from: name_of(link.from),
+                link: link.name.into(),
+                to: name_of(link.to?),
+                queue_bytes: cut[link.from]
+                    .file
+                    .view
+                    .links
+                    .outgoing(link.name)?
+                    .queue_bytes,
+            })
+        });
+        if let Some(id) = self.begin(OperationKind::Restore {
+            states,
+            links: links.collect(),
+        }) {
+            self.restores.undecided = Some((id, cut.map(|saved| saved.book)));
+        }
+    }
+
+    /// The whole bank goes back at the decision, because no fsm may act on its old state from then on.
+    pub(super) fn follow_decision(&mut self) {
+        let directory = &self.operator.directory;
+        let has_phase = |id, phase| {
+            directory
+                .operation(id)
+                .is_some_and(|operation| operation.phase == phase)
+        };
+        let Some((id, books)) = self
+            .restores
+            .undecided
+            .take_if(|(id, _)| !has_phase(*id, OperationPhase::Preparing))
+        else {
+            return;
+        };
+        if !has_phase(id, OperationPhase::Committed) {
+            return self.count("restores aborted");
+        }
+        self.saved = Default::default();
+        self.traffic.drop_requests();
+        self.bank
+            .server
+            .retain(|amount| books.iter().any(|book| book.sent.contains_key(&amount)));
+        self.bank.books = books;
+        self.restores.is_uncommitted = [true; FSMS];
+        self.count("cuts restored");
+    }
+
+    /// Replaces the couriers of an fsm that has just installed its state, since their requests were dropped.
+    pub(super) fn follow_commit(&mut self, fsm: usize) -> Check {
+        if self.restores.is_uncommitted[fsm] && !self.fsms[fsm].is_frozen() {
+            self.restores.is_uncommitted[fsm] = false;
             self.elect(fsm, self.fsms[fsm].leader)?;
             self.fsms[fsm].end_deposed_couriers();
         }
-        self.count("cuts restored");
-        self.mend_links();
         Ok(())
     }
 }

@@ -49,6 +49,10 @@ pub(super) fn group_of(fsm: usize) -> GroupId {
     GroupId(10 + fsm as u64)
 }
 
+pub(super) fn fsm_of(group: GroupId) -> usize {
+    (group.0 - group_of(0).0) as usize
+}
+
 pub(super) fn spec(version: u8) -> MachineSpec {
     MachineSpec {
         plugin: Digest([7 + version; 32]),
@@ -79,6 +83,10 @@ impl Fsm {
 
     pub(super) fn last(&self) -> Index {
         self.log.lock().len() as Index
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        self.reference.worker.status().is_frozen()
     }
 
     /// What a linearizable read shows.
@@ -119,7 +127,7 @@ impl Fsm {
 /// Checks the queues on which an entry has sent against their present sizes. Others may have been made smaller since.
 fn check_queues(entry: &Proposed, before: &LinkView, after: &LinkView) -> Check {
     let times = match entry {
-        Proposed::Host(Body::Restore { .. }, _) => return Ok(()),
+        Proposed::Host(Body::Operation(_), _) => return Ok(()),
         Proposed::Commands(_) | Proposed::Host(Body::Commands(_), _) => 1,
         // Answers may fill a queue to twice its size.
         _ => 2,
@@ -196,7 +204,8 @@ impl World {
             Proposed::Commands(_) => self.note_waiters(fsm, &answers),
             _ => {}
         }
-        self.check_entry(fsm, index)
+        self.check_entry(fsm, index)?;
+        self.follow_commit(fsm)
     }
 
     fn note_waiters(&mut self, fsm: usize, answers: &[Answer]) {

@@ -8,6 +8,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::links::{LinkEntry, LinkState, Resumption, Route, Routes, Sender};
+use coracle_driver::operations::OperationKind;
 use coracle_driver::payload::Body;
 use coracle_proto::NodeId;
 
@@ -20,18 +21,18 @@ const QUEUE_BYTES: [u64; 2] = [2200, 4400];
 
 #[derive(Debug)]
 pub(super) struct Operator {
-    directory: DirectoryState,
-    /// The routes of each fsm after each change of the directory.
-    pub(super) routes: Vec<[Routes; FSMS]>,
+    pub(super) directory: DirectoryState,
+    /// The directory and the routes of each fsm after each change.
+    pub(super) versions: Vec<(DirectoryState, [Routes; FSMS])>,
     /// The links whose receiver may have forgotten them, so that `Resend` may rightly double a message.
     unlinked: BTreeSet<usize>,
-    /// The links between fsms that have had a `Resend`, which stays in force until the receiver has answered it.
-    resent: BTreeSet<usize>,
+    /// The fsms whose links were held on purpose.
+    held: BTreeSet<usize>,
     /// The fsms whose gate was ever closed. Only they get a `Retry`, which could hide a wake-up that is lost.
     gated: BTreeSet<usize>,
 }
 
-fn name_of(fsm: usize) -> String {
+pub(super) fn name_of(fsm: usize) -> String {
     format!("bank{fsm}")
 }
 
@@ -39,14 +40,14 @@ impl Operator {
     pub(super) fn new() -> Self {
         let mut it = Self {
             directory: DirectoryState::default(),
-            routes: vec![Default::default()],
+            versions: vec![Default::default()],
             unlinked: BTreeSet::new(),
-            resent: BTreeSet::new(),
+            held: BTreeSet::new(),
             gated: BTreeSet::new(),
         };
         it.directory
             .features
-            .insert(Feature::Messages.name().into());
+            .extend([Feature::Messages, Feature::Operations].map(|feature| feature.name().into()));
         let (digest, plugin) = (
             spec(0).plugin,
             Plugin {
@@ -74,25 +75,44 @@ impl Operator {
         applied.expect("invariant: the operator asks for nothing wrong");
     }
 
-    fn change(&mut self, step: LinkStep) {
-        self.apply(
-            group_of(FSMS).0 + self.routes.len() as u64,
-            DirectoryCommand::Links(step),
-        );
-        self.routes.push(std::array::from_fn(|fsm| {
-            self.directory.routes(group_of(fsm))
-        }));
-    }
-
     pub(super) fn route(&self, link: Link) -> Option<Route> {
         Some(self.directory.link(group_of(link.from), link.name)?.route)
     }
 }
 
 impl World {
+    /// Commits a command of the directory, and returns whether it was accepted.
+    pub(super) fn change_directory(&mut self, command: DirectoryCommand) -> bool {
+        self.trace
+            .remark(self.now, || format!("the directory commits {command:?}"));
+        let before = LINKS.map(|link| self.operator.route(link));
+        let Operator {
+            directory,
+            versions,
+            ..
+        } = &mut self.operator;
+        let index = group_of(FSMS).0 + versions.len() as u64;
+        let is_accepted = directory.apply(index, 0, command).is_ok();
+        if versions.last().is_none_or(|(last, _)| last != directory) {
+            versions.push((
+                directory.clone(),
+                std::array::from_fn(|fsm| directory.routes(group_of(fsm))),
+            ));
+        }
+        for (link, route) in before.into_iter().enumerate() {
+            if route.is_some() && self.operator.route(LINKS[link]).is_none() {
+                self.operator.unlinked.insert(link);
+                self.saved = Default::default();
+                self.count("links removed");
+            }
+        }
+        self.follow_decision();
+        is_accepted
+    }
+
     pub(super) fn learn(&mut self, fsm: usize, node: usize) {
         let learned = &mut self.fsms[fsm].nodes[node].learned;
-        if *learned + 1 < self.operator.routes.len() {
+        if *learned + 1 < self.operator.versions.len() {
             *learned += 1;
             self.poll(fsm, node);
         }
@@ -102,12 +122,6 @@ impl World {
         let Link { from, name, to } = LINKS[link];
         if resumption == Resumption::Resend && self.operator.unlinked.contains(&link) {
             resumption = Resumption::GiveUp;
-        }
-        if resumption == Resumption::Resend && to.is_some() {
-            self.operator.resent.insert(link);
-        }
-        if resumption == Resumption::GiveUp || (resumption == Resumption::Resend && to.is_some()) {
-            self.bank.forced.insert(link);
         }
         let hook = || LinkTarget::Hook {
             url: "https://billing.example/charge".parse().ok(),
@@ -119,12 +133,18 @@ impl World {
             .operator
             .route(LINKS[link])
             .is_some_and(|it| it.queue_bytes == QUEUE_BYTES[0]);
-        self.operator.change(LinkStep::Link(NewLink {
+        let step = LinkStep::Link(NewLink {
             queue_bytes: Some(QUEUE_BYTES[usize::from(was_small)]),
             resumption,
             seen: self.fsms[from].last(),
             ..NewLink::new(group_of(from), name, target)
-        }));
+        });
+        if !self.change_directory(DirectoryCommand::Links(step)) {
+            return self.count("links refused by a lock");
+        }
+        if resumption == Resumption::GiveUp || (resumption == Resumption::Resend && to.is_some()) {
+            self.bank.forced.insert(link);
+        }
         self.count(match resumption {
             Resumption::Exact => "links made again",
             Resumption::Resend => "links resent",
@@ -132,40 +152,40 @@ impl World {
         });
     }
 
-    pub(super) fn unlink(&mut self, link: usize) -> Check {
-        // The receiver would forget what it has, and a `Resend` that is still under way would rightly double it.
-        if self.operator.resent.contains(&link) && !self.is_open(LINKS[link]) {
-            return Ok(());
-        }
-        self.operator.resent.remove(&link);
-        self.operator.unlinked.insert(link);
-        self.bank.forced.insert(link);
-        self.saved = Default::default();
-        self.count("links removed");
+    pub(super) fn unlink(&mut self, link: usize, give_up: bool) {
         let Link { from, name, .. } = LINKS[link];
-        if let Some(Route { generation, .. }) = self.operator.route(LINKS[link]) {
-            let link = name.into();
-            self.commit_host(
-                from,
-                Body::Link(LinkEntry::CloseIfEmpty { link, generation }),
-            )?;
+        // A node gives a link up without an operation if the sender's courier will close the queue.
+        if give_up
+            && self.fsms[from]
+                .view()
+                .links
+                .outgoing(name)
+                .is_none_or(|queue| queue.generation > 0)
+        {
+            self.bank.forced.insert(link);
+            self.change_directory(DirectoryCommand::Links(LinkStep::Unlink {
+                sender: group_of(from),
+                link: name.into(),
+                expected: None,
+            }));
+            return;
         }
-        self.operator.change(LinkStep::Unlink {
+        let kind = OperationKind::Unlink {
             sender: group_of(from),
             link: name.into(),
-            expected: None,
-        });
-        // No courier closes a queue that a restore has held.
-        self.commit_host(
-            from,
-            Body::Link(LinkEntry::Close {
-                link: name.into(),
-                generation: 0,
-            }),
-        )
+            generation: self
+                .operator
+                .route(LINKS[link])
+                .map_or(0, |route| route.generation),
+            give_up,
+        };
+        if self.begin(kind).is_some() && give_up {
+            self.bank.forced.insert(link);
+        }
     }
 
     pub(super) fn hold(&mut self, fsm: usize) -> Check {
+        self.operator.held.insert(fsm);
         self.count("links held");
         self.commit_host(fsm, Body::Link(LinkEntry::HoldAll))
     }
@@ -188,6 +208,8 @@ impl World {
     }
 
     /// Links what is missing or held. A link between fsms that nobody has forced must go on exactly.
+    ///
+    /// A link between fsms that only a restore has held is left alone, because the restore must resume it.
     pub(super) fn mend_links(&mut self) {
         for (at, link) in LINKS.into_iter().enumerate() {
             let Some(route) = self.operator.route(link) else {
@@ -211,7 +233,11 @@ impl World {
                 }),
                 LinkState::Opening { .. } => false,
             });
-            if is_held {
+            let was_held = |fsm| self.operator.held.contains(&fsm);
+            let needs_operator = was_held(link.from)
+                || link.to.is_none_or(was_held)
+                || self.bank.forced.contains(&at);
+            if is_held && needs_operator {
                 let is_exact = link.to.is_some() && !self.bank.forced.contains(&at);
                 self.link(
                     at,

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use coracle_contract::{Digest, Reply};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
+use coracle_doubles::store::MemoryStore;
 use coracle_driver::fsm::{
     Clocks, Mode, Reader, ReaderOptions, Worker, WorkerContext, WorkerOptions, read_links,
 };
@@ -14,7 +15,7 @@ use coracle_driver::links::LinkView;
 use coracle_driver::task::{Answer, Progress, Report, Task};
 use coracle_driver::{Floor, LogError, LogReader, SnapshotRef, SnapshotStore};
 use coracle_log::SnapshotFiles;
-use coracle_proto::{Configuration, Entry, GroupId, Index, Instant, LogId, NodeId};
+use coracle_proto::{Configuration, Entry, GroupId, Index, LogId, NodeId};
 
 use super::bank::ACCOUNTS;
 
@@ -49,27 +50,27 @@ pub(super) struct File {
 }
 
 #[derive(Debug)]
-pub(super) struct Replica {
+pub(crate) struct Replica<Files = SnapshotFiles> {
     group: GroupId,
-    files: Arc<SnapshotFiles>,
+    files: Arc<Files>,
     context: WorkerContext,
-    pub(super) worker: Worker,
-    snapshot: Option<SnapshotRef>,
-    pub(super) next_timer: Option<u64>,
+    pub(crate) worker: Worker,
+    pub(crate) snapshot: Option<SnapshotRef>,
+    pub(crate) next_timer: Option<u64>,
     pub(super) wants_checkpoint: bool,
 }
 
-impl Replica {
-    pub(super) fn new(
+impl<Files: SnapshotStore + 'static> Replica<Files> {
+    pub(crate) fn with_files(
         group: GroupId,
         log: &Arc<Log>,
+        files: Arc<Files>,
         is_imaged: bool,
         freeze_entries: u64,
     ) -> Self {
-        let files = SnapshotFiles::open(Arc::new(MemoryDisk::new()), Path::new("snapshots"));
-        let files = Arc::new(files.expect("invariant: this disk has no faults"));
         let machines = NativeKvs::new();
         machines.set_imaged(is_imaged);
+        machines.set_store(MemoryStore::linked(1 << 20));
         let context = WorkerContext {
             log: Arc::clone(log) as _,
             snapshots: Arc::clone(&files) as _,
@@ -93,7 +94,7 @@ impl Replica {
     }
 
     /// Runs until there is nothing to do. Answers what its waiters are told.
-    pub(super) fn tell(&mut self, task: Task) -> Vec<Answer> {
+    pub(crate) fn tell(&mut self, task: Task) -> Vec<Answer> {
         self.worker.push(task);
         let mut answers = Vec::new();
         loop {
@@ -119,7 +120,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.worker = Worker::new(
             self.group,
             self.context.clone(),
@@ -128,7 +129,7 @@ impl Replica {
         self.tell(Task::Wake);
     }
 
-    pub(super) fn view(&self) -> Option<Arc<LinkView>> {
+    pub(crate) fn view(&self) -> Option<Arc<LinkView>> {
         self.worker.published().links()
     }
 
@@ -138,20 +139,37 @@ impl Replica {
 
     /// The money that the machine itself says it has.
     pub(super) fn balance(&self) -> i64 {
+        self.numbers(ACCOUNTS)
+            .expect("invariant: the machine serves queries")
+            .iter()
+            .sum()
+    }
+
+    /// Queries the numbers at these keys. Returns none if the replica serves no queries.
+    pub(crate) fn numbers<const N: usize>(&self, keys: [&str; N]) -> Option<[i64; N]> {
         let (context, published) = (self.context.clone(), self.worker.published());
         let mut reader = Reader::new(self.group, context, published, ReaderOptions::default());
-        let amounts = ACCOUNTS.map(|key| {
-            let now = Clocks {
-                monotonic: Instant(0),
-                wall: 0,
-            };
-            let read = reader.query(now, 0, format!("get {key}").as_bytes(), None);
-            match read.expect("invariant: it is awake").1 {
-                Reply::Ok(text) => String::from_utf8_lossy(&text).parse().unwrap_or(0),
-                Reply::Refused(_) => 0,
+        let mut numbers = [0; N];
+        for (number, key) in numbers.iter_mut().zip(keys) {
+            let read = reader.query(Clocks::default(), 0, format!("get {key}").as_bytes(), None);
+            if let (_, Reply::Ok(text)) = read.ok()? {
+                *number = String::from_utf8_lossy(&text).parse().unwrap_or(0);
             }
-        });
-        amounts.iter().sum()
+        }
+        Some(numbers)
+    }
+}
+
+impl Replica {
+    pub(super) fn new(
+        group: GroupId,
+        log: &Arc<Log>,
+        is_imaged: bool,
+        freeze_entries: u64,
+    ) -> Self {
+        let files = SnapshotFiles::open(Arc::new(MemoryDisk::new()), Path::new("snapshots"));
+        let files = Arc::new(files.expect("invariant: this disk has no faults"));
+        Self::with_files(group, log, files, is_imaged, freeze_entries)
     }
 
     /// Returns the newest snapshot.

@@ -20,10 +20,14 @@ pub enum Step {
     Learn(usize, usize),
     /// One action of a courier, or one reply, gets to its end.
     Move(usize, Luck),
-    /// All of them do. Then all fsms commit, and all nodes learn and apply.
+    /// All of them do. Then all fsms commit, and all nodes learn, apply and run their stewards.
     Round(Luck),
     /// One of the actions that were late or doubled arrives.
     Stray(usize),
+    /// The steward of a node takes the next step of an operation for an fsm.
+    Steward(usize, usize, Luck),
+    /// An undecided operation times out.
+    Expire,
     /// The hooks' server does this from now on.
     Respond(Response),
     /// What is not committed is lost. The courier of the other node goes on, unaware.
@@ -36,14 +40,16 @@ pub enum Step {
     Upgrade(usize, Option<u8>),
     /// An operator links, for the first time or again.
     Link(usize, Resumption),
+    /// An operator removes a link and gives up its backlog.
     Unlink(usize),
+    UnlinkIfEmpty(usize),
     /// All links of an fsm are held, although it has lost nothing.
     Hold(usize),
     /// The leaders' couriers pause for a backup.
     Pause,
     /// The backup takes a snapshot of an fsm.
     Save(usize),
-    /// All fsms go back to those snapshots, if they are a cut.
+    /// An operator begins to restore those snapshots, if they are a cut.
     Restore,
 }
 
@@ -140,13 +146,14 @@ impl Weather {
                 use Response::{Broken, Busy, Declined, Ok};
                 Step::Respond(*random.pick(&[Ok, Ok, Declined, Declined, Busy, Broken]))
             }
+            191..=215 => Step::Steward(fsm, node, luck),
             _ => Step::Move(which, luck),
         }]
     }
 
     fn fault(self, random: &mut Random) -> Step {
         let [fsm, node, link, _] = places(random);
-        match random.below(40) {
+        match random.below(43) {
             0..=5 => Step::Crash(fsm, node),
             6..=9 => Step::Sleep(fsm, node),
             10..=12 => Step::Checkpoint(fsm),
@@ -157,6 +164,8 @@ impl Weather {
             26..=28 if self.gives_up => Step::Link(link, Resumption::GiveUp),
             29..=31 if self.gives_up => Step::Link(link, Resumption::Resend),
             32..=34 if self.gives_up => Step::Unlink(link),
+            35..=36 => Step::UnlinkIfEmpty(link),
+            37 => Step::Expire,
             _ => Step::Elect(fsm, node),
         }
     }

@@ -9,7 +9,7 @@ use coracle_driver::payload::Body;
 use coracle_driver::task::Answer;
 use coracle_proto::{Instant, Term};
 
-use super::fsm::{Proposed, group_of};
+use super::fsm::{Proposed, fsm_of};
 use super::hook::amount_of;
 use super::{FSMS, Luck, NODES, World};
 use crate::invariants::Check;
@@ -61,8 +61,12 @@ impl World {
         let (Some((term, courier)), Some(view)) = (&mut it.courier, it.replica.view()) else {
             return;
         };
-        let routes = &self.operator.routes[it.learned][fsm];
+        let routes = &self.operator.versions[it.learned].1[fsm];
         for action in courier.poll(Instant(self.now), self.now, &view, routes) {
+            // The bank has no place for requests of a history that a restore has ended.
+            if self.restores.is_uncommitted[fsm] && matches!(action, Action::Request { .. }) {
+                continue;
+            }
             let origin = Origin {
                 fsm,
                 node,
@@ -141,7 +145,7 @@ impl World {
                     .clone()
                     .into_body()
                     .expect("invariant: a courier's parcels are sound");
-                let receiver = &mut self.fsms[(to.0 - group_of(0).0) as usize];
+                let receiver = &mut self.fsms[fsm_of(*to)];
                 receiver.proposed.push(Proposed::Host(body, Some(origin)));
             }
             Action::Request { message, .. } => {
@@ -190,6 +194,6 @@ impl World {
     }
 }
 
-fn take<T>(all: &mut Vec<T>, which: usize) -> Option<T> {
+pub(super) fn take<T>(all: &mut Vec<T>, which: usize) -> Option<T> {
     which.checked_rem(all.len()).map(|at| all.remove(at))
 }

@@ -15,7 +15,7 @@ use coracle_proto::{GroupId, LogId};
 
 /// The snapshots and uploads of all replicas, by digest.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Files(Arc<Mutex<BTreeMap<Digest, File>>>);
+pub(crate) struct Files(Arc<Mutex<BTreeMap<Digest, File>>>);
 
 #[derive(Debug, Clone)]
 struct File {
@@ -29,7 +29,7 @@ struct Writer(Files, File);
 
 impl Files {
     /// Copies a snapshot with plain rows, as a download or a backup does.
-    pub(super) fn export(&self, digest: &Digest) -> Result<Digest, SnapshotError> {
+    pub(crate) fn export(&self, digest: &Digest) -> Result<Digest, SnapshotError> {
         let mut file = self.get(digest)?;
         let rows = read_rows(Some(MemoryStore::linked(1 << 20)), &mut file.clone())?;
         let plain: Result<Vec<_>, _> = rows.unwrap_or_default().plain().collect();

@@ -146,6 +146,7 @@ impl World {
                     self.restore(NodeId(node), group, image);
                 }
             }
+            Attack::BeginRestore { group, image } => self.begin_restore(group, image),
             Attack::Poison { node, fsm, weak } => {
                 if let Some(group) = self.fsm(fsm) {
                     self.poison(NodeId(node), group, &weak);

@@ -91,6 +91,11 @@ impl World {
                 entry: Body::Epoch(epoch),
                 waiter: Some(waiter(group)),
             },
+            Errand::Operation { group, entry } => Event::ProposeHost {
+                group,
+                entry: Body::Operation(entry),
+                waiter: Some(waiter(group)),
+            },
             Errand::Command(command) => {
                 self.order([command].into(), Asker::Steward { node, number });
                 self.after(STEP_TIMEOUT, Action::GiveUp { number });

@@ -69,18 +69,23 @@ impl World {
         }
     }
 
-    /// Asks for the state of a snapshot that was taken away.
-    pub(super) fn restore(&mut self, node: NodeId, group: GroupId, image: u64) {
-        let count = self.imports.images.len() as u64;
-        let Some(at) = image.checked_rem(count) else {
-            return;
-        };
+    /// Uploads a snapshot that was taken away to some of the nodes.
+    pub(super) fn upload(&mut self, image: u64) -> Option<Digest> {
+        let at = image.checked_rem(self.imports.images.len() as u64)?;
         let digest = self.imports.images[at as usize].digest;
         for peer in self.node_ids() {
             if self.random.chance(PRESENT_PER_MILLE) {
                 self.bring(peer, at as usize);
             }
         }
+        Some(digest)
+    }
+
+    /// Restores a snapshot with a single entry, as a cluster without the feature `operations` does.
+    pub(super) fn restore(&mut self, node: NodeId, group: GroupId, image: u64) {
+        let Some(digest) = self.upload(image) else {
+            return;
+        };
         let waiter = self.waiter(Purpose::Group(group));
         self.imports.asked.insert(waiter);
         let entry = Body::Restore {

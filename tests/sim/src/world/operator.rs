@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use coracle_contract::Digest;
 use coracle_driver::directory::{DirectoryCommand, NodeRole, Refusal};
+use coracle_driver::operations::{MemberReport, OperationStep};
 use coracle_driver::task::{Answer, Command, NotApplied, Outcome, WaiterId};
 use coracle_proto::{GroupId, NodeId};
 
@@ -300,6 +301,10 @@ fn counted(command: &DirectoryCommand) -> Option<&'static str> {
         DirectoryCommand::CreatePlacedFsm { .. } => "fsms created with a number",
         DirectoryCommand::PlaceFsm { .. } => "fsms placed",
         DirectoryCommand::DropFsm { .. } => "fsms removed",
+        DirectoryCommand::Operation(OperationStep::Report {
+            report: MemberReport::Done(_),
+            ..
+        }) => "states restored by operations",
         _ => return None,
     })
 }

@@ -31,6 +31,7 @@ impl World {
             return Some(format!("{name} is not gone"));
         }
         other
+            .or_else(|| self.unfinished_operation())
             .or_else(|| self.left_over())
             .or_else(|| self.wrong_time())
             .or_else(|| self.misplaced())

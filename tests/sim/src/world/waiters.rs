@@ -107,7 +107,7 @@ impl World {
         self.count(match answer {
             Answer::Changed { .. } => "members changed",
             Answer::Transferred { .. } => "transfers",
-            Answer::Applied { .. } => "fsms retired",
+            Answer::Applied { .. } => "entries of stewards",
             Answer::NotApplied(_) => "administration refused",
             _ => "administration unknown",
         });

@@ -29,6 +29,9 @@ const WITH_ROWS: u64 = 60;
 /// Seeds whose fsms have links.
 const WITH_LINKS: u64 = 100;
 
+/// Seeds in which operators restore.
+const WITH_RESTORES: usize = 24;
+
 /// Seeds of online schema changes.
 const WITH_SCHEMA_CHANGES: u64 = 60;
 
@@ -114,15 +117,37 @@ fn a_bank_over_links_keeps_every_invariant() {
         "linked fsms upgraded",
         "linked replicas restarted",
         "links given up",
+        "links refused by a lock",
         "links removed",
+        "operations refused",
         "queues full",
         "replies lost",
         "requests to hooks",
+        "restores aborted",
         "snapshots that are no cut",
+        "steps of operations late or doubled",
         "upgrades refused for answers",
     ] {
         assert!(seen.contains(what), "no {what}");
     }
+}
+
+#[test]
+fn restores_finish_by_themselves_on_real_consensus() {
+    let seeds = (0..).flat_map(|seed| {
+        [
+            seed,
+            METHODS_FROM + seed,
+            REPLICAS_FROM + seed,
+            ROWS_FROM + seed,
+        ]
+    });
+    let seeds = seeds
+        .filter(|seed| Plan::of(*seed).faults.import)
+        .take(WITH_RESTORES);
+    let restored =
+        seeds.filter_map(|seed| attempt(seed).counts.remove("states restored by operations"));
+    assert!(restored.sum::<u64>() >= ENOUGH);
 }
 
 #[test]

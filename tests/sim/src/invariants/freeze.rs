@@ -1,0 +1,43 @@
+//! A model of the entries of a replicated restore. It turns them into the single entry that the other models know.
+
+use coracle_contract::Digest;
+use coracle_driver::operations::{OperationAction, OperationEntry, OperationId, Preparation};
+use coracle_driver::payload::Body;
+
+#[derive(Debug, Default)]
+pub(super) struct Freeze {
+    last_id: OperationId,
+    /// The upload that is prepared. The fsm is frozen while there is one.
+    prepared: Option<Digest>,
+}
+
+impl Freeze {
+    /// What the next entry means for the state machine, or none if the entry has no effect there.
+    pub(super) fn translate(&mut self, body: Body) -> Option<Body> {
+        let Body::Operation(OperationEntry { id, action }) = body else {
+            let is_applied =
+                self.prepared.is_none() || matches!(body, Body::Retire | Body::Skip { .. });
+            return is_applied.then_some(body);
+        };
+        if id > self.last_id {
+            self.last_id = id;
+            self.prepared = match action {
+                OperationAction::Prepare(Preparation::Restore { image, .. }) => Some(image),
+                _ => None,
+            };
+            return None;
+        }
+        if id < self.last_id || matches!(action, OperationAction::Prepare(_)) {
+            return None;
+        }
+        let image = self
+            .prepared
+            .take()
+            .filter(|_| action == OperationAction::Commit)?;
+        Some(Body::Restore {
+            image,
+            fresh: false,
+            fills_indexes: false,
+        })
+    }
+}
