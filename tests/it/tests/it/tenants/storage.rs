@@ -1,10 +1,10 @@
 //! Storage beyond routes and limits counts toward the tenant's quotas.
 
-use coracle_client::UpgradePlan;
 use coracle_it::{Cluster, eventually, plugin};
 
 use super::said;
 use crate::backups::{has, ok};
+use crate::discards::variant;
 
 fn used(cluster: &Cluster, quota: &str) -> u64 {
     let mut tenant = cluster.run(cluster.client().get_tenant("shop")).unwrap();
@@ -61,46 +61,49 @@ fn restored_queues_grow_only_within_the_quota() {
 }
 
 #[test]
-fn old_tables_count_without_stopping_an_upgrade() {
-    const LOG_BYTES_PER_ROUND: u64 = 1000;
+fn retained_tables_count_without_stopping_an_upgrade() {
+    const LIMIT: u64 = 17_000;
+    let cluster = Cluster::start(1);
+    ok(&cluster, &format!("tenant create shop store_bytes={LIMIT}"));
+    let [old, new] = ["depot", "depot-v2"].map(|name| plugin(name).display().to_string());
+    ok(
+        &cluster,
+        &format!("fsm create shop/depot {old} --limit store_bytes={LIMIT}"),
+    );
+    ok(&cluster, "call shop/depot add count=100");
+    ok(&cluster, &format!("upgrade shop/depot {new}"));
+    wait_for_usage(&cluster, "store_bytes", |bytes| bytes > LIMIT);
+
+    // The first write releases the retained table.
+    ok(&cluster, "call shop/depot weigh id=1 kilograms=1000");
+    wait_for_usage(&cluster, "store_bytes", |bytes| bytes == LIMIT);
+}
+
+#[test]
+fn table_files_kept_for_a_rollback_count_once_the_fsm_has_replaced_them() {
+    const VALUE_BYTES: u64 = 100_000;
+    const FILL: &str = "call shop/rows fill table=orders from=0 count=100 bytes=1000";
     let cluster = Cluster::start_with(1, "[store]\nflush_bytes = 16384\n");
     ok(&cluster, "tenant create shop");
-    cluster.create_fsm("shop/depot", "depot", &[]);
-    ok(&cluster, "call shop/depot add count=1500");
-    let upgrade = format!("upgrade shop/depot {}", plugin("depot-v2").display());
-    let plan: UpgradePlan =
-        serde_json::from_str(&ok(&cluster, &format!("{upgrade} --plan -o json"))).unwrap();
-    let needed = plan
-        .limits
-        .iter()
-        .find(|limit| limit.name == "store_bytes")
-        .unwrap()
-        .after;
-    let limit = needed + needed / 5;
-    cluster
-        .run(
-            cluster
-                .client()
-                .set_limits("shop/depot", [("store_bytes".to_owned(), limit)].into()),
-        )
-        .unwrap();
-    ok(&cluster, &format!("tenant quota shop store_bytes={limit}"));
+    cluster.create_fsm("shop/rows", "rows", &[]);
+    ok(&cluster, FILL);
     let reserved = used(&cluster, "snapshot_bytes");
-
-    ok(&cluster, &upgrade);
-    wait_for_usage(&cluster, "store_bytes", |bytes| bytes > limit);
+    ok(
+        &cluster,
+        &format!(
+            "upgrade shop/rows {}",
+            variant(&cluster, "rows", 1, 1).display()
+        ),
+    );
     wait_for_usage(&cluster, "snapshot_bytes", |bytes| bytes > reserved);
+    assert!(used(&cluster, "snapshot_bytes") < reserved + VALUE_BYTES / 2);
 
-    // The first write releases the retained table. After a merge, only the kept state links the old files.
-    let mut without_files = used(&cluster, "snapshot_bytes");
-    eventually("the old files to count", || {
-        ok(&cluster, "call shop/depot weigh id=1 kilograms=1");
-        ok(&cluster, "snapshot take shop/depot");
-        without_files += LOG_BYTES_PER_ROUND;
-        let bytes = used(&cluster, "snapshot_bytes");
-        (bytes > without_files)
-            .then_some(())
-            .ok_or(bytes.to_string())
+    // This many flushes force a merge, while their log entries are far smaller than the table.
+    for _ in 0..25 {
+        ok(&cluster, FILL);
+    }
+    ok(&cluster, "snapshot take shop/rows");
+    wait_for_usage(&cluster, "snapshot_bytes", |bytes| {
+        bytes > reserved + VALUE_BYTES / 2
     });
-    wait_for_usage(&cluster, "store_bytes", |bytes| bytes == limit);
 }
