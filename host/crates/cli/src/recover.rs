@@ -205,6 +205,7 @@ fn warnings(report: &Report) -> Vec<String> {
             lost.fsm, lost.group
         ));
     }
+    lines.extend(report.closed_replays.iter().map(|fsm| replay_warning(fsm)));
     lines.extend(report.backups.as_ref().map(about_backups));
     for (fsm, links) in &report.held_links {
         let remedies = links
@@ -236,6 +237,12 @@ fn warnings(report: &Report) -> Vec<String> {
             .map(|copy| format!("the folder as it was: {}", copy.display())),
     );
     lines
+}
+
+pub(super) fn replay_warning(fsm: &str) -> String {
+    format!(
+        "CLOSED: the last upgrade of {fsm} cannot be rolled back with --replay after the recovery"
+    )
 }
 
 /// Backups may be all that is left of what the logs lack, and a schedule prunes them.

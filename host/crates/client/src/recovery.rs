@@ -15,6 +15,10 @@ pub struct FsmRecovery {
     pub last_index: u64,
     /// How many later entries are known to have existed. The lost nodes may have had more.
     pub missing_entries: u64,
+    /// The nodes with a newer replica that is halted, damaged or quarantined. The recovery discards those replicas.
+    pub newer_replicas: Vec<u64>,
+    /// Whether the recovery discards the log that a rollback by replay would need.
+    pub closes_replay: bool,
     /// Later commands get indexes above this one.
     pub index_above: u64,
     /// The nodes whose removal becomes final.

@@ -53,10 +53,6 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "tests/it/tests/it/divergence.rs",
     ),
     ("coracle fsm trust kv n2", "tests/it/tests/it/divergence.rs"),
-    (
-        "## An fsm has lost its majority",
-        "tests/it/tests/it/advice.rs",
-    ),
     ("## What a plan shows", "tests/it/tests/it/rollback.rs"),
     (
         "## With tables",

@@ -120,7 +120,7 @@ impl Create {
         let low_index = Some(format!(
             "warning: the log index of {name} does not begin above {index}, so fencing tokens may repeat: {why}\n\
              If they must not, wait until all nodes are up and run this release. Then {}.",
-            crate::snapshot::raise_index_advice(name, index)
+            snapshot::raise_index_advice(name, index)
         ));
         Ok(Created { info, low_index })
     }

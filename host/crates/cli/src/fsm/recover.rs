@@ -4,7 +4,7 @@ use clap::Args;
 use coracle_client::{Client, FsmRecovery};
 use coracle_contract::printable;
 
-use crate::recover::names;
+use crate::recover::{names, replay_warning};
 use crate::{Failure, Global, console, progress};
 
 #[derive(Debug, Args)]
@@ -74,6 +74,20 @@ fn describe(name: &str, recovery: &FsmRecovery) -> Vec<String> {
         "log indexes continue above {}",
         recovery.index_above
     ));
+    if !recovery.newer_replicas.is_empty() {
+        let nodes = names(&recovery.newer_replicas);
+        lines.push(format!(
+            "DISCARDED: the newer replica on {nodes}, which is halted, damaged or quarantined"
+        ));
+        if !recovery.recovered {
+            lines.push(format!(
+                "  restart {nodes} first, which may repair that replica, and preview again"
+            ));
+        }
+    }
+    if recovery.closes_replay {
+        lines.push(replay_warning(name));
+    }
     if !lost.is_empty() {
         lines.push(format!("removed for good: {lost}"));
     }

@@ -159,7 +159,7 @@ impl History {
     }
 
     /// Whether replicas keep a state for a way back, or are about to.
-    pub(crate) fn keeps_a_state(&self) -> bool {
+    pub fn keeps_a_state(&self) -> bool {
         self.pending.is_some() || self.kept.is_some_and(|it| it.released.is_none())
     }
 

@@ -24,7 +24,7 @@ use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::participant::Participant;
 use super::plugin_stats::PluginStats;
-use super::recovering::{require_restore, save_at_raised_index};
+use super::recovering::apply_recovery;
 use super::replicated::{Phase, Replicated};
 use super::row_monitor::RowMonitor;
 use super::runs::EntryResult;
@@ -39,7 +39,6 @@ use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
-use crate::recovery::{RecoveryEntry, TERMS_AHEAD};
 use crate::rollback::Rollback;
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
@@ -446,9 +445,13 @@ impl Applier {
         }
         let conclusion: Conclusion = match body {
             Body::Operation(entry) => self.apply_operation(position, environment, entry, outbox)?,
-            Body::Recovery(entry) => self
-                .apply_recovery(position, environment, *entry, outbox)?
-                .into(),
+            Body::Recovery(entry) => {
+                let parts = self.checkpoint(position, environment, outbox);
+                if let Some(snapshot) = apply_recovery(parts, *entry)? {
+                    self.install(snapshot, outbox)?;
+                }
+                Verdict::DONE.into()
+            }
             Body::Commands(batch) => return self.calls().apply_batch(position, environment, batch),
             Body::Link(entry) => return self.calls().apply_link(position, environment, entry),
             Body::Timers { founders } => {
@@ -567,35 +570,6 @@ impl Applier {
         let conclusion = participant.apply(entry);
         self.staged = staged;
         conclusion
-    }
-
-    fn apply_recovery(
-        &mut self,
-        position: LogId,
-        environment: &Environment,
-        entry: RecoveryEntry,
-        outbox: &mut Outbox,
-    ) -> Result<Verdict, Stop> {
-        match entry {
-            _ if self.lookahead.skips(position.index) => return Ok(Verdict::SKIPPED),
-            _ if self.replicated.spec().is_none() => return Ok(self.replicated.refusal()),
-            RecoveryEntry::RequireRestore(id) => {
-                require_restore(&self.replicated, id, position.index)?
-            }
-            RecoveryEntry::RaiseIndex(index) if index > position.index => {
-                let term = position.term.saturating_add(TERMS_AHEAD);
-                let environment = Environment {
-                    index,
-                    ..*environment
-                };
-                let checkpoint = self.checkpoint(LogId { term, index }, &environment, outbox);
-                let snapshot = save_at_raised_index(checkpoint, position.index)?;
-                outbox.progress(Progress::IndexRaised(snapshot.clone()));
-                self.install(snapshot, outbox)?;
-            }
-            RecoveryEntry::RaiseIndex(_) => {}
-        }
-        Ok(Verdict::DONE)
     }
 
     fn calls(&mut self) -> Calls<'_> {
@@ -721,7 +695,8 @@ impl Applier {
             return;
         }
         self.changes = Vec::new();
-        self.totals.note_sleep(self.guest.live());
+        self.totals
+            .note_sleep(self.guest.live().map(Instance::memory_bytes));
         if !shelving::sleep(&mut self.replicated, &mut self.guest, &self.snapshots) {
             outbox.progress(Progress::CheckpointDue { urgent: false });
         }

@@ -1,6 +1,7 @@
 //! Applies the entries that a [recovery](crate::recovery) has forced into the log.
 
-use coracle_proto::{Configuration, Index};
+use coracle_contract::Environment;
+use coracle_proto::{Configuration, Index, LogId};
 
 use super::checkpoint::Checkpoint;
 use super::replicated::Replicated;
@@ -8,13 +9,45 @@ use super::stop::{StepError, Stop};
 use crate::SnapshotRef;
 use crate::links::LinkEntry;
 use crate::operations::{MarkState, OperationId};
+use crate::recovery::{RecoveryEntry, TERMS_AHEAD};
+use crate::task::Progress;
+
+/// Applies an entry. If it raises the index, returns the snapshot that the worker has to install.
+pub(super) fn apply_recovery(
+    parts: Checkpoint<'_>,
+    entry: RecoveryEntry,
+) -> Result<Option<SnapshotRef>, Stop> {
+    let own = parts.position;
+    if parts.lookahead.skips(own.index) || parts.replicated.spec().is_none() {
+        return Ok(None);
+    }
+    match entry {
+        RecoveryEntry::RequireRestore(id) => {
+            require_restore(parts.replicated, id, own.index).map(|()| None)
+        }
+        RecoveryEntry::RaiseIndex(index) if index > own.index => {
+            let term = own.term.saturating_add(TERMS_AHEAD);
+            let environment = Environment {
+                index,
+                ..*parts.environment
+            };
+            let mut raised = Checkpoint {
+                position: LogId { term, index },
+                environment: &environment,
+                ..parts
+            };
+            let snapshot = save_at_raised_index(&mut raised, own.index)?;
+            raised
+                .outbox
+                .progress(Progress::IndexRaised(snapshot.clone()));
+            Ok(Some(snapshot))
+        }
+        RecoveryEntry::RaiseIndex(_) => Ok(None),
+    }
+}
 
 /// Halts at entry `index` unless the state includes a restore.
-pub(super) fn require_restore(
-    replicated: &Replicated,
-    id: OperationId,
-    index: Index,
-) -> Result<(), Stop> {
+fn require_restore(replicated: &Replicated, id: OperationId, index: Index) -> Result<(), Stop> {
     let is_restored = replicated.mark().is_some_and(|mark| {
         mark.id > id || mark.id == id && matches!(mark.state, MarkState::Committed(_))
     });
@@ -28,8 +61,8 @@ pub(super) fn require_restore(
 }
 
 /// Saves the state at the checkpoint's position, which is far above the entry `index` that asks for it.
-pub(super) fn save_at_raised_index(
-    mut checkpoint: Checkpoint<'_>,
+fn save_at_raised_index(
+    checkpoint: &mut Checkpoint<'_>,
     index: Index,
 ) -> Result<SnapshotRef, Stop> {
     let (position, mut next) = (checkpoint.position, checkpoint.replicated.clone());

@@ -76,6 +76,8 @@ pub struct RecoveryPlan {
     pub last_index: Index,
     /// How many later entries are known to have existed. The lost nodes may have had more.
     pub missing_entries: u64,
+    /// The nodes with a newer replica that is not usable now. The recovery discards those replicas.
+    pub newer_replicas: BTreeSet<NodeId>,
 }
 
 impl RecoveryPlan {
@@ -138,6 +140,10 @@ impl RecoveryPlan {
             recovery,
             lost,
             last_index: best.last.index,
+            newer_replicas: replicas()
+                .filter(|(_, replica)| !replica.is_witness && replica.last > best.last)
+                .map(|(node, _)| node)
+                .collect(),
             missing_entries: known - best.last.index,
         })
     }

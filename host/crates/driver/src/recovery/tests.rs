@@ -148,6 +148,7 @@ fn the_most_recent_usable_log_is_the_source() {
         (NodeId(1), 10)
     );
     assert!(planned.recovery.learners.is_empty());
+    assert_eq!(planned.newer_replicas, nodes(&[2]));
     assert_eq!(plan(&state, [damaged]), Err(PlanError::NoSurvivor));
 }
 

@@ -34,6 +34,9 @@ pub struct Report {
     /// The fsms whose links are held, each with those on which the directory lets it send.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub held_links: BTreeMap<String, Vec<String>>,
+    /// The fsms whose last upgrade cannot be rolled back by a replay afterwards, because their logs are replaced.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub closed_replays: Vec<String>,
     /// The schedule of backups, if the cluster had one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<ScheduleReport>,
@@ -173,7 +176,14 @@ pub(super) fn report(
             .map_or_else(|| group.to_string(), |it| (*it).to_owned());
         (name, links.map(|it| it.0.clone()).collect())
     });
+    let histories = directory
+        .into_iter()
+        .flat_map(|state| state.histories.iter());
+    let replayable = histories.filter(|(_, history)| history.keeps_a_state());
     Report {
+        closed_replays: replayable
+            .filter_map(|(group, _)| Some((*names.get(group)?).to_owned()))
+            .collect(),
         written: false,
         held_links: held.collect(),
         survivors: plan.survivors.iter().map(|node| node.0).collect(),

@@ -15,6 +15,8 @@ use super::{Survey, Trouble};
 /// What the advice for an fsm depends on. Fsms with the same situation share a finding.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Situation {
+    /// The nodes whose replicas are halted or damaged. A restart may repair the most recent replica.
+    to_restart: Vec<NodeId>,
     /// The unreachable voters that could still be started.
     down: Vec<NodeId>,
     /// Those among them whose removal has not begun.
@@ -85,7 +87,14 @@ impl Situation {
             None => Outlook::Survivors(survivors),
         };
         let is_named = matches!(fsm.placement, Placement::Nodes(_)) && !fsm.retiring;
+        let halted = survey.iter().filter(|(_, report)| {
+            let trouble = report.troubles.get(&fsm.group.0);
+            source.is_none()
+                && !fsm.retiring
+                && matches!(trouble, Some(Trouble::Stuck | Trouble::NoSnapshot))
+        });
         Some(Self {
+            to_restart: halted.map(|(node, _)| *node).collect(),
             staying: down
                 .iter()
                 .copied()
@@ -153,13 +162,19 @@ impl Situation {
     }
 
     fn first_steps(&self) -> String {
-        if self.down.is_empty() {
-            return String::new();
+        let mut steps = String::new();
+        if !self.to_restart.is_empty() {
+            steps += &format!(
+                "restart {}, where its replica is halted or damaged; then ",
+                node_list(&self.to_restart)
+            );
         }
-        let mut steps = format!(
-            "start {}, which loses nothing. Only if that is impossible for good, ",
-            node_list(&self.down)
-        );
+        if !self.down.is_empty() {
+            steps += &format!(
+                "start {}, which loses nothing. Only if that is impossible for good, ",
+                node_list(&self.down)
+            );
+        }
         let force = if self.needs_force { " --force" } else { "" };
         for node in &self.staying {
             steps += &format!("run `coracle members remove {node} --no-wait{force}`, then ");

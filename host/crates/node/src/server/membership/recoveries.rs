@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_client::{Code, FsmRecovery};
-use coracle_driver::directory::{DirectoryCommand, DirectoryState};
+use coracle_driver::directory::{DirectoryCommand, DirectoryState, History};
 use coracle_driver::features::Feature;
 use coracle_driver::recovery::{PlanError, RecoveryPlan, RecoveryStep, Survey, Survivor};
 use coracle_proto::{GroupId, NodeId};
@@ -223,6 +223,11 @@ fn describe(directory: &DirectoryState, group: GroupId, plan: &RecoveryPlan) -> 
     description.source = plan.recovery.source.0;
     description.last_index = plan.last_index;
     description.missing_entries = plan.missing_entries;
+    description.newer_replicas = plan.newer_replicas.iter().map(|node| node.0).collect();
+    description.closes_replay = directory
+        .histories
+        .get(group)
+        .is_some_and(History::keeps_a_state);
     description.index_above = plan.recovery.index;
     description.lost_nodes = plan.lost.iter().map(|node| node.0).collect();
     description.held_links = links.collect();
