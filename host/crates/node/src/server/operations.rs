@@ -128,6 +128,7 @@ impl Operations {
                 describe(&operation)
             )));
         }
+        self.settle(&operation, deadline).await;
         Ok(operation)
     }
 
@@ -222,7 +223,7 @@ impl Operations {
         })
     }
 
-    /// Waits briefly until this node has the restored states, or until the names of an aborted restore are free.
+    /// Waits briefly until this node has applied the outcome, so that the client's next request finds it.
     async fn settle(&self, operation: &Operation, deadline: Instant) {
         let deadline = halfway(deadline).min(Instant::now() + SETTLE_TIMEOUT);
         match operation.phase {
@@ -236,8 +237,18 @@ impl Operations {
             }
             OperationPhase::Aborted(_) => {
                 let is_gone = |group| self.known.directory().fsm_of(group).is_none();
-                let are_gone = || created_groups(operation).all(is_gone).then_some(());
-                self.known.until(deadline, are_gone).await;
+                let is_released = |group| {
+                    let mark = self
+                        .known
+                        .worker(group)
+                        .and_then(|status| status.operation.clone());
+                    mark.is_none_or(|mark| mark.id != operation.id || !mark.needs_decision())
+                };
+                let is_undone = || {
+                    (created_groups(operation).all(is_gone) && operation.groups().all(is_released))
+                        .then_some(())
+                };
+                self.known.until(deadline, is_undone).await;
             }
         }
     }

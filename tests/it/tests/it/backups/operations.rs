@@ -33,6 +33,11 @@ fn check_refusal_changes_nothing(cluster: &Cluster) -> String {
 
     let told = refused(cluster, "restore saved --replace");
 
+    // Unlike the command line, a plain HTTP client does not retry.
+    for fsm in ["savings", "bank"] {
+        let answer = http(cluster, 1, &format!("POST /v1/fsms/{fsm}/call/total"), "{}");
+        assert_eq!(answer.status, 200, "{answer:?}");
+    }
     has(&told, "left alone, since it is linked with savings");
     assert_eq!(total(cluster, "savings"), 1);
     check_money(cluster);

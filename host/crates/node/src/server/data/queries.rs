@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coracle_client::wire::{Answer, Answers};
 use coracle_client::{Barrier, Consistency, QueryOptions};
 use coracle_driver::fsm::{Mode, WorkerState, WorkerStatus};
+use coracle_driver::operations::FROZEN;
 use coracle_driver::shares::Work;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
@@ -57,6 +58,10 @@ pub(crate) struct Queries {
     fsms: Arc<Fsms>,
     throttle: Arc<Throttle>,
     meter: Arc<Meter>,
+}
+
+fn is_frozen(found: &Found) -> bool {
+    matches!(found, Err(Failure { why: Why::Other { words, .. }, .. }) if words == FROZEN)
 }
 
 impl Queries {
@@ -157,6 +162,8 @@ impl Queries {
         deadline: Instant,
     ) -> Result<Answered, Failure> {
         match self.answer_here(group, &batch, options, deadline).await {
+            // The router retries until a restore has ended, as it does for commands.
+            Ok(Some(answered)) if answered.each.iter().any(is_frozen) => {}
             Ok(Some(answered)) => return Ok(answered),
             Err(failure) if !self.replicas.is_due_to_move(group, &failure) => return Err(failure),
             _ => {}
