@@ -33,6 +33,8 @@ mod placement;
 mod rows;
 #[path = "list/schema_changes.rs"]
 mod schema_changes;
+#[path = "list/two_phase.rs"]
+mod two_phase;
 
 pub use self::form::{Area, Change};
 

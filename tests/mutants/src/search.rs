@@ -75,7 +75,7 @@ impl Search {
                 Area::Access => return Self::Access,
                 Area::Shares => return Self::Shares,
                 Area::Rollbacks => return Self::Rollbacks,
-                Area::Messages => return Self::Links,
+                Area::Messages | Area::Operations => return Self::Links,
                 Area::SchemaChanges => return Self::SchemaChanges,
                 Area::Backups => return Self::Backups,
             },

@@ -39,6 +39,8 @@ pub enum Area {
     SchemaChanges,
     /// Links, couriers and hooks.
     Messages,
+    /// Restores, unlinks and removals as two-phase commits.
+    Operations,
 }
 
 /// One place where a mutant differs from the product.

@@ -1,7 +1,7 @@
 //! The mutants of messages, which follow those of schema changes.
 
 macro_rules! mutants_with_messages {
-    ($($others:tt)*) => { form::mutants! { $($others)* Messages {
+    ($($others:tt)*) => { two_phase::mutants_with_two_phase! { $($others)* Messages {
         RepeatApplied "repeat-applied"
             "A receiver applies a message that comes again."
             "host/crates/driver/src/fsm/plan.rs":

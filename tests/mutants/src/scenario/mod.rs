@@ -7,6 +7,7 @@ mod log;
 mod membership;
 mod messages;
 mod methods;
+mod operations;
 mod placement;
 mod reads;
 mod replication;
@@ -154,6 +155,20 @@ pub fn play(mutant: Mutant) -> Outcome {
         | Mutant::OrderedHookOvertakes
         | Mutant::ReceiverAheadIsCut
         | Mutant::RestoreKeepsLinks => messages::story(mutant),
+        Mutant::LockIgnored
+        | Mutant::OperationIdIgnored
+        | Mutant::CommitBeforeLastReport
+        | Mutant::FreshSeedAtCommit
+        | Mutant::UploadNotPinned
+        | Mutant::AbortAfterCommit
+        | Mutant::StaleDirectoryAborts
+        | Mutant::AbortLeavesFrozen
+        | Mutant::AbandonedMemberAborts
+        | Mutant::FrozenAnswersQueries
+        | Mutant::SealIgnored
+        | Mutant::MarkNotRestored
+        | Mutant::RestoreDuringSchemaChange
+        | Mutant::RestoreLeavesLinksHeld => operations::story(mutant),
         Mutant::RecordChecksumSkipped => log::record_checksum_skipped(),
         Mutant::AnchorNotChecked => log::anchor_not_checked(),
         Mutant::HardStateLostOnCompaction => log::hard_state_lost_on_compaction(),

@@ -177,6 +177,7 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
         rows: None,
         catalog: None,
         migration: None,
+        operation: None,
         mode: Default::default(),
     }
 }

@@ -145,9 +145,8 @@ impl Logs {
         running.append(EntryKind::Normal, checkpoint.clone());
         restarted.append(EntryKind::Normal, checkpoint);
         let after = running.prefix();
-        restarted.check(&observation, after.status.chain)?;
-        self.restart(&after)
-            .check(&observation, after.status.chain)?;
+        restarted.check(&observation, &after)?;
+        self.restart(&after).check(&observation, &after)?;
         self.prefixes.push(after);
         Ok((self.prefixes.len() - 1, answer))
     }
@@ -211,15 +210,17 @@ impl Running {
         }
     }
 
-    fn check(&self, expected: &Observation, chain: Digest) -> Check {
+    fn check(&self, expected: &Observation, prefix: &Prefix) -> Check {
         const INVARIANT: &str = "an fsm survives a restart";
         let actual = self.observe();
         if actual != *expected {
             return violated(INVARIANT, format!("{expected:?} became {actual:?}"));
         }
-        match self.replica.worker.status().chain == chain {
+        match self.replica.worker.status().chain == prefix.status.chain
+            && self.replica.snapshot == prefix.snapshot
+        {
             true => Ok(()),
-            false => violated(INVARIANT, "the chain differs"),
+            false => violated(INVARIANT, "the chain or the snapshot differs"),
         }
     }
 
