@@ -164,6 +164,7 @@ mod tests {
             strays: Vec::new(),
             has_renamed: false,
             vanished: None,
+            published: Default::default(),
             listed: (0..1000_u32)
                 .map(|it| (Hash::of(&it.to_le_bytes()), listed))
                 .collect(),
