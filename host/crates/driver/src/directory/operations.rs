@@ -24,8 +24,8 @@ use crate::operations::{
 /// The ended operations that are kept for one tenant, so that clients can read their outcomes.
 const MAX_ENDED_PER_TENANT: usize = 128;
 
-/// The total number of members and links in the ended operations of all tenants. The newest record always stays.
-const MAX_ENDED_ITEMS: usize = 4 * MAX_MEMBERS;
+/// The total number of members and links in the ended operations of one tenant. The newest record always stays.
+const MAX_ENDED_ITEMS: usize = 2 * MAX_MEMBERS;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Operations {
@@ -83,10 +83,12 @@ impl Operations {
         }
         let (mut of_tenant, mut items) = (1, item_count(&operation));
         self.retain_ended(|older| {
-            let is_same_tenant = older.tenant == operation.tenant;
-            of_tenant += usize::from(is_same_tenant);
+            if older.tenant != operation.tenant {
+                return true;
+            }
+            of_tenant += 1;
             items += item_count(older);
-            items <= MAX_ENDED_ITEMS && (!is_same_tenant || of_tenant <= MAX_ENDED_PER_TENANT)
+            items <= MAX_ENDED_ITEMS && of_tenant <= MAX_ENDED_PER_TENANT
         });
         let position = self
             .ended

@@ -86,7 +86,8 @@ impl Calls<'_> {
                 self.guest.live().is_some_and(Instance::takes_one),
             );
         }
-        self.totals.count_batch(&recorded);
+        self.totals
+            .count_batch(&recorded.result, recorded.forgotten);
         self.guest
             .note_calls(position.index, recorded.call_record, recorded.failed);
         self.count_failures(recorded.failed);

@@ -8,78 +8,22 @@ mod refusals;
 mod restore;
 mod rollback;
 mod saving;
+mod types;
 mod upgrade;
 
-use coracle_contract::{Environment, Explanation, MachineSpec};
-use coracle_proto::{GroupId, LogId};
+use coracle_contract::MachineSpec;
 
 pub(super) use self::refusals::has_timers;
 use self::refusals::in_use;
 pub(super) use self::restore::Staged;
+pub(super) use self::types::{Checkpoint, Conclusion};
 use super::chain::ChainLink;
-use super::guest::Guest;
-use super::lookahead::Lookahead;
-use super::options::WorkerContext;
-use super::outbox::Outbox;
-use super::replicated::{Phase, Replicated};
-use super::snapshots::Snapshots;
+use super::replicated::Phase;
 use super::status::Mode;
-use super::stop::{GuestFailure, StepError, Stop};
+use super::stop::{StepError, Stop};
 use super::verdict::Verdict;
 use crate::payload::Body;
 use crate::task::Progress;
-
-/// One such entry, and the parts of the worker that it has borrowed.
-#[derive(Debug)]
-pub(super) struct Checkpoint<'a> {
-    pub(super) context: &'a WorkerContext,
-    pub(super) group: GroupId,
-    pub(super) position: LogId,
-    pub(super) environment: &'a Environment,
-    pub(super) lookahead: &'a Lookahead,
-    pub(super) replicated: &'a mut Replicated,
-    pub(super) guest: &'a mut Guest,
-    pub(super) snapshots: &'a mut Snapshots,
-    pub(super) outbox: &'a mut Outbox,
-}
-
-/// What became of a host entry.
-#[derive(Debug)]
-pub(super) struct Conclusion {
-    pub(super) verdict: Verdict,
-    /// `None`: it has saved nothing.
-    pub(super) saved: Option<ChainLink>,
-    /// The details of a failure, for whoever waits for the entry on this node.
-    pub(super) explanation: Option<Explanation>,
-}
-
-impl From<Verdict> for Conclusion {
-    fn from(verdict: Verdict) -> Self {
-        Self {
-            verdict,
-            saved: None,
-            explanation: None,
-        }
-    }
-}
-
-impl From<&GuestFailure> for Conclusion {
-    fn from(failure: &GuestFailure) -> Self {
-        Self {
-            explanation: failure.explanation().cloned(),
-            ..Verdict::Applied(failure.outcome()).into()
-        }
-    }
-}
-
-impl From<ChainLink> for Conclusion {
-    fn from(link: ChainLink) -> Self {
-        Self {
-            saved: Some(link),
-            ..Verdict::DONE.into()
-        }
-    }
-}
 
 impl Checkpoint<'_> {
     /// Applies the entry.

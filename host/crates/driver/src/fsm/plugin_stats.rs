@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use super::effects::{Change, fired};
 use super::host_state::HostState;
-use super::sessions::Record;
 use super::totals::Totals;
 use super::verdict::Verdict;
 use crate::Hasher;
 
-const PREFIX: (Record, u8, u8) = (Record::Ended(0), 0, 1);
+/// The encoded session record `Ended(0)`, which has no effect, and the tag of the counts.
+const PREFIX: [u8; 4] = [0, 0, 0, 1];
 
 /// If more timers are dormant at an upgrade, their due times tell them from those that fail later.
 const MAX_INHERITED_TIMERS: usize = 4096;
@@ -97,8 +97,7 @@ impl PluginStats {
 
     /// Returns `None` for any other record.
     pub(super) fn decode(record: &[u8]) -> Option<Self> {
-        let (prefix, rest) = postcard::take_from_bytes::<(Record, u8, u8)>(record).ok()?;
-        (prefix == PREFIX).then(|| postcard::from_bytes(rest).ok())?
+        postcard::from_bytes(record.strip_prefix(&PREFIX)?).ok()
     }
 }
 
@@ -117,6 +116,7 @@ fn broken(host_state: Option<&HostState>) -> impl Iterator<Item = (&Bytes, u64)>
 #[cfg(test)]
 mod tests {
     use super::super::label::Label;
+    use super::super::sessions::Record;
     use super::*;
 
     #[test]

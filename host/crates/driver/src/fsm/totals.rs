@@ -3,8 +3,7 @@
 use coracle_contract::{FailureClass, Limits};
 use coracle_proto::Index;
 
-use super::instance::Instance;
-use super::replicated::Recorded;
+use super::runs::EntryResult;
 use super::verdict::{Explained, Verdict};
 use crate::task::Outcome;
 
@@ -95,8 +94,8 @@ impl LastCommands {
 }
 
 impl Totals {
-    pub(super) fn note_sleep(&mut self, live: Option<&Instance>) {
-        self.slept_bytes = live.map_or(self.slept_bytes, Instance::memory_bytes);
+    pub(super) fn note_sleep(&mut self, memory_bytes: Option<u64>) {
+        self.slept_bytes = memory_bytes.unwrap_or(self.slept_bytes);
     }
 
     /// Commands and timers that the guest was called for.
@@ -112,9 +111,8 @@ impl Totals {
     }
 
     /// What only the commands of clients count for.
-    pub(super) fn count_batch(&mut self, recorded: &Recorded) {
-        self.forgotten += recorded.forgotten as u64;
-        let result = &recorded.result;
+    pub(super) fn count_batch(&mut self, result: &EntryResult, forgotten: usize) {
+        self.forgotten += forgotten as u64;
         self.last_commands
             .count(&result.verdicts, &result.explained);
     }

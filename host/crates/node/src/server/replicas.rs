@@ -6,6 +6,7 @@ use std::time::Duration;
 use coracle_client::{Code, FsmState, Outcome};
 use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
+use coracle_driver::operations::FROZEN;
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Command, Doubt};
 use coracle_driver::{Event, Proposal};
@@ -282,6 +283,15 @@ impl Replicas {
     }
 
     fn check_entry(&self, group: GroupId, entry: &Body) -> Result<(), Failure> {
+        // The commit of a restore returns to the time of its preparation, which would undo the rewind.
+        if *entry == Body::Rewind
+            && self
+                .known
+                .worker(group)
+                .is_some_and(|status| status.is_frozen())
+        {
+            return Err(Failure::not_applied(Code::Unavailable, FROZEN));
+        }
         if *entry != Body::Retire {
             self.check_not_retired(group)?;
         }

@@ -9,9 +9,9 @@ use coracle_contract::migration::require_indexes;
 use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Environment, Image, MachineSpec, Schema};
 
-use super::Checkpoint;
 use super::refusals::{refusal, too_many_timers};
 use super::saving::Cause;
+use super::types::Checkpoint;
 use crate::fsm::ancestry::Ancestry;
 use crate::fsm::base::Base;
 use crate::fsm::chain::ChainLink;

@@ -2,9 +2,9 @@
 
 use coracle_contract::MachineSpec;
 
-use super::Checkpoint;
 use super::refusals::{check_links, in_use, refusal};
 use super::saving::Cause;
+use super::types::Checkpoint;
 use crate::fsm::chain::ChainLink;
 use crate::fsm::round_trip::Dropping;
 use crate::fsm::stop::{StepError, Stop};

@@ -4,8 +4,8 @@ use coracle_contract::MachineSpec;
 use coracle_contract::migration::{MigrationError, Target, interrupt, reinstate};
 use coracle_contract::rows::Rows;
 
-use super::Checkpoint;
 use super::refusals::refusal;
+use super::types::Checkpoint;
 use crate::fsm::ancestry::Ancestry;
 use crate::fsm::base::{Base, Made};
 use crate::fsm::chain::ChainLink;

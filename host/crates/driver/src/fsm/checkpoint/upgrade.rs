@@ -4,7 +4,7 @@ use coracle_contract::rows::Rows;
 use coracle_contract::{MachineSpec, Schema};
 
 use super::refusals::{check_links, has_timers, refusal, too_many_rows};
-use crate::fsm::checkpoint::{Checkpoint, Conclusion};
+use super::types::{Checkpoint, Conclusion};
 use crate::fsm::instance::Frozen;
 use crate::fsm::replicated::Replicated;
 use crate::fsm::stop::{GuestFailure, StepError, Stop};

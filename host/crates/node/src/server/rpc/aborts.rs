@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn an_oversized_failure_is_shortened_and_keeps_its_code() {
-        let failure = |chars| Failure::not_applied(Code::Quota, "ä".repeat(chars));
+        let failure = |chars| Failure::not_applied(Code::Quota, "\u{e4}".repeat(chars));
         assert_eq!(
             through_the_directory(&failure(MAX_DETAIL_BYTES)),
             failure(MAX_MESSAGE_CHARS)

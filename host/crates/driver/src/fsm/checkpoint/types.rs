@@ -1,0 +1,66 @@
+//! The inputs and the result of a host entry that saves the state.
+
+use coracle_contract::{Environment, Explanation};
+use coracle_proto::{GroupId, LogId};
+
+use crate::fsm::chain::ChainLink;
+use crate::fsm::guest::Guest;
+use crate::fsm::lookahead::Lookahead;
+use crate::fsm::options::WorkerContext;
+use crate::fsm::outbox::Outbox;
+use crate::fsm::replicated::Replicated;
+use crate::fsm::snapshots::Snapshots;
+use crate::fsm::stop::GuestFailure;
+use crate::fsm::verdict::Verdict;
+
+/// A host entry, and the parts of the worker that it has borrowed.
+#[derive(Debug)]
+pub(in crate::fsm) struct Checkpoint<'a> {
+    pub(in crate::fsm) context: &'a WorkerContext,
+    pub(in crate::fsm) group: GroupId,
+    pub(in crate::fsm) position: LogId,
+    pub(in crate::fsm) environment: &'a Environment,
+    pub(in crate::fsm) lookahead: &'a Lookahead,
+    pub(in crate::fsm) replicated: &'a mut Replicated,
+    pub(in crate::fsm) guest: &'a mut Guest,
+    pub(in crate::fsm) snapshots: &'a mut Snapshots,
+    pub(in crate::fsm) outbox: &'a mut Outbox,
+}
+
+/// What became of a host entry.
+#[derive(Debug)]
+pub(in crate::fsm) struct Conclusion {
+    pub(in crate::fsm) verdict: Verdict,
+    /// `None`: it has saved nothing.
+    pub(in crate::fsm) saved: Option<ChainLink>,
+    /// The details of a failure, for whoever waits for the entry on this node.
+    pub(in crate::fsm) explanation: Option<Explanation>,
+}
+
+impl From<Verdict> for Conclusion {
+    fn from(verdict: Verdict) -> Self {
+        Self {
+            verdict,
+            saved: None,
+            explanation: None,
+        }
+    }
+}
+
+impl From<&GuestFailure> for Conclusion {
+    fn from(failure: &GuestFailure) -> Self {
+        Self {
+            explanation: failure.explanation().cloned(),
+            ..Verdict::Applied(failure.outcome()).into()
+        }
+    }
+}
+
+impl From<ChainLink> for Conclusion {
+    fn from(link: ChainLink) -> Self {
+        Self {
+            saved: Some(link),
+            ..Verdict::DONE.into()
+        }
+    }
+}
