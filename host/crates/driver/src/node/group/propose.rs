@@ -164,7 +164,7 @@ impl Group {
 
     /// Proposes an entry that was decided on the state at `seen`, a read point of this leader.
     ///
-    /// Only the leader appends within its term. So if the entry ever commits, no abort lies between `seen` and the entry.
+    /// Only the leader appends within its term, so no abort can lie between `seen` and the entry.
     pub(in super::super) fn propose_revision(
         &mut self,
         turn: &mut Turn<'_>,

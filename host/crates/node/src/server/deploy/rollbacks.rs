@@ -525,8 +525,8 @@ fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
     error.with_hint(match order.through {
         Some(_) => "the accepted plan is outdated: `--yes`, or a request without `through`, also replays the later \
                     commands and accepts their losses".to_owned(),
-        None => format!("the leader could not keep the writes paused: stop the writers before you try again, or see whether \
-             `coracle fsm history {name}` lists another way back"),
+        None => format!("the leader could not keep the writes paused: stop the writers before you try again, \
+             or see whether `coracle fsm history {name}` lists another way back"),
     })
 }
 

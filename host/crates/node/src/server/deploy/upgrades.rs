@@ -309,7 +309,7 @@ impl Upgrades {
                 .use_feature(Feature::Operations, deadline)
                 .await
         {
-            warn!(%group, %failure, "states that are kept for rollbacks may be released even if the new limits are refused");
+            warn!(%group, %failure, "kept states may be released even if the new limits are refused");
         }
         // Its tenant answers for the larger ones until it is known which it has.
         let either = Limits {
