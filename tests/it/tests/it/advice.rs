@@ -43,6 +43,15 @@ pub(crate) fn last_index(cluster: &Cluster, fsm: &str) -> u64 {
     cluster.run(cluster.client().barrier(fsm)).unwrap().index
 }
 
+/// Kills n3 and restarts n2. If n2 still led an fsm on both nodes, it could remove n3 without a recovery.
+pub(crate) fn lose_node_3(cluster: &mut Cluster) {
+    cluster.kill(3);
+    cluster.kill(2);
+    cluster.start_node(2);
+    cluster.wait_for_leader();
+    remedy(cluster, "a replica survives on n2");
+}
+
 fn with_kv(cluster: Cluster, placement: &str) -> Cluster {
     cluster.create_fsm("kv", "kv", &[]);
     ok(&cluster, &format!("fsm place kv {placement}"));
@@ -68,8 +77,7 @@ fn a_surviving_replica_is_kept_although_the_cluster_has_not_enabled_the_feature(
         &by(&cluster, TOKEN, "fsm recover kv --yes", CONFLICT),
         "needs no recovery",
     );
-    cluster.kill(3);
-    cluster.wait_for_leader();
+    lose_node_3(&mut cluster);
     has(
         &by(&cluster, TOKEN, "fsm recover kv --yes", CONFLICT),
         "`coracle members remove n3 --no-wait`",

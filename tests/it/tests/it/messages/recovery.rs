@@ -4,7 +4,7 @@ use coracle_client::LinkState;
 use coracle_it::Cluster;
 
 use super::{MONEY, assert_moved, link_when, linked, query, transfer};
-use crate::advice::{follow, remedy};
+use crate::advice::{follow, lose_node_3, remedy};
 use crate::backups::{has, ok};
 
 /// `bank` has moved 5 to `savings`. Both had replicas on n2 and on n3, which is lost.
@@ -15,8 +15,7 @@ fn without_majorities() -> Cluster {
     ok(&cluster, "fsm place savings --replicas 2");
     transfer(&cluster, "ann", 5);
     assert_moved(&cluster, 5);
-    cluster.kill(3);
-    cluster.wait_for_leader();
+    lose_node_3(&mut cluster);
     ok(&cluster, "members remove n3 --no-wait");
     cluster
 }
