@@ -95,7 +95,8 @@ impl Plan {
         let has_none = survey.backups.is_empty() && survey.unread.is_empty();
         // Without records, a failed mount and half a copy look just like a first backup that was interrupted.
         let is_unexplained = !survey.published.is_complete && !self.files.is_empty();
-        let are_missing = survey.missing().next().is_some() && self.recorded.is_empty();
+        let are_missing =
+            survey.missing().next().is_some() && self.recorded.is_empty() && !survey.has_renamed;
         match has_none && (is_unexplained || are_missing) {
             true => Err(Error::OnlyChunks(location.clone())),
             false => Ok(()),
