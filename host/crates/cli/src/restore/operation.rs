@@ -66,7 +66,8 @@ pub(super) async fn wait_for_earlier(
             console::say(&printable(&format!("waiting, because {operation}")));
             let ended = client.wait_for_operation(operation.id, 0);
             if replace && operation.phase == "committed" {
-                // The operation may wait for a halted fsm, which this restore replaces. Otherwise its locks still apply.
+                // The operation may wait for a halted fsm, which this restore replaces.
+                // Otherwise its locks still apply.
                 tokio::time::timeout(COMMIT_WAIT, ended)
                     .await
                     .ok()

@@ -67,9 +67,11 @@ impl Job<'_> {
         let name = self.fsm;
         match self.has_other_plugin() {
             // An fsm without a state cannot be upgraded.
-            true if self.result == Step::Filled && error.code() == Some(Code::RestoreFailed) => Failure::from(error).then(&format!(
-                "{name} runs another plugin than the backup's: `--fsm {} --as NEW` restores with that plugin", self.saved_as
-            )),
+            true if self.result == Step::Filled && error.code() == Some(Code::RestoreFailed) => {
+                Failure::from(error).then(&format!(
+                "{name} runs another plugin than the backup's: `--fsm {} --as NEW` restores with \
+                     that plugin", self.saved_as
+            ))}
             true => of_other_plugin(error, self.fsm, DigestHex(self.saved.plugin().0)),
             false => error.into(),
         }
@@ -161,7 +163,8 @@ fn unanswered(fsm: &str, outage: &Failure) -> Failure {
         .hint("run the restore again when it answers; see `coracle health`")
 }
 
-/// The failure of an fsm that runs another plugin than the `saved` one. A plugin's own advice is for upgrades, and may lose data.
+/// The failure of an fsm that runs another plugin than the `saved` one.
+/// A plugin's own advice is for upgrades, and may lose data.
 fn of_other_plugin(error: ClientError, fsm: &str, saved: DigestHex) -> Failure {
     let failure = Failure::from(error);
     match failure.has_code(Code::RestoreFailed) {
@@ -188,7 +191,8 @@ fn is_created_for(fsm: &FsmInfo, saved: &SavedFsm) -> bool {
             .all(|(limit, it)| fsm.limits.get(limit) == Some(it))
 }
 
-/// Whether an fsm that serves is as an interrupted restore leaves it. The restore's entry checks again that it is unused.
+/// Whether an fsm that serves is as an interrupted restore leaves it.
+/// The restore's entry checks again that it is unused.
 async fn is_ready_for(client: &Client, fsm: &FsmInfo, saved: &SavedFsm) -> Result<bool, Failure> {
     let name = &fsm.name;
     Ok(is_created_for(fsm, saved)

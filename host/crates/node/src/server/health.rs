@@ -523,7 +523,9 @@ impl Monitor {
             .flatten()
             .filter(|(feature, _)| can_enable(*feature));
         let findings = possible.map(|(feature, problem)| {
-            let remedy = format!("once no node is to go back to an earlier release, run `coracle feature use {feature}`");
+            let remedy = format!(
+                "once no node is to go back to an earlier release, run `coracle feature use {feature}`"
+            );
             Finding::new(Condition::Healthy, problem, remedy)
         });
         findings.collect()
