@@ -69,9 +69,11 @@ impl Job<'_> {
             // An fsm without a state cannot be upgraded.
             true if self.result == Step::Filled && error.code() == Some(Code::RestoreFailed) => {
                 Failure::from(error).then(&format!(
-                "{name} runs another plugin than the backup's: `--fsm {} --as NEW` restores with \
-                     that plugin", self.saved_as
-            ))}
+                    "{name} runs another plugin than the backup's: `--fsm {} --as NEW` restores \
+                     with that plugin",
+                    self.saved_as
+                ))
+            }
             true => of_other_plugin(error, self.fsm, DigestHex(self.saved.plugin().0)),
             false => error.into(),
         }
