@@ -121,7 +121,7 @@ impl Situation {
             Outlook::Recovering(source) => (
                 Condition::Unavailable,
                 format!("being recovered from the replica on {source}"),
-                "wait; if that replica halts, `coracle status` says why".to_owned(),
+                "wait; if that replica halts, the node's log says why".to_owned(),
             ),
             Outlook::Survivors(nodes) => (
                 Condition::Unavailable,
