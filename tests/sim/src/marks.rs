@@ -62,7 +62,6 @@ pub const MARKS: &[&str] = &[
     "stale query refused as too old",
     "stale query within its bound",
     "states restored",
-    "states restored by operations",
     "transfer broken off",
     "transfers",
     "trap of a command",

@@ -416,6 +416,27 @@ impl Plan {
         }
     }
 
+    /// Frequent restores of two fsms, while nodes crash or are cut off and leaders change.
+    #[must_use]
+    pub fn restoring(self) -> Self {
+        Self {
+            groups: 2,
+            clients: self.clients.min(2),
+            storage: Storage::Memory,
+            safety: 8_000 * MS,
+            faults: Faults {
+                import: true,
+                kill: self.seed.is_multiple_of(3),
+                partition: self.seed % 3 == 1,
+                leadership: self.seed % 3 == 2,
+                ..Faults::default()
+            },
+            atlas: Atlas::default(),
+            fault_interval: 150 * MS,
+            ..self
+        }
+    }
+
     /// Nodes that come back at other addresses, while others are down, cut off, join or leave.
     #[must_use]
     pub fn renumbering(self) -> Self {

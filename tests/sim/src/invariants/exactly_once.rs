@@ -130,11 +130,11 @@ impl ExactlyOnce {
         if entry.kind != EntryKind::Normal {
             return Ok(Some(Vec::new()));
         }
-        let payload = decode(&entry.payload).map_err(|error| Violation {
+        let mut payload = decode(&entry.payload).map_err(|error| Violation {
             invariant: NAME,
             detail: format!("entry {}: {error}", entry.id()),
         })?;
-        let Some(body) = self.freeze.translate(payload.body) else {
+        let Some(body) = self.freeze.translate(payload.body, &mut payload.time) else {
             return Ok(None);
         };
         match body {

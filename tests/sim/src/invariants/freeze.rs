@@ -7,13 +7,15 @@ use coracle_driver::payload::Body;
 #[derive(Debug, Default)]
 pub(super) struct Freeze {
     last_id: OperationId,
-    /// The upload that is prepared. The fsm is frozen while there is one.
-    prepared: Option<Digest>,
+    /// The upload that is prepared, and the time of that entry. The fsm is frozen while there is one.
+    prepared: Option<(Digest, u64)>,
 }
 
 impl Freeze {
     /// What the next entry means for the state machine, or none if the entry has no effect there.
-    pub(super) fn translate(&mut self, body: Body) -> Option<Body> {
+    ///
+    /// A commit sets `time` back to that of the preparation, at which the guest loaded the state.
+    pub(super) fn translate(&mut self, body: Body, time: &mut u64) -> Option<Body> {
         let Body::Operation(OperationEntry { id, action }) = body else {
             let is_applied =
                 self.prepared.is_none() || matches!(body, Body::Retire | Body::Skip { .. });
@@ -22,7 +24,9 @@ impl Freeze {
         if id > self.last_id {
             self.last_id = id;
             self.prepared = match action {
-                OperationAction::Prepare(Preparation::Restore { image, .. }) => Some(image),
+                OperationAction::Prepare(Preparation::Restore { image, .. }) => {
+                    Some((image, *time))
+                }
                 _ => None,
             };
             return None;
@@ -30,10 +34,11 @@ impl Freeze {
         if id < self.last_id || matches!(action, OperationAction::Prepare(_)) {
             return None;
         }
-        let image = self
+        let (image, prepared_at) = self
             .prepared
             .take()
             .filter(|_| action == OperationAction::Commit)?;
+        *time = prepared_at;
         Some(Body::Restore {
             image,
             fresh: false,

@@ -170,7 +170,7 @@ impl Meaning {
         {
             let is_rewind = matches!(payload.body, Body::Rewind | Body::RewindWithHooks);
             self.time = payload.time.max(if is_rewind { 0 } else { self.time });
-            if let Some(body) = self.freeze.translate(payload.body) {
+            if let Some(body) = self.freeze.translate(payload.body, &mut self.time) {
                 self.take_body(index, body, images);
             }
         }

@@ -1,4 +1,4 @@
-//! Runs all couriers and timers until they have nothing more to do. The seeds of `links` interleave their single steps.
+//! Runs all couriers and timers until they are idle. The seeds of `links` interleave their single steps.
 
 use std::sync::Arc;
 

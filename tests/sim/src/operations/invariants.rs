@@ -117,7 +117,7 @@ pub(super) fn check_result(engine: &Engine, initial: &Cluster, state: &State) ->
             ),
         };
     }
-    // A known defect: if a halted fsm resumes while it is being replaced, a change of its plugin or limits can be lost.
+    // A known defect: if a halted fsm resumes during its replacement, a change of its plugin or limits can be lost.
     if has_asked(state, &[Request::RestoreHalted])
         && state
             .clients

@@ -257,6 +257,14 @@ impl World {
         let Some(done) = done else {
             return true;
         };
+        if let DirectoryCommand::Operation(OperationStep::Report {
+            report: MemberReport::Done(_),
+            ..
+        }) = done
+        {
+            self.count("states restored");
+            self.count("states restored by operations");
+        }
         if let Some(what) = counted(&done) {
             self.count(what);
         }
@@ -301,10 +309,6 @@ fn counted(command: &DirectoryCommand) -> Option<&'static str> {
         DirectoryCommand::CreatePlacedFsm { .. } => "fsms created with a number",
         DirectoryCommand::PlaceFsm { .. } => "fsms placed",
         DirectoryCommand::DropFsm { .. } => "fsms removed",
-        DirectoryCommand::Operation(OperationStep::Report {
-            report: MemberReport::Done(_),
-            ..
-        }) => "states restored by operations",
         _ => return None,
     })
 }

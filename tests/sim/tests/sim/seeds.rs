@@ -30,7 +30,7 @@ const WITH_ROWS: u64 = 60;
 const WITH_LINKS: u64 = 100;
 
 /// Seeds in which operators restore.
-const WITH_RESTORES: usize = 24;
+const WITH_RESTORES: u64 = 18;
 
 /// Seeds of online schema changes.
 const WITH_SCHEMA_CHANGES: u64 = 60;
@@ -134,20 +134,18 @@ fn a_bank_over_links_keeps_every_invariant() {
 
 #[test]
 fn restores_finish_by_themselves_on_real_consensus() {
-    let seeds = (0..).flat_map(|seed| {
-        [
-            seed,
-            METHODS_FROM + seed,
-            REPLICAS_FROM + seed,
-            ROWS_FROM + seed,
-        ]
-    });
-    let seeds = seeds
-        .filter(|seed| Plan::of(*seed).faults.import)
-        .take(WITH_RESTORES);
-    let restored =
-        seeds.filter_map(|seed| attempt(seed).counts.remove("states restored by operations"));
-    assert!(restored.sum::<u64>() >= ENOUGH);
+    let mut restored = 0;
+    for (number, kind) in (0..WITH_RESTORES).zip([0, ROWS_FROM].into_iter().cycle()) {
+        let seed = kind + number;
+        let summary = run(Plan::of(seed).restoring(), false);
+        let summary = summary.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        restored += summary
+            .counts
+            .get("states restored by operations")
+            .unwrap_or(&0);
+    }
+    println!("{restored} states were restored");
+    assert!(restored >= ENOUGH);
 }
 
 #[test]
