@@ -1,7 +1,7 @@
 //! Three fsms pay each other and a hook, while nodes fall or are cut off and backups are taken.
 
 mod books; // where the money is
-mod restored; // a backup as a cluster of its own
+pub(super) mod restored; // a backup as a cluster of its own
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -119,7 +119,7 @@ fn play(run: &mut Run, server: &HookServer) -> Result<(), Failure> {
 }
 
 /// Runs a line that bears repeating, until it succeeds.
-fn order(run: &mut Run, line: &[&str]) -> Result<(), Failure> {
+pub(super) fn order(run: &mut Run, line: &[&str]) -> Result<(), Failure> {
     run.eventually(&line.join(" "), |run| {
         run.cluster
             .coracle(line)

@@ -12,6 +12,7 @@ mod memory; // too little memory
 mod messages; // fsms that pay each other and a hook
 mod moves; // replicas that the cluster moves
 mod network; // partitions and bad weather
+mod operators; // concurrent restores and removals whose commands are killed
 mod pause; // processes that stand still
 mod rolling; // one restart after the other
 mod slow; // a node with little of a processor
@@ -53,6 +54,7 @@ pub const ALL: &[Scenario] = &[
     bank::ROLLBACK,
     bank::RESTORE,
     messages::MESSAGES,
+    operators::OPERATORS,
     storm::STORM,
     failpoints::FAILPOINTS,
 ];

@@ -12,14 +12,14 @@ use crate::program;
 use crate::run::Run;
 
 /// A restored cluster, whose node is killed when this is dropped.
-pub(super) struct Restored {
-    pub(super) client: Client,
+pub(crate) struct Restored {
+    pub(crate) client: Client,
     node: Child,
     _ports: Ports,
 }
 
 impl Restored {
-    pub(super) fn start(run: &Run, backup: &str) -> Result<Self, Failure> {
+    pub(crate) fn start(run: &Run, backup: &str) -> Result<Self, Failure> {
         let ports = Ports::take(2);
         let mut restore = std::process::Command::new(run.cluster.binary());
         restore
