@@ -16,6 +16,8 @@ pub enum Verdict {
     NotApplied,
     /// The operation has finished without a member that an operator has declared lost.
     Partial,
+    /// The client is told to check the result.
+    Unknown,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,7 +85,7 @@ impl Client {
             }
         }
         if next == Some(self.request.steps()) {
-            self.finish(Verdict::Applied);
+            self.conclude(engine.directory(cluster), Verdict::Applied);
             return Ok(None);
         }
         let planner = Planner {
@@ -107,8 +109,19 @@ impl Client {
                 engine.commit(cluster, proposal)?;
             }
         }
-        self.finish(Verdict::NotApplied);
+        self.conclude(engine.directory(cluster), Verdict::NotApplied);
         Ok(None)
+    }
+
+    /// Like a node, gives no definite answer about the limits of an fsm that another group replaces.
+    fn conclude(&mut self, directory: &DirectoryState, verdict: Verdict) {
+        let is_in_doubt =
+            self.request == Request::SetLimits && directory.is_superseded(PAYEE, PAYEE_GROUP);
+        self.finish(if is_in_doubt {
+            Verdict::Unknown
+        } else {
+            verdict
+        });
     }
 
     /// Takes the verdict from the directory once the client's operation has ended.

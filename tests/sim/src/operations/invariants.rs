@@ -117,14 +117,17 @@ pub(super) fn check_result(engine: &Engine, initial: &Cluster, state: &State) ->
             ),
         };
     }
-    // A known defect: if a halted fsm resumes during its replacement, a change of its plugin or limits can be lost.
-    if has_asked(state, &[Request::RestoreHalted])
-        && state
-            .clients
-            .iter()
-            .any(|client| client.request.changes_spec())
+    if let Some(position) = state
+        .clients
+        .iter()
+        .position(|client| client.verdict == Some(Verdict::Unknown))
     {
-        return Ok(());
+        let assuming = |verdict| {
+            let mut state = state.clone();
+            state.clients[position].verdict = Some(verdict);
+            check_result(engine, initial, &state)
+        };
+        return assuming(Verdict::Applied).or_else(|_| assuming(Verdict::NotApplied));
     }
     let is_applied = |client: &&Client| client.verdict == Some(Verdict::Applied);
     let applied = Vec::from_iter(state.clients.iter().filter(is_applied));

@@ -13,7 +13,8 @@ pub enum OperationRefusal {
     )]
     Locked { fsm: String, id: OperationId },
     #[error(
-        "an upgrade, rollback or restore of fsm {fsm} is in progress: try again when it has ended"
+        "an upgrade, rollback or restore of fsm {fsm} is in progress: try again when it has ended, or restore \
+         under another name with `--as` if the fsm is halted"
     )]
     PendingRevision { fsm: String },
     #[error(

@@ -161,25 +161,11 @@ impl DirectoryState {
 
     fn member_of_restore(&self, target: &RestoreTarget) -> Result<Member, Refusal> {
         match target {
-            RestoreTarget::Existing { group, .. } => {
-                self.linkable(*group)?;
-                let member = self.unlocked_member(*group)?;
-                if self
-                    .histories
-                    .get(*group)
-                    .is_some_and(|history| history.pending.is_some())
-                {
-                    return Err(OperationRefusal::PendingRevision { fsm: member.fsm }.into());
-                }
-                Ok(member)
-            }
-            RestoreTarget::Halted { group, .. } => {
-                self.linkable(*group)?;
-                Ok(Member {
-                    group: None,
-                    ..self.unlocked_member(*group)?
-                })
-            }
+            RestoreTarget::Existing { group, .. } => self.replaceable_member(*group),
+            RestoreTarget::Halted { group, .. } => Ok(Member {
+                group: None,
+                ..self.replaceable_member(*group)?
+            }),
             RestoreTarget::New { fsm, .. } => {
                 check_fsm_name(&fsm.name)?;
                 self.check_unreserved(&fsm.name)?;
@@ -197,6 +183,20 @@ impl DirectoryState {
                 })
             }
         }
+    }
+
+    /// A pending revision excludes even a halted fsm, which may resume and acknowledge that revision.
+    fn replaceable_member(&self, group: GroupId) -> Result<Member, Refusal> {
+        self.linkable(group)?;
+        let member = self.unlocked_member(group)?;
+        if self
+            .histories
+            .get(group)
+            .is_some_and(|history| history.pending.is_some())
+        {
+            return Err(OperationRefusal::PendingRevision { fsm: member.fsm }.into());
+        }
+        Ok(member)
     }
 
     fn unlocked_member(&self, group: GroupId) -> Result<Member, Refusal> {

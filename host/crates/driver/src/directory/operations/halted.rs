@@ -8,6 +8,16 @@ use crate::directory::{DirectoryState, Fsm, Refusal};
 use crate::operations::{Operation, RestoreTarget};
 
 impl DirectoryState {
+    /// Whether another group has taken the name of `group`, or a restore is preparing a group that will.
+    pub fn is_superseded(&self, name: &str, group: GroupId) -> bool {
+        self.fsm(name).is_some_and(|fsm| fsm.group != group)
+            || self.lock_of(group).is_some_and(|operation| {
+                operation.restores().any(|(_, state)| {
+                    matches!(state.target, RestoreTarget::Halted { group: halted, .. } if halted == group)
+                })
+            })
+    }
+
     /// Creates an empty fsm with the settings of `halted`. No quota applies, because only one of the two will remain.
     pub(super) fn create_replacement(
         &mut self,

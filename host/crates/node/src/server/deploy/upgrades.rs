@@ -328,6 +328,7 @@ impl Upgrades {
                 deadline,
             )
         };
+        let name = self.known.name_of(group).unwrap_or_default();
         note(either, seen).await?;
         let spec = MachineSpec { limits, ..current };
         let entry = Body::Activate(spec);
@@ -343,6 +344,16 @@ impl Upgrades {
             && let Err(failure) = note(has, decided).await
         {
             warn!(%group, %failure, "the directory has limits of an fsm that it had for a moment");
+        }
+        // The replacement of a halted fsm copies the limits from the directory, before or after the notes above.
+        self.router
+            .catch_up(deadline)
+            .await
+            .map_err(Failure::in_doubt)?;
+        if self.known.directory().is_superseded(&name, group) {
+            return Err(Failure::unknown(format!(
+                "a restore replaces fsm {name}: check `coracle fsm limits {name}` when the restore has ended"
+            )));
         }
         activated
     }
