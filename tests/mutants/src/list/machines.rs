@@ -45,7 +45,7 @@ macro_rules! mutants_with_machines {
                 "index <= applied" => "true"
         SkippedEntryStays "skipped-entry-stays"
             "A replica that has applied an entry keeps its effect when it is skipped."
-            "host/crates/driver/src/fsm/applier.rs":
+            "host/crates/driver/src/fsm/applier/skipping.rs":
                 "index > self.applied()" => "true"
         SkipNotInSnapshot "skip-not-in-snapshot"
             "A snapshot does not say that an entry was skipped on the way to it."

@@ -3,6 +3,8 @@
 //! Nothing that is replicated changes before an entry is done with, though the live instance may be gone: an entry that
 //! stops half way is simply applied again.
 
+mod skipping;
+
 use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, LogId};
 
@@ -18,7 +20,7 @@ use super::guest::Guest;
 use super::host_state::HostState;
 use super::instance::Instance;
 use super::lockstep::Lockstep;
-use super::lookahead::{Lookahead, can_be_skipped, skipped_by};
+use super::lookahead::{Lookahead, can_be_skipped};
 use super::migrating::Migrating;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
@@ -700,104 +702,5 @@ impl Applier {
         if !shelving::sleep(&mut self.replicated, &mut self.guest, &self.snapshots) {
             outbox.progress(Progress::CheckpointDue { urgent: false });
         }
-    }
-
-    /// Looks through what is committed for entries that have others skipped. Answers whether it has begun again for one.
-    pub(super) fn look_ahead(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
-        let mut has_begun_again = false;
-        while let Some(from) = self.lookahead.unseen() {
-            for entry in &read(&self.context, self.group, from, self.lookahead.commit())? {
-                if let Some(index) = skipped_by(entry) {
-                    has_begun_again |= self.skip(index, outbox)?;
-                }
-                self.lookahead.see(entry);
-            }
-        }
-        Ok(has_begun_again)
-    }
-
-    /// Answers whether it had applied the entry, and has gone all the way again without it.
-    fn skip(&mut self, index: Index, outbox: &mut Outbox) -> Result<bool, Stop> {
-        // One that is to be removed has nothing to begin again for.
-        if !self.lookahead.may_skip(index) || *self.replicated.phase() == Phase::Retired {
-            return Ok(false);
-        }
-        let snapshot = self.snapshots.index();
-        if index > self.applied() {
-            self.lookahead.skip(index, snapshot);
-            return Ok(false);
-        }
-        self.stuck = None;
-        if snapshot >= index {
-            return Err(Stop::Host(format!(
-                "entry {index} is skipped, but has its effect in the newest snapshot here, that of entry {snapshot}"
-            )));
-        }
-        self.catch_up_from(self.snapshots.newest().cloned(), outbox)?;
-        Ok(true)
-    }
-
-    /// Comes to where it is now once more, from this snapshot or from the first entry. Until then it is as it was.
-    pub(super) fn catch_up_from(
-        &mut self,
-        snapshot: Option<SnapshotRef>,
-        outbox: &mut Outbox,
-    ) -> Result<(), Stop> {
-        self.snapshots.return_to(snapshot.clone(), outbox);
-        // Two instances at once would need twice the memory.
-        self.guest.unload();
-        let saver = self.snapshots.saver();
-        let mut again = Self::new(self.group, self.context.clone(), &self.first, saver.clone());
-        // Nobody waits for these entries any more.
-        let mut its_outbox = Outbox::default();
-        again.commit_through(self.lookahead.commit());
-        again.guest.repeat_through(self.applied());
-        if let Some(snapshot) = snapshot {
-            again.install(snapshot, &mut its_outbox)?;
-        }
-        again.look_ahead(&mut its_outbox)?;
-        while again.applied() < self.applied() {
-            // Its files are written at once, so that none is left waiting if it cannot go on.
-            let applied = again.apply_up_to(self.applied(), &mut its_outbox);
-            let saved = again.save_all(&mut its_outbox);
-            saver.cancel(true);
-            applied.and(saved)?;
-        }
-        let before = std::mem::replace(self, again);
-        self.guest.take_over_from(before.guest);
-        self.totals = before.totals;
-        its_outbox
-            .take()
-            .into_iter()
-            .for_each(|it| outbox.report(it));
-        // What is kept for those who ask late is no longer true.
-        outbox.covered(self.applied());
-        Ok(())
-    }
-
-    /// Looks whether the fsm is to be removed, where nothing else that is committed could help.
-    pub(super) fn search_end(&mut self) {
-        let applied = self.applied();
-        self.lookahead
-            .search_end(&self.context, self.group, applied);
-    }
-
-    /// Gives up the state and goes to the entry that retires the fsm, if one was found; whether it has.
-    pub(super) fn pass_to_end(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
-        let Some(end) = self.lookahead.end().filter(|end| *end > self.applied()) else {
-            return Ok(false);
-        };
-        self.retire(outbox);
-        self.stuck = None;
-        while self.applied() + 1 < end {
-            for entry in &read(&self.context, self.group, self.applied() + 1, end - 1)? {
-                if entry.kind == EntryKind::Configuration {
-                    self.replicated.configure(configuration(entry)?);
-                }
-                self.replicated.pass_over(entry.index);
-            }
-        }
-        outbox.covered(self.applied());
-        Ok(true)
     }
 }
