@@ -47,9 +47,6 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a probation waits for the tables of its rollback. Each timeout uses up one of its tries.
 const PROBATION_WAIT: Duration = Duration::from_secs(24 * 3600);
 
-/// The start of the refusal of an outdated replay. Leaders of earlier releases use the same words.
-const OVERTAKEN: &str = "commands or timers came after index";
-
 /// Why a way back is gone beside the fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -141,7 +138,7 @@ impl Rollbacks {
                 self.pause_couriers(name, deadline).await
             };
             tokio::select! {
-                done = &mut done => return done.map_err(|error| with_remedy(error, name, order)),
+                done = &mut done => return done,
                 pauses = renewed => _paused = pauses,
             }
         }
@@ -212,6 +209,20 @@ impl Rollbacks {
             .change(asked, deadline, |it| self.roll_back_here(it, deadline));
         let entered = entered.await.map(Done::reply);
         drop(pause);
+        // If the upgrade can still be undone, the leader's only conflict is with entries that followed the replay.
+        if let Err(failure) = &entered
+            && (order.way, failure.code()) == (Way::Replay, Code::Conflict)
+            && self.known.pending_migration(group).is_none()
+            && undoable(
+                &self.known.directory(),
+                group,
+                way_of(Way::Replay),
+                Some(plan.upgrade),
+            )
+            .is_ok()
+        {
+            return Err(with_remedy(failure.clone().into(), name, order));
+        }
         let index = self
             .tracker
             .wait((name, group), PluginChange::Rollback, entered, until)
@@ -513,15 +524,14 @@ impl Rollbacks {
 }
 
 fn overtaken(after: Index) -> Failure {
-    let words = format!("{OVERTAKEN} {after}, where the replay ends; everything is as before");
+    let words = format!(
+        "commands or timers came after index {after}, where the replay ends; everything is as before"
+    );
     Failure::not_applied(Code::Conflict, words)
 }
 
 /// Adds the hint for an outdated replay. The hint depends on the order, which the leader does not see.
 fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
-    if !error.problem().detail.contains(OVERTAKEN) {
-        return error;
-    }
     error.with_hint(match order.through {
         Some(_) => "the accepted plan is outdated: `--yes`, or a request without `through`, also replays the later \
                     commands and accepts their losses".to_owned(),
