@@ -235,8 +235,10 @@ fn a_waiting_restore_is_shown_fails_no_backup_and_can_be_cancelled() {
     });
 
     let shown = format!("operation {id} (restore copy) is preparing, and waits for copy");
-    has(&ok(&cluster, "status"), &shown);
-    has(&refused(&cluster, "health"), &shown);
+    // The node with the hung disk cannot learn of the operation.
+    let endpoint = format!("--endpoint {}", cluster.http(1));
+    has(&ok(&cluster, &format!("{endpoint} status")), &shown);
+    has(&refused(&cluster, &format!("{endpoint} health")), &shown);
     assert_eq!(json(&cluster, "backup saved")["fsms"], json!(["kv"]));
 
     assert_eq!(
