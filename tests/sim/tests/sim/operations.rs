@@ -78,21 +78,15 @@ fn every_other_pair_is_serializable() {
     explore_pairs(Request::RestoreAwaiting..);
 }
 
-/// Explores the pairs whose first request is in the range, and prints all violations before it fails.
+/// Explores the pairs whose first request is in the range, and reports all violations together.
 fn explore_pairs(firsts: impl RangeBounds<Request>) {
     let mut explorer = Explorer::new(true).unwrap();
-    let mut violations = 0;
+    let mut violations = Vec::new();
     for pair in Request::pairs().filter(|[first, _]| firsts.contains(first)) {
         match explorer.explore(&pair, 1) {
-            Ok(coverage) => {
-                assert!(!coverage.verdicts.is_empty(), "{pair:?} never ends");
-                println!("{pair:?}: {coverage:?}");
-            }
-            Err(violation) => {
-                println!("{violation}");
-                violations += 1;
-            }
+            Ok(coverage) => assert!(!coverage.verdicts.is_empty(), "{pair:?} never ends"),
+            Err(violation) => violations.push(violation.to_string()),
         }
     }
-    assert_eq!(violations, 0);
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
