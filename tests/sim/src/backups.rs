@@ -253,6 +253,8 @@ impl World {
             cluster: NAME.into(),
             lineage: cluster.directory.lineage.clone(),
             scope: Scope::Cluster,
+            tenant_id: None,
+            tenant_created: None,
             index: cluster.index,
             time,
             sequence: self.repository.catalog().next_sequence(NAME, time),

@@ -60,7 +60,7 @@ pub enum Error {
     #[error("the credentials for {0} may not delete: prune with a key that may")]
     MayNotDelete(Location),
     #[error(
-        "nothing is removed, since nobody knows what backup {id} needs: {reason}; mend that, or if it is of no more use, remove it with `coracle backup prune --id {id}`"
+        "nothing is removed, since nobody knows what backup {id} needs: {reason}; mend that, or if it is of no more use, remove it with `coracle backup prune LOCATION --id {id}`"
     )]
     Unknown { id: String, reason: String },
     #[error(

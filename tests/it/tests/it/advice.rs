@@ -173,7 +173,80 @@ fn an_fsm_without_a_survivor_is_removed_only_after_its_backup_is_verified() {
 
     assert_eq!(ok(&cluster, "query kv get boat"), "paid");
     assert_eq!(ok(&cluster, "query newer get boat"), "new");
+    remedy(&cluster, "pruning is suspended");
     ok(&cluster, "members remove n3");
+}
+
+#[test]
+fn only_the_removal_of_an_unavailable_fsm_suspends_pruning() {
+    let mut cluster = with_kv(
+        Cluster::start_with(1, "[snapshot]\nretained_entries = 0\n"),
+        "--all",
+    );
+    let is_suspended = |cluster: &Cluster| {
+        cluster
+            .run(cluster.client().backup_status())
+            .unwrap()
+            .pruning_suspended
+    };
+    cluster.create_fsm("healthy", "kv", &[]);
+    let saved = cluster.folder().join("saved").display().to_string();
+    run_once(&cluster, &format!("{saved} --every 1h --keep 1"));
+    ok(&cluster, "fsm remove healthy");
+    assert!(!is_suspended(&cluster));
+
+    ok(&cluster, "snapshot take kv");
+    ok(&cluster, "apply kv put oar paid");
+    cluster.stop(1);
+    for file in files(&cluster.data(1).join("snapshots")) {
+        std::fs::remove_file(file).unwrap();
+    }
+    cluster.start_node(1);
+    remedy(&cluster, "kv: without a sound snapshot");
+    ok(&cluster, "fsm remove kv --timeout 2m");
+
+    assert!(is_suspended(&cluster));
+    assert_eq!(run_once(&cluster, "--now").error, None);
+    ok(&cluster, "restore saved --fsm kv");
+    assert_eq!(ok(&cluster, "query kv get boat"), "paid");
+}
+
+#[test]
+fn an_fsm_is_salvaged_from_the_folder_of_a_removed_node() {
+    let mut cluster = with_kv(Cluster::start(3), "--node n2,n3");
+    cluster.create_fsm("sole", "kv", &[]);
+    ok(&cluster, "fsm place sole --node n3");
+    ok(&cluster, "apply sole put boat kept");
+    lose_node_3(&mut cluster);
+    has(
+        &by(&cluster, TOKEN, "fsm recover kv", CONFLICT),
+        "n3 --no-wait --force`",
+    );
+    let report = follow(&cluster, &remedy(&cluster, "a replica survives on n2"));
+    has(&report, "ONLY ON THE LOST NODES: sole");
+    cluster.start_node(3);
+    cluster.wait_for_exit(3);
+    has(&cluster.log(3), "keep its data folder");
+    let hint = remedy(&cluster, "sole: no majority");
+    assert!(hint.starts_with("keep the data folder of n3"), "{hint}");
+
+    // Stopping the other nodes stands in for the manual's machine without a network.
+    cluster.kill(1);
+    cluster.kill(2);
+    ok(
+        &cluster,
+        &format!("recover {} --yes", cluster.data(3).display()),
+    );
+    cluster.start_node(3);
+    cluster.wait_for_leader();
+    ok(&cluster, "backup saved --fsm sole");
+    cluster.kill(3);
+    cluster.start_node(1);
+    cluster.start_node(2);
+    cluster.wait_for_leader();
+    follow(&cluster, &hint);
+
+    assert_eq!(ok(&cluster, "query sole get boat"), "kept");
 }
 
 #[test]

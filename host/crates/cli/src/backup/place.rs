@@ -126,7 +126,7 @@ pub(super) fn warn_of_strays(contents: &Contents) {
     for id in contents.survey.missing().map(|id| printable(id)) {
         console::say(&format!(
             "warning: the manifest of backup {id} is missing, so its chunks are kept: put backups/{id}.backup back, \
-             or give the backup up with `coracle backup prune --id {id}`"
+             or give the backup up with `coracle backup prune LOCATION --id {id}`"
         ));
     }
     for name in &contents.survey.strays {

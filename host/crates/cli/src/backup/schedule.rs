@@ -144,7 +144,7 @@ pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure
     }
     if status.pruning_suspended {
         console::data(&format!(
-            "pruning is suspended since a recovery; once you need nothing from older backups, run `{}`",
+            "pruning is suspended since a recovery or the removal of an unavailable fsm; once you need nothing from older backups, run `{}`",
             schedule_command(schedule)
         ))?;
     }

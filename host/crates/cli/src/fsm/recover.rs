@@ -97,6 +97,11 @@ fn describe(name: &str, recovery: &FsmRecovery) -> Vec<String> {
             "also without a majority, to be recovered or restored separately: {others}"
         ));
     }
+    if !recovery.fsms_without_survivor.is_empty() {
+        let fsms = recovery.fsms_without_survivor.join(", ");
+        lines.push(format!("ONLY ON THE LOST NODES: {fsms}"));
+        lines.push("  keep the data folders of those nodes, and see \"Salvage an fsm\" in docs/placement.md".into());
+    }
     for (sender, link) in &recovery.held_links {
         lines.push(format!(
             "HELD until you run `coracle fsm link {sender} {link}`"

@@ -31,6 +31,10 @@ pub struct Listing {
     /// None if the cluster had none yet, or 0.2.0 has written it.
     pub lineage: Option<Lineage>,
     pub scope: Scope,
+    /// The id of the tenant that the scope belongs to, if the backup records it.
+    pub tenant_id: Option<[u8; 32]>,
+    /// When that tenant was created, in microseconds, if the backup records it.
+    pub tenant_created: Option<u64>,
     /// The directory's index when the backup was taken.
     pub index: Index,
     /// The cluster's time, in microseconds.

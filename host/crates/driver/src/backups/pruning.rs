@@ -11,7 +11,7 @@ const SMALL_BYTES: u64 = 64 << 20;
 
 const MICROS: u64 = 1_000_000;
 
-/// Backups that push each other out: of one cluster and scope, scheduled or not, complete or not. The newest first.
+/// Backups that push each other out: of one cluster, scope and tenant, scheduled or not, complete or not. Newest first.
 #[derive(Debug)]
 pub struct Series<'a>(Vec<&'a Owned>);
 
@@ -29,9 +29,21 @@ impl Catalog {
     }
 }
 
-fn is_alike(one: &Owned, other: &Owned) -> bool {
+fn is_alike(newer: &Owned, older: &Owned) -> bool {
     let kind = |it: &Listing| (it.scope.clone(), it.is_scheduled, it.is_complete);
-    one.owner == other.owner && kind(&one.listing) == kind(&other.listing)
+    newer.owner == older.owner
+        && kind(&newer.listing) == kind(&older.listing)
+        && is_same_tenant(&newer.listing, &older.listing)
+}
+
+/// A tenant's name can be reused. A backup without an id belongs to the tenant that existed when it was taken.
+fn is_same_tenant(newer: &Listing, older: &Listing) -> bool {
+    match (older.tenant_id, older.tenant_created, newer.tenant_created) {
+        (Some(id), _, _) => newer.tenant_id == Some(id),
+        (None, _, None) => true,
+        (None, Some(saved), Some(created)) => saved == created,
+        (None, None, Some(created)) => created <= older.time,
+    }
 }
 
 impl<'a> Series<'a> {

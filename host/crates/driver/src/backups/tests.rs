@@ -16,6 +16,8 @@ fn listing(id: &str, index: u64, time: u64, sequence: u64) -> Listing {
         cluster: "prod".into(),
         lineage: None,
         scope: Scope::Cluster,
+        tenant_id: None,
+        tenant_created: None,
         index,
         time,
         sequence,
@@ -213,4 +215,29 @@ fn a_schedule_keeps_its_interval_while_entries_have_the_time_of_a_clock_that_was
         });
     }
     assert_eq!(runs, 10);
+}
+
+#[test]
+fn tenants_that_share_a_name_have_separate_series() {
+    for (older, newer, series) in [
+        ((Some(1), Some(5)), (Some(1), Some(5)), 1),
+        ((Some(1), None), (Some(2), Some(15)), 2),
+        ((None, None), (Some(1), None), 1),
+        ((None, None), (Some(1), Some(5)), 1),
+        ((None, Some(5)), (Some(1), Some(5)), 1),
+        ((None, None), (Some(2), Some(15)), 2),
+        ((None, Some(5)), (None, Some(15)), 2),
+    ] {
+        let backups = [(10, older), (20, newer)].map(|(time, (id, tenant_created))| Listing {
+            scope: Scope::Tenant("shop".into()),
+            tenant_id: id.map(|byte| [byte; 32]),
+            tenant_created,
+            ..listing("backup", time, time, time)
+        });
+        assert_eq!(
+            Catalog::new(backups.to_vec()).series().len(),
+            series,
+            "{older:?} {newer:?}"
+        );
+    }
 }

@@ -60,7 +60,8 @@ impl DirectoryState {
         self.recoveries.fsms.get(&group)
     }
 
-    /// Returns true from a recovery, or a restore of the cluster, until an admin sets or ends the backup schedule.
+    /// Returns true from a recovery, a restore of the cluster, or the removal of an unavailable fsm, until an admin
+    /// sets or ends the backup schedule.
     ///
     /// Meanwhile the schedule prunes nothing, because an older backup may have data that the cluster has lost.
     pub fn needs_backup_review(&self) -> bool {
@@ -75,6 +76,17 @@ impl DirectoryState {
         };
         let voters = fsm.voters();
         voters.iter().filter(|node| !is_lost(**node)).count() < majority(voters.len())
+    }
+
+    /// Returns true if some fsm is placed on named nodes, and all its voters are among the lost nodes.
+    ///
+    /// The removal of those nodes then has to be forced.
+    pub fn loses_named_voters(&self, is_lost: impl Fn(&NodeId) -> bool) -> bool {
+        self.fsms.iter().any(|(_, fsm)| {
+            matches!(fsm.placement, Placement::Nodes(_))
+                && !fsm.retiring
+                && self.wanted(fsm).voters.iter().all(&is_lost)
+        })
     }
 
     /// Returns the commands that let the `removal` of a lost node succeed: an fsm that names no other voter is placed on

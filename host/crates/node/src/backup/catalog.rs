@@ -184,11 +184,18 @@ pub fn catalog_of(survey: &Survey) -> Catalog {
 
 fn listing(backup: &Surveyed) -> Listing {
     let (manifest, inventory) = (&backup.manifest, &backup.manifest.inventory);
+    let tenant = match &inventory.scope {
+        Scope::Cluster => None,
+        Scope::Tenant(name) => inventory.tenants.get(name),
+        Scope::Fsm(name) => inventory.tenants.get(directory::tenant_of(name)),
+    };
     Listing {
         id: backup.id.clone(),
         cluster: inventory.cluster.clone(),
         lineage: inventory.lineage.as_ref().map(lineage_of),
         scope: place_of(&inventory.scope),
+        tenant_id: tenant.and_then(|tenant| tenant.id).map(|id| id.0),
+        tenant_created: tenant.and_then(|tenant| tenant.created),
         index: inventory.index,
         time: inventory.time,
         sequence: manifest.sequence,

@@ -27,6 +27,9 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// Between two looks whether a node that is waited for still hears.
 const LISTENING_PAUSE: Duration = Duration::from_secs(5);
 
+/// How long a node that an operator has declared lost may take to show that it runs.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The version of a node that names none.
 const UNNAMED_RELEASE: &str = "0.1.0";
 
@@ -155,6 +158,15 @@ impl Peers {
         let answer = while_it_hears(answer, || self.hears(node), LISTENING_PAUSE).await;
         let silent = || format!("no answer of any kind within {} s", SILENCE.as_secs());
         answer.unwrap_or_else(|| Err(Failure::unknown(silent())))
+    }
+
+    /// Returns true if a node does not answer now. A connection stays open for a while after its process has ended.
+    pub(super) async fn is_down(&self, node: NodeId) -> bool {
+        if node == self.node {
+            return false;
+        }
+        let answer = self.ask(node, request::Draining, Instant::now() + PROBE_TIMEOUT);
+        !self.reaches(node) || answer.await.is_err_and(|failure| !is_answer(&failure))
     }
 
     async fn hears(&self, node: NodeId) -> bool {

@@ -144,10 +144,23 @@ fn a_backup_survives_a_prune_while_its_manifest_is_missing() {
     let saved = cluster.folder().join("saved").display().to_string();
     let warnings =
         || String::from_utf8(cluster.coracle(&["backup", "list", &saved]).stderr).unwrap();
-    has(&warnings(), &format!("prune --id {first}"));
+    has(&warnings(), &format!("prune LOCATION --id {first}"));
     assert_eq!(
         ok(&cluster, &format!("backup prune saved --id {first}")),
         first
     );
     assert!(!warnings().contains(&first));
+}
+
+#[test]
+fn a_new_tenant_does_not_displace_the_backup_of_an_earlier_tenant_with_its_name() {
+    let cluster = Cluster::start(1);
+    ok(&cluster, "feature use operations");
+    ok(&cluster, "tenant create shop");
+    ok(&cluster, "backup saved --tenant shop");
+    ok(&cluster, "tenant remove shop");
+    ok(&cluster, "tenant create shop");
+    let displaced = ok(&cluster, "backup saved --tenant shop");
+    ok(&cluster, "backup saved --tenant shop");
+    assert_eq!(ok(&cluster, "backup prune saved --keep 1"), displaced);
 }

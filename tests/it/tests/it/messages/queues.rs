@@ -127,8 +127,12 @@ fn a_link_ends_at_either_side_and_no_new_fsm_of_the_same_name_inherits_it() {
 
 #[test]
 fn an_interrupted_removal_of_a_link_ends_by_itself_and_fails_no_backup() {
-    let cluster = linked(3, "");
-    create(&cluster, "shop");
+    let cluster = Cluster::start_as_upgraded();
+    ok(&cluster, "health --wait 1m");
+    for fsm in ["bank", "savings", "shop"] {
+        create(&cluster, fsm);
+    }
+    ok(&cluster, "fsm link bank savings");
     ok(&cluster, "fsm link shop savings");
     transfer(&cluster, "ann", 5);
     assert_moved(&cluster, 5);
@@ -144,6 +148,17 @@ fn an_interrupted_removal_of_a_link_ends_by_itself_and_fails_no_backup() {
     // The removal waits for `bank`, closes its link, and then finds that of `shop` changed.
     cluster.pause(3);
     let client = cluster.client_of(&[1]);
+    // Without a connection to n3, n1 cannot enable the feature `operations`, and removes the fsm step by step.
+    when(
+        "n3 to be disconnected",
+        || cluster.run(client.releases()),
+        |releases| {
+            releases
+                .nodes
+                .iter()
+                .any(|node| node.node == 3 && node.version.is_none())
+        },
+    );
     let removal = async move { client.remove_fsm("savings").await };
     let removal = cluster.runtime().spawn(removal);
     let client = cluster.client_of(&[1]);

@@ -1,5 +1,6 @@
 //! Creates, shows and removes fsms.
 
+mod losses;
 mod restore_targets;
 
 use std::collections::BTreeMap;
@@ -308,13 +309,15 @@ impl Lifecycle {
         // The request names no group, so this node must not take an earlier fsm of the name for the one that goes.
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&name, deadline).await?;
+        let lost = self.lost_nodes().await;
         let directory = self.known.directory();
-        let is_unreachable =
-            |node| node != self.known.node && self.peers.introduction(node).is_none();
-        if directory
+        let is_lost = directory
             .fsm_of(group)
-            .is_some_and(|(_, fsm)| directory.has_lost_majority(fsm, is_unreachable))
-        {
+            .is_some_and(|(_, fsm)| directory.has_lost_majority(fsm, |node| lost.contains(&node)));
+        if self.prunes_backups_of(group) && (is_lost || !self.is_serving(group, deadline).await) {
+            self.suspend_pruning(&lost, deadline).await?;
+        }
+        if is_lost {
             return self.remove_lost(name, group, deadline).await;
         }
         // Without links a removal is a single entry, which is no reason to enable the feature.

@@ -27,7 +27,7 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
     findings.extend(directory.needs_backup_review().then(|| {
         Finding::new(
             Condition::Degraded,
-            "pruning is suspended since a recovery, because older backups may have data that the cluster has lost",
+            "pruning is suspended since a recovery or the removal of an unavailable fsm, because older backups may have data that the cluster has lost",
             "restore what is missing; then `coracle backup status` shows the command that resumes pruning",
         )
         .with_lasting(true)
@@ -66,7 +66,7 @@ fn of_verification(
             1 => "a backup is hurt, and does not restore".to_owned(),
             count => format!("{count} backups are hurt, and do not restore"),
         };
-        let remedy = "`coracle backup verify --all` says which and why; run `coracle backup schedule --now`, which rewrites damaged files that are still in use. A hurt backup may still restore its other fsms, so remove it with `coracle backup prune --id` only once a newer one is verified";
+        let remedy = "`coracle backup verify --all` says which and why; run `coracle backup schedule --now`, which rewrites damaged files that are still in use. A hurt backup may still restore its other fsms, so remove it with `coracle backup prune LOCATION --id ID` only once a newer one is verified";
         Finding::new(Condition::Degraded, problem, remedy)
     });
     let unpruned = found.may_not_delete.then(|| {

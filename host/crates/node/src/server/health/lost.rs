@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_client::{Condition, Finding};
-use coracle_driver::directory::{DirectoryState, Fsm, Placement};
+use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
 
@@ -21,8 +21,8 @@ struct Situation {
     down: Vec<NodeId>,
     /// Those among them whose removal has not begun.
     staying: Vec<NodeId>,
-    /// The fsm is placed on named nodes, and none that votes is left.
-    needs_force: bool,
+    /// If no replica survives, the removed nodes whose data folders may still hold a replica.
+    to_salvage: Vec<NodeId>,
     outlook: Outlook,
 }
 
@@ -44,7 +44,7 @@ pub(super) fn findings(directory: &DirectoryState, survey: &Survey) -> Vec<Findi
     }
     situations
         .iter()
-        .map(|(situation, names)| situation.finding(names))
+        .map(|(situation, names)| situation.finding(directory, names))
         .collect()
 }
 
@@ -86,7 +86,10 @@ impl Situation {
             None if survivors.is_empty() => Outlook::Lost(newest_backup(directory, fsm)),
             None => Outlook::Survivors(survivors),
         };
-        let is_named = matches!(fsm.placement, Placement::Nodes(_)) && !fsm.retiring;
+        let holders = present.voters.union(&present.learners).copied();
+        let to_salvage = Vec::from_iter(
+            holders.filter(|node| matches!(outlook, Outlook::Lost(_)) && members.is_removed(*node)),
+        );
         let halted = survey.iter().filter(|(_, report)| {
             let trouble = report.troubles.get(&fsm.group.0);
             source.is_none()
@@ -100,18 +103,13 @@ impl Situation {
                 .copied()
                 .filter(|node| members.check_staying(*node).is_ok())
                 .collect(),
-            needs_force: is_named
-                && directory
-                    .wanted(fsm)
-                    .voters
-                    .iter()
-                    .all(|node| down.contains(node)),
+            to_salvage,
             down,
             outlook,
         })
     }
 
-    fn finding(&self, names: &[&str]) -> Finding {
+    fn finding(&self, directory: &DirectoryState, names: &[&str]) -> Finding {
         const NO_MAJORITY: &str = "no majority of the voters answers";
         let name = match names {
             [name] => *name,
@@ -144,8 +142,9 @@ impl Situation {
                     "{NO_MAJORITY}, no usable replica does, and the cluster knows of no backup"
                 ),
                 format!(
-                    "check any backup of your own with `coracle backup verify LOCATION --fsm {name}`. Without one, \
-                     `coracle fsm remove {name}` loses all data; with one, run `coracle restore LOCATION --fsm {name}` next"
+                    "check any backup of your own with `coracle backup verify LOCATION --fsm {name}`. Then run \
+                     `coracle fsm remove {name}`, which loses all data unless that check succeeded, and \
+                     `coracle restore LOCATION --fsm {name}`"
                 ),
             ),
             Outlook::Retiring => (
@@ -157,11 +156,11 @@ impl Situation {
         Finding::new(
             condition,
             format!("{}: {problem}", listed(names)),
-            self.first_steps() + &last_step,
+            self.first_steps(directory) + &last_step,
         )
     }
 
-    fn first_steps(&self) -> String {
+    fn first_steps(&self, directory: &DirectoryState) -> String {
         let mut steps = String::new();
         if !self.to_restart.is_empty() {
             steps += &format!(
@@ -175,7 +174,15 @@ impl Situation {
                 node_list(&self.down)
             );
         }
-        let force = if self.needs_force { " --force" } else { "" };
+        if !self.to_salvage.is_empty() {
+            steps += &format!(
+                "keep the data folder of {}, which may hold the only current copy, and follow \"Salvage an fsm\" in \
+                 docs/placement.md. Only if that data is gone, ",
+                node_list(&self.to_salvage)
+            );
+        }
+        let needs_force = directory.loses_named_voters(|node| self.down.contains(node));
+        let force = if needs_force { " --force" } else { "" };
         for node in &self.staying {
             steps += &format!("run `coracle members remove {node} --no-wait{force}`, then ");
         }

@@ -198,6 +198,17 @@ impl LinkReader {
         }
     }
 
+    /// Returns true if a group has a leader that is neither halted nor waiting for a restore.
+    pub(crate) async fn is_serving(&self, group: GroupId, deadline: Instant) -> bool {
+        let here = |request| self.ends_here(request, deadline);
+        Box::pin(
+            self.router
+                .at_leader(request::LinkEnds::of(group), deadline, here),
+        )
+        .await
+        .is_ok()
+    }
+
     pub(super) async fn ends(&self, group: GroupId, deadline: Instant) -> Result<Ends, Failure> {
         self.ask(request::LinkEnds::of(group), deadline).await
     }

@@ -21,6 +21,7 @@ use crate::server::membership::addresses::{address, allow_names};
 use crate::server::membership::roster::{node_role, tolerance};
 use crate::server::membership::zones::check_zones;
 use crate::server::parts::Parts;
+use crate::server::peers::Peers;
 use crate::server::replicas::{Replicas, directory_refusal};
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, reply, request};
@@ -69,6 +70,7 @@ fn command(node: NodeId, change: &ChangeMember) -> Result<DirectoryCommand, Fail
 pub(crate) struct Members {
     known: Arc<Known>,
     inbox: Inbox,
+    peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     features: Arc<Features>,
@@ -79,6 +81,7 @@ impl Members {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
@@ -160,9 +163,10 @@ impl Members {
         });
         if let DirectoryCommand::RemoveNode { node, .. } = &command
             && force
-            && !is_active(&system.raft, *node)
+            && (!is_active(&system.raft, *node) || self.peers.is_down(*node).await)
         {
-            for placement in state.placements_before(&command).map_err(Why::Directory)? {
+            let placements = self.known.directory().placements_before(&command);
+            for placement in placements.map_err(Why::Directory)? {
                 self.replicas.directory_here(&placement, deadline).await?;
             }
         }

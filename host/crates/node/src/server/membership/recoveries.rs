@@ -129,7 +129,10 @@ impl Recoveries {
             })
         })?;
         let plan = RecoveryPlan::make(&directory, fsm, &survey, self.known.time.now() / 1000);
-        Ok((group, plan.map_err(|error| refusal(name, &error))?))
+        Ok((
+            group,
+            plan.map_err(|error| refusal(&directory, name, &error))?,
+        ))
     }
 
     /// Fails if a connected node does not answer, because that node may have the best replica.
@@ -180,12 +183,14 @@ impl Recoveries {
     }
 }
 
-fn refusal(name: &str, error: &PlanError) -> ApiError {
+fn refusal(directory: &DirectoryState, name: &str, error: &PlanError) -> ApiError {
     let hint = match error {
         PlanError::NotLeaving(nodes) => {
+            let needs_force = directory.loses_named_voters(|node| nodes.contains(node));
+            let force = if needs_force { " --force" } else { "" };
             let removals = nodes
                 .iter()
-                .map(|node| format!("`coracle members remove {node} --no-wait`"));
+                .map(|node| format!("`coracle members remove {node} --no-wait{force}`"));
             let removals = Vec::from_iter(removals).join(" and ");
             format!(
                 "start them, which loses nothing; only if they are lost for good, run {removals} first"
@@ -219,7 +224,14 @@ fn describe(directory: &DirectoryState, group: GroupId, plan: &RecoveryPlan) -> 
             && !fsm.retiring
             && directory.has_lost_majority(fsm, |node| plan.lost.contains(&node))
     });
+    let without_survivor = directory.fsms.iter().filter(|(_, fsm)| {
+        let present = fsm.present();
+        let is_lost =
+            |node: &NodeId| plan.lost.contains(node) || directory.members.is_removed(*node);
+        fsm.group != group && !fsm.retiring && present.voters.union(&present.learners).all(is_lost)
+    });
     let mut description = FsmRecovery::default();
+    description.fsms_without_survivor = without_survivor.map(|(name, _)| name.clone()).collect();
     description.source = plan.recovery.source.0;
     description.last_index = plan.last_index;
     description.missing_entries = plan.missing_entries;

@@ -274,7 +274,9 @@ pub(crate) fn removed_message(node: NodeId, stop: Stop) -> String {
         Stop::RefusedBy(peer) => format!(", says {peer}"),
     };
     format!(
-        "{node} was removed from the cluster{said}, for good: its data folder may be deleted. To use \
+        "{node} was removed from the cluster{said}, for good: keep its data folder until `coracle health` \
+         reports no unavailable fsm, because the folder may hold an fsm's only copy (see \"Salvage an fsm\" in \
+         docs/placement.md). To use \
          this machine again, join as a new node: `coracle ticket create` on a member, then \
          `coracle start NEW_FOLDER --join TICKET` here"
     )
