@@ -179,10 +179,7 @@ fn an_fsm_without_a_survivor_is_removed_only_after_its_backup_is_verified() {
 
 #[test]
 fn only_the_removal_of_an_unavailable_fsm_suspends_pruning() {
-    let mut cluster = with_kv(
-        Cluster::start_with(1, "[snapshot]\nretained_entries = 0\n"),
-        "--all",
-    );
+    let mut cluster = with_kv(Cluster::start(3), "--node n3");
     let is_suspended = |cluster: &Cluster| {
         cluster
             .run(cluster.client().backup_status())
@@ -195,15 +192,10 @@ fn only_the_removal_of_an_unavailable_fsm_suspends_pruning() {
     ok(&cluster, "fsm remove healthy");
     assert!(!is_suspended(&cluster));
 
-    ok(&cluster, "snapshot take kv");
-    ok(&cluster, "apply kv put oar paid");
-    cluster.stop(1);
-    for file in files(&cluster.data(1).join("snapshots")) {
-        std::fs::remove_file(file).unwrap();
-    }
-    cluster.start_node(1);
-    remedy(&cluster, "kv: without a sound snapshot");
-    ok(&cluster, "fsm remove kv --timeout 2m");
+    cluster.kill(3);
+    cluster.wait_for_leader();
+    ok(&cluster, "members remove n3 --no-wait --force");
+    ok(&cluster, "fsm remove kv");
 
     assert!(is_suspended(&cluster));
     assert_eq!(run_once(&cluster, "--now").error, None);
