@@ -276,6 +276,14 @@ fn a_sole_replica_without_its_snapshot_is_replaced_only_if_a_backup_exists() {
     follow(&cluster, &hint);
 
     assert_eq!(ok(&cluster, "query kv get boat"), "paid");
+    eventually("the replaced group to be removed", || {
+        let listed = ok(&cluster, "fsm list");
+        if listed.contains("restoring-") {
+            Err(listed)
+        } else {
+            Ok(())
+        }
+    });
 }
 
 #[test]

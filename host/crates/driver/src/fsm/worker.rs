@@ -323,6 +323,11 @@ impl Worker {
     }
 
     fn look_ahead(&mut self) -> Result<(), Stop> {
+        if matches!(self.waiting, Some(Wait::Snapshot(..)))
+            && self.applier.retire_without_log(&mut self.outbox)
+        {
+            self.waiting = None;
+        }
         if matches!(self.waiting, Some(Wait::Halted(_))) && !self.applier.is_stuck() {
             // Only another snapshot helps, or that nobody wants the fsm any more.
             self.applier.search_end();

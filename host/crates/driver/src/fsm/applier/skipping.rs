@@ -5,10 +5,11 @@ use coracle_proto::{EntryKind, Index};
 use super::Applier;
 use crate::SnapshotRef;
 use crate::fsm::entries::{configuration, read};
-use crate::fsm::lookahead::skipped_by;
+use crate::fsm::lookahead::{Lookahead, skipped_by};
 use crate::fsm::outbox::Outbox;
 use crate::fsm::replicated::Phase;
 use crate::fsm::stop::Stop;
+use crate::payload::retires;
 
 impl Applier {
     /// Looks through what is committed for entries that have others skipped. Answers whether it has begun again for one.
@@ -89,6 +90,28 @@ impl Applier {
         let applied = self.applied();
         self.lookahead
             .search_end(&self.context, self.group, applied);
+    }
+
+    /// Jumps to the last committed entry if it retires the fsm and the log before it is gone. Returns true if so.
+    ///
+    /// Without this, an fsm that has lost its snapshot on all replicas could never be removed. The last entry is enough,
+    /// because the steward repeats its proposal until the worker has retired.
+    pub(in crate::fsm) fn retire_without_log(&mut self, outbox: &mut Outbox) -> bool {
+        let (next, last) = (self.applied() + 1, self.lookahead.commit());
+        let entry_at = |index| read(&self.context, self.group, index, index).ok()?.pop();
+        let is_due = next < last
+            && entry_at(last)
+                .is_some_and(|entry| entry.kind == EntryKind::Normal && retires(&entry.payload))
+            && entry_at(next).is_none();
+        if is_due {
+            self.retire(outbox);
+            self.stuck = None;
+            self.replicated.pass_over(last - 1);
+            self.lookahead = Lookahead::after(last - 1, 0);
+            self.lookahead.commit_through(last);
+            outbox.covered(self.applied());
+        }
+        is_due
     }
 
     /// Gives up the state and goes to the entry that retires the fsm, if one was found; whether it has.
