@@ -182,9 +182,11 @@ impl Situation {
             );
         }
         let needs_force = directory.loses_named_voters(|node| self.down.contains(node));
-        let force = if needs_force { " --force" } else { "" };
         for node in &self.staying {
-            steps += &format!("run `coracle members remove {node} --no-wait{force}`, then ");
+            steps += &match needs_force {
+                true => format!("run `coracle members remove {node} --no-wait --force`, then "),
+                false => format!("run `coracle members remove {node} --no-wait`, then "),
+            };
         }
         steps
     }

@@ -187,10 +187,10 @@ fn refusal(directory: &DirectoryState, name: &str, error: &PlanError) -> ApiErro
     let hint = match error {
         PlanError::NotLeaving(nodes) => {
             let needs_force = directory.loses_named_voters(|node| nodes.contains(node));
-            let force = if needs_force { " --force" } else { "" };
-            let removals = nodes
-                .iter()
-                .map(|node| format!("`coracle members remove {node} --no-wait{force}`"));
+            let removals = nodes.iter().map(|node| match needs_force {
+                true => format!("`coracle members remove {node} --no-wait --force`"),
+                false => format!("`coracle members remove {node} --no-wait`"),
+            });
             let removals = Vec::from_iter(removals).join(" and ");
             format!(
                 "start them, which loses nothing; only if they are lost for good, run {removals} first"
