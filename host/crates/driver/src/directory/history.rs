@@ -300,6 +300,10 @@ impl DirectoryState {
             .fsm_of(group)
             .ok_or(Refusal::UnknownGroup { group: group.0 })?;
         let tenant = tenant_of(name).to_owned();
+        // A restore may have given the name of a retiring fsm to another group, which would not have the change.
+        if matches!(step, HistoryStep::Begin(_)) && self.uses(Feature::Operations) {
+            self.linkable(group)?;
+        }
         // No other step takes room, so none may release a state for limits that are only reserved.
         let may_release =
             matches!(step, HistoryStep::Measure(..)) || !self.uses(Feature::Operations);
