@@ -44,12 +44,14 @@ fn no_circle_of_imports_joins_the_modules_of_the_worker() {
     let mut left: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut hidden = Vec::new();
     for (name, source) in &modules {
-        let (known, others): (BTreeSet<_>, BTreeSet<_>) =
+        let (mut known, others): (BTreeSet<_>, BTreeSet<_>) =
             (imports(source).into_iter()).partition(|it| modules.contains_key(*it));
         // Others in lower case are a module's own parts.
         if (others.iter()).any(|it| !it.starts_with(char::is_lowercase)) {
             hidden.push(format!("{name}: import each item from its own module"));
         }
+        // A part of a module may import from that module.
+        known.remove(name.as_str());
         left.insert(name, known);
     }
     none(hidden);

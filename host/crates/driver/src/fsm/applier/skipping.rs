@@ -2,8 +2,8 @@
 
 use coracle_proto::{EntryKind, Index};
 
-use super::Applier;
 use crate::SnapshotRef;
+use crate::fsm::applier::Applier;
 use crate::fsm::entries::{configuration, read};
 use crate::fsm::lookahead::{Lookahead, skipped_by};
 use crate::fsm::outbox::Outbox;
