@@ -45,9 +45,23 @@ impl DirectoryState {
         if nodes.is_empty() {
             return Err(Refusal::BadNodes);
         }
+        // The history records a change of plugin before the steward reports it, and a halted fsm may never report.
+        let plugin = self
+            .histories
+            .get(halted)
+            .and_then(|history| {
+                history
+                    .revisions
+                    .iter()
+                    .rfind(|revision| revision.from != revision.to)
+            })
+            .map(|revision| revision.to)
+            .filter(|plugin| self.wants_plugin(plugin))
+            .unwrap_or(old.plugin);
         let new = Fsm {
             group,
-            created: old.plugin,
+            plugin,
+            created: plugin,
             planned: None,
             limits: self.limits_of(&old),
             nodes,
