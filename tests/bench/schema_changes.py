@@ -56,7 +56,7 @@ class Club(Coracle):
         file = self.folder / "fill.txt"
         firsts = range(0, rows, ROWS_PER_COMMAND)
         file.write_text("".join(f'fill {{"first":{first},"count":{ROWS_PER_COMMAND}}}\n' for first in firsts))
-        self.ask("apply", "club", "--lines", file)
+        self.ask("apply", "club", "--lines", file, "--timeout", "5m")
 
     def call(self, fsm: str, method: str) -> str:
         return run(self.program, "call", fsm, method, env=self.env)
