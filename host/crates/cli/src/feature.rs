@@ -12,6 +12,7 @@ All nodes must be up, and none can go back to an earlier release afterwards.
 
 Features:
   operations          restores and removals finish by themselves, even while a node is down
+  progress            more ways to retry, move and report work that would otherwise be stuck
   timer-order         overdue timers fire in the order of their due times
   verified-backups    `health` and metrics say when a backup was last restored on trial
 

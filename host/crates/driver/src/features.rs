@@ -77,6 +77,8 @@ features! {
     SchemaChanges = "schema-changes",
     /// The directory, logs and snapshots may have [operations](crate::operations).
     Operations = "operations",
+    /// The formats that keep work from being lost or stuck, which docs/formats.md lists.
+    Progress = "progress",
 }
 
 impl Feature {

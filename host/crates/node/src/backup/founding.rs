@@ -56,6 +56,7 @@ impl<'a> Founding<'a> {
             Feature::Restores,
             Feature::VerifiedBackups,
             Feature::Operations,
+            Feature::Progress,
         ];
         new.state.features = inventory.features.clone();
         new.state

@@ -30,8 +30,9 @@ const STARTUP_PAUSE: Duration = Duration::from_millis(50);
 
 /// The features that a new cluster enables by itself. They rule out a downgrade, so an upgraded cluster waits for a
 /// request.
-const ON_DEMAND: [Feature; 3] = [
+const ON_DEMAND: [Feature; 4] = [
     Feature::Operations,
+    Feature::Progress,
     Feature::TimerOrder,
     Feature::VerifiedBackups,
 ];

@@ -113,8 +113,9 @@ impl Inventories {
             inventory.tokens = tokens(&directory);
             inventory.settings = self.chosen_settings();
             inventory.features = directory.features.clone();
-            // Older programs refuse a backup that names an unknown feature, and they can skip all that this one adds.
+            // Older programs refuse a backup that names an unknown feature, and they can skip all that these two add.
             inventory.features.remove(Feature::Operations.name());
+            inventory.features.remove(Feature::Progress.name());
         } else {
             // Nothing else tells that a plugin without rows may import the store or declare tables.
             let used = [Feature::Store, Feature::SchemaChanges]
