@@ -26,15 +26,10 @@ world adapter {
 /// The name under which core modules know the functions of the adapter.
 const WASI: &str = "wasi_snapshot_preview1";
 
-/// The contract for a toolchain that imports all of it. Whoever imports `caller` gets commands one by one, and whoever
-/// imports `methods` or `store` runs only on newer nodes, so only those do who use them.
-pub(crate) fn contract(with_caller: bool, with_methods: bool, with_store: bool) -> String {
-    let imports = [
-        ("caller", with_caller),
-        ("methods", with_methods),
-        ("store", with_store),
-    ];
-    let unused = imports.into_iter().filter(|(_, is_used)| !is_used);
+/// The contract for a toolchain that imports all of it, without the interfaces that are listed as unused. A plugin that
+/// imports `caller` gets commands one by one, and `methods`, `store` and `rows` each need a cluster feature.
+pub(crate) fn contract(imports: &[(&str, bool)]) -> String {
+    let unused = imports.iter().filter(|(_, is_used)| !is_used);
     unused.fold(CONTRACT.to_owned(), |contract, (name, _)| {
         contract.replace(&format!("  import {name};\n"), "")
     })
@@ -100,19 +95,19 @@ mod tests {
 
     #[test]
     fn only_those_who_ask_for_the_caller_import_it() {
-        assert!(contract(true, false, false).contains("import caller;"));
-        assert!(!contract(false, true, false).contains("import caller;"));
+        assert!(contract(&[("caller", true)]).contains("import caller;"));
+        assert!(!contract(&[("caller", false)]).contains("import caller;"));
     }
 
     #[test]
     fn only_those_who_have_methods_import_them() {
-        assert!(contract(false, true, false).contains("import methods;"));
-        assert!(!contract(true, false, false).contains("import methods;"));
+        assert!(contract(&[("methods", true)]).contains("import methods;"));
+        assert!(!contract(&[("methods", false)]).contains("import methods;"));
     }
 
     #[test]
     fn only_those_who_have_tables_import_the_store() {
-        assert!(contract(false, true, true).contains("import store;"));
-        assert!(!contract(true, true, false).contains("import store;"));
+        assert!(contract(&[("store", true)]).contains("import store;"));
+        assert!(!contract(&[("store", false)]).contains("import store;"));
     }
 }

@@ -157,11 +157,11 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     let script = std::fs::read_to_string(folder.join("build.js")).unwrap_or_default();
     write(
         &contract,
-        component::contract(
-            true,
-            script.contains("methods"),
-            script.contains("import store;"),
-        ),
+        component::contract(&[
+            ("methods", script.contains("methods")),
+            ("store", script.contains("import store;")),
+            ("rows", script.contains("import rows;")),
+        ]),
     )?;
     let mut node = NODE.command(folder)?;
     run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;

@@ -116,7 +116,14 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
             &["@command", "@query", "@coracle.command", "@coracle.query"],
         )?;
     let has_store = has_methods && has_tables(folder)?;
-    let contract = contract(mentions(folder, &["caller"])?, has_methods, has_store);
+    // A project may have a copy of an SDK from before the interface `rows`.
+    let bindings = std::fs::read_to_string(folder.join("coracle/host.py")).unwrap_or_default();
+    let contract = contract(&[
+        ("caller", mentions(folder, &["caller"])?),
+        ("methods", has_methods),
+        ("store", has_store),
+        ("rows", has_store && bindings.contains("import rows")),
+    ]);
     write(&scratch.path().join("wit/fsm.wit"), &contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;
     componentize
