@@ -79,11 +79,15 @@ features! {
     Operations = "operations",
     /// The formats that keep work from being lost or stuck, which docs/formats.md lists.
     Progress = "progress",
+    /// Plugins that import the interface `rows`.
+    Rows = "rows",
 }
 
 impl Feature {
-    /// The features that a restore may need. Every release with [`Operations`](Self::Operations) supports them.
-    const FOR_RESTORES: [Self; 8] = [
+    /// The features that a restore may need. Every release with [`Progress`](Self::Progress) supports them, and every
+    /// release with [`Operations`](Self::Operations) supports all but the first.
+    const FOR_RESTORES: [Self; 9] = [
+        Self::Rows,
         Self::IndexAbove,
         Self::Restores,
         Self::Placement,
@@ -97,7 +101,8 @@ impl Feature {
     /// Returns the features that need no answer from any node, because no release without them can connect.
     pub fn guaranteed(directory: &DirectoryState) -> &'static [Self] {
         match directory.uses(Self::Operations) {
-            true => &Self::FOR_RESTORES,
+            true if directory.uses(Self::Progress) => &Self::FOR_RESTORES,
+            true => &Self::FOR_RESTORES[1..],
             false => &[],
         }
     }
@@ -292,7 +297,9 @@ pub(crate) mod tests {
         assert!(!may_use(&state, Feature::Restores));
         state.features.insert(Feature::Operations.name().to_owned());
         assert!(may_use(&state, Feature::Restores) && may_use(&state, Feature::Store));
-        assert!(!may_use(&state, Feature::Tokenless));
+        assert!(!may_use(&state, Feature::Tokenless) && !may_use(&state, Feature::Rows));
+        state.features.insert(Feature::Progress.name().to_owned());
+        assert!(may_use(&state, Feature::Rows));
     }
 
     #[test]

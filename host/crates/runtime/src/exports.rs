@@ -16,7 +16,7 @@ use crate::epoch::Epoch;
 use crate::fault::classify;
 use crate::image::{Body, Memory, Obstacle, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
-use crate::inspect::{CALLER, MACHINE, METHODS, STORE};
+use crate::inspect::{CALLER, MACHINE, METHODS, ROWS, STORE};
 use crate::libraries::Loaded;
 use crate::lines::Lines;
 use crate::stage::StageError;
@@ -127,6 +127,8 @@ pub(crate) struct Guest {
     pub(crate) imports_methods: bool,
     /// Whether the plugin imports what only nodes with the feature `store` have.
     pub(crate) imports_store: bool,
+    /// Whether the plugin imports what only nodes with the feature `rows` have.
+    pub(crate) imports_rows: bool,
     /// Its methods, if it has declared any.
     pub(crate) schema: Option<Arc<Schema>>,
     /// How many globals its images have, or why it has none.
@@ -177,7 +179,8 @@ impl Guest {
             epoch,
             asks_caller: imports(CALLER),
             imports_methods: imports(METHODS),
-            imports_store: imports(STORE),
+            imports_store: imports(STORE) || imports(ROWS),
+            imports_rows: imports(ROWS),
             schema: None,
             pre: linked.map_err(|error| StageError::Contract(format!("{error:#}")))?,
             globals,

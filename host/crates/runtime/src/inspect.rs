@@ -31,11 +31,15 @@ pub(crate) const METHODS: &str = "coracle:fsm/methods";
 /// The interface of machines with tables, which needs the feature `store`.
 pub(crate) const STORE: &str = "coracle:fsm/store";
 
+/// The interface for faster access to tables, which needs the feature `rows`.
+pub(crate) const ROWS: &str = "coracle:fsm/rows";
+
 /// Interfaces of the contract that a plugin may import, of any patch version.
 const CONTRACT_IMPORTS: &[&str] = &[
     CALLER,
     METHODS,
     STORE,
+    ROWS,
     "coracle:fsm/environment",
     "coracle:fsm/log",
     "coracle:fsm/state",

@@ -274,6 +274,11 @@ impl Plugin {
         self.guest.imports_store
     }
 
+    /// Whether the plugin runs only on nodes with the feature `rows`.
+    pub fn imports_rows(&self) -> bool {
+        self.guest.imports_rows
+    }
+
     /// The version it gives itself.
     pub fn version(&self) -> &str {
         &self.version

@@ -2,7 +2,7 @@
 //!
 //! The conversion is lossless for any bytes, so every key in a message can be used to look up its row.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 use serde_json::Value;
 
@@ -19,6 +19,8 @@ const STRING: u8 = 7;
 const TERMINATOR: [u8; 2] = [0, 1];
 /// Follows each zero byte within a string or bytes part.
 const ESCAPE: u8 = 0xff;
+/// The largest integer that every JSON parser reads exactly.
+const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
 /// One part of a key. `Display` writes the part as JSON.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,6 +75,55 @@ pub fn parse(text: &str) -> Option<Vec<Part>> {
         .or_else(|_| serde_json::from_str(&format!("[{text}]")))
         .ok()?;
     values.into_iter().map(Part::from_json).collect()
+}
+
+/// Returns what follows the first `count` parts, or `None` if the key has fewer parts.
+pub(crate) fn skip_parts(key: &[u8], count: u32) -> Option<&[u8]> {
+    (0..count).try_fold(key, |rest, _| {
+        let length = match *rest.first()? {
+            NULL | FALSE | TRUE => 1,
+            NEGATIVE | UNSIGNED => 1 + size_of::<u64>(),
+            BYTES | STRING => {
+                let mut pairs = rest.windows(TERMINATOR.len());
+                pairs.position(|pair| pair == TERMINATOR)? + TERMINATOR.len()
+            }
+            _ => return None,
+        };
+        rest.get(length..)
+    })
+}
+
+/// Appends a key as a JSON scalar or an array of scalars, or `null` if a part has no exact JSON value.
+///
+/// Plugins read this text, so its spelling must never change.
+pub fn write_plain_json(key: &[u8], out: &mut String) {
+    let start = out.len();
+    match write_plain_parts(key, out) {
+        Some(1) => {}
+        Some(_) => {
+            out.insert(start, '[');
+            out.push(']');
+        }
+        None => out.replace_range(start.., "null"),
+    }
+}
+
+/// Appends the parts, separated by commas, and returns their number.
+fn write_plain_parts(mut key: &[u8], out: &mut String) -> Option<usize> {
+    let mut count = 0;
+    while !key.is_empty() {
+        let (part, length) = first_part(key)?;
+        out.extend((count > 0).then_some(','));
+        match part {
+            Part::Bytes(_) | Part::Raw(_) => return None,
+            Part::Unsigned(number) if number > MAX_SAFE_INTEGER => return None,
+            Part::Negative(number) if number.unsigned_abs() > MAX_SAFE_INTEGER => return None,
+            Part::String(text) => write!(out, "{}", Value::String(text)).ok()?,
+            scalar => write!(out, "{scalar}").ok()?,
+        }
+        (key, count) = (&key[length..], count + 1);
+    }
+    Some(count)
 }
 
 /// Returns the first part and its encoded length.

@@ -10,6 +10,7 @@ use super::error::StoreError;
 use super::gaps::{Gap, after};
 use super::table::{Row, key_of};
 use super::{MAX_KEY_BYTES, Rows};
+use crate::catalog::key::skip_parts;
 
 /// The fewest adjacent deleted rows that are worth a gap. To begin anew behind it costs about as much as to pass them.
 const LEAST_DELETED: u64 = 32;
@@ -71,6 +72,36 @@ impl Rows {
         drop(entries);
         self.gaps = gaps;
         Ok(())
+    }
+
+    /// Scans an index, whose entries have `fields` parts before a key of `table`. `take` gets the entry, that key and
+    /// its row, which is empty and has version 0 if it does not exist.
+    pub fn scan_index(
+        &mut self,
+        table: &str,
+        (index, fields): (&str, u32),
+        range: Range<'_>,
+        mut take: impl FnMut(&[u8], &[u8], &Row) -> bool,
+    ) -> Result<(), StoreError> {
+        // The scan borrows `self`, so the lookups use a copy.
+        let (mut lookups, mut failure) = (self.clone(), None);
+        lookups.accesses = 0;
+        self.scan(index, range, &mut |entry, _| {
+            let key = skip_parts(entry, fields);
+            match key.map_or(Ok(None), |key| lookups.get(table, key)) {
+                Ok(row) => take(
+                    entry,
+                    key.unwrap_or_default(),
+                    &row.unwrap_or_else(|| Row::new(0, &[])),
+                ),
+                Err(error) => {
+                    failure = Some(error);
+                    false
+                }
+            }
+        })?;
+        self.accesses += lookups.accesses;
+        failure.map_or(Ok(()), Err)
     }
 
     /// Looks for gaps beside some of the rows that are deleted. A query scans a copy, so what it finds is lost.

@@ -2,6 +2,8 @@
 
 /// `coracle:fsm/{environment,caller,methods,log,state}`.
 mod contract;
+/// `coracle:fsm/rows`.
+mod rows;
 /// `coracle:fsm/store`.
 mod tables;
 /// The deterministic stub of WASI 0.2.
@@ -25,6 +27,7 @@ pub(crate) fn linker(component: &Component) -> Result<Linker<Data>> {
     let mut linker = Linker::new(engine);
     contract::define(&mut linker)?;
     tables::define(&mut linker)?;
+    rows::define(&mut linker)?;
     wasi::define(&mut linker)?;
     linker.allow_shadowing(true);
     for (name, import) in component.component_type().imports(engine) {

@@ -8,12 +8,12 @@ use crate::fault::GuestError;
 use crate::store::{Context, Data, charge};
 
 /// Fuel of a call. Part of the semantics, like the next three.
-const CALL_FUEL: u64 = 20_000;
-const SCANNED_ROW_FUEL: u64 = 500;
-const WRITTEN_BYTE_FUEL: u64 = 16;
+pub(super) const CALL_FUEL: u64 = 20_000;
+pub(super) const SCANNED_ROW_FUEL: u64 = 500;
+pub(super) const WRITTEN_BYTE_FUEL: u64 = 16;
 
 /// The answer to a scan ends with the row that brings it to this size.
-const SCAN_BYTES: usize = 1 << 20;
+pub(super) const SCAN_BYTES: usize = 1 << 20;
 
 type List = WasmList<u8>;
 
@@ -47,9 +47,13 @@ fn put(
     let table = begin(&mut store, &table, WRITTEN_BYTE_FUEL * bytes)?;
     let key = key.as_le_slice(&store).to_vec();
     let row = Row::new(version, value.as_le_slice(&store));
-    let limit = store.data().limits.store_bytes;
-    match to_write(store.data_mut())?.put(&table, &key, row, limit) {
-        Ok(()) => Ok(store.data_mut().count_rows()?),
+    put_row(store.data_mut(), &table, &key, row)
+}
+
+pub(super) fn put_row(data: &mut Data, table: &str, key: &[u8], row: Row) -> Result<()> {
+    let limit = data.limits.store_bytes;
+    match to_write(data)?.put(table, key, row, limit) {
+        Ok(()) => Ok(data.count_rows()?),
         Err(RowsError::Store(error)) => Err(error.into()),
         Err(error @ RowsError::Full { .. }) => Err(error.into()),
         Err(error) => Err(GuestError::trap(error.to_string()).into()),
@@ -59,9 +63,13 @@ fn put(
 fn remove(mut store: Context<'_>, (table, key): (List, List)) -> Result<(bool,)> {
     let table = begin(&mut store, &table, WRITTEN_BYTE_FUEL * key.len() as u64)?;
     let key = key.as_le_slice(&store).to_vec();
-    let was_there = to_write(store.data_mut())?.remove(&table, &key)?;
-    store.data_mut().count_rows()?;
-    Ok((was_there,))
+    Ok((remove_row(store.data_mut(), &table, &key)?,))
+}
+
+pub(super) fn remove_row(data: &mut Data, table: &str, key: &[u8]) -> Result<bool> {
+    let was_there = to_write(data)?.remove(table, key)?;
+    data.count_rows()?;
+    Ok(was_there)
 }
 
 fn scan(
@@ -78,9 +86,7 @@ fn scan(
     let (rows, mut bytes, mut count) = (to_read_table(store.data_mut(), &table)?, Vec::new(), 0);
     if most > 0 {
         rows.scan(&table, range, &mut |key, row| {
-            append(&mut bytes, key);
-            bytes.extend(row.version().to_le_bytes());
-            append(&mut bytes, row.value());
+            append_row(&mut bytes, key, row);
             count += 1;
             count < most && bytes.len() < SCAN_BYTES
         })?;
@@ -120,16 +126,27 @@ fn tables(mut store: Context<'_>, (): ()) -> Result<(Vec<u8>,)> {
 fn begin(store: &mut Context<'_>, table: &List, fuel: u64) -> Result<String> {
     charge(store, CALL_FUEL + fuel)?;
     let name = Some(table.as_le_slice(&*store)).filter(|it| it.len() <= MAX_NAME_BYTES);
-    Ok(name
-        .and_then(|it| str::from_utf8(it).ok())
-        .filter(|name| !is_internal(name))
-        .unwrap_or_default()
-        .to_owned())
+    let name = name.and_then(|name| str::from_utf8(name).ok());
+    Ok(table_name(name.unwrap_or_default()).to_owned())
+}
+
+/// Replaces a name that a guest may not use with the empty name.
+pub(super) fn table_name(name: &str) -> &str {
+    match name.len() > MAX_NAME_BYTES || is_internal(name) {
+        true => "",
+        false => name,
+    }
 }
 
 fn answer(store: &mut Context<'_>, bytes: Vec<u8>, rows: u64) -> Result<(Vec<u8>,)> {
     charge(store, bytes.len() as u64 + rows * SCANNED_ROW_FUEL)?;
     Ok((bytes,))
+}
+
+pub(super) fn append_row(out: &mut Vec<u8>, key: &[u8], row: &Row) {
+    append(out, key);
+    out.extend(row.version().to_le_bytes());
+    append(out, row.value());
 }
 
 fn append(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -146,7 +163,10 @@ fn to_read(data: &mut Data) -> Result<&mut Rows, GuestError> {
     })
 }
 
-fn to_read_table<'a>(data: &'a mut Data, table: &str) -> Result<&'a mut Rows, GuestError> {
+pub(super) fn to_read_table<'a>(
+    data: &'a mut Data,
+    table: &str,
+) -> Result<&'a mut Rows, GuestError> {
     let rows = to_read(data)?;
     match rows.is_unavailable(table) {
         true => Err(GuestError::trap(format!(

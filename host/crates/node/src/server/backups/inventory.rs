@@ -118,7 +118,7 @@ impl Inventories {
             inventory.features.remove(Feature::Progress.name());
         } else {
             // Nothing else tells that a plugin without rows may import the store or declare tables.
-            let used = [Feature::Store, Feature::SchemaChanges]
+            let used = [Feature::Store, Feature::SchemaChanges, Feature::Rows]
                 .into_iter()
                 .filter(|feature| directory.uses(*feature));
             inventory

@@ -105,6 +105,11 @@ impl Catalog {
                 .use_feature_soon(Feature::SchemaChanges, deadline)
                 .await?;
         }
+        if added.imports_rows() {
+            self.features
+                .use_feature_soon(Feature::Rows, deadline)
+                .await?;
+        }
         let plugin = Plugin {
             name: added.name().to_owned(),
             version: added.version().to_owned(),
