@@ -48,6 +48,8 @@ fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
             vec![Path::new("--plugin"), &teller, node],
         ),
         ("idle", "many_fsms.py", vec![node, kv]),
+        ("shops", "shops.py", vec![node]),
+        ("neighbours", "neighbours.py", vec![plugins, node]),
         ("schema", "schema_changes.py", vec![node]),
         ("placement", "placement.py", vec![node, kv]),
         (

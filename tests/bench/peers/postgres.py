@@ -80,6 +80,10 @@ class Postgres(Cluster):
             time.sleep(POLL_INTERVAL)
 
     def rate(self, load: str, clients: int, seconds: int) -> float:
-        (self.folder / "load.sql").write_text(f"\\set id random(0, {self.rows - 1})\n{STATEMENTS[load]};\n")
+        return self.bench(f"\\set id random(0, {self.rows - 1})\n{STATEMENTS[load]};\n", clients, seconds)
+
+    def bench(self, script: str, clients: int, seconds: int) -> float:
+        """Runs a pgbench script, and returns the transactions per second."""
+        (self.folder / "load.sql").write_text(script)
         said = self.run("pgbench", *self.address, "-nMprepared", "-fload.sql", "-j2", "-c", clients, "-T", seconds)
         return float(re.findall(r"tps = ([\d.]+)", said)[0])
