@@ -30,6 +30,7 @@ mod call;
 mod cluster_operations;
 mod conditional;
 mod cors;
+mod direct;
 mod events;
 mod former;
 mod fsm;

@@ -1,25 +1,18 @@
 //! `POST /v1/fsms/{fsm}/apply`: one command, or a [batch] of them.
-//!
-//! Most requests are this one, and the router with its layers costs more than the command. So a connection brings it here
-//! by itself if the path is written in the usual way.
-
-use std::time::Instant;
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
-use axum::http::Method;
-use axum::http::header::ORIGIN;
 use axum::response::{IntoResponse as _, Response};
 use coracle_client::{check_fsm_name, header};
 use coracle_driver::directory::Scope;
 
 use super::gate::{self, Refusal};
 use super::operation::{Content, Operation, post};
-use super::{Api, batch, page, reply, request, ui, waiting};
-use crate::api::admission::{Came, Inflight};
+use super::{Api, batch, reply, request, waiting};
+use crate::api::admission::Came;
 use crate::api::exchange::APPLY;
 
-const PATH: &str = "/v1/fsms/{fsm}/apply";
+pub(super) const PATH: &str = "/v1/fsms/{fsm}/apply";
 
 pub(super) fn operation() -> Operation {
     let summary = "Applies a command, or a batch of commands in their order.";
@@ -40,36 +33,6 @@ pub(super) fn operation() -> Operation {
     }
 }
 
-/// The fsm of a request that needs no router.
-pub(super) fn addressee(request: &Request) -> Option<String> {
-    let path = request.uri().path().strip_prefix("/v1/fsms/")?;
-    let name = path
-        .strip_suffix("/apply")
-        .filter(|name| !name.contains('/'))?;
-    let name = name.replace("%2F", "/");
-    // The router knows which web pages are allowed, and the sessions of the console.
-    let is_of_page = request
-        .headers()
-        .keys()
-        .any(|it| it == ORIGIN || it == ui::SECRET);
-    let is_plain = request.method() == Method::POST && !is_of_page;
-    (is_plain && check_fsm_name(&name).is_ok()).then_some(name)
-}
-
-/// Does what the router's layers would, and serves the request.
-pub(super) async fn at_once(api: Api, came: Came, fsm: String, request: Request) -> Response {
-    let metrics = api.admission.metrics();
-    let (began, _inflight) = (Instant::now(), Inflight::begin(metrics));
-    let response = match page::check_at_node(&api, came.way, &request) {
-        Ok(()) => serve(&api, &came, fsm, request).await.into_response(),
-        Err(error) => request::refuse(request, error).await.into_response(),
-    };
-    metrics
-        .api
-        .answered(PATH, response.status().as_u16(), began);
-    response
-}
-
 async fn routed(
     State(api): State<Api>,
     name: Result<Path<String>, PathRejection>,
@@ -81,7 +44,12 @@ async fn routed(
     serve(&api, &came, fsm, request).await
 }
 
-async fn serve(api: &Api, came: &Came, fsm: String, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn serve(
+    api: &Api,
+    came: &Came,
+    fsm: String,
+    request: Request,
+) -> Result<Response, Refusal> {
     let (parts, mut body) = request.into_parts();
     let (headers, scope) = (&parts.headers, Scope::Fsm(fsm.clone()));
     let applicant = gate::applicant(api, came, headers, APPLY, &scope);

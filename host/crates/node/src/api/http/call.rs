@@ -18,9 +18,11 @@ use super::gate::{self, Refusal};
 use super::operation::READ;
 use super::{Api, reply, request, waiting};
 use crate::api::ApiError;
-use crate::api::admission::{Entrance, Permit};
+use crate::api::admission::{Came, Entrance, Permit};
 use crate::api::exchange::APPLY;
 use crate::text;
+
+pub(super) const PATH: &str = "/v1/fsms/{fsm}/call/{method}";
 
 /// The role that a call needs is known only with its method, so a command is admitted once more, as any other.
 pub(super) const CALL: Entrance = Entrance {
@@ -33,15 +35,28 @@ pub(super) async fn call(
     names: Result<Path<(String, String)>, PathRejection>,
     request: Request,
 ) -> Result<Response, Refusal> {
+    let came = gate::came(request.extensions()).clone();
+    serve(&api, &came, names.map(|path| path.0), request).await
+}
+
+/// Serves a call, given the names of its fsm and method.
+pub(super) async fn serve(
+    api: &Api,
+    came: &Came,
+    names: Result<(String, String), PathRejection>,
+    request: Request,
+) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
-    let (headers, came) = (&parts.headers, gate::came(&parts.extensions));
-    let method = names.as_ref().map(|it| it.1.clone()).unwrap_or_default();
-    let name = names.map(|Path((fsm, _))| Path(fsm));
-    let (fsm, permit, body) = gate::admit_for_fsm(&api, &parts, name, CALL, body).await?;
-    let (kind, command) = checked(&api, (&permit, headers), (&fsm, &method), body).await?;
-    let leader = reply::leader(&api, &fsm);
+    let headers = &parts.headers;
+    let (name, method) = match names {
+        Ok((fsm, method)) => (Ok(Path(fsm)), method),
+        Err(rejection) => (Err(rejection), String::new()),
+    };
+    let (fsm, permit, body) = gate::admit_from(api, (came, headers), name, CALL, body).await?;
+    let (kind, command) = checked(api, (&permit, headers), (&fsm, &method), body).await?;
+    let leader = reply::leader(api, &fsm);
     let mut response = if kind == MethodKind::Query {
-        let queried = waiting::query(&api, (came, headers), CALL, fsm, (permit, command));
+        let queried = waiting::query(api, (came, headers), CALL, fsm, (permit, command));
         queried.await?.into_response()
     } else if headers.contains_key(header::CONSISTENCY) {
         // Whoever says how to read does not expect to write, and may repeat the request.
@@ -50,9 +65,9 @@ pub(super) async fn call(
     } else {
         drop(permit);
         let scope = Scope::Fsm(fsm.clone());
-        let applicant = gate::applicant(&api, came, headers, APPLY, &scope);
+        let applicant = gate::applicant(api, came, headers, APPLY, &scope);
         let admitted = api.admission.admit(applicant, ready(Ok(command))).await?;
-        waiting::apply(&api, (came, headers), fsm, admitted)
+        waiting::apply(api, (came, headers), fsm, admitted)
             .await?
             .into_response()
     };

@@ -58,21 +58,33 @@ pub(super) async fn admit_for_fsm(
     parts: &Parts,
     name: Result<Path<String>, PathRejection>,
     entrance: Entrance,
+    body: Body,
+) -> Result<(String, Permit, Bytes), Refusal> {
+    admit_from(
+        api,
+        (came(&parts.extensions), &parts.headers),
+        name,
+        entrance,
+        body,
+    )
+    .await
+}
+
+/// Admits a request about one fsm from a given connection. Returns the fsm's name, the permit and the body.
+pub(super) async fn admit_from(
+    api: &Api,
+    (came, headers): (&Came, &HeaderMap),
+    name: Result<Path<String>, PathRejection>,
+    entrance: Entrance,
     mut body: Body,
 ) -> Result<(String, Permit, Bytes), Refusal> {
     // A name that is none is refused once it is known who asks.
     let scope = Scope::Fsm(name.as_ref().map(|it| it.0.clone()).unwrap_or_default());
-    let applicant = applicant(
-        api,
-        came(&parts.extensions),
-        &parts.headers,
-        entrance,
-        &scope,
-    );
-    let received = receive(api, &parts.headers, entrance, &mut body);
+    let applicant = applicant(api, came, headers, entrance, &scope);
+    let received = receive(api, headers, entrance, &mut body);
     match api.admission.admit(applicant, received).await {
         Ok((permit, body)) => Ok((request::fsm_name(name)?, permit, body)),
-        Err(error) => Err(refuse(&parts.headers, body, error).await),
+        Err(error) => Err(refuse(headers, body, error).await),
     }
 }
 

@@ -33,13 +33,7 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation {
             entrance: call::CALL,
             admits_itself: true,
-            ..post(
-                READ,
-                "/v1/fsms/{fsm}/call/{method}",
-                call::call,
-                call::CALL.name,
-                calls,
-            )
+            ..post(READ, call::PATH, call::call, call::CALL.name, calls)
         }
         .headers(OF_CALLS)
         .may_take::<Map<String, Value>>()

@@ -29,9 +29,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::bodies::{Coming, Going};
+use super::direct::Route;
 use super::half_closed::HalfClosed;
 use super::stream::{MAX_REQUESTS, RECEIVE_BYTES, SEND_BYTES, Shared};
-use super::{HttpLimits, Routes, apply};
+use super::{HttpLimits, Routes};
 use crate::api::admission::clients::{Client, Clients, HEAD_TIMEOUT, PIECE_BYTES, closed};
 use crate::api::admission::{Came, Way};
 use crate::api::native;
@@ -238,8 +239,9 @@ impl Connection {
         };
         client.asks();
         let mut request = request.map(|body| Body::new(Coming::new(body, &client)));
-        let answer = match apply::addressee(&request) {
-            Some(fsm) => apply::at_once(self.router.api.clone(), came, fsm, request)
+        let answer = match Route::of(&request) {
+            Some(route) => route
+                .serve(self.router.api.clone(), came, request)
                 .map(Ok)
                 .boxed(),
             None => {
