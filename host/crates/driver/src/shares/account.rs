@@ -17,6 +17,9 @@ const TURN_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time for which somebody is told to wait: an admin may have raised the quota by then.
 const MAX_RETRY_SECONDS: f64 = 60.0;
 
+/// How long a tenant counts as active after its last command or query.
+const ACTIVITY_PERIOD: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Account {
     updated: Instant,
@@ -26,6 +29,8 @@ pub(super) struct Account {
     recent: [f64; 2],
     /// When it last began though it had used more than its share.
     last_turn: Option<Instant>,
+    /// When the tenant's last command or query ended.
+    last_active: Option<Instant>,
     totals: Totals,
 }
 
@@ -51,8 +56,16 @@ impl Account {
         self.commands.take(commands);
         self.fuel.take(fuel);
         self.note_use(Resource::Processors, fuel);
+        if commands > 0 {
+            self.last_active = Some(self.updated);
+        }
         self.totals.commands += commands;
         self.totals.fuel = self.totals.fuel.saturating_add(fuel);
+    }
+
+    pub(super) fn is_active(&self, now: Instant) -> bool {
+        self.last_active
+            .is_some_and(|last| now.since(last) < ACTIVITY_PERIOD)
     }
 
     pub(super) fn note_use(&mut self, resource: Resource, amount: u64) {

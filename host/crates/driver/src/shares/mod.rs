@@ -12,6 +12,7 @@ mod account;
 mod bucket;
 #[cfg(test)]
 mod tests;
+mod write_window;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ use coracle_proto::{GroupId, Instant};
 
 use self::account::Account;
 pub use self::bucket::BURST_SECONDS;
+use self::write_window::WritesInFlight;
+pub use self::write_window::{LARGE_WRITE_BYTES, WriteTicket};
 use crate::directory::{DirectoryState, Quota, Refusal, tenant_of};
 
 /// With so many bytes waiting the log is busy. It writes them within some hundredths of a second.
@@ -128,6 +131,7 @@ pub struct Shares {
     accounts: BTreeMap<Arc<str>, Account>,
     /// Of each tenant that has any.
     connections: BTreeMap<String, u64>,
+    in_flight: WritesInFlight,
 }
 
 impl Shares {
@@ -169,6 +173,9 @@ impl Shares {
         };
         let log_bytes = claim.work.log_bytes;
         let log_busy = log_bytes.is_some() && load.log_backlog >= BUSY_LOG_BYTES;
+        // Write windows keep the backlog short, so competing bulk writers also make the log count as busy.
+        let is_large = log_bytes >= Some(LARGE_WRITE_BYTES);
+        let log_busy = log_busy || (is_large && self.in_flight.has_others(now, &tenant));
         let mut is_ahead = |resource| self.is_ahead(now, directory, &tenant, resource);
         let must_yield = (load.processors_busy && is_ahead(Resource::Processors))
             || (log_busy && is_ahead(Resource::Log));

@@ -2,6 +2,7 @@
 
 pub(super) mod event_trace;
 pub(super) mod fitness;
+mod log_batches;
 pub(super) mod log_writer;
 pub(super) mod metered_disk;
 pub(super) mod turns;

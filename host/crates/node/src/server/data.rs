@@ -9,3 +9,4 @@ mod pulses;
 pub(super) mod queries;
 pub(super) mod throttle;
 pub(super) mod waits;
+mod write_queue;

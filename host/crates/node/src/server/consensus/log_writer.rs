@@ -13,6 +13,7 @@ use crate::metrics::Metrics;
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
 use crate::server::consensus::fitness::Fitness;
+use crate::server::consensus::log_batches::Batches;
 use crate::server::queue::Queue;
 
 /// Writes in one transaction; the rest wait for the next.
@@ -135,9 +136,17 @@ fn run<S: Store>(
         queue.abandon();
         alarm.raise(error.to_string());
     };
-    let mut batch = Vec::new();
+    let (mut batches, mut batch) = (Batches::default(), Vec::new());
     let (mut room, mut tended) = (store.room(), Instant::now());
-    while queue.take(&mut batch, MAX_BATCH, Some(SPACE_CHECK)) {
+    loop {
+        let (most, timeout) = match batches.pending.len() {
+            0 => (MAX_BATCH, SPACE_CHECK),
+            postponed => (MAX_BATCH - postponed, Duration::ZERO),
+        };
+        if !queue.take(&mut batches.pending, most, Some(timeout)) {
+            break;
+        }
+        batches.take(&mut batch);
         let began = Instant::now();
         backlog.note_work(Some(began));
         if !batch.is_empty() {

@@ -201,7 +201,7 @@ impl Carrier {
         deadline: Instant,
     ) -> Result<ParcelReply, Failure> {
         self.check_running(group)?;
-        if let Parcel::Delivery { header, commands } = &mut parcel {
+        let _permit = if let Parcel::Delivery { header, commands } = &mut parcel {
             // The courier sends again what gets no answer.
             let most = self.batch_limit(group);
             commands.truncate(most);
@@ -211,8 +211,10 @@ impl Carrier {
                 count: commands.len(),
                 log_bytes: Some(commands.iter().map(|it| it.len()).sum()),
             };
-            self.throttle.wait(work, deadline).await?;
-        }
+            self.throttle.wait(work, deadline).await?
+        } else {
+            None
+        };
         let entry = parcel.into_body();
         let entry = entry.map_err(|it| Failure::not_applied(Code::BadRequest, it.to_string()))?;
         let event = |waiter| Event::ProposeHost {

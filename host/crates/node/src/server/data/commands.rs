@@ -413,7 +413,7 @@ impl Commands {
             count: if leads { proposal.bodies().len() } else { 0 },
             log_bytes: Some(proposal.bytes()),
         };
-        self.throttle.wait(work, deadline).await?;
+        let _permit = self.throttle.wait(work, deadline).await?;
         self.replicas.propose(group, proposal, deadline).await
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_driver::directory::tenant_of;
 use coracle_driver::shares::{Load, Shares, Verdict, Work, batch_limit};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::server::consensus::log_writer::Backlog;
+use crate::server::data::write_queue::{WritePermit, WriteQueue};
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
@@ -21,6 +22,7 @@ pub(crate) struct Throttle {
     fsms: Arc<Fsms>,
     backlog: Arc<Backlog>,
     settings: Arc<Settings>,
+    writes: WriteQueue,
 }
 
 impl Throttle {
@@ -30,13 +32,18 @@ impl Throttle {
             fsms: Arc::clone(&parts.fsms),
             backlog: Arc::clone(&parts.backlog),
             settings: Arc::clone(&parts.settings),
+            writes: WriteQueue::new(Arc::clone(&parts.known)),
         })
     }
 
-    /// Returns when the work may begin.
-    pub(crate) async fn wait(&self, work: Work, deadline: Instant) -> Result<(), Failure> {
+    /// Waits until the work may begin. For a large write, keep the returned permit until the outcome is known.
+    pub(crate) async fn wait(
+        &self,
+        work: Work,
+        deadline: Instant,
+    ) -> Result<Option<WritePermit<'_>>, Failure> {
         if !Shares::apply_to(&self.known.directory(), work.group) {
-            return Ok(());
+            return Ok(None);
         }
         let (usage, patience) = (
             &self.known.usage,
@@ -44,13 +51,20 @@ impl Throttle {
         );
         let claim =
             usage.with(|shares, now, directory| shares.claim(now, directory, work, patience))?;
+        let permit = match work.log_bytes {
+            Some(bytes) => {
+                let admitted = Box::pin(timeout_at(deadline, self.writes.admit(work.group, bytes)));
+                admitted.await.map_err(|_| Why::Busy)?
+            }
+            None => None,
+        };
         loop {
             let load = Load {
                 processors_busy: self.fsms.are_busy(),
                 log_backlog: self.backlog.bytes(),
             };
             match usage.with(|shares, now, directory| shares.poll(now, directory, &claim, load)) {
-                Verdict::Begin => return Ok(()),
+                Verdict::Begin => return Ok(permit),
                 Verdict::Wait(pause) => sleep(pause).await,
                 Verdict::Busy => return Err(Why::Busy.into()),
             }
