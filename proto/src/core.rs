@@ -52,6 +52,8 @@ pub(crate) struct Core {
     /// The highest term of a log that was seen to have this replica as a member, or a later term.
     /// Only used while the own log does not have it as a member, see `incarnation`.
     pub(crate) known_in: Term,
+    /// The driver has stored `known_in`, so a higher value must invalidate that record before any reply is sent.
+    pub(crate) is_known_in_stored: bool,
     /// Index of the last configuration told in [`Effect::ConfigurationCommitted`].
     pub(crate) configuration_told: Index,
     pub(crate) writes: Writes,

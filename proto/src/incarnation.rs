@@ -41,6 +41,32 @@ impl Raft {
     pub fn note_succession(&mut self, proof: &Envelope) {
         debug_assert_eq!(proof.to, self.core.id());
         self.core.known_in = evidence(proof.term, &proof.message).unwrap_or(self.core.known_in);
+        // The driver may have stored the term of the proof together with the replica.
+        self.core.is_known_in_stored = self.core.known_in < self.core.term();
+    }
+
+    /// Returns the term of the latest log that names this replica, if a restart could not derive that term.
+    ///
+    /// Without it, a restarted replica assumes its current term, and may never give way to a successor whose vote
+    /// the group needs. The stored value is valid only until the next write of the hard state.
+    pub fn known_in_to_store(&mut self) -> Option<Term> {
+        let core = &mut self.core;
+        let is_needed = core.known_in < core.term() && core.added_in().is_none();
+        core.is_known_in_stored |= is_needed;
+        is_needed.then_some(core.known_in)
+    }
+
+    /// Gives a restarted replica the value of [`known_in_to_store`](Self::known_in_to_store).
+    pub fn restore_known_in(&mut self, term: Term) {
+        self.core.known_in = term;
+        self.core.is_known_in_stored = true;
+    }
+}
+
+impl Envelope {
+    /// Returns the term of a log that has the addressee as a member, if the message proves that there is such a log.
+    pub fn addressee_known_in(&self) -> Option<Term> {
+        evidence(self.term, &self.message)
     }
 }
 
@@ -58,6 +84,9 @@ impl Core {
         if let Some(term) = evidence(term, message)
             && self.added_in().is_none()
         {
+            if term > self.known_in {
+                self.out.hard_state |= std::mem::take(&mut self.is_known_in_stored);
+            }
             self.known_in = self.known_in.max(term);
         }
     }

@@ -62,6 +62,7 @@ impl Raft {
                 commit: applied,
                 announced: applied,
                 known_in: hard_state.term,
+                is_known_in_stored: false,
                 configuration_told: 0,
                 writes: Writes::default(),
                 questions: jitter,

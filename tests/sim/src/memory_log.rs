@@ -9,7 +9,7 @@ use coracle_driver::{
     Floor, Log, LogError, LogReader, Recovered, RecoveredGroup, Write, WriteKind,
 };
 use coracle_proto::{
-    Configuration, Entry, EntryKind, GroupId, HardState, Index, Initial, LogId, SnapshotMeta,
+    Configuration, Entry, EntryKind, GroupId, HardState, Index, Initial, LogId, SnapshotMeta, Term,
 };
 
 /// The log. Clones share it; it outlives the process that writes it.
@@ -29,6 +29,7 @@ struct Replica {
     floor: Floor,
     entries: VecDeque<Entry>,
     applied: Index,
+    known_in: Option<Term>,
     /// What the entries name.
     attachments: BTreeMap<Index, Attachment>,
 }
@@ -88,7 +89,9 @@ impl Replica {
     }
 
     fn write(&mut self, kind: &WriteKind) {
+        self.known_in.take_if(|_| kind.resets_known_in());
         match kind {
+            WriteKind::KnownIn { term } => self.known_in = Some(*term),
             WriteKind::Append {
                 hard_state,
                 entries,
@@ -163,6 +166,7 @@ impl Replica {
             born: self.born,
             floor: self.floor.clone(),
             applied: self.applied,
+            known_in: self.known_in,
         }
     }
 }
@@ -180,6 +184,7 @@ impl Log for MemoryLog {
                         floor: floor.clone(),
                         entries: VecDeque::new(),
                         applied: 0,
+                        known_in: None,
                         attachments: BTreeMap::new(),
                     };
                     groups.replicas.insert(write.group, replica);

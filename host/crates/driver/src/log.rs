@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use coracle_contract::Digest;
-use coracle_proto::{Configuration, Entry, GroupId, HardState, Index, Initial, LogId, PersistId};
+use coracle_proto::{
+    Configuration, Entry, GroupId, HardState, Index, Initial, LogId, PersistId, Term,
+};
 
 /// The snapshot a floor stands on, by what its file must be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,6 +92,23 @@ pub enum WriteKind {
     },
     /// The replica is gone for good; its files go next.
     Remove,
+    /// See [`Raft::known_in_to_store`](coracle_proto::Raft::known_in_to_store). The next write of a hard state or a
+    /// floor invalidates the value. Only with the feature `progress`.
+    KnownIn {
+        /// The term of the latest log that names the replica.
+        term: Term,
+    },
+}
+
+impl WriteKind {
+    /// Returns true if this write invalidates an earlier [`KnownIn`](Self::KnownIn).
+    pub fn resets_known_in(&self) -> bool {
+        match self {
+            Self::Append { hard_state, .. } => hard_state.is_some(),
+            Self::Host { .. } | Self::Compact { .. } | Self::Install { .. } | Self::Remove => true,
+            Self::Applied { .. } | Self::KnownIn { .. } => false,
+        }
+    }
 }
 
 /// One write to one group.
@@ -147,6 +166,8 @@ pub struct RecoveredGroup {
     pub floor: Floor,
     /// The last durable `Applied` hint.
     pub applied: Index,
+    /// The last [`WriteKind::KnownIn`], if it is still valid.
+    pub known_in: Option<Term>,
 }
 
 /// What was found at start.

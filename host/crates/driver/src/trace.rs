@@ -230,7 +230,7 @@ impl Tracer {
             WriteKind::Remove => {
                 self.line(out, group, format_args!(r#""event":"remove","id":"{id}""#));
             }
-            WriteKind::Applied { .. } => {}
+            WriteKind::Applied { .. } | WriteKind::KnownIn { .. } => {}
         }
     }
 

@@ -87,6 +87,9 @@ impl<'a> Batch<'a> {
                 cause: Cause::Rebase,
                 state: Box::new(replica.state.clone()),
             })?;
+            if let Some(term) = replica.known_in {
+                self.add(Record::KnownIn { group, term })?;
+            }
         }
         for entry in entries {
             self.add(Record::Entry { group, entry })?;
@@ -108,6 +111,10 @@ impl<'a> Batch<'a> {
             // Among the hints already, which come first.
             WriteKind::Applied { .. } => Ok(()),
             WriteKind::Remove => self.remove(group),
+            WriteKind::KnownIn { term } => {
+                self.hosted(group)?;
+                self.add(Record::KnownIn { group, term: *term })
+            }
         }
     }
 

@@ -102,9 +102,18 @@ fn records() -> Vec<(&'static str, Record)> {
 
 #[test]
 fn a_record_of_every_kind_has_its_golden_bytes() {
+    check_records("golden/records.v1.hex", &records());
+    let known_in = Record::KnownIn {
+        group: GroupId(9),
+        term: 3,
+    };
+    check_records("golden/records-progress.v1.hex", &[("known-in", known_in)]);
+}
+
+fn check_records(path: &str, records: &[(&'static str, Record)]) {
     check(
-        "golden/records.v1.hex",
-        &records(),
+        path,
+        records,
         |record| {
             let mut out = Vec::new();
             record.encode(&mut out);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use coracle_contract::MachineSpec;
 use coracle_driver::Floor;
 use coracle_driver::payload::{Attachment, attachment_of};
-use coracle_proto::{Entry, EntryKind, GroupId, HardState, Index, LogId};
+use coracle_proto::{Entry, EntryKind, GroupId, HardState, Index, LogId, Term};
 
 use crate::record::{Cause, Record, ReplicaState};
 use crate::row::Location;
@@ -28,6 +28,8 @@ pub(crate) struct Replica {
     /// Whether a record with its state was read. While rows are replayed, one may still be missing;
     /// `state` is a guess then.
     pub(crate) known: bool,
+    /// See [`Record::KnownIn`]. That record follows the hard state, so its row is kept at least as long.
+    pub(crate) known_in: Option<Term>,
     /// The entries above the floor, consecutive from `first`.
     slots: VecDeque<Slot>,
     first: Index,
@@ -114,7 +116,9 @@ impl LogIndex {
                 let replica = self.replica(group, at);
                 replica.state.hard_state = hard_state;
                 replica.hard_state_at = at;
+                replica.known_in = None;
             }
+            Record::KnownIn { group, term } => self.replica(group, at).known_in = Some(term),
             Record::Entry { group, entry } => {
                 let payload = entry.payload.clone();
                 let index = entry.index;
@@ -215,6 +219,7 @@ impl Replica {
                 floor,
             },
             known: false,
+            known_in: None,
             slots: VecDeque::new(),
             first: 1,
             terms: VecDeque::new(),
@@ -230,6 +235,7 @@ impl Replica {
         let floor = state.floor.last.index;
         self.state = state;
         self.known = true;
+        self.known_in = None;
         (self.state_at, self.hard_state_at, self.applied_at) = (at, at, at);
         match cause {
             Cause::Host | Cause::Install | Cause::Rebase => self.truncate(self.first),

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use coracle_driver::Floor;
-use coracle_proto::{Entry, EntryKind, GroupId, HardState, Index};
+use coracle_proto::{Entry, EntryKind, GroupId, HardState, Index, Term};
 
 use crate::fields::{Fields, Malformed, put_floor, put_hard_state};
 use crate::formats::OtherFormat;
@@ -19,6 +19,7 @@ const HARD_STATE: u8 = 2;
 const ENTRY: u8 = 3;
 const APPLIED: u8 = 4;
 const REMOVED: u8 = 5;
+const KNOWN_IN: u8 = 6;
 
 /// Everything that the log knows of a replica except its entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +70,11 @@ pub(crate) enum Record {
         group: GroupId,
         born: Index,
     },
+    /// The term of the latest log that names the replica. Valid until the group's next `State` or `HardState`.
+    KnownIn {
+        group: GroupId,
+        term: Term,
+    },
 }
 
 impl Record {
@@ -107,6 +113,7 @@ impl Record {
             }
             Self::Applied { group, index } => (APPLIED, 0, *group, *index, 0),
             Self::Removed { group, born } => (REMOVED, 0, *group, *born, 0),
+            Self::KnownIn { group, term } => (KNOWN_IN, 0, *group, 0, *term),
         }
     }
 
@@ -120,7 +127,7 @@ impl Record {
             }
             Self::HardState { hard_state, .. } => put_hard_state(out, hard_state),
             Self::Entry { entry, .. } => out.extend_from_slice(&entry.payload),
-            Self::Applied { .. } | Self::Removed { .. } => {}
+            Self::Applied { .. } | Self::Removed { .. } | Self::KnownIn { .. } => {}
         }
     }
 
@@ -175,6 +182,7 @@ impl Record {
             },
             APPLIED => Self::Applied { group, index },
             REMOVED => Self::Removed { group, born: index },
+            KNOWN_IN => Self::KnownIn { group, term },
             _ => return Err(Malformed("a record has an unknown kind")),
         };
         fields.end()?;

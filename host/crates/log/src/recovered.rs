@@ -45,6 +45,7 @@ fn recovered_group(
         born: state.born,
         floor: state.floor.clone(),
         applied: state.applied,
+        known_in: replica.known_in,
     })
 }
 

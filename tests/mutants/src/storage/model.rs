@@ -190,6 +190,7 @@ impl Model {
                 replica.floor = floor.clone();
             }
             WriteKind::Applied { index } => replica.applied = replica.applied.max(*index),
+            WriteKind::KnownIn { .. } => {}
             WriteKind::Remove => {
                 self.removed.insert(group, replica.born);
                 self.replicas.remove(&group);

@@ -157,7 +157,7 @@ impl Image {
                 self.rise(floor);
                 self.truncate(0);
             }
-            WriteKind::Applied { .. } => {}
+            WriteKind::Applied { .. } | WriteKind::KnownIn { .. } => {}
             WriteKind::Remove => *self = Self::default(),
         }
     }

@@ -413,6 +413,7 @@ fn found(term: Term, last: Index) -> RecoveredGroup {
         born: 0,
         floor: floor(),
         applied: 0,
+        known_in: None,
     }
 }
 

@@ -88,7 +88,7 @@ impl World {
             Step::Remind(waiter) => self.remind(waiter),
             Step::Look => {
                 self.after(INTERVAL, Action::Methods(Step::Look));
-                self.order_timers();
+                self.enable_features();
                 self.look_into_rooms()?;
                 self.watch()?;
             }
@@ -96,7 +96,7 @@ impl World {
         Ok(())
     }
 
-    fn order_timers(&mut self) {
+    fn enable_features(&mut self) {
         if self.now < self.methods.timer_order.0 {
             return;
         }
@@ -106,6 +106,7 @@ impl World {
                 && self.methods.timer_order.1.insert(node, life) != Some(life)
             {
                 self.tell(node, Event::OrderTimers);
+                self.tell(node, Event::StoreKnownIn);
             }
         }
     }

@@ -214,6 +214,8 @@ pub enum Event {
     },
     /// The feature [`timer-order`](crate::features::Feature::TimerOrder) is in use.
     OrderTimers,
+    /// The feature `progress` is in use, so the log may store [`WriteKind::KnownIn`](crate::WriteKind::KnownIn).
+    StoreKnownIn,
     /// Force entries into the log of a [recovery](crate::recovery)'s source.
     Recover {
         group: GroupId,

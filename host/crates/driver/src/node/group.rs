@@ -148,6 +148,9 @@ impl Group {
         let indexes = Indexes::recovered(found);
         let mut group = Self::new(turn, id, found.born, found.initial.clone(), indexes);
         group.snapshots = Snapshotting::recovered(found.floor.clone());
+        if let Some(term) = found.known_in {
+            group.raft.restore_known_in(term);
+        }
         group.kind = ReplicaKind::recovered(group.replica, found);
         group.base = found.floor.base().or((id == GroupId::SYSTEM).then_some(0));
         group.callers.may_change_at(group.indexes.last());
@@ -534,11 +537,15 @@ impl Group {
     }
 
     fn write(&mut self, turn: &mut Turn<'_>, id: Option<PersistId>, kind: WriteKind) {
+        let resets_known_in = kind.resets_known_in();
         turn.out.writes.push(Write {
             group: self.id,
             id,
             kind,
         });
+        if resets_known_in {
+            self.store_known_in(turn);
+        }
     }
 
     fn committed_up_to(&mut self, turn: &mut Turn<'_>, index: Index) {

@@ -180,6 +180,7 @@ impl Groups<'_> {
             Event::Unfit(why, on) => self.unfit(turn, why, on),
             Event::LowSpace(on) => self.unfit(turn, Unfit::Disk, on),
             Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
+            Event::StoreKnownIn => self.store_known_in(turn),
             Event::OrderTimers => turn.shared.orders_timers = true,
             Event::Comparing(on) => turn.shared.is_comparing = on,
         }
@@ -244,6 +245,13 @@ impl Groups<'_> {
         let bare = matches!(envelope.message, Message::Snapshot { .. });
         if !bare || replica.takes_bare_snapshots() {
             self.step(turn, envelope.group, Input::Received(envelope));
+        }
+    }
+
+    fn store_known_in(&mut self, turn: &mut Turn<'_>) {
+        turn.shared.stores_known_in = true;
+        for id in self.ids() {
+            self.with(turn, id, Group::store_known_in);
         }
     }
 

@@ -101,8 +101,19 @@ impl Hosting {
         former: Heritage,
     ) {
         let floor = Floor::first(former.base, Configuration::default());
+        let id = write_host(turn, group, born, floor.clone());
+        if turn.shared.stores_known_in
+            && let Some(term) = former.succession.proof.addressee_known_in()
+            && term < former.succession.hard_state.term
+        {
+            turn.out.writes.push(Write {
+                group,
+                id: None,
+                kind: WriteKind::KnownIn { term },
+            });
+        }
         let beginning = Beginning {
-            id: write_host(turn, group, born, floor.clone()),
+            id,
             born,
             succession: Some(former.succession),
             floor,

@@ -25,6 +25,8 @@ pub(super) struct Shared {
     pub(super) is_comparing: bool,
     /// The feature `timer-order` is in use.
     pub(super) orders_timers: bool,
+    /// See [`Event::StoreKnownIn`](super::Event::StoreKnownIn).
+    pub(super) stores_known_in: bool,
     /// Nodes that are reported down.
     pub(super) down: BTreeSet<NodeId>,
     pub(super) zones: Zones,
@@ -39,6 +41,7 @@ impl Shared {
             fitness: Fitness::new(config.raft.priority),
             is_comparing: false,
             orders_timers: false,
+            stores_known_in: false,
             down: BTreeSet::new(),
             zones: Zones::new(config.commit_zones, []),
             names: 0,

@@ -115,6 +115,7 @@ impl Model {
                 group.floor = floor.clone();
             }
             WriteKind::Applied { index } => group.applied = group.applied.max(*index),
+            WriteKind::KnownIn { .. } => {}
             WriteKind::Remove => {
                 self.removed.insert(write.group, group.born);
                 self.groups.remove(&write.group);

@@ -130,3 +130,24 @@ fn a_start_finds_room_though_somebody_has_taken_what_the_ballast_gave() {
         store.commit(&[vote(1, term)]).unwrap();
     }
 }
+
+#[test]
+fn the_term_that_names_a_replica_outlasts_its_row_but_not_the_next_hard_state() {
+    let disk = MemoryDisk::new();
+    let (mut store, _reader) = hosted(&disk);
+    for group in [2, 3] {
+        let known_in = write(group, coracle_driver::WriteKind::KnownIn { term: 2 });
+        store
+            .commit(&[host(group, 8), vote(group, 9), known_in])
+            .unwrap();
+    }
+    store.commit(&[vote(3, 9)]).unwrap();
+    for index in 1..=300 {
+        let appended = append(1, vec![entry(1, index, 10_000)]);
+        store.commit(&[appended, compact(1, 1, index)]).unwrap();
+    }
+    drop(store);
+    let (_store, _reader, recovered) = open(&disk).unwrap();
+    let known_in = [2, 3].map(|group| recovered.groups[&GroupId(group)].known_in);
+    assert_eq!(known_in, [Some(2), None]);
+}

@@ -269,6 +269,7 @@ mod tests {
             born: REPLICA.born,
             floor,
             applied: 0,
+            known_in: None,
         };
         has_data(&Payloads(payload), REPLICA.node, GroupId(9), &found).unwrap()
     }

@@ -97,6 +97,7 @@ impl Poller {
         let mut errands = Errands::default();
         let mut view = View::default();
         let (mut is_unmarked, mut orders_timers) = (false, false);
+        let mut stores_known_in = false;
         while !self.alarm.is_stopping() {
             let (directory, changed) = (self.known.directory(), self.known.take_changed());
             self.peers.transport.require(&directory.features);
@@ -110,6 +111,9 @@ impl Poller {
                 required.has(Feature::TimerOrder) || directory.uses(Feature::TimerOrder);
             if is_in_use && !std::mem::replace(&mut orders_timers, true) {
                 self.inbox.push(Event::OrderTimers);
+            }
+            if required.has(Feature::Progress) && !std::mem::replace(&mut stores_known_in, true) {
+                self.inbox.push(Event::StoreKnownIn);
             }
             self.known.usage.forget_removed();
             view.only = steward.focus(clock.now(), directory, changed, &view.ended);

@@ -150,6 +150,7 @@ mod tests {
             born: 0,
             floor: Floor::first(0, Configuration::default()),
             applied: hint,
+            known_in: None,
         })
     }
 

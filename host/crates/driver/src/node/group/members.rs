@@ -2,8 +2,8 @@
 
 use coracle_proto::{Configuration, ReplicaId};
 
-use crate::RecoveredGroup;
 use crate::task::{NotApplied, Task};
+use crate::{RecoveredGroup, WriteKind};
 
 use super::{Group, Turn};
 
@@ -70,6 +70,15 @@ impl Group {
     /// replica may not know yet that it is one.
     pub(in super::super) fn takes_bare_snapshots(&self) -> bool {
         self.kind != ReplicaKind::Full
+    }
+
+    /// Stores what a replica needs to recognize its successor, as long as its log lacks its own addition.
+    pub(in super::super) fn store_known_in(&mut self, turn: &mut Turn<'_>) {
+        if turn.shared.stores_known_in
+            && let Some(term) = self.raft.known_in_to_store()
+        {
+            self.write(turn, None, WriteKind::KnownIn { term });
+        }
     }
 
     /// A configuration is committed.

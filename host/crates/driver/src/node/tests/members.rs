@@ -126,6 +126,7 @@ fn the_successor_of_a_shortened_log_begins_at_the_base_and_gives_way_in_spite_of
             snapshot: Some(snapshot(last)),
         },
         applied: last.index,
+        known_in: None,
     };
     let found = Recovered {
         groups: [(GROUP, found)].into(),
@@ -158,6 +159,71 @@ fn the_successor_of_a_shortened_log_begins_at_the_base_and_gives_way_in_spite_of
             .writes
             .is_empty()
     );
+}
+
+/// Restarts the node with what these writes have stored for a replica without entries.
+fn restart_empty(bench: &mut Bench, writes: &[Write]) {
+    let raft = bench.node.status(GROUP).unwrap().raft;
+    let found = RecoveredGroup {
+        initial: Initial {
+            hard_state: raft.hard_state,
+            ..Initial::default()
+        },
+        born: raft.id.born,
+        floor: Floor::first(0, Configuration::default()),
+        applied: 0,
+        known_in: writes.iter().fold(None, |stored, write| match write.kind {
+            WriteKind::KnownIn { term } => Some(term),
+            _ => stored.filter(|_| !write.kind.resets_known_in()),
+        }),
+    };
+    let found = Recovered {
+        groups: [(GROUP, found)].into(),
+        ..Recovered::default()
+    };
+    bench.node = restarted_node(NodeConfig::new(NodeId(1)), &found, 1);
+}
+
+/// A candidate in term 9, whose log ends in `log_term`, asks the replica that was added at `index`.
+fn candidate(log_term: u64, index: u64) -> Event {
+    let (kind, last) = (
+        coracle_proto::VoteKind::Real,
+        LogId {
+            term: log_term,
+            index,
+        },
+    );
+    said(9, 2, born(1, index), Message::Vote { kind, last })
+}
+
+#[test]
+fn a_replica_that_restarts_before_its_addition_arrives_gives_way_to_a_later_addition() {
+    for has_feature in [true, false] {
+        let mut bench = Bench::joining(16);
+        for (log_term, index, expected) in [(2, 16, 16), (1, 64, 16), (3, 32, 32), (4, 48, 48)] {
+            let feature = has_feature.then_some(Event::StoreKnownIn);
+            let out = bench.turn(feature.into_iter().chain([candidate(log_term, index)]));
+            bench.persist(&out);
+            restart_empty(&mut bench, &out.writes);
+            let hosted = bench.node.status(GROUP).unwrap().raft.id.born;
+            assert_eq!(hosted, if has_feature { expected } else { 16 });
+        }
+    }
+}
+
+#[test]
+fn a_replica_answers_a_later_leader_only_after_its_stored_term_is_invalid() {
+    let mut bench = Bench::joining(16);
+    let mut writes = bench.turn([Event::StoreKnownIn, candidate(2, 16)]).writes;
+    restart_empty(&mut bench, &writes);
+
+    let out = bench.turn([said(9, 2, born(1, 16), beat())]);
+    assert!(out.sends.is_empty());
+    assert!(!bench.persist(&out).sends.is_empty());
+
+    writes.extend(out.writes);
+    restart_empty(&mut bench, &writes);
+    assert_eq!(bench.turn([candidate(3, 32)]).writes, []);
 }
 
 #[test]

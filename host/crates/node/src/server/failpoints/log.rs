@@ -36,7 +36,7 @@ fn around(write: &Write) -> Vec<(Place, Place)> {
         WriteKind::Compact { .. } => places.push((Place::BeforeCompact, Place::AfterCompact)),
         WriteKind::Install { .. } => places.push((Place::BeforeInstall, Place::AfterInstall)),
         WriteKind::Host { .. } => places.push((Place::BeforeHost, Place::AfterHost)),
-        WriteKind::Applied { .. } | WriteKind::Remove => {}
+        WriteKind::Applied { .. } | WriteKind::KnownIn { .. } | WriteKind::Remove => {}
     }
     places
 }
