@@ -56,6 +56,7 @@ mod progress;
 mod quiescence;
 mod read_index;
 mod replication;
+mod strays;
 mod timers;
 mod transfer;
 mod zones;

@@ -93,7 +93,7 @@ impl Leader {
     ///
     /// If n2 first has to commit an entry of term 2, n3 and n4 have that entry before n1 is removed,
     /// and both refuse n1 their votes.
-    fn check_change(
+    pub(crate) fn check_change(
         &self,
         core: &Core,
         change: &ConfigurationChange,
@@ -132,7 +132,7 @@ impl Leader {
     }
 
     /// In force at once: its new members are fed from here on, and its voters are counted.
-    fn append_configuration(
+    pub(crate) fn append_configuration(
         &mut self,
         core: &mut Core,
         next: &Configuration,

@@ -3,6 +3,7 @@
 use crate::impossible::{Impossible, impossible};
 use crate::plausible::is_plausible;
 use crate::role::State;
+use crate::strays::is_inquiry;
 use crate::{AppendOutcome, Envelope, HardState, Message, Raft, ReplicaId, Term, VoteKind};
 
 impl Raft {
@@ -20,6 +21,9 @@ impl Raft {
         }
         if !is_plausible(term, &message) {
             return Ok(());
+        }
+        if is_inquiry(term, &message) {
+            return self.on_inquiry(from);
         }
         self.core.note_incarnation(term, &message);
         if self.core.is_removed(from) && self.answer_removed(from, term, &message) {

@@ -56,14 +56,7 @@ impl World {
                 let members = committed.members();
                 let wanted =
                     status.group == GroupId::SYSTEM || directory.fsm_of(status.group).is_some();
-                // Whoever was added by an entry that another leader has overwritten hears of it with the
-                // next change of members, however much of the old leader's log it has.
-                let id = status.raft.id;
-                let was_overwritten = id.born > committed.index;
-                let is_shell = status.raft.configuration.voters.is_empty()
-                    && status.raft.last.index == 0
-                    && status.raft.hard_state.term == 0;
-                !wanted || !members.contains(&id) && !was_overwritten && !is_shell
+                !wanted || !members.contains(&status.raft.id)
             });
             stray.map(|status| format!("{node} still has {}", status.group))
         })

@@ -216,6 +216,11 @@ pub enum Event {
     OrderTimers,
     /// The feature `progress` is in use, so the log may store [`WriteKind::KnownIn`](crate::WriteKind::KnownIn).
     StoreKnownIn,
+    /// Send an [inquiry](Envelope::membership_inquiry) to these voters, because this node's replica may be a stray.
+    InquireMembership {
+        group: GroupId,
+        voters: Vec<ReplicaId>,
+    },
     /// Force entries into the log of a [recovery](crate::recovery)'s source.
     Recover {
         group: GroupId,

@@ -180,6 +180,9 @@ impl Groups<'_> {
             Event::Unfit(why, on) => self.unfit(turn, why, on),
             Event::LowSpace(on) => self.unfit(turn, Unfit::Disk, on),
             Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
+            Event::InquireMembership { group, voters } => {
+                self.with(turn, group, |replica, turn| replica.inquire(turn, voters));
+            }
             Event::StoreKnownIn => self.store_known_in(turn),
             Event::OrderTimers => turn.shared.orders_timers = true,
             Event::Comparing(on) => turn.shared.is_comparing = on,

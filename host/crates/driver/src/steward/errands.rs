@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use coracle_proto::{GroupId, Instant};
 
+use crate::Event;
 use crate::directory::DirectoryCommand;
 use crate::operations::{MAX_MEMBERS, OperationId, OperationStep};
 use crate::recovery::RecoveryStep;
@@ -39,6 +40,9 @@ const EPOCH_PAUSE: Duration = Duration::from_secs(60);
 /// Between two rounds of asking for the authority's key.
 const KEY_PAUSE: Duration = Duration::from_secs(2);
 
+/// Between two inquiries of a replica that may be a stray.
+const INQUIRY_PAUSE: Duration = Duration::from_secs(2);
+
 /// What a wish is about. Of wishes about the same only one is under way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
@@ -60,6 +64,7 @@ enum Subject {
     Image(GroupId),
     Snapshot(GroupId),
     Room(GroupId),
+    Inquiry(GroupId),
     AuthorityKey,
     Address,
 }
@@ -120,6 +125,7 @@ impl Subject {
             Self::Plugin(_) | Self::Address => FETCH_PAUSE,
             Self::Image(_) | Self::Snapshot(_) | Self::Room(_) => HEAL_PAUSE,
             Self::AuthorityKey => KEY_PAUSE,
+            Self::Inquiry(_) => INQUIRY_PAUSE,
             Self::Epoch(_) => EPOCH_PAUSE,
         }
     }
@@ -136,6 +142,7 @@ pub(super) fn group_of(errand: &Errand) -> Option<GroupId> {
         | Subject::Plugin(group)
         | Subject::Image(group)
         | Subject::Snapshot(group)
+        | Subject::Inquiry(group)
         | Subject::Room(group) => Some(group),
         Subject::Coordinator(_) | Subject::Nodes | Subject::AuthorityKey | Subject::Address => None,
     }
@@ -169,15 +176,19 @@ impl Errands {
                     && self.has_room(subject)
                     && self.under_way.insert(subject)
             }
-            Wish::Retry(group) => {
-                let subject = Subject::Room(*group);
-                let rests = self.resting.contains_key(&subject);
-                let until = now + subject.pause(true);
-                self.resting.entry(subject).or_insert(until);
-                !rests
+            Wish::Retry(group) => self.admit_after_pause(now, Subject::Room(*group)),
+            Wish::Tell(Event::InquireMembership { group, .. }) => {
+                self.admit_after_pause(now, Subject::Inquiry(*group))
             }
             Wish::Tell(_) | Wish::Disconnect(_) | Wish::Stop(_) | Wish::Discard { .. } => true,
         }
+    }
+
+    fn admit_after_pause(&mut self, now: Instant, subject: Subject) -> bool {
+        let rests = self.resting.contains_key(&subject);
+        let until = now + subject.pause(true);
+        self.resting.entry(subject).or_insert(until);
+        !rests
     }
 
     fn has_room(&self, subject: Subject) -> bool {

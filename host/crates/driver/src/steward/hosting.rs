@@ -74,6 +74,37 @@ pub(super) fn ended(view: &View) -> Vec<Wish> {
     gone.map(remove).collect()
 }
 
+/// Inquiries for replicas that are not wanted, and whose addition is not known to be committed.
+pub(super) fn inquiries(view: &View) -> impl Iterator<Item = Wish> {
+    view.groups
+        .values()
+        .filter_map(|status| inquiry(&view.directory.1, status))
+}
+
+fn inquiry(directory: &DirectoryState, status: &GroupStatus) -> Option<Wish> {
+    let (group, own) = (status.group, status.raft.id);
+    let (_, fsm) = directory.fsm_of(group)?;
+    let reported = fsm.members.as_ref();
+    if own.born <= reported.map_or(0, |members| members.index)
+        || directory.recovery_of(group).is_some()
+    {
+        return None;
+    }
+    let wanted = directory.wanted(fsm);
+    if [wanted.voters, wanted.learners, wanted.witnesses]
+        .iter()
+        .any(|nodes| nodes.contains(&own.node))
+    {
+        return None;
+    }
+    let mut voters = match reported {
+        Some(members) => members.voters.clone(),
+        None => Vec::from_iter(fsm.nodes.iter().map(|&node| ReplicaId { node, born: 0 })),
+    };
+    voters.retain(|voter| voter.node != own.node);
+    Some(Wish::Tell(Event::InquireMembership { group, voters }))
+}
+
 fn remove(status: &GroupStatus) -> Wish {
     Wish::Tell(Event::Remove {
         group: status.group,

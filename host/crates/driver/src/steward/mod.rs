@@ -147,6 +147,7 @@ impl Steward {
         if self.trusts(view) {
             wishes.extend(self.begun(view));
             wishes.extend(hosting::ended(view));
+            wishes.extend(hosting::inquiries(view));
             wishes.extend(self.nodes.turn(now, &self.config, view));
             wishes.extend(recoveries::next_steps(view));
             wishes.extend(members::led(view));

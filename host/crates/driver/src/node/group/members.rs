@@ -1,6 +1,6 @@
 //! Who belongs to the group as far as is committed, and what kind of replica this one is.
 
-use coracle_proto::{Configuration, ReplicaId};
+use coracle_proto::{Configuration, Envelope, ReplicaId};
 
 use crate::task::{NotApplied, Task};
 use crate::{RecoveredGroup, WriteKind};
@@ -78,6 +78,14 @@ impl Group {
             && let Some(term) = self.raft.known_in_to_store()
         {
             self.write(turn, None, WriteKind::KnownIn { term });
+        }
+    }
+
+    /// Asks whichever of these voters leads to settle whether this replica is a member.
+    pub(in super::super) fn inquire(&mut self, turn: &mut Turn<'_>, voters: Vec<ReplicaId>) {
+        for voter in voters {
+            let inquiry = Envelope::membership_inquiry(self.id, self.replica, voter);
+            self.notices.send(turn, inquiry, false);
         }
     }
 

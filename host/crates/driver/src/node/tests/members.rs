@@ -227,6 +227,41 @@ fn a_replica_answers_a_later_leader_only_after_its_stored_term_is_invalid() {
 }
 
 #[test]
+fn a_leader_repeats_its_configuration_once_at_or_above_the_index_of_a_stray() {
+    for (index, inquiries, expected) in [
+        (1, 3, 2),
+        (40, 3, 40),
+        (1500, 1, 0),
+        (1500, 2, 1500),
+        (1 << 40, 1, 0),
+    ] {
+        let mut bench = Bench::leading();
+        for _ in 0..inquiries {
+            let inquiry = Envelope::membership_inquiry(GROUP, born(4, index), replica(1));
+            let out = bench.turn([Event::Received(vec![inquiry])]);
+            bench.persist(&out);
+        }
+        let raft = bench.node.status(GROUP).unwrap().raft;
+        assert_eq!(
+            raft.configuration,
+            members_with(expected, &[replica(1)], &[])
+        );
+        assert!(raft.configuration_committed);
+    }
+}
+
+#[test]
+fn an_inquiry_never_removes_a_member() {
+    let mut bench = Bench::leading();
+    let out = bench.turn([change(1, coracle_proto::Change::Learner(NodeId(4)))]);
+    bench.persist(&out);
+    for index in [2, 40] {
+        let inquiry = Envelope::membership_inquiry(GROUP, born(4, index), replica(1));
+        assert_eq!(bench.turn([Event::Received(vec![inquiry])]).writes, []);
+    }
+}
+
+#[test]
 fn a_founder_does_not_begin_without_the_founders() {
     let mut bench = Bench::new(&[1, 2, 3]);
 

@@ -4,11 +4,11 @@ use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_proto::{Change, GroupId, NodeId};
 
 use super::rig::*;
-use crate::Stranger;
 use crate::directory::{DirectoryCommand, GroupMembers};
 use crate::fsm::WorkerState;
 use crate::steward::members::first_epoch;
 use crate::steward::{Errand, Wish};
+use crate::{Event, Stranger};
 
 /// The group's own log has these members since entry `index`.
 fn report(group: u64, index: u64, voters: &[u64]) -> DirectoryCommand {
@@ -298,4 +298,26 @@ fn an_fsm_goes_on_under_a_newer_engine_epoch_once_every_node_runs_it() {
     rig.worker(9, WorkerState::Running).spec = spec(2);
     rig.end(&wish, true);
     assert_eq!(rig.after(1000), []);
+}
+
+#[test]
+fn a_stray_replica_inquires_until_a_configuration_covers_its_addition() {
+    let (mut rig, group) = (Rig::new(4), GroupId(9));
+    rig.create(9);
+    rig.group(9, &[1, 2, 3]).id.born = 40;
+    let voters = [1, 2, 3].map(|node| replica(node, 0)).into();
+    let inquiry = [Wish::Tell(Event::InquireMembership { group, voters })];
+    assert_eq!(rig.turn(), inquiry);
+    assert_eq!(rig.after(500), []);
+    rig.apply(10, report(9, 39, &[1, 2, 3]));
+    assert_eq!(rig.after(2000), inquiry);
+
+    rig.apply(11, report(9, 40, &[1, 2, 3]));
+
+    let removal = Event::Remove {
+        group,
+        born: 40,
+        configuration: 0,
+    };
+    assert_eq!(rig.after(2000), [Wish::Tell(removal)]);
 }
