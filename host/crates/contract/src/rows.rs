@@ -301,7 +301,10 @@ impl Rows {
             .saturating_add(before.saturating_sub(after));
         if let Some(table) = table {
             self.next_id = self.next_id.max(table.id.saturating_add(1));
-            tables.insert_mut(name.to_owned(), table);
+            match tables.get_mut(name) {
+                Some(existing) => *existing = table,
+                None => tables.insert_mut(name.to_owned(), table),
+            }
         } else if tables.remove_mut(name) && self.is_empty() {
             *self = Self {
                 accesses: self.accesses,

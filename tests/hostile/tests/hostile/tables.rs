@@ -128,3 +128,19 @@ fn cleared_rows_do_not_pile_up_on_the_disk() {
         wait_until_the_disk_is_back(cluster);
     });
 }
+
+#[test]
+fn endless_calls_of_the_interface_rows_run_out_of_fuel() {
+    plugin_beside_a_neighbour("pages", SMALL_FLUSHES, |cluster, fsm| {
+        cluster.coracle_ok(&["fsm", "limits", "mallory/pages", "command_fuel=200000000"]);
+        for bytes in [1, MIB] {
+            let index = json!({"entries": 5000, "bytes": bytes});
+            call(cluster, fsm, "fan_in", index).expect("there is room");
+            for function in ["get-text", "set-text", "scan-json", "scan-index"] {
+                let arguments = json!({"function": function, "key_bytes": bytes});
+                let ended = call(cluster, fsm, "repeat", arguments).expect_err("the loop ends");
+                assert!(ended.to_string().contains("fuel"), "{function}: {ended}");
+            }
+        }
+    });
+}

@@ -1,5 +1,7 @@
 //! The rows of an instance, with the plugin `rows` and a real store.
 
+mod pages;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{env, fs};
@@ -18,26 +20,28 @@ const FLUSH_BYTES: u64 = 16 << 10;
 /// What each of those counts: its key, its value and the overhead.
 const ROW_BYTES: u64 = 10 + 100 + ROW_OVERHEAD;
 
-/// Returns `rows.wasm`, and builds it first if plain `cargo test` runs in a fresh clone.
 fn rows_file() -> Vec<u8> {
     static FILE: OnceLock<Vec<u8>> = OnceLock::new();
-    let build = || {
-        let mut cargo = std::process::Command::new(env!("CARGO"));
-        let status = cargo.args(["xtask", "plugins", "rows"]).status().unwrap();
-        assert!(status.success(), "`cargo xtask plugins rows` failed");
-        read_rows_file().expect("the build has written rows.wasm")
-    };
-    FILE.get_or_init(|| read_rows_file().unwrap_or_else(build))
-        .clone()
+    FILE.get_or_init(|| plugin_file("rows")).clone()
 }
 
-fn read_rows_file() -> Option<Vec<u8>> {
+/// Returns `NAME.wasm`, and builds it first if plain `cargo test` runs in a fresh clone.
+fn plugin_file(name: &str) -> Vec<u8> {
+    read_plugin_file(name).unwrap_or_else(|| {
+        let mut cargo = std::process::Command::new(env!("CARGO"));
+        let status = cargo.args(["xtask", "plugins", name]).status().unwrap();
+        assert!(status.success(), "`cargo xtask plugins {name}` failed");
+        read_plugin_file(name).expect("the build has written the plugin")
+    })
+}
+
+fn read_plugin_file(name: &str) -> Option<Vec<u8>> {
     let test = env::current_exe().unwrap();
     let given = env::var_os("CORACLE_PLUGINS").map(PathBuf::from);
     let mut folders = given
         .into_iter()
         .chain(test.ancestors().map(|folder| folder.join("plugins")));
-    folders.find_map(|folder| fs::read(folder.join("rows.wasm")).ok())
+    folders.find_map(|folder| fs::read(folder.join(format!("{name}.wasm"))).ok())
 }
 
 fn rows_plugin() -> &'static Plugin {
