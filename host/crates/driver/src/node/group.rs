@@ -98,6 +98,8 @@ pub(super) struct Group {
     write_pause: Option<WritePause>,
     /// The last abort of a schema change that this replica has appended in its current term, or 0.
     last_abort: Index,
+    /// The same for the entries of operations.
+    last_operation: Index,
     hand_over: HandOver,
     founding: Option<Founding>,
     /// The highest time stamped into an entry that this node has seen, as far as it knows that entry to count.
@@ -202,6 +204,7 @@ impl Group {
             skips: Skips::default(),
             write_pause: None,
             last_abort: 0,
+            last_operation: 0,
             hand_over: HandOver::default(),
             founding: None,
             time: 0,
@@ -593,7 +596,7 @@ impl Group {
 
     fn leader_changed(&mut self, turn: &mut Turn<'_>, term: Term, leader: Option<ReplicaId>) {
         (self.term, self.leader) = (term, leader);
-        (self.write_pause, self.last_abort) = (None, 0);
+        (self.write_pause, self.last_abort, self.last_operation) = (None, 0, 0);
         self.creation.leader_changed();
         self.gathering = Gathering::default();
         self.checkpoint.leader_changed();

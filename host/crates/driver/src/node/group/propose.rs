@@ -164,7 +164,7 @@ impl Group {
 
     /// Proposes an entry that was decided on the state at `seen`, a read point of this leader.
     ///
-    /// Only the leader appends within its term, so no abort can lie between `seen` and the entry.
+    /// Only the leader appends within its term, so no conflicting entry can lie between `seen` and the entry.
     pub(in super::super) fn propose_revision(
         &mut self,
         turn: &mut Turn<'_>,
@@ -172,6 +172,11 @@ impl Group {
         seen: LogId,
         waiter: WaiterId,
     ) {
+        let last_conflict = match entry {
+            // The commit of a restore returns to the time of its preparation, which would undo the rewind.
+            Body::Rewind => self.last_operation,
+            _ => self.last_abort,
+        };
         if seen.term != self.term {
             turn.refuse(
                 waiter,
@@ -179,7 +184,7 @@ impl Group {
                     leader: self.leader,
                 },
             );
-        } else if seen.index < self.last_abort {
+        } else if seen.index < last_conflict {
             turn.refuse(waiter, NotApplied::Busy);
         } else {
             self.propose_host(turn, entry, Some(waiter));
@@ -240,10 +245,12 @@ impl Group {
             return None;
         }
         let verdict = self.propose_at_once(turn, entry);
-        if let (Body::Migration(MigrationEntry::Abort { .. }), Some(Verdict::Accepted(position))) =
-            (entry, verdict)
-        {
-            self.last_abort = position.index;
+        if let Some(Verdict::Accepted(position)) = verdict {
+            match entry {
+                Body::Migration(MigrationEntry::Abort { .. }) => self.last_abort = position.index,
+                Body::Operation(_) => self.last_operation = position.index,
+                _ => {}
+            }
         }
         self.settle(turn, verdict, waiter.into_iter().collect())
     }

@@ -7,6 +7,7 @@ use coracle_proto::LogId;
 use super::rig::*;
 use crate::migration::MigrationEntry;
 use crate::node::Event;
+use crate::operations::{OperationAction, OperationEntry, Preparation};
 use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Progress, WaiterId};
 
@@ -51,6 +52,31 @@ fn a_switch_never_follows_an_abort_or_an_election_that_it_has_not_seen() {
         bodies(&bench.turn([switch(1, 2)])),
         [Body::Activate(spec())]
     );
+}
+
+#[test]
+fn a_rewind_never_follows_a_preparation_that_it_has_not_seen() {
+    let operation = |action| Event::ProposeHost {
+        group: GROUP,
+        entry: Body::Operation(OperationEntry { id: 5, action }),
+        waiter: None,
+    };
+    let rewind = |index| Event::ProposeRevision {
+        group: GROUP,
+        entry: Body::Rewind,
+        seen: LogId { term: 1, index },
+        waiter: WAITER,
+    };
+    let mut bench = Bench::leading();
+    let out = bench.turn([
+        operation(OperationAction::Prepare(Preparation::Freeze)),
+        rewind(1),
+    ]);
+    assert!(matches!(bodies(&out)[..], [Body::Operation(_)]));
+    assert_eq!(out.answers, [(WAITER, refused(NotApplied::Busy))]);
+
+    bench.turn([operation(OperationAction::Commit)]);
+    assert_eq!(bodies(&bench.turn([rewind(3)])), [Body::Rewind]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use coracle_client::{ClocksAccepted, Code, Rewound};
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::features::Feature;
 use coracle_driver::payload::Body;
-use coracle_proto::{GroupId, NodeId, ReadMode};
+use coracle_proto::{GroupId, LogId, NodeId, ReadMode};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::warn;
@@ -199,6 +199,7 @@ impl Rewinds {
         deadline: Instant,
     ) -> Result<TimeIfAhead, Failure> {
         self.replicas.check_leads(group)?;
+        let term = self.known.term(group).ok_or(Why::NotLeader)?;
         let point = self
             .replicas
             .read_point(group, ReadMode::Index, deadline)
@@ -207,18 +208,21 @@ impl Rewinds {
         let logged = self.known.worker(group).ok_or(Why::NotHosted)?.totals.time;
         let time = (logged > self.clocks.far_ahead_of(self.known.time.now())).then_some(logged);
         if time.is_some() && write {
-            self.rewind(group, deadline).await?;
+            self.rewind(group, LogId { term, index: point }, deadline)
+                .await?;
         }
         Ok(TimeIfAhead(time))
     }
 
     /// Logs the rewind, and then wakes the timers that wait for room on a link.
-    async fn rewind(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
+    ///
+    /// `seen` is applied. The rewind is refused if the fsm is frozen, or if a later entry may freeze it.
+    async fn rewind(&self, group: GroupId, seen: LogId, deadline: Instant) -> Result<(), Failure> {
         let look = || self.fsms.links(group)?.entry_after_rewind();
         // Twice, because a queue may drain or fill meanwhile.
         let before = look();
         self.replicas
-            .host_entry(group, Body::Rewind, deadline)
+            .revision_entry(group, Body::Rewind, seen, deadline)
             .await?;
         warn!(%group, "an operator has brought its time back");
         if let Some(entry) = before.or_else(look) {
