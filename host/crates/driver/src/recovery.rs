@@ -9,6 +9,7 @@
 //!
 //! `coracle recover` writes the first two steps into the folders of stopped nodes, for every fsm.
 
+mod first_state;
 mod forced;
 mod plan;
 mod settlement;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::directory::GroupMembers;
 use crate::operations::OperationId;
 
+pub use first_state::has_first_state;
 pub use forced::{ForcedEntries, link_holds};
 pub use plan::{PlanError, RecoveryPlan, Survey, Survivor};
 pub use settlement::OperationEvidence;

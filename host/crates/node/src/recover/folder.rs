@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use coracle_driver::directory::DirectoryState;
+use coracle_driver::recovery::has_first_state;
 use coracle_driver::{
     Disk, LogError, LogReader, Recovered, RecoveredGroup, ReplicaKind, SnapshotRef,
 };
@@ -36,6 +38,8 @@ pub(super) struct Folder {
     pub(super) recovered: Recovered,
     /// The groups that could go on from this folder. Of the others it knows only terms and members.
     pub(super) with_data: BTreeSet<GroupId>,
+    /// Those of `with_data` that have neither a snapshot nor the entry that created the fsm.
+    uncreated: BTreeSet<GroupId>,
     pub(super) snapshots: SnapshotFiles,
     /// What its log has lost.
     pub(super) loss: Option<String>,
@@ -116,10 +120,13 @@ impl Locked {
             Store::open(Arc::clone(&disk), options).map_err(log_error(&self.path))?;
         let snapshots =
             SnapshotFiles::open(disk, Path::new(SNAPSHOTS)).map_err(snapshot_error(&self.path))?;
-        let mut with_data = BTreeSet::new();
+        let (mut with_data, mut uncreated) = (BTreeSet::new(), BTreeSet::new());
         for (group, found) in &recovered.groups {
             if has_data(&reader, node, *group, found).map_err(log_error(&self.path))? {
                 with_data.insert(*group);
+                if !is_created(&reader, *group, found).map_err(log_error(&self.path))? {
+                    uncreated.insert(*group);
+                }
             }
         }
         Ok(Folder {
@@ -133,6 +140,7 @@ impl Locked {
             reader,
             recovered,
             with_data,
+            uncreated,
             snapshots,
         })
     }
@@ -158,6 +166,16 @@ impl Folder {
                 ));
             }
         }
+    }
+
+    /// Returns true if continuing from this folder would create the fsm again, with an empty state.
+    pub(super) fn would_start_empty(
+        &self,
+        group: GroupId,
+        directory: Option<&DirectoryState>,
+    ) -> bool {
+        self.uncreated.contains(&group)
+            && directory.is_none_or(|state| !state.is_for_restore(group))
     }
 
     /// Verifies the file of a snapshot.
@@ -194,6 +212,21 @@ fn has_data(
             normal.any(|it| !it.payload.is_empty())
         }
     })
+}
+
+fn is_created(
+    reader: &dyn LogReader,
+    group: GroupId,
+    found: &RecoveredGroup,
+) -> Result<bool, LogError> {
+    if group == GroupId::SYSTEM || found.floor.snapshot.is_some() {
+        return Ok(true);
+    }
+    has_first_state(
+        reader,
+        group,
+        found.initial.floor.index + 1..=found.initial.last,
+    )
 }
 
 /// Refuses two folders of the same node, one of which must be an older copy.

@@ -111,7 +111,10 @@ impl Plan {
         };
         let all: BTreeSet<GroupId> = folders
             .iter()
-            .flat_map(|folder| &folder.with_data)
+            .flat_map(|folder| {
+                let groups = folder.with_data.iter();
+                groups.filter(move |group| !folder.would_start_empty(**group, directory))
+            })
             .copied()
             .collect();
         for group in all {
@@ -132,7 +135,10 @@ impl Plan {
         group: GroupId,
     ) -> Result<GroupPlan, RecoverError> {
         let [mut candidates, mut bare] = <[Vec<Candidate<'_>>; 2]>::default();
-        for folder in folders {
+        for folder in folders
+            .iter()
+            .filter(|folder| !folder.would_start_empty(group, known.0))
+        {
             let (node, found) = (folder.node, folder.recovered.groups.get(&group));
             let candidate = found.map(|found| Candidate { node, found });
             match folder.with_data.contains(&group) {

@@ -4,9 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_client::{Code, FsmRecovery};
+use coracle_driver::GroupStatus;
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, History};
 use coracle_driver::features::Feature;
-use coracle_driver::recovery::{PlanError, RecoveryPlan, RecoveryStep, Survey, Survivor};
+use coracle_driver::recovery::{
+    PlanError, RecoveryPlan, RecoveryStep, Survey, Survivor, has_first_state,
+};
+use coracle_log::Reader;
 use coracle_proto::{GroupId, NodeId};
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -15,6 +19,7 @@ use crate::api::ApiError;
 use crate::server::consensus::Inbox;
 use crate::server::features::Features;
 use crate::server::known::Known;
+use crate::server::library::transfers::blocking;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::router::Router;
@@ -29,6 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Recoveries {
     known: Arc<Known>,
     inbox: Inbox,
+    log: Reader,
     peers: Arc<Peers>,
     router: Arc<Router>,
     features: Arc<Features>,
@@ -39,6 +45,7 @@ impl Recoveries {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             inbox: parts.inbox.clone(),
+            log: parts.library.log.clone(),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
             features: Arc::clone(features),
@@ -104,9 +111,25 @@ impl Recoveries {
     pub(crate) async fn survivor_here(&self, group: GroupId) -> Result<Option<Survivor>, Failure> {
         let status = self.inbox.look(move |node| node.status(group)).await;
         let worker = self.known.worker(group);
-        Ok(status
-            .ok_or(Why::Busy)?
-            .map(|status| Survivor::of(&status, worker.as_deref())))
+        let Some(status) = status.ok_or(Why::Busy)? else {
+            return Ok(None);
+        };
+        let mut survivor = Survivor::of(&status, worker.as_deref());
+        survivor.is_usable = survivor.is_usable && !self.would_start_empty(&status).await?;
+        Ok(Some(survivor))
+    }
+
+    /// Returns true if a replica has not received the creation of its fsm, and would repeat it as the leader.
+    async fn would_start_empty(&self, status: &GroupStatus) -> Result<bool, Failure> {
+        let (log, group) = (self.log.clone(), status.group);
+        if status.snapshot.is_some() || self.known.directory().is_for_restore(group) {
+            return Ok(false);
+        }
+        let indexes = status.floor.index + 1..=status.raft.last.index;
+        match blocking(move || has_first_state(&log, group, indexes)).await {
+            Ok(has_state) => Ok(!has_state),
+            Err(reason) => Err(Failure::not_applied(Code::Unavailable, reason)),
+        }
     }
 
     async fn plan(
