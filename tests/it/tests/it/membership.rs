@@ -211,3 +211,28 @@ fn two_nodes_and_a_witness_survive_the_loss_of_a_node() {
     cluster.coracle_ok(&["apply", "kv", "put", "b", "2"]);
     assert_eq!(cluster.coracle_ok(&["query", "kv", "get", "a"]), "1\n");
 }
+
+#[test]
+fn one_node_and_a_witness_upgrade_roll_back_and_restore_an_fsm() {
+    let mut cluster = Cluster::start_with(2, QUICK);
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.join(MemberRole::Witness);
+    ok(&cluster, "apply kv put a 1");
+    ok(&cluster, "backup saved");
+    // This enables the feature `history`, which needs all nodes.
+    ok(&cluster, "restore saved --replace");
+    crate::advice::wait_until_current(&cluster, 1, "kv");
+    cluster.kill(2);
+    crate::advice::remedy(&cluster, "n2");
+    ok(&cluster, "apply kv put a 2");
+
+    let plugin = coracle_it::plugin("kv-v2");
+    cluster.coracle_ok(&["fsm", "upgrade", "kv", plugin.to_str().unwrap()]);
+    ok(&cluster, "fsm rollback kv --replay");
+    ok(&cluster, "restore saved --replace");
+
+    cluster.start_node(2);
+    crate::advice::wait_until_current(&cluster, 2, "kv");
+    cluster.kill(1);
+    assert_eq!(cluster.coracle_ok(&["query", "kv", "get", "a"]), "1\n");
+}

@@ -6,6 +6,7 @@ mod images;
 pub(super) mod kept;
 pub(super) mod machines;
 pub(super) mod plugins;
+mod quorum;
 pub(super) mod removed;
 pub(super) mod room;
 pub(super) mod skip_holds;
@@ -23,7 +24,7 @@ use coracle_contract::Digest;
 use coracle_driver::Disk;
 use coracle_driver::payload::Attachment;
 use coracle_log::{Reader, SnapshotFiles};
-use coracle_proto::NodeId;
+use coracle_proto::{GroupId, NodeId};
 use coracle_runtime::{Plugin, StageError};
 use coracle_transport::BulkError;
 use tokio::time::Instant;
@@ -230,10 +231,11 @@ impl Library {
     }
 
     /// Has a plugin durable and compiled on a majority, this node included, and on every other
-    /// node that can be reached.
+    /// node that can be reached. A quorum of `group`, whose log is to name the plugin, suffices too.
     pub(super) async fn stage_everywhere(
         &self,
         digest: Digest,
+        group: Option<GroupId>,
         deadline: Instant,
     ) -> Result<Arc<Plugin>, Failure> {
         let all = self.known.all_nodes();
@@ -248,7 +250,7 @@ impl Library {
             let (node, why) = (peer.0, Box::new(failure.why));
             Failure::from(Why::CannotStage { node, why })
         })?;
-        for reason in asked.by_a_majority(&format!("plugin {digest}"))? {
+        for reason in self.check_copies(asked, group, &format!("plugin {digest}"))? {
             warn!(%digest, reason, "a node has not staged the plugin; it fetches it when it is back");
         }
         Ok(plugin)

@@ -194,12 +194,12 @@ impl Peers {
         }
         let mut asked = Asked {
             nodes: all.len(),
-            have: 1,
+            have: vec![self.node],
             missing: Vec::new(),
         };
         while let Some(answer) = answers.join_next().await {
             match answer {
-                Ok((_, Ok(_))) => asked.have += 1,
+                Ok((peer, Ok(_))) => asked.have.push(peer),
                 Ok((peer, Err(failure))) if is_fatal(&failure) => return Err((peer, failure)),
                 Ok((peer, Err(failure))) => {
                     asked.missing.push(format!("{peer}: {failure}"));
@@ -221,20 +221,20 @@ impl Peers {
 pub(super) struct Asked {
     nodes: usize,
     /// This node included.
-    have: usize,
+    pub(super) have: Vec<NodeId>,
     /// The errors of the others.
-    missing: Vec<String>,
+    pub(super) missing: Vec<String>,
 }
 
 impl Asked {
     /// The errors of those that do not have it, if a majority has it; `what` is what was asked for.
     pub(super) fn by_a_majority(self, what: &str) -> Result<Vec<String>, Failure> {
-        if self.have >= majority(self.nodes) {
+        if self.have.len() >= majority(self.nodes) {
             return Ok(self.missing);
         }
         Err(Why::NoMajority {
             what: what.to_owned(),
-            have: self.have as u64,
+            have: self.have.len() as u64,
             nodes: self.nodes as u64,
             missing: self.missing,
         }
@@ -300,7 +300,7 @@ mod tests {
     fn half_of_the_nodes_are_no_majority() {
         let asked = |nodes, have| Asked {
             nodes,
-            have,
+            have: (1..=have).map(NodeId).collect(),
             missing: vec!["n3: no answer".into()],
         };
         let refused = asked(4, 2).by_a_majority("plugin p").unwrap_err();

@@ -127,7 +127,9 @@ impl Catalog {
         self.router.record(command, deadline).await?;
         // If others upload much meanwhile, it may be forgotten again before all nodes have compiled it.
         let info = self.known_plugin(&caller, &id)?;
-        self.library.stage_everywhere(id, deadline).await?;
+        self.library
+            .stage_everywhere(id, Some(GroupId::SYSTEM), deadline)
+            .await?;
         Ok(info)
     }
 

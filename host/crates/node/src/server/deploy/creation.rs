@@ -92,7 +92,9 @@ impl Creator {
         let plugin = request.fsm.plugin;
         // Other uploads may make the directory forget it meanwhile, and a late one register it again without its bytes.
         let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
-        self.library.stage_everywhere(plugin, deadline).await?;
+        self.library
+            .stage_everywhere(plugin, None, deadline)
+            .await?;
         let commands = self.commands(&request, deadline).await?;
         let mut each = join_all(commands.iter().map(|it| self.propose(it, deadline))).await;
         if !request.for_restore {
@@ -124,7 +126,9 @@ impl Creator {
         directory
             .check_signed(name, plugin)
             .map_err(Why::Directory)?;
-        self.library.stage_everywhere(plugin, deadline).await?;
+        self.library
+            .stage_everywhere(plugin, None, deadline)
+            .await?;
         let (nodes, replicas, base) = match self.commands(&request, deadline).await?.pop() {
             Some(DirectoryCommand::CreatePlacedFsm {
                 fsm,

@@ -423,7 +423,9 @@ impl Rollbacks {
         deadline: Instant,
     ) -> Result<Entered, Failure> {
         let (group, plugin, name) = (asked.group, asked.entry.plugin, asked.name.clone());
-        self.library.stage_everywhere(plugin, deadline).await?;
+        self.library
+            .stage_everywhere(plugin, Some(group), deadline)
+            .await?;
         if let StateAfter::Replayed { image, after } = asked.entry.state {
             // Before a large file travels in vain.
             let applied = self.known.worker(group).map_or(0, |it| it.applied);

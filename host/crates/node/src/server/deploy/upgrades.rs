@@ -239,7 +239,10 @@ impl Upgrades {
                 .change_plugin(group, intent, (current, seen), deadline)
                 .await
         };
-        let staged = self.library.stage_everywhere(plugin, deadline).await;
+        let staged = self
+            .library
+            .stage_everywhere(plugin, Some(group), deadline)
+            .await;
         let changed = match staged.map(drop) {
             Ok(()) => self.revisions.change(group, &name, deadline, upgrade).await,
             Err(failure) => Err(failure),

@@ -263,7 +263,7 @@ impl Library {
         let nodes = self.placed_voters(group).unwrap_or(all);
         let asked = self.peers.ask_all(&nodes, stage, deadline, |_| false).await;
         let asked = asked.map_err(|(_, failure)| failure)?;
-        for reason in asked.by_a_majority(&format!("the upload {image}"))? {
+        for reason in self.check_copies(asked, Some(group), &format!("the upload {image}"))? {
             warn!(%image, reason, "a node has no copy of the upload; it fetches one when it is back");
         }
         Ok(())
