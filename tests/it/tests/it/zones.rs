@@ -1,6 +1,10 @@
 //! Commits that wait for two zones, and the way out when one is lost.
 
-use coracle_it::{Cluster, eventually};
+use coracle_it::{Cluster, TOKEN, eventually};
+
+use crate::backups::{by, has, ok};
+
+const CONFLICT: i32 = 6;
 
 /// Nodes 1 and 2, a majority, stand in one zone, and node 3 in another.
 fn two_zones() -> Cluster {
@@ -94,4 +98,34 @@ fn a_lower_number_keeps_the_replica_of_the_second_zone_although_its_node_is_drai
     });
     assert!(nodes.contains(&3), "{nodes:?}");
     cluster.coracle_ok(&["apply", "kv", "put a 2"]);
+}
+
+#[test]
+fn the_rule_is_refused_while_it_would_stop_an_fsm() {
+    let cluster = two_zones();
+    status_says(&cluster, "all voters keep this rule");
+    let reload = |id, from: &str, to: &str, expected: &str| {
+        let text = std::fs::read_to_string(cluster.config(id)).unwrap();
+        std::fs::write(cluster.config(id), text.replace(from, to)).unwrap();
+        cluster.hang_up(id);
+        eventually(expected, || {
+            let log = cluster.log(id);
+            log.contains(expected).then_some(()).ok_or(log)
+        });
+    };
+    for id in 1..=3 {
+        reload(id, "commit_zones = 2", "commit_zones = 0", "was read again");
+    }
+    let enable = "config set raft.commit_zones 2 --all-nodes";
+    for placement in ["--node n1,n2", "--replicas 1"] {
+        ok(&cluster, &format!("fsm place kv {placement}"));
+        has(&by(&cluster, TOKEN, enable, CONFLICT), "would stop kv,");
+    }
+    reload(3, "commit_zones = 0", "commit_zones = 2", "would stop kv,");
+    ok(&cluster, "apply kv put a 2");
+
+    ok(&cluster, "fsm place kv --node n1,n3");
+    ok(&cluster, enable);
+    status_says(&cluster, "all voters keep this rule");
+    ok(&cluster, "apply kv put a 3");
 }

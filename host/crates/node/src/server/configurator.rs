@@ -1,5 +1,7 @@
 //! Shows and changes the settings of this node, and of the others.
 
+mod zones;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,17 +11,20 @@ use coracle_client::{
 };
 use coracle_driver::Event;
 use coracle_proto::NodeId;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use toml::Value;
 use tracing::{error, info, warn};
 
+use self::zones::{COMMIT_ZONES, check_groups};
 use crate::config::{Config, HOT, SettingError};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
-use crate::server::rpc::{Failure, request};
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, request};
 use crate::server::settings::{ChangeError, Reloaded, Settings, node_config};
 
 /// How long a node that is not connected is waited for.
@@ -28,6 +33,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two checks of that connection.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long this node may take to bring its copy of the directory up to date.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Puts changed settings in force.
 #[derive(Debug)]
 pub(crate) struct Configurator {
@@ -35,6 +43,7 @@ pub(crate) struct Configurator {
     known: Arc<Known>,
     inbox: Inbox,
     peers: Arc<Peers>,
+    router: Arc<Router>,
     settings: Arc<Settings>,
     /// Held while a change is written. Others wait here and not on a thread, so that they end with their requests.
     writing: Arc<tokio::sync::Mutex<()>>,
@@ -47,6 +56,7 @@ impl Configurator {
             known: Arc::clone(&parts.known),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
+            router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             writing: Arc::default(),
         })
@@ -148,6 +158,9 @@ impl Configurator {
         let wanted = wanted(set)?;
         let this = Arc::clone(self);
         let turn = Arc::clone(&self.writing).lock_owned().await;
+        if let Some(next) = self.settings.preview(&wanted) {
+            self.check_zones(&next).await?;
+        }
         // Both steps are on the thread, which goes on when the request is dropped.
         let changed = tokio::task::spawn_blocking(move || {
             let _turn = turn;
@@ -160,15 +173,40 @@ impl Configurator {
             .map_err(refused)
     }
 
+    /// Refuses a stricter zone rule that would stop a group. Relaxing the rule must work without a quorum.
+    async fn check_zones(&self, next: &Config) -> Result<(), Failure> {
+        if next.raft.commit_zones <= self.settings.get().raft.commit_zones.max(1) {
+            return Ok(());
+        }
+        self.router
+            .catch_up(Instant::now() + CATCH_UP_TIMEOUT)
+            .await?;
+        let needed = node_config(next).commit_zones;
+        let zones = self
+            .inbox
+            .look(move |node| node.zones().needing(needed))
+            .await;
+        check_groups(&self.known.directory(), &zones.ok_or(Why::Stopping)?)
+    }
+
+    fn read_file(&self) -> Result<Reloaded, String> {
+        let new = Config::load(&self.settings.file.path).map_err(|error| error.to_string())?;
+        if !self.settings.changed().contains_key(COMMIT_ZONES) {
+            let checked = Handle::current().block_on(self.check_zones(&new));
+            checked.map_err(|failure| failure.to_string())?;
+        }
+        self.settings
+            .reload(&new)
+            .map_err(|error| error.to_string())
+    }
+
     /// Reads the configuration file again, and says in the log what came of it. Blocks.
     pub(crate) fn reload(&self) {
-        let read = Config::load(&self.settings.file.path).map_err(|it| it.to_string());
-        let reloaded = read.and_then(|new| self.settings.reload(&new).map_err(|it| it.to_string()));
         let Reloaded {
             config,
             changed,
             ignored,
-        } = match reloaded {
+        } = match self.read_file() {
             Ok(reloaded) => reloaded,
             Err(error) => return error!(%error, "the configuration stays as it was"),
         };

@@ -168,6 +168,18 @@ impl Settings {
         self.changes().clone()
     }
 
+    /// Returns the settings that a [`change`](Self::change) would put in force, or `None` if they are invalid.
+    pub(super) fn preview(&self, wanted: &BTreeMap<String, Option<Value>>) -> Option<Config> {
+        let mut next = self.changed();
+        next.retain(|key, _| !wanted.contains_key(key));
+        next.extend(
+            wanted
+                .iter()
+                .filter_map(|(key, value)| Some((key.clone(), value.clone()?))),
+        );
+        merge(&self.reread(), &next).ok()
+    }
+
     /// Sets some and takes the changes of others (`None`) back, all or none; kept before they are in
     /// force. Answers what the node's core must be told.
     pub(super) fn change(
