@@ -26,7 +26,7 @@ from .scalars import BYTES, DECIMAL, FLOAT, INT, NONE, STR, UUIDS, float_of
 from .splitting import Long
 from .standard import narrow_class
 from .times import DATES, DURATIONS, TIMES
-from .walks import Reader, Writer
+from .walks import Reader, Untyped, Writer
 
 LEAVES: dict[str, Form] = {"float": FLOAT, "int": INT, "text": STR, "undefined": NONE}
 LEAVES |= {form.word: form for form in (BYTES, DECIMAL, UUIDS, TIMES, DATES, DURATIONS)}
@@ -40,7 +40,7 @@ class Some(NamedTuple):
     value: Any
 
 
-class Anything(Form):
+class Anything(Untyped):
     name = "Any"
     untyped = True
     same = taken = SCALARS

@@ -9,7 +9,6 @@ from types import NoneType
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from .splitting import Long
     from .walks import Reader, Writer
 
 Types = frozenset[type]
@@ -164,7 +163,7 @@ class Form:
             raise Mismatch(json, self)
         return self.read_tag(word, payload, source)
 
-    def read_long(self, json: "Long", source: "Reader") -> Any:
+    def read_long(self, json: Any, source: "Reader") -> Any:
         return self.read(json.whole(), source)
 
     def read_as(self, name: str, json: Any, source: "Reader") -> Any:

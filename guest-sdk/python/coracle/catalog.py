@@ -33,7 +33,7 @@ from .records import Fields, Keyed, Named, Record
 from .scalars import BOOL, BYTES, DECIMAL, FLOAT, INT, NONE, STR, UUIDS, Choice, RawText
 from .sequences import Deques, Items, Row, Sets, Tuples
 from .standard import CALLABLES, standard_hooks
-from .tables import Declaration
+from .table_fields import Declaration
 from .times import DATES, DURATIONS, TIMES
 from .unions import Union
 

@@ -29,7 +29,7 @@ from .plugin import Plugin
 from .records import Nominal
 from .signatures import Methods, has_methods, members_of
 from .state import dump
-from .tables import Declaration
+from .table_fields import Declaration
 
 if TYPE_CHECKING:
     from .storage.database import Database

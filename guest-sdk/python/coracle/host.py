@@ -4,13 +4,9 @@ import logging
 import random
 import sys
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .options import HostRandom, refuse_what_is_ignored
-
-if TYPE_CHECKING:
-    from .signatures import Method
-    from .storage.database import Database
 
 environment: Any = None
 log: Any = None
@@ -48,10 +44,10 @@ class Running:
         self.writing = ""
         # A test harness sets this to a function that checks the topic and data of an event.
         self.check_event: Any = None
-        # What timers may call, by function.
-        self.targets: dict[object, Method] = {}
-        # None between calls, and in a machine without tables.
-        self.database: Database | None = None
+        # The `Method` of each function that timers may call.
+        self.targets: dict[object, Any] = {}
+        # The `Database`. None between calls, and in a machine without tables.
+        self.database: Any = None
 
 
 running = Running()

@@ -10,7 +10,7 @@ from typing import Any, ParamSpec, TypeVar, overload
 from . import host
 from .host import running
 from .messages import to_json
-from .signatures import COMMAND, MARK, QUERY, TIMER, Mark, topic_of
+from .signatures import COMMAND, MARK, QUERY, TIMER, Mark, Method, topic_of
 from .times import EPOCH, MICROSECOND
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -135,7 +135,7 @@ def check_unit(time: float) -> None:
 
 def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[bytes]:
     """The effects that set a timer, or cancel it if the time is None."""
-    found = running.targets.get(getattr(method, "__func__", None))
+    found: Method | None = running.targets.get(getattr(method, "__func__", None))
     if found is None:
         name = getattr(method, "__qualname__", method)
         raise TypeError(f"a timer cannot call {name!r}: give it a method of the machine that is no query, such as `self.expire`")

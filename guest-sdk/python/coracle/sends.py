@@ -9,7 +9,7 @@ from typing import Any
 from .host import running
 from .messages import bare_message, to_json
 from .methods import HEAD, LENGTH, outside_of_commands
-from .signatures import NAME, WRONG_NAME, canonical
+from .signatures import NAME, WRONG_NAME, Method, canonical
 
 Callback = Callable[..., object] | tuple[Any, ...]
 
@@ -53,7 +53,7 @@ def call_of(callback: Callback) -> bytes:
     if isinstance(function, partial):
         positional, named = [*function.args, *positional], function.keywords
         function = function.func
-    method = running.targets.get(getattr(function, "__func__", None))
+    method: Method | None = running.targets.get(getattr(function, "__func__", None))
     if method is None or not method.takes_answers:
         name = getattr(function, "__qualname__", function)
         raise TypeError(f"{name!r} cannot take an answer: give a method of the machine with `@timer` and a parameter `answer: Answer`")

@@ -2,25 +2,21 @@
 
 from collections.abc import Callable, Iterator, MutableMapping, Sequence
 from copy import deepcopy
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
-from weakref import WeakValueDictionary
 
-from .host import running
+from .table_fields import Declaration, TableBase, databases
 
 if TYPE_CHECKING:
-    from .storage.database import Database
     from .storage.indexes import Index
     from .storage.rows import Rows
+
+__all__ = ["Declaration", "Selection", "Table", "databases", "table"]
 
 K = TypeVar("K")
 V = TypeVar("V")
 
-# The databases by the addresses of their machines, so that a test can look at tables between calls.
-databases: "WeakValueDictionary[int, Database]" = WeakValueDictionary()
 
-
-class Table(MutableMapping[K, V]):
+class Table(TableBase, MutableMapping[K, V]):
     """A dictionary that the host keeps on disk, in the order of its keys. `table` declares one.
 
     A key is a `str`, `int`, `bool`, `bytes`, `UUID`, `date`, `datetime`, `time`, an enum, or a tuple of these. Within a
@@ -134,31 +130,3 @@ def table(
     The upgrade stores the result, so a later build can omit `migrate`.
     """
     return cast("Table[K, V]", Declaration(indexes, unique, version, migrate, defer_unique=defer_unique))
-
-
-@dataclass(eq=False)
-class Declaration:
-    """Stands in the class for a table, which is no part of an instance."""
-
-    indexes: Sequence[str | tuple[str, ...]]
-    unique: Sequence[str | tuple[str, ...]]
-    version: int
-    migrate: Callable[[Any, int], Any] | None
-    name: str = ""
-    # The annotation, and the class that has it.
-    kind: tuple[Any, type] | None = None
-    defer_unique: bool = True
-
-    def __set_name__(self, owner: type, name: str) -> None:
-        self.name = name
-
-    def __get__(self, state: object, owner: type | None = None) -> Any:
-        if state is None:
-            return self
-        database = running.database or databases.get(id(state))
-        if database is None or not isinstance(state, database.cls):
-            raise RuntimeError(f"the table {self.name} works only as a field of a running machine: in a test, use a `Harness`")
-        return database.tables[self.name]
-
-    def __set__(self, state: object, value: object) -> None:
-        raise AttributeError(f"the table {self.name} must be a field of the machine, and cannot be replaced: use `clear` and `update`")

@@ -5,15 +5,12 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from json.encoder import encode_basestring
 from reprlib import repr as short
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .base import ANY, ESCAPE, TAG, Compound, Form, Mismatch, Unfit, tag_of
 from .packing import BLOCK_BYTES, Packed, Packer
 from .splitting import Long
 from .text import marked_text, parse
-
-if TYPE_CHECKING:
-    from .anything import Anything
 
 # A state that is nested deeper than this is cut into pieces of the second depth, which stand in `shared`.
 # Python writes and parses JSON by a recursion, for which the stack of a plugin has room about 700 times.
@@ -27,10 +24,23 @@ SHORT = 64
 MIN_RUN, MAX_RUN = 8, 1024
 
 
+class Untyped(Form):
+    """The operations that a walk needs from the form of values without a declared type."""
+
+    def for_all_places(self, value: Any, out: "Writer") -> Any:
+        raise NotImplementedError
+
+    def spell_function(self, function: Any, out: "Writer") -> str:
+        raise NotImplementedError
+
+    def read_function(self, text: str, source: "Reader") -> Any:
+        raise NotImplementedError
+
+
 class Writer:
     """Makes JSON of a state. The first walk hopes that nothing is shared; if it was wrong, a second one uses what it has found."""
 
-    def __init__(self, anything: "Anything", first: "Writer | None" = None) -> None:
+    def __init__(self, anything: Untyped, first: "Writer | None" = None) -> None:
         self.any = anything
         self.second = first is not None
         self.twice: set[int] = first.twice if first else set()
@@ -182,7 +192,7 @@ class Reader:
     """Makes a state of JSON."""
 
     def __init__(
-        self, anything: "Anything", marked: bool, shared: list[Any] | Long | None = None, drops_unknown: bool = False
+        self, anything: Untyped, marked: bool, shared: list[Any] | Long | None = None, drops_unknown: bool = False
     ) -> None:
         self.any = anything
         self.marked = marked
@@ -273,7 +283,7 @@ class Reader:
         return self.any.read(parse(text[3:]), self) if self.marked and text[:3] == ESCAPE else text
 
 
-def fits(form: Form, json: Any, anything: "Anything", marked: bool, drops_unknown: bool = False) -> bool:
+def fits(form: Form, json: Any, anything: Untyped, marked: bool, drops_unknown: bool = False) -> bool:
     """Whether a form would read this, as far as that shows without the shared objects."""
     try:
         form.read(json, Reader(anything, marked, None, drops_unknown))

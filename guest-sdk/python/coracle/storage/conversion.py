@@ -1,16 +1,12 @@
 """Converts a stored row to this build's row type, when the host asks for that in an upgrade."""
 
 from struct import Struct
-from typing import TYPE_CHECKING
 
-from ..host import running
 from ..plugin import Refused
 from . import values
+from .rows import Rows
 from .shapes import Shape
 from .store import NUMBER
-
-if TYPE_CHECKING:
-    from .database import Database
 
 # The flags, and the version of the row.
 HEADER = Struct("<BI")
@@ -28,7 +24,7 @@ def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown:
         raise Refused(str(wrong)) from wrong
 
 
-def answer_request(database: "Database", request: bytes) -> bytes:
+def answer_request(tables: dict[str, Rows], request: bytes) -> bytes:
     """Answers the command `coracle_convert` of docs/contract-tables.md."""
     fields, end = [], HEADER.size
     for _ in range(3):
@@ -39,13 +35,8 @@ def answer_request(database: "Database", request: bytes) -> bytes:
         raise Refused(f"malformed conversion request: it has {len(request)} bytes, but its fields need {end}")
     (flags, version), (table, key, value) = HEADER.unpack_from(request), fields
     name = table.decode(errors="replace")
-    if name not in database.rows:
+    if name not in tables:
         raise Refused(f"this plugin does not declare the table {name}")
-    shape, drops_unknown = database.rows[name].shape, bool(flags & DROP_UNKNOWN_FIELDS)
-    # The host discards this instance, so an event, timer or message of a migration would be lost.
-    effects, running.effects = running.effects, None
-    try:
-        parts = database.run(lambda: convert(shape, key, value, version, drops_unknown), may_write=False)
-    finally:
-        running.effects = effects
+    shape, drops_unknown = tables[name].shape, bool(flags & DROP_UNKNOWN_FIELDS)
+    parts = convert(shape, key, value, version, drops_unknown)
     return b"".join([NUMBER.pack(len(part)) + part for part in (key, *parts)])

@@ -12,13 +12,15 @@ from ..plugin import Refused
 from ..schema import Json
 from ..splitting import whole
 from ..state import Saved, reader_of, unlimited
-from ..tables import Table, databases
+from ..table_fields import databases
+from ..tables import Table
 from .conversion import answer_request
 from .declaration import declaration_of
-from .held import Kept, Parts
+from .held import Kept
 from .rows import Rows
 from .shapes import Shape
 from .store import NUMBER, Store
+from .transaction import Transaction
 
 T = TypeVar("T")
 
@@ -31,23 +33,25 @@ def refuse(table: str, reason: str) -> NoReturn:
     raise StateError(f"the table {table}", Unfit(reason))
 
 
-class Database:
+class Database(Transaction):
     def __init__(self, cls: type, shapes: list[Shape], dropped: Sequence[str], store: Store) -> None:
-        self.cls, self.dropped, self.store = cls, dropped, store
+        super().__init__(store)
+        self.cls, self.dropped = cls, dropped
         self.rows = {shape.name: Rows(self, shape) for shape in shapes}
         self.tables: dict[str, Table[Any, Any]] = {name: Table(rows) for name, rows in self.rows.items()}
         self.state: object = None
-        # A token of the running call. Between calls, rows can be read and are not held.
-        self.call: object = None
-        self.may_write = False
-        self.has_written = False
-        self.parts, self.kept = Parts(), Kept()
+        self.kept = Kept()
 
     def declaration(self) -> Json:
         return declaration_of(self.cls, [rows.shape for rows in self.rows.values()], self.dropped)
 
     def convert(self, request: bytes) -> bytes:
-        return answer_request(self, request)
+        # The host discards this instance, so an event, timer or message of a migration would be lost.
+        effects, running.effects = running.effects, None
+        try:
+            return self.run(lambda: answer_request(self.rows, request), may_write=False)
+        finally:
+            running.effects = effects
 
     def open(self, make: Callable[[], object]) -> Any:
         """Makes or restores the state."""
@@ -87,10 +91,6 @@ class Database:
             for rows in self.rows.values():
                 if rows.held:
                     rows.forget()
-
-    def must_write(self, name: str) -> None:
-        if not self.may_write:
-            raise RuntimeError(f"only a command can change the table {name} or its rows: in a query, change a copy")
 
     def move_maps(self, saved: Saved) -> Saved:
         """Moves the maps that have become tables, and returns the rest of the state."""

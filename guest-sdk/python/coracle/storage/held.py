@@ -7,7 +7,7 @@ parts with copies.
 import logging
 from array import array
 from collections import Counter, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -16,15 +16,12 @@ from itertools import compress
 from operator import attrgetter, call, gt, ne
 from sys import getrefcount, maxsize
 from types import FunctionType, ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from uuid import UUID
 
 from ..base import SCALARS
 from ..layouts import attributes_of, is_frozen, slots_of
 from .indexes import Indexed
-
-if TYPE_CHECKING:
-    from .rows import Rows
 
 # So many rows are watched before it is worth asking which of them the machine has let go.
 MIN_WATCHED = 16
@@ -57,6 +54,14 @@ class Held:
         self.is_foreign = False
         # The row's number among the keys that this call has added, or 0.
         self.added = 0
+
+
+class HeldRows(Protocol):
+    """The rows of one table that the running call has read or written."""
+
+    held: dict[bytes, Held | None]
+
+    def title(self, key: bytes) -> str: ...
 
 
 ROW, INDEXED = attrgetter("row"), attrgetter("indexed")
@@ -169,13 +174,13 @@ def reached(root: object, seen: set[int]) -> list[Any]:
     return found
 
 
-def escaped(tables: "list[Rows]", parts: Parts) -> list[tuple[str, Any]]:
+def escaped(tables: Sequence[HeldRows], parts: Parts) -> list[tuple[str, Any]]:
     """The objects of rows that something else reaches too, each with the title of its row."""
     own = {*map(id, parts.objects)}
     # This frees what the rows have dropped, which may hold parts that they still have.
     parts.clear()
     found: list[Any] = []
-    places: list[tuple[Rows, bytes]] = []
+    places: list[tuple[HeldRows, bytes]] = []
     roots: list[int] = []
     seen: set[int] = set()
     for rows in tables:
@@ -231,7 +236,7 @@ class Kept:
                 "fetch the row again, or keep a `deepcopy`"
             )
 
-    def take(self, state: object, tables: "list[Rows]", parts: Parts) -> None:
+    def take(self, state: object, tables: Sequence[HeldRows], parts: Parts) -> None:
         """Watches what a command has kept, once its rows are written. Raises if the state keeps a whole row."""
         is_shared = bool(parts.objects) and parts.are_shared()
         for rows in tables:

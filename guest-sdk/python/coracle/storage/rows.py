@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from reprlib import repr as short
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ..plugin import TableRefused
 from ..schema import Json
@@ -11,16 +11,14 @@ from .held import Held, Watch
 from .indexes import Index, Indexed
 from .shapes import Shape, Unreadable
 from .store import FIRST_PAGE, MAX_VALUE_BYTES, Span, scanned
+from .transaction import Transaction
 from .unbuilt import UnbuiltIndex
-
-if TYPE_CHECKING:
-    from .database import Database
 
 DEFERRED = "checked when the command ends, unless the table has `defer_unique=False`"
 
 
 class Rows:
-    def __init__(self, database: "Database", shape: Shape) -> None:
+    def __init__(self, database: Transaction, shape: Shape) -> None:
         self.database, self.store, self.shape = database, database.store, shape
         # The layout that this build writes, and the author's version for each layout in the catalog.
         self.layout = 0

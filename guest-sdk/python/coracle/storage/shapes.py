@@ -11,7 +11,7 @@ from ..faults import Fault, Faults
 from ..records import Fields, Keyed
 from ..schema import Json
 from ..sequences import Row
-from ..tables import Declaration, Table
+from ..table_fields import Declaration, TableBase
 from . import keys, values
 from .indexes import Index, Indexed, time_class
 from .key_types import SUPPORTED, KeyType, part_type
@@ -37,7 +37,7 @@ class Shape:
             kind = catalog.bare(layouts.evaluate(annotation, self.owner))
         except UNRESOLVED as wrong:
             self.fault(str(wrong), unresolved=True)
-        if get_origin(kind) is not Table or len(get_args(kind)) != 2:
+        if TableBase not in getattr(get_origin(kind), "__bases__", ()) or len(get_args(kind)) != 2:
             self.fault("it needs the types of its keys and rows, such as `Table[str, int]`")
         key, self.form = (catalog.of_type(each, self.owner, self.name) for each in get_args(kind))
         self.as_map = catalog.of_type(GenericAlias(dict, get_args(kind)), self.owner, self.name)

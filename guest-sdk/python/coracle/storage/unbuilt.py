@@ -1,23 +1,29 @@
 """Lets a migration read an index that the same upgrade builds, by computing the entries from the rows."""
 
 from bisect import bisect_left
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from ..plugin import TableRefused
 from .indexes import Index
-from .store import Span, scanned
-
-if TYPE_CHECKING:
-    from .rows import Rows
+from .shapes import Shape
+from .store import Span, Store, scanned
 
 # Each step of an upgrade reads the whole table again, with the fuel of one call.
 MAX_ROWS = 2000
 
 
+class RowSource(Protocol):
+    store: Store
+    shape: Shape
+
+    def count(self) -> int: ...
+    def decoded(self, key: bytes, layout: int, value: bytes) -> Any: ...
+
+
 class UnbuiltIndex:
     """The entries stay valid, because no row changes in an instance that converts rows."""
 
-    def __init__(self, rows: "Rows", index: Index) -> None:
+    def __init__(self, rows: RowSource, index: Index) -> None:
         self.rows, self.index = rows, index
         self.entries: list[bytes] | None = None
         self.is_computing = False

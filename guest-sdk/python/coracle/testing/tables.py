@@ -35,7 +35,7 @@ def prepare_tables(database: Database, store: MemoryStore) -> None:
         rows.use_catalog(record | {"indexes": {index.name: {"state": "filling"} for index in unbuilt}})
         converted.put(CATALOG, table, 0, json.dumps(record).encode())
     for rows in database.rows.values():
-        convert_table(rows, converted)
+        convert_table(database, rows, converted)
         table = rows.shape.table
         if old.get(table, {}).get("current", rows.layout) != rows.layout:
             converted.replaced[table] = Replaced(old[table], store.of(table), converted.of(table).rows.copy())
@@ -64,12 +64,12 @@ def plan(rows: Rows, old: Json, used: list[str]) -> Json:
     return {"key": shape.words, "current": current, "layouts": layouts | {str(current): layout}}
 
 
-def convert_table(rows: Rows, target: MemoryStore) -> None:
+def convert_table(database: Database, rows: Rows, target: MemoryStore) -> None:
     shape = rows.shape
     for key, layout, stored in scanned(rows.store, shape.table, Span()):
         call = partial(convert, shape, key, stored, rows.versions[layout])
         try:
-            value, *entries = rows.database.run(call, may_write=False)
+            value, *entries = database.run(call, may_write=False)
         except Refused as wrong:
             remedy = f"mend the type or the migration, or {MIGRATE}"
             refuse(shape.name, f"{rows.title(key)} cannot be read ({wrong}): {remedy}")
