@@ -41,6 +41,7 @@ methods! {
             loop {
                 match function.as_str() {
                     "get-text" => drop(rows::get_text("t", &key, VERSION)),
+                    "encode-text" => drop(rows::encode_text(&key)),
                     "set-text" => rows::set_text("t", &key, VERSION, None),
                     "scan-json" => drop(rows::scan_json(&selection, &key, "", false, u32::MAX)),
                     _ => drop(rows::scan_index("t", &index, key.as_bytes(), &[], false, u32::MAX)),
@@ -51,6 +52,11 @@ methods! {
         #[query]
         fn set_in_query(&self, value: Option<String>) {
             rows::set_text("t", "k", VERSION, value.as_deref());
+        }
+
+        #[query]
+        fn encode(&self, text: String) -> Vec<u8> {
+            rows::encode_text(&text)
         }
 
         #[query]

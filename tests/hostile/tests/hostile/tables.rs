@@ -136,7 +136,13 @@ fn endless_calls_of_the_interface_rows_run_out_of_fuel() {
         for bytes in [1, MIB] {
             let index = json!({"entries": 5000, "bytes": bytes});
             call(cluster, fsm, "fan_in", index).expect("there is room");
-            for function in ["get-text", "set-text", "scan-json", "scan-index"] {
+            for function in [
+                "get-text",
+                "set-text",
+                "scan-json",
+                "scan-index",
+                "encode-text",
+            ] {
                 let arguments = json!({"function": function, "key_bytes": bytes});
                 let ended = call(cluster, fsm, "repeat", arguments).expect_err("the loop ends");
                 assert!(ended.to_string().contains("fuel"), "{function}: {ended}");

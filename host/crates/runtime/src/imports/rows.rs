@@ -14,8 +14,9 @@ use crate::fault::GuestError;
 use crate::store::{Context, Data, charge};
 use page::{Page, PageWriter};
 
-/// Fuel for finding the row of an index entry. Part of the semantics, like the next three.
+/// Fuel for finding the row of an index entry. Part of the semantics, like the other constants here.
 const LOOKUP_FUEL: u64 = 10_000;
+const ENCODE_FUEL: u64 = 1_000;
 /// Fuel for each byte of a key that is converted from or to a string.
 const TEXT_KEY_BYTE_FUEL: u64 = 32;
 /// Fuel for each byte of a value that is returned in a string.
@@ -52,7 +53,16 @@ pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
     instance.func_wrap("get-text", get_text)?;
     instance.func_wrap("set-text", set_text)?;
     instance.func_wrap("scan-json", scan_json)?;
-    instance.func_wrap("scan-index", scan_index)
+    instance.func_wrap("scan-index", scan_index)?;
+    instance.func_wrap("encode-text", encode_text)
+}
+
+fn encode_text(mut store: Context<'_>, (text,): (String,)) -> Result<(Vec<u8>,)> {
+    charge(
+        &mut store,
+        ENCODE_FUEL + TEXT_VALUE_BYTE_FUEL * text.len() as u64,
+    )?;
+    Ok((text.into_bytes(),))
 }
 
 fn get_text(

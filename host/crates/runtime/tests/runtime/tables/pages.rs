@@ -52,6 +52,18 @@ fn only_a_plugin_that_calls_the_interface_needs_its_feature() {
 }
 
 #[test]
+fn a_text_is_encoded_as_utf8() {
+    on_guest_stack(|| {
+        let bytes = query(
+            &mut empty(&spec(NEWEST)),
+            "encode",
+            &json!({"text": "\0\u{e9}"}),
+        );
+        assert_eq!(bytes.unwrap(), json!([0, 0xc3, 0xa9]));
+    });
+}
+
+#[test]
 fn a_value_that_cannot_be_an_item_of_the_array_is_null() {
     on_guest_stack(|| {
         let cases: [(u32, &[u8], &str); 7] = [
