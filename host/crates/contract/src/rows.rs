@@ -29,7 +29,7 @@ pub(crate) use shadow::{Backfill, Retained, Role};
 pub use shadow::{Operation, is_internal};
 pub(crate) use table::check_name;
 pub use table::{Row, RowsSummary, TableSummary};
-pub use tree::{Changes, Entries, Live, Store, Tree, TreeFile, TreeFiles};
+pub use tree::{Changes, Compaction, Entries, Live, Store, Tree, TreeFile, TreeFiles};
 
 /// The most tables with rows that one fsm may have. The public constants here are part of the semantics.
 pub const MAX_TABLES: usize = 256;
@@ -202,6 +202,24 @@ impl Rows {
         self.tree = Some(tree.with(&mut { changes }, &live)?);
         (self.recent, self.freed_bytes) = (Recent::default(), 0);
         Ok(())
+    }
+
+    /// Flushes the recent deletions, and starts to free their disk space. Rows without a tree stay in memory.
+    pub fn compact(&mut self) -> Result<(), StoreError> {
+        if self.tree.is_some() {
+            self.flush()?;
+        }
+        if let Some(tree) = &self.tree {
+            tree.compact();
+        }
+        Ok(())
+    }
+
+    /// The state of the last [`compact`](Self::compact).
+    pub fn compaction(&self) -> Compaction {
+        self.tree
+            .as_ref()
+            .map_or(Compaction::Done, |tree| tree.compaction())
     }
 
     /// Fails if a merge, or any copy of these rows, has found the files damaged.

@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
-use coracle_contract::rows::{Changes, Live, StoreError, TreeFile};
+use coracle_contract::rows::{Changes, Compaction, Live, StoreError, TreeFile};
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::PinningPolicy;
 use lsm_tree::file::TABLES_FOLDER;
@@ -16,7 +16,8 @@ use tempfile::TempDir;
 
 use crate::filter::{Allowance, Filters, Newest};
 use crate::tree::{DiskTree, Slot};
-use crate::version::{Version, file_of, lay_out};
+use crate::verify::verified_checksum;
+use crate::version::{Checksums, Version, file_of, lay_out};
 use crate::{Shared, failed, locked};
 
 /// The number of unmerged flushes at which the next flush merges first, because each slows every read.
@@ -53,7 +54,8 @@ pub(crate) struct Folder {
     /// How many flushes in a row have found too many dead bytes in the files.
     wasteful_flushes: AtomicU64,
     /// The files that came with a manifest, or were read back after they were written.
-    trusted: Mutex<BTreeSet<u64>>,
+    trusted: Mutex<Checksums>,
+    compaction: Mutex<Compaction>,
     damage: OnceLock<String>,
     path: TempDir,
 }
@@ -68,8 +70,9 @@ impl Folder {
             .prefix("rows-")
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(&shared.options.folder)?;
-        let live = saved.map(|(manifest, files)| lay_out(path.path(), manifest, files));
-        let live = live.transpose()?.unwrap_or_default();
+        let saved = saved
+            .map(|(manifest, files)| lay_out(path.path(), manifest, files, &shared.options.room));
+        let (live, trusted) = saved.transpose()?.unwrap_or_default();
         let (counter, newest) = (SequenceNumberCounter::default(), Newest::default());
         let filters = Filters {
             newest: Arc::clone(&newest),
@@ -87,7 +90,6 @@ impl Folder {
             .open()
             .map_err(failed)?;
         counter.set(lsm.get_highest_seqno().unwrap_or(0).saturating_add(1));
-        let trusted: BTreeSet<_> = lsm.current_version().iter_tables().map(Table::id).collect();
         let folder = Arc::new(Self {
             shared: Arc::clone(shared),
             lsm,
@@ -97,6 +99,7 @@ impl Folder {
             may_merge_all: AtomicBool::new(true),
             wasteful_flushes: AtomicU64::new(0),
             trusted: Mutex::new(trusted),
+            compaction: Mutex::default(),
             damage: OnceLock::new(),
             path,
         });
@@ -184,27 +187,48 @@ impl Folder {
         let used = Vec::from_iter(versions.iter().filter_map(Weak::upgrade));
         let tables = used.iter().flat_map(|it| it.tables());
         let ids: BTreeSet<_> = tables.map(Table::id).collect();
-        locked(&self.trusted).retain(|id| ids.contains(id));
+        locked(&self.trusted).retain(|id, _| ids.contains(id));
         Ok(version)
     }
 
     /// Compares each new file with its checksum, before a snapshot can link it and the log is shortened.
     ///
-    /// After a short write, as on a nearly full disk, the library counts the rest of the bytes twice in the checksum.
     /// A flush leaves this to the next merge or snapshot, since its version may have all that a merge has just written.
     pub(crate) fn read_back<'a>(
         &self,
         tables: impl Iterator<Item = &'a Table>,
     ) -> Result<(), StoreError> {
         for table in tables {
-            if locked(&self.trusted).contains(&table.id()) {
+            if locked(&self.trusted).contains_key(&table.id()) {
                 continue;
             }
-            let verified = file_of(table).and_then(|file| file.verify());
-            verified.map_err(|error| self.remember(error))?;
-            locked(&self.trusted).insert(table.id());
+            let checksum = verified_checksum(table).map_err(|error| self.remember(error))?;
+            locked(&self.trusted).insert(table.id(), checksum);
         }
         Ok(())
+    }
+
+    /// Describes a file that has been read back.
+    pub(crate) fn file(&self, table: &Table) -> Result<TreeFile, StoreError> {
+        let mut file = file_of(table)?;
+        if let Some(checksum) = locked(&self.trusted).get(&table.id()) {
+            file.checksum = *checksum;
+        }
+        Ok(file)
+    }
+
+    pub(crate) fn request_compaction(self: &Arc<Self>) {
+        *locked(&self.compaction) = Compaction::Running;
+        if self.shared.options.merges_in_background {
+            self.shared.merger.add(self);
+        } else {
+            // `compaction` and `check` report a failure.
+            let _reported = self.merge();
+        }
+    }
+
+    pub(crate) fn compaction(&self) -> Compaction {
+        *locked(&self.compaction)
     }
 
     /// Makes an fsm wait for its own merges if it adds dead bytes faster than the shared thread drops them.
@@ -250,12 +274,29 @@ impl Folder {
     /// Does one merge, and answers whether any was due.
     pub(crate) fn merge(&self) -> Result<bool, StoreError> {
         let _merging = locked(&self.merging);
+        if self.compaction() != Compaction::Running {
+            return self.merge_with(|live| self.compact(live));
+        }
+        let mut outcome = Compaction::Incomplete;
+        let merged = self.merge_with(|live| {
+            outcome = self.compact_fully(live)?;
+            Ok(())
+        });
+        *locked(&self.compaction) = outcome;
+        merged
+    }
+
+    /// Runs a merge, and gives the resulting files to the newest tree. The caller holds `merging`.
+    fn merge_with(
+        &self,
+        merge: impl FnOnce(&Live) -> lsm_tree::Result<()>,
+    ) -> Result<bool, StoreError> {
         let newest = || locked(&self.newest).upgrade();
         let Some(live) = newest().map(|slot| Arc::clone(&locked(&slot).live)) else {
             return Ok(false);
         };
         let before = self.lsm.current_version().id();
-        let merged = self.compact(&live);
+        let merged = merge(&live).inspect_err(|_| self.remove_unfinished());
         // Before `writing` is taken, so that flushes do not wait for it.
         let read_back = self.read_back(self.lsm.current_version().iter_tables());
         let mut versions = locked(&self.writing);
@@ -273,8 +314,7 @@ impl Folder {
 
     /// Older trees read their own files, so the library need keep no old row for them.
     fn compact(&self, live: &Live) -> lsm_tree::Result<()> {
-        let smallest = FILE_FLUSHES * self.shared.options.flush_bytes;
-        let file_bytes = smallest.max(live.bytes / MERGED_FILES);
+        let file_bytes = self.merged_file_bytes(live);
         if self.is_wasteful(live)
             && self.may_merge_all.swap(false, Ordering::Relaxed)
             && (self.shared.options.room)(live.bytes).is_ok()
@@ -283,7 +323,43 @@ impl Folder {
         } else {
             self.compact_level(file_bytes)
         }
-        .inspect_err(|_| self.remove_unfinished())
+    }
+
+    /// Merges all files. If the disk has no space for that, deletes the files that contain only deleted rows.
+    fn compact_fully(&self, live: &Live) -> lsm_tree::Result<Compaction> {
+        let tables: Vec<Table> = self.lsm.current_version().iter_tables().cloned().collect();
+        // The flush that preceded the request may have caused a full merge already.
+        if tables
+            .iter()
+            .map(|table| table.metadata.item_count)
+            .sum::<u64>()
+            <= live.rows
+        {
+            return Ok(Compaction::Done);
+        }
+        if (self.shared.options.room)(live.bytes).is_ok() {
+            self.lsm
+                .major_compact(self.merged_file_bytes(live), SeqNo::MAX)?;
+            return Ok(Compaction::Done);
+        }
+        for table in &tables {
+            // No flush may add a file to the range between the check and the deletion.
+            let _writing = locked(&self.writing);
+            let Some(slot) = locked(&self.newest).upgrade() else {
+                break;
+            };
+            let live = Arc::clone(&locked(&slot).live);
+            if Version::of(&self.lsm, live)?.is_obsolete(table)? {
+                let keys = &table.metadata.key_range;
+                self.lsm
+                    .drop_range(keys.min().clone()..=keys.max().clone())?;
+            }
+        }
+        Ok(Compaction::Incomplete)
+    }
+
+    fn merged_file_bytes(&self, live: &Live) -> u64 {
+        (FILE_FLUSHES * self.shared.options.flush_bytes).max(live.bytes / MERGED_FILES)
     }
 
     /// Does the merge that the library chooses. It does none at all if it finds none for its fullest level, however many
@@ -326,7 +402,7 @@ impl Folder {
     }
 
     /// Remembers a failure that will not pass, so that the replica hears of what a query or a merge has found.
-    fn remember(&self, error: StoreError) -> StoreError {
+    pub(crate) fn remember(&self, error: StoreError) -> StoreError {
         match &error {
             StoreError::Damaged(reason) => drop(self.damage.set(reason.clone())),
             StoreError::Io(cause) if !error.is_lack() => drop(self.damage.set(cause.to_string())),

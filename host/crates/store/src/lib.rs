@@ -4,8 +4,10 @@
 
 mod filter;
 mod folder;
+mod library_log;
 mod merger;
 mod tree;
+mod verify;
 mod version;
 
 use std::path::PathBuf;
@@ -16,6 +18,7 @@ use coracle_contract::rows::{Store, StoreError, Tree, TreeFile};
 use lsm_tree::{Cache, DescriptorTable};
 
 use crate::folder::Folder;
+pub use crate::library_log::forward_library_warnings;
 use crate::merger::Merger;
 
 /// Files that all trees together keep open.

@@ -1,9 +1,11 @@
 //! The thread that merges. Folders take turns, one merge each.
 
 use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 
+use coracle_contract::rows::StoreError;
 use tracing::warn;
 
 use crate::folder::Folder;
@@ -44,7 +46,11 @@ impl Merger {
 
     fn run(self: Arc<Self>) {
         for folder in std::iter::from_fn(|| self.next()).filter_map(|it| it.upgrade()) {
-            match folder.merge() {
+            // A panic in the library halts one replica, and must not end the merges of the other fsms.
+            let merged = catch_unwind(AssertUnwindSafe(|| folder.merge())).unwrap_or_else(|_| {
+                Err(folder.remember(StoreError::Damaged("a merge panicked".into())))
+            });
+            match merged {
                 Ok(true) => self.add(&folder),
                 Ok(false) => {}
                 Err(error) => warn!(%error, "the files of an fsm were not merged"),

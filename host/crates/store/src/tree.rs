@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 use std::{fmt, iter};
 
 use bytes::Bytes;
-use coracle_contract::rows::{Changes, Entries, Live, StoreError, Tree, TreeFiles};
+use coracle_contract::rows::{Changes, Compaction, Entries, Live, StoreError, Tree, TreeFiles};
 
 use crate::folder::Folder;
 use crate::locked;
-use crate::version::Version;
+use crate::version::{Version, check_end};
 
 /// The files of a tree. While it is the newest of its folder, merges put others with the same rows in their place.
 pub(crate) type Slot = Mutex<Arc<Version>>;
@@ -59,15 +59,29 @@ impl Tree for DiskTree {
         self.check()?;
         let version = self.version();
         self.folder.read_back(version.tables())?;
+        let files = version
+            .tables()
+            .map(|table| self.folder.file(table))
+            .collect::<Result<Vec<_>, _>>()?;
+        // The log is shortened for the snapshot that links these files, and may be the last sound copy.
+        files.iter().try_for_each(check_end)?;
         Ok(TreeFiles {
             manifest: version.manifest(),
-            files: version.files()?,
+            files,
             pin: Arc::new((version, Arc::clone(&self.folder))),
         })
     }
 
     fn check(&self) -> Result<(), StoreError> {
         self.folder.check()
+    }
+
+    fn compact(&self) {
+        self.folder.request_compaction();
+    }
+
+    fn compaction(&self) -> Compaction {
+        self.folder.compaction()
     }
 }
 

@@ -3,6 +3,7 @@
 //! The library's own views keep every later file too. So reads go to these files directly, by parts of the library that it
 //! hides from its documentation. That is why its version is pinned.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Bound::{Excluded, Included};
 use std::os::unix::fs::FileExt as _;
@@ -18,6 +19,11 @@ use lsm_tree::table::filter::standard_bloom::Builder;
 use lsm_tree::{AbstractTree as _, AnyTree, InternalValue, SeqNo, Slice, Table};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
+
+use crate::Room;
+
+/// The checksums of files, by their ids.
+pub(crate) type Checksums = BTreeMap<u64, u128>;
 
 /// The first byte of a manifest: the files are those of `lsm-tree` 3.
 const FORMAT: u8 = 1;
@@ -110,13 +116,23 @@ impl Version {
         bytes
     }
 
-    pub(crate) fn files(&self) -> Result<Vec<TreeFile>, StoreError> {
-        let files = self.tables().map(|table| {
-            let file = file_of(table)?;
-            // The log is shortened for the snapshot that links it, and may be the last sound copy.
-            check_end(&file).map(|()| file)
-        });
-        files.collect()
+    /// Whether all files within the key range of `table` can be deleted without changing any row.
+    pub(crate) fn is_obsolete(&self, table: &Table) -> lsm_tree::Result<bool> {
+        let keys = &table.metadata.key_range;
+        // Deleting a tombstone could uncover a row in a file that extends beyond the range.
+        if self.tables().any(|other| {
+            other.tombstone_count() > 0 && keys.contains_range(&other.metadata.key_range)
+        }) {
+            return Ok(false);
+        }
+        let end = [&keys.max()[..], &[0]].concat();
+        for entry in self.range(keys.min(), &end) {
+            let (place, value) = entry?;
+            if value.is_some() && self.live.has(&place) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 
@@ -130,12 +146,13 @@ pub(crate) fn file_of(table: &Table) -> Result<TreeFile, StoreError> {
     })
 }
 
-/// Makes an empty folder one that the library can open.
+/// Makes an empty folder one that the library can open. Returns the live rows, and the checksum of each file.
 pub(crate) fn lay_out(
     folder: &Path,
     manifest: &[u8],
     files: &[TreeFile],
-) -> Result<Live, StoreError> {
+    room: &Room,
+) -> Result<(Live, Checksums), StoreError> {
     let manifest = manifest
         .split_last_chunk()
         .filter(|(bytes, checksum)| xxh3_128(bytes).to_le_bytes() == **checksum)
@@ -148,17 +165,26 @@ pub(crate) fn lay_out(
     fs::create_dir(&tables)?;
     for (id, file) in manifest.files.iter().zip(files) {
         check_end(file)?;
-        file.link(&tables.join(id.to_string()))?;
+        let target = tables.join(id.to_string());
+        if fs::hard_link(&file.path, &target).is_err() {
+            // A file from another file system is copied.
+            room(file.bytes)?;
+            file.link(&target)?;
+        }
     }
     fs::write(folder.join(format!("v{}", manifest.id)), &manifest.listing)?;
     let checksum = xxh3_128(&manifest.listing).to_le_bytes();
     let current = [&manifest.id.to_le_bytes()[..], &checksum, &[0]].concat();
     fs::write(folder.join(CURRENT_VERSION_FILE), current)?;
-    Ok(manifest.live)
+    let checksums = files.iter().map(|file| file.checksum);
+    Ok((
+        manifest.live,
+        manifest.files.into_iter().zip(checksums).collect(),
+    ))
 }
 
 /// Checks a file's list of its parts. The library allocates by that list before it checks it, which can abort the process.
-fn check_end(file: &TreeFile) -> Result<(), StoreError> {
+pub(crate) fn check_end(file: &TreeFile) -> Result<(), StoreError> {
     let (opened, start) = (
         fs::File::open(&file.path)?,
         file.bytes.saturating_sub(END_BYTES),

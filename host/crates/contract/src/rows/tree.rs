@@ -48,6 +48,24 @@ pub trait Tree: Send + Sync + fmt::Debug {
 
     /// Fails once any use of the files has found them damaged.
     fn check(&self) -> Result<(), StoreError>;
+
+    /// Starts to rewrite the files without their deleted rows. The work continues in the successors of this tree.
+    fn compact(&self) {}
+
+    /// The state of the last [`compact`](Self::compact).
+    fn compaction(&self) -> Compaction {
+        Compaction::Done
+    }
+}
+
+/// The state of a requested compaction.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Compaction {
+    #[default]
+    Done,
+    Running,
+    /// Deleted rows remain, usually because the disk has no space for a copy of the other rows.
+    Incomplete,
 }
 
 /// Which places of a tree are rows.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use coracle_contract::rows::{Row, Rows, RowsError};
+use coracle_contract::rows::{Compaction, Row, Rows, RowsError};
 
 use crate::fixture::*;
 
@@ -173,4 +173,58 @@ fn clears_and_refills_cannot_outrun_a_merger_that_is_busy_elsewhere() {
     let bytes = fixture.bytes();
     phase.store(2, Relaxed);
     assert!(bytes < 1_500_000, "{bytes} bytes are left of 5 MB");
+}
+
+#[test]
+fn a_compaction_frees_deleted_rows_even_without_space_for_a_merge() {
+    for (space, outcome) in [
+        (u64::MAX, Compaction::Done),
+        (1 << 20, Compaction::Incomplete),
+    ] {
+        let fixture = with_room(32 << 10, move |bytes| bytes <= space);
+        let mut rows = fixture.rows();
+        put(&mut rows, "cleared", 0..400, &[1; 1000]);
+        put(&mut rows, "t", 0..2600, &[2; 1000]);
+        rows.flush().unwrap();
+        rows.clear("cleared");
+        remove(&mut rows, "t", (0..700).filter(|number| *number != 300));
+        let (contents, bytes) = (plain(&rows), fixture.bytes());
+
+        rows.compact().unwrap();
+
+        assert_eq!(rows.compaction(), outcome);
+        assert!(
+            fixture.bytes() < bytes - 600_000,
+            "{} of {bytes}",
+            fixture.bytes()
+        );
+        assert!(plain(&fixture.open(&Saved::of(&rows)).unwrap()) == contents);
+    }
+}
+
+#[test]
+fn a_panic_in_one_merge_does_not_end_the_merges_of_other_trees() {
+    let calls = AtomicU64::new(0);
+    let fixture = Fixture::with(8 << 20, |options| {
+        options.merges_in_background = true;
+        options.room = Arc::new(move |_| {
+            let is_merger = thread::current().name() == Some("merger");
+            assert!(
+                !is_merger || calls.fetch_add(1, Relaxed) > 0,
+                "an injected panic"
+            );
+            Ok(())
+        });
+    });
+    let compacted = || {
+        let mut rows = filled(&fixture);
+        rows.clear("t");
+        rows.compact().unwrap();
+        rows
+    };
+    let first = compacted();
+    wait_until(|| first.check().is_err());
+    let second = compacted();
+    wait_until(|| second.compaction() == Compaction::Done);
+    second.check().unwrap();
 }
