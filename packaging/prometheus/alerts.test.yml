@@ -44,6 +44,93 @@ tests:
     promql_expr_test:
       - {eval_time: 0m, exp_samples: [], expr: *firing}
       - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleNoLeader",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleFsmUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'coracle_fsm_availability{job="bad",fsm="kv",availability="unavailable"}', values: 1x40}
+      - {series: 'coracle_fsm_availability{job="good",fsm="kv",availability="unavailable"}', values: 0x40}
+      - {series: 'coracle_fsm_availability{job="good",instance="cut",fsm="kv",availability="unavailable"}', values: 1x40}
+      - {series: 'coracle_cluster_fsms{job="bad",availability="unavailable"}', values: 1x40}
+      - {series: 'coracle_cluster_fsms{job="good",availability="unavailable"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleFsmUnavailable",job="bad"}', value: 1}]
+  - name: CoracleFsmUnavailable beyond metrics.max_fsms
+    interval: 1m
+    input_series:
+      - {series: 'coracle_cluster_fsms{job="bad",availability="unavailable"}', values: 1x40}
+      - {series: 'coracle_cluster_fsms{job="good",availability="unavailable"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleFsmUnavailable",job="bad"}', value: 1}]
+  - name: CoracleFsmUnderReplicated
+    interval: 1m
+    input_series:
+      - {series: 'coracle_cluster_fsms{job="bad",availability="under_replicated"}', values: 1x40}
+      - {series: 'coracle_cluster_fsms{job="good",availability="under_replicated"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleFsmUnderReplicated",job="bad"}', value: 1}]
+  - name: CoracleMoveStalled
+    interval: 1m
+    input_series:
+      - {series: 'coracle_cluster_work_problems{job="bad",kind="moves"}', values: 1x40}
+      - {series: 'coracle_cluster_work_problems{job="good",kind="moves"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleMoveStalled",job="bad"}', value: 1}]
+  - name: CoracleTimersOverdue
+    interval: 1m
+    input_series:
+      - {series: 'coracle_cluster_work_problems{job="bad",kind="timers"}', values: 1x40}
+      - {series: 'coracle_cluster_work_problems{job="good",kind="timers"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleTimersOverdue",job="bad"}', value: 1}]
+  - name: CoracleWorkDropped
+    interval: 1m
+    input_series:
+      - {series: 'coracle_cluster_work_problems{job="bad",kind="dropped"}', values: 1x40}
+      - {series: 'coracle_cluster_work_problems{job="good",kind="dropped"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleWorkDropped",job="bad"}', value: 1}]
+  - name: CoracleLinkFailing
+    interval: 1m
+    input_series:
+      - {series: 'coracle_link_failing{job="bad",fsm="kv",link="out"}', values: 1x40}
+      - {series: 'coracle_link_failing{job="good",fsm="kv",link="out"}', values: 0x40}
+      - {series: 'coracle_link_backlog_age_seconds{job="bad",fsm="kv",link="out"}', values: 90x40}
+      - {series: 'coracle_link_backlog_age_seconds{job="good",fsm="kv",link="out"}', values: 90x40}
+      - {series: 'coracle_cluster_work_problems{job="bad",kind="messages"}', values: 1x40}
+      - {series: 'coracle_cluster_work_problems{job="good",kind="messages"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleLinkFailing",job="bad"}', value: 1}]
+  - name: CoracleLinkFailing beyond metrics.max_fsms
+    interval: 1m
+    input_series:
+      - {series: 'coracle_cluster_work_problems{job="bad",kind="messages"}', values: 1x40}
+      - {series: 'coracle_cluster_work_problems{job="good",kind="messages"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - eval_time: 30m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="CoracleLinkFailing",job="bad"}', value: 1}]
   - name: CoracleQuorumAtRisk
     interval: 1m
     input_series:

@@ -35,6 +35,30 @@ groups:
         annotations:
           summary: "{{ $labels.fsm }} has no leader"
           runbook_url: docs/alerts.md#nodes
+      # The minimum ignores a node that is cut off. The count covers the fsms beyond metrics.max_fsms.
+      - alert: CoracleFsmUnavailable
+        expr: |-
+          min by (job, fsm) (coracle_fsm_availability{availability="unavailable"}) == 1
+            or on (job) min by (job) (coracle_cluster_fsms{availability="unavailable"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ or $labels.fsm `An fsm` }} accepts no commands"
+          runbook_url: docs/alerts.md#availability
+      - alert: CoracleFsmUnderReplicated
+        expr: max by (job) (coracle_cluster_fsms{availability="under_replicated"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Fsms with too few working replicas: {{ $value }}"
+          runbook_url: docs/alerts.md#availability
+      - alert: CoracleMoveStalled
+        expr: max by (job) (coracle_cluster_work_problems{kind="moves"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Fsms with a replica move that makes no progress: {{ $value }}"
+          runbook_url: docs/alerts.md#stalled-moves
       # An fsm on a single node has no peers, and is meant to be so.
       - alert: CoracleQuorumAtRisk
         expr: coracle_raft_quorum_tolerance == 0 and on (job, instance, fsm) coracle_raft_peer_match_index
@@ -164,6 +188,31 @@ groups:
         annotations:
           summary: "Timers of {{ $labels.fsm }} have failed, and fire no more"
           runbook_url: docs/alerts.md#dormant-timers
+      - alert: CoracleTimersOverdue
+        expr: max by (job) (coracle_cluster_work_problems{kind="timers"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Fsms with overdue timers: {{ $value }}"
+          runbook_url: docs/alerts.md#overdue-timers
+      - alert: CoracleWorkDropped
+        expr: max by (job) (coracle_cluster_work_problems{kind="dropped"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Fsms that have dropped messages or timers in the last hour: {{ $value }}"
+          runbook_url: docs/alerts.md#dropped-work
+      # The count covers the fsms beyond metrics.max_fsms.
+      - alert: CoracleLinkFailing
+        expr: |-
+          max by (job, fsm, link) (coracle_link_backlog_age_seconds >= 60 and coracle_link_failing == 1)
+            or on (job) max by (job) (coracle_cluster_work_problems{kind="messages"}) > 0
+            unless on (job) coracle_link_backlog_age_seconds >= 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages of {{ or $labels.fsm `an fsm` }} are not being delivered"
+          runbook_url: docs/alerts.md#backlogs
       - alert: CoracleLinkHeld
         expr: max by (job, fsm, link) (coracle_link_held) > 0
         for: 1m

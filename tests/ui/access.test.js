@@ -86,7 +86,7 @@ test("a tenant sees and uses its own, and nothing else", async (t) => {
     await cluster.link(await cluster.run("token create access grocer --role admin --tenant shop")),
   );
   await ui.sees(/^State machines Plugins Slow commands Tenants Tokens Audit trail$/, ui.part("Pages"));
-  const [filtered] = await Promise.all([ui.page.waitForResponse(/state=running/), ui.press("1 running")]);
+  const [filtered] = await Promise.all([ui.page.waitForResponse(/availability=available/), ui.press("1 available")]);
   assert.equal((await filtered.json()).matching, 1);
   await ui.inspect("tenant");
   await ui.page.getByRole("link", { name: "shop/orders" }).click();

@@ -40,7 +40,7 @@ test("it follows a cluster from health to no quorum, where a new session still b
   await late.sees(/n1 no leader .* n2 no answer .* n3 no answer/);
   await late.go("fsms");
   await late.page.getByRole("link", { name: "kv" }).click();
-  await late.sees(/no leader kv .* index/);
+  await late.sees(/unavailable kv .* index.* no majority/);
   await late.inspect("no-quorum-fsm");
 
   for (const node of ["n2", "n3"]) cluster.spawn("start", `cluster/${node}`);

@@ -244,7 +244,7 @@ test("a link that does not move shows why as text, and can be retried or given u
     return route.fulfill({ json: { fsm: "probe", outgoing, incoming: [] } });
   });
   await ui.go("fsms/probe/links");
-  await ui.sees(`full 3 900 B of 1 KiB 10 min 2 1 dormant the server has answered 503 Last reason: ${MARKUP}`);
+  await ui.sees(`failing full 3 900 B of 1 KiB 10 min 2 1 dormant the server has answered 503 Last reason: ${MARKUP}`);
   await ui.inspect("links-stuck");
   await ui.press("Retry");
   await ui.sees("billing is tried again");

@@ -124,6 +124,10 @@ test("every node has a page, and an fsm shows its replicas, also when one is dow
   await ui.press("Place");
   await ui.row("n3").waitFor({ state: "detached" });
 
+  await cluster.run("fsm place shop/orders --node n3");
+  await ui.go("overview");
+  await ui.sees("shop/orders no longer has a replica on n1");
+
   await cluster.run("apply payroll put pay 1");
   await ui.go("fsms/payroll/replicas");
   await ui.sees(/n1 .*voter running (\d+) 0 (\w{12}) .* n2 .*running \1 0 \2 .* n3 .*running \1 0 \2 /);
@@ -133,4 +137,16 @@ test("every node has a page, and an fsm shows its replicas, also when one is dow
   await ui.row("n3").getByRole("link").click();
   await ui.sees("are not known");
   await ui.inspect("node-down");
+
+  await ui.go("overview");
+  await ui.sees(/Unavailable .* fsms: 1 unavailable, [1-9] under-replicated/);
+  await ui.inspect("overview-unavailable");
+  await ui.go("fsms");
+  await ui.sees("under-replicated 2 of 3 replicas work", ui.row("payroll"));
+  await ui.inspect("fsms-unavailable");
+  await ui.press("1 unavailable");
+  await ui.sees(/1 of 1 .* shop\/orders .* unavailable no majority/);
+  await ui.go("fsms/shop%2Forders/replicas");
+  await ui.sees(/unavailable .* index unknown/);
+  await ui.inspect("fsm-unavailable");
 });

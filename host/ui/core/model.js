@@ -33,8 +33,13 @@
  * @property {number} survives
  * @property {number} nodes
  * @property {number} answering
+ * @property {FsmCounts} [fsms]
  * @property {Finding[]} findings
  */
+
+/** @typedef {Record<"total" | "available" | "under_replicated" | "unavailable" | "unknown", number>} FsmCounts */
+
+/** @typedef {{availability: string, reason: string | null}} FsmAvailability */
 
 /**
  * @typedef {object} Member
@@ -104,6 +109,7 @@
 /**
  * @typedef {object} FsmSummary
  * @property {string} name
+ * @property {FsmAvailability | null} availability
  * @property {string} state
  * @property {number | null} leader
  * @property {string} plugin
@@ -135,6 +141,7 @@
  * @property {number[]} nodes
  * @property {number} matching
  * @property {Record<string, number>} states
+ * @property {FsmCounts} availability
  * @property {number[]} bounds_ms
  * @property {Counters} total
  * @property {(FsmSummary & Counters)[]} fsms

@@ -1,6 +1,6 @@
 // Turns the nodes' counters into rates over time. Nodes keep no past, so a series begins when the page first asks.
 
-/** @import { Counters, Stats } from "./model.js" */
+/** @import { Counters, FsmSummary, Stats } from "./model.js" */
 
 const KEPT_MS = 300_000;
 const MAX_SERIES = 200;
@@ -34,6 +34,14 @@ export function record(key, stats, counters) {
   all.set(key, { source, counters, points });
   if (all.size > MAX_SERIES) all.delete([...all.keys()][0]);
   return points;
+}
+
+/**
+ * Records the counters of one fsm. If no replica has answered, the counters are unknown rather than zero.
+ * @param {Stats} stats @param {FsmSummary & Counters} fsm
+ */
+export function recordFsm(stats, fsm) {
+  return fsm.state === "elsewhere" ? [] : record(fsm.name, stats, fsm);
 }
 
 /**

@@ -32,6 +32,7 @@ export function detailsTab(signal, name) {
 
 /** @param {Stats} stats */
 function tables({ fsms }) {
+  if (fsms[0]?.state === "elsewhere") return card("Tables", empty("Unknown, because no replica answers."));
   const all = fsms[0]?.tables ?? [];
   const list = table(
     all,

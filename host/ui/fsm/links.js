@@ -24,7 +24,7 @@ function view({ fsm, outgoing, incoming }) {
     [
       ["Link", (it) => h("code", "", it.name)],
       ["To", (it) => (it.to ? fsmLink(it.to) : (it.origin ?? NONE))],
-      ["State", (it) => [linkBadge(it.state), it.full && [" ", badge("full", "warn")]]],
+      ["State", (it) => [outgoingBadge(it), it.full && [" ", badge("full", "warn")]]],
       ["Backlog", (it) => [whole(it.backlog), below(`${bytes(it.backlog_bytes)} of ${bytes(it.queue_bytes)}`)], "number"],
       ["Age", (it) => (it.age_ms === null ? NONE : duration(it.age_ms)), "number"],
       ["Answers", (it) => [whole(it.answers), it.dormant_answers > 0 && below(`${it.dormant_answers} dormant`)], "number"],
@@ -57,6 +57,17 @@ const below = (text) => h("small", "", text);
 
 /** @param {string} state */
 const linkBadge = (state) => badge(state, state === "open" ? "good" : state === "held" ? "bad" : "");
+
+/** The age from which `coracle health` reports a backlog even though no delivery fails. */
+const OLD_BACKLOG_MS = 300_000;
+
+/** @param {OutgoingLink} link */
+function outgoingBadge({ state, last_error, age_ms, dormant_answers }) {
+  if (state !== "open") return linkBadge(state);
+  if (last_error) return badge("failing", "bad");
+  if ((age_ms ?? 0) >= OLD_BACKLOG_MS) return badge("behind", "warn");
+  return badge(state, dormant_answers > 0 ? "warn" : "good");
+}
 
 /** A held link is not given up here, since only linking again tells what may be lost. @param {string} fsm @param {OutgoingLink} link */
 function actions(fsm, { name, state, backlog, dormant_answers }) {

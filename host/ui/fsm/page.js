@@ -6,10 +6,10 @@ import { get, path } from "../core/api.js";
 import { h, patch } from "../core/dom.js";
 import { DOT, nodeName } from "../core/format.js";
 import { navigation, outlet, segments } from "../core/route.js";
-import { record } from "../core/series.js";
+import { recordFsm } from "../core/series.js";
 import { may } from "../core/session.js";
 import { slowCommands } from "../pages/slow.js";
-import { fsmAddress, heading, stateBadge } from "../parts/blocks.js";
+import { fsmAddress, fsmBadge, heading } from "../parts/blocks.js";
 import { charts } from "../parts/chart.js";
 import { polled } from "../parts/live.js";
 import { pluginName } from "../parts/plugin.js";
@@ -53,8 +53,10 @@ export function fsmPage(signal, name) {
     if (!fsm) throw new Error(`There is no fsm ${name} that your token may read.`);
     const plugin = pluginName({ digest: fsm.plugin, name: fsm.plugin_name ?? "", version: fsm.plugin_version ?? "" });
     const leader = fsm.leader ? `${DOT}led by ${nodeName(fsm.leader)}` : "";
-    patch(about, stateBadge(fsm), h("span", "", plugin, leader, DOT, `index\u00a0${fsm.applied_index}`));
-    patch(figures, charts(record(name, stats, fsm), true));
+    const index = fsm.state === "elsewhere" ? "unknown" : fsm.applied_index;
+    const reason = fsm.availability?.reason && DOT + fsm.availability.reason;
+    patch(about, fsmBadge(fsm), h("span", "", plugin, leader, DOT, `index\u00a0${index}`, reason));
+    patch(figures, charts(recordFsm(stats, fsm), true));
   };
   return [
     heading(name, about),

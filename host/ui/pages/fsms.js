@@ -5,15 +5,17 @@ import { LONG, get, path, send } from "../core/api.js";
 import { h, patch } from "../core/dom.js";
 import { nodeName, spaced, whole } from "../core/format.js";
 import { refresh } from "../core/poll.js";
-import { record } from "../core/series.js";
+import { record, recordFsm } from "../core/series.js";
 import { may, session } from "../core/session.js";
 import { fsmPage } from "../fsm/page.js";
-import { digest, fsmAddress, fsmLink, heading, stateBadge } from "../parts/blocks.js";
+import { NORMAL_STATES, digest, fsmAddress, fsmBadge, fsmLink, heading } from "../parts/blocks.js";
 import { charts, sparkline } from "../parts/chart.js";
 import { ask, button, field } from "../parts/controls.js";
 import { polled } from "../parts/live.js";
 import { pluginPicker } from "../parts/plugin.js";
 import { PAGE_ROWS, filterBox, pager, table } from "../parts/table.js";
+
+const AVAILABILITIES = ["available", "under_replicated", "unavailable", "unknown"];
 
 /** @param {AbortSignal} signal @param {string} [name] */
 export function fsmsPage(signal, name) {
@@ -38,12 +40,14 @@ export function fsmsPage(signal, name) {
   const update = async () => {
     const [text, offset] = [filter.value.trim().toLowerCase(), first];
     const url = path`/v1/stats?contains=${text}&offset=${offset}&limit=${PAGE_ROWS}`;
+    const key = AVAILABILITIES.includes(only) ? "availability" : "state";
     /** @type {Stats} */
-    const stats = await get(only ? url + path`&state=${only}` : url, signal);
+    const stats = await get(only ? url + path`&${key}=${only}` : url, signal);
     if (offset > 0 && offset >= stats.matching) return turn(0);
     patch(
       states,
-      Object.entries({ ...(only && { [only]: 0 }), ...stats.states })
+      Object.entries({ ...(only && { [only]: 0 }), ...stats.states, ...stats.availability })
+        .filter(([state, count]) => state !== "total" && !NORMAL_STATES.includes(state) && (count || state === only))
         .sort()
         .map(stateSwitch),
     );
@@ -73,7 +77,7 @@ export function fsmsPage(signal, name) {
 
 /** @param {Stats} stats @param {string} none */
 function list(stats, none) {
-  const fsms = stats.fsms.map((it) => ({ ...it, points: record(it.name, stats, it) }));
+  const fsms = stats.fsms.map((it) => ({ ...it, points: recordFsm(stats, it) }));
   return table(
     fsms,
     [
@@ -81,7 +85,7 @@ function list(stats, none) {
         "Name",
         (it) => [fsmLink(it.name), h("small", "", it.plugin_name, " ", it.plugin_version, " ", digest(it.plugin))],
       ],
-      ["State", (it) => stateBadge(it)],
+      ["State", (fsm) => [fsmBadge(fsm), fsm.availability?.reason && h("small", "", fsm.availability.reason)]],
       ["Leader", (it) => nodeName(it.leader)],
       ["Commands", (it) => sparkline(it.points, "rate", "info"), "number"],
       ["Latency", (it) => sparkline(it.points, "mean", "violet"), "number"],

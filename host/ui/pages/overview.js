@@ -7,10 +7,10 @@ import { loadCluster } from "../core/cluster.js";
 import { h, patch } from "../core/dom.js";
 import { NONE, counted, nodeName, whole } from "../core/format.js";
 import { repeat } from "../core/poll.js";
-import { record } from "../core/series.js";
+import { record, recordFsm } from "../core/series.js";
 import { may, session } from "../core/session.js";
 import { activity } from "../parts/activity.js";
-import { card, facts, failure, fsmLink, heading, notice, prose, stateBadge } from "../parts/blocks.js";
+import { card, facts, failure, fsmBadge, fsmLink, heading, notice, prose } from "../parts/blocks.js";
 import { charts, sparkline } from "../parts/chart.js";
 import { demoSwitch } from "../parts/demo.js";
 import { icon } from "../parts/icon.js";
@@ -21,6 +21,9 @@ import { table } from "../parts/table.js";
 
 const SHOWN_FSMS = 5;
 const MAX_FINDINGS = 20;
+
+/** @type {Record<string, "info" | "warn">} */
+const TONES = { healthy: "info", degraded: "warn" };
 
 /** @param {AbortSignal} signal */
 export function overviewPage(signal) {
@@ -44,7 +47,7 @@ export function overviewPage(signal) {
       /** @type {Health} */
       const health = await send("GET", "/v1/health", undefined, { signal });
       answered = health.answering;
-      patch(judgement, judge(health));
+      patch(judgement, judge(health), fsmCounts(health));
       if (cluster) patch(figures, clusterFigures(cluster, answered));
       patch(findings, remedies(health));
     } catch (error) {
@@ -76,6 +79,14 @@ function judge({ condition, survives }) {
   return verdict("bad", "Unavailable", "Some or all commands cannot be taken. The remedy is below.");
 }
 
+/** @param {Health} health */
+function fsmCounts({ fsms }) {
+  if (!fsms || fsms.available === fsms.total) return null;
+  const counts = `${whole(fsms.unavailable)} unavailable, ${whole(fsms.under_replicated)} under-replicated`;
+  const unknown = fsms.unknown > 0 ? `, ${whole(fsms.unknown)} unknown` : "";
+  return h("p", "muted", `${counted(fsms.total, "fsm")}: ${counts}${unknown}`);
+}
+
 /** @param {"good" | "warn" | "bad"} tone @param {string} word @param {string} meaning */
 function verdict(tone, word, meaning) {
   return h("div", `verdict ${tone}`, h("h2", "row", icon(tone), word), h("p", "", meaning));
@@ -86,7 +97,7 @@ function remedies({ findings }) {
   const shown = findings
     .slice(0, MAX_FINDINGS)
     .map(({ condition, problem, remedy }) =>
-      notice(condition === "degraded" ? "warn" : "bad", prose(problem), [
+      notice(TONES[condition] ?? "bad", prose(problem), [
         h("span", "muted", "Remedy: "),
         prose(remedy),
       ]),
@@ -128,9 +139,9 @@ function firstFsms(stats) {
     stats.fsms,
     [
       ["Name", (it) => fsmLink(it.name)],
-      ["State", (it) => stateBadge(it)],
+      ["State", fsmBadge],
       ["Leader", (it) => nodeName(it.leader)],
-      ["Commands", (it) => sparkline(record(it.name, stats, it), "rate", "info"), "number"],
+      ["Commands", (it) => sparkline(recordFsm(stats, it), "rate", "info"), "number"],
     ],
     "There is no fsm yet.",
   );

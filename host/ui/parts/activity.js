@@ -49,6 +49,9 @@ function describe(event) {
       return Number(event.term) > 1 ? ["warn", `${subject}seeks a leader in term ${event.term}`] : undefined;
     case "configuration_changed":
       return ["", `${subject}has the voters ${event.voters?.map(nodeName).join(", ")}`];
+    case "fsm_removed":
+      // The node reports the same event when its replica moves to another node.
+      return ["", `no longer has a replica on ${nodeName(event.node)}`];
     case "peer_up":
       return ["good", `${nodeName(event.peer)} is connected`];
     case "peer_down":

@@ -62,11 +62,26 @@ export function prose(text) {
   return text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? h("code", "inline", part) : part));
 }
 
+/** The states of a replica that add nothing to the availability of its fsm. */
+export const NORMAL_STATES = ["running", "starting", "elsewhere"];
+
 /** @param {{state: string, leader: number | null}} fsm */
 export function stateBadge({ state, leader }) {
   if (state === "running") return leader ? badge(state, "good") : badge("no leader", "warn");
   if (["elsewhere", "retired"].includes(state)) return badge(state);
   return badge(spaced(state), ["starting", "awaiting_plugin", "waiting"].includes(state) ? "warn" : "bad");
+}
+
+/**
+ * The state of a whole fsm, which the state of a single replica does not reveal.
+ * @param {import("../core/model.js").FsmSummary} fsm
+ */
+export function fsmBadge(fsm) {
+  const availability = fsm.availability?.availability;
+  if (!availability) return stateBadge(fsm);
+  if (availability === "available") return badge("running", "good");
+  const shown = badge(availability.replace("_", "-"), availability === "unavailable" ? "bad" : "warn");
+  return h("span", "", shown, !NORMAL_STATES.includes(fsm.state) && [" ", stateBadge(fsm)]);
 }
 
 /** Named values; those that are missing are left out. @param {Record<string, Child>} values @param {string} look */

@@ -19,18 +19,20 @@ const REASONS = {
   down: "its node does not answer",
   count: "the fsm has too many replicas, or too few",
   drained: "its node is drained",
+  full: "its node is out of disk space or memory",
   zone: "its zone has too many of the fsm's replicas",
   balance: "its node has more load than another",
 };
 
 /**
- * Shows `view` of a document about placement, and nothing while there is none: the rest of the page says why.
+ * Shows `view` of a document about placement, or says that the document could not be fetched.
  * @template Data
  * @param {AbortSignal} signal @param {string} url @param {(data: Data) => Child} view
  */
 export function livePlacement(signal, url, view) {
   const body = h("div", "contents");
-  repeat(signal, PAUSE_MS, async () => patch(body, await get(url, signal).then(view, () => null)));
+  const unknown = () => h("small", "", "Moves of replicas are unknown: the placement could not be fetched.");
+  repeat(signal, PAUSE_MS, async () => patch(body, await get(url, signal).then(view, unknown)));
   return body;
 }
 

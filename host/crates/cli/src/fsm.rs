@@ -5,6 +5,7 @@ mod deploy;
 mod many;
 mod place;
 mod recover;
+mod show;
 mod unchanged;
 mod upgrade;
 
@@ -17,12 +18,8 @@ use coracle_contract as contract;
 
 pub(super) use self::upgrade::{Upgrade, upgrade};
 use super::discards::Discards;
-use super::restore::awaiting;
 use super::restore::links::warn_of_held;
-use super::{
-    Failure, Global, console, links, members, methods, placement, plugin, progress, rollback,
-    upgrade_status,
-};
+use super::{Failure, Global, console, links, members, placement, plugin, progress, rollback};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Fsm {
@@ -246,20 +243,13 @@ impl Fsm {
                 if global.json() {
                     console::json(&info)
                 } else {
-                    print(&[info])
+                    show::print(&[info], |fsm| fsm.state.to_string())
                 }
             }
             Self::CreateMany(many) => many.run(&client, global).await,
             Self::Deploy(deploy) => deploy.run(&client, global).await,
-            Self::List => {
-                let list = client.list_fsms().await?;
-                if global.json() {
-                    console::json(&list)
-                } else {
-                    print(&list.fsms)
-                }
-            }
-            Self::Show { name } => show(&client, name, global).await,
+            Self::List => show::list(&client, global).await,
+            Self::Show { name } => show::show(&client, name, global).await,
             Self::Limits(limits) => limits.run(&client, global).await,
             Self::Link(link) => link.run(&client, global).await,
             Self::Unlink(unlink) => unlink.run(&client, global).await,
@@ -311,86 +301,4 @@ async fn resolve(client: &Client, plugin: &Path) -> Result<DigestHex, Failure> {
         Some(word) => plugin::named::find(client, word).await,
         None => Ok(plugin::upload(client, plugin).await?.digest),
     }
-}
-
-async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failure> {
-    let info = client.exact().get_fsm(name).await?;
-    if awaiting::is_awaiting(&info) {
-        console::say(&format!(
-            "{name} waits for a restore to give it its state; if that was interrupted, run it again"
-        ));
-    }
-    let info = info.into_known();
-    let found = methods::of(client, name).await;
-    // An older node cannot say.
-    let replicas = client.replicas(name).await.ok();
-    let tables = match found {
-        Some(_) => client.fsm(name).tables().await.ok(),
-        None => None,
-    };
-    let links = match found {
-        Some(_) => client.links(name).await.ok().filter(|it| !it.is_empty()),
-        None => None,
-    };
-    let upgrade = match found {
-        Some(_) => client.upgrade_status(name).await.unwrap_or_default(),
-        None => coracle_client::UpgradeStatus::default(),
-    };
-    if global.json() {
-        let mut shown = serde_json::json!(info);
-        if upgrade.pending.is_some() || upgrade.aborted.is_some() {
-            shown["upgrade"] = serde_json::json!(upgrade);
-        }
-        if let Some(links) = links {
-            shown["links"] = serde_json::json!(links);
-        }
-        if let Some(replicas) = replicas {
-            shown["placement"] = serde_json::json!(replicas);
-        }
-        if let Some(tables) = tables {
-            shown["tables"] = serde_json::json!(tables);
-        }
-        if let Some((schema, timers)) = found {
-            (shown["schema"], shown["timers"]) =
-                (serde_json::json!(schema), serde_json::json!(timers));
-        }
-        return console::json(&shown);
-    }
-    // Scripts read the last line of an fsm that runs on every node.
-    let is_elsewhere = info.state == coracle_client::FsmState::Elsewhere;
-    print(&[info])?;
-    if let Some(replicas) = replicas.filter(|it| it.replicas.is_some() || is_elsewhere) {
-        console::data(&format!("\n{}", placement::of_fsm(&replicas)))?;
-    }
-    let Some((schema, timers)) = found else {
-        return Ok(());
-    };
-    let mut lines = methods::lines(&schema);
-    lines.extend(tables.iter().flatten().map(methods::table_line));
-    lines.extend(upgrade_status::lines(name, &upgrade));
-    lines.push(methods::summary(&timers));
-    lines.extend(methods::warning(&timers).map(|it| format!("warning: {it}")));
-    let links = links.as_ref().and_then(links::listing::of_fsm);
-    lines.extend(links.map(|it| format!("\n{it}")));
-    console::data(&format!("\n{}", lines.join("\n")))
-}
-
-fn print(fsms: &[FsmInfo]) -> Result<(), Failure> {
-    let head = ["NAME", "GROUP", "STATE", "PLUGIN", "CONFIG"]
-        .map(str::to_owned)
-        .to_vec();
-    let rows = fsms.iter().map(|fsm| {
-        let config: Vec<_> = fsm.config.iter().map(|(k, v)| format!("{k}={v}")).collect();
-        let plugin = fsm.plugin.to_string();
-        vec![
-            fsm.name.clone(),
-            fsm.group.to_string(),
-            fsm.state.to_string(),
-            plugin[..12].to_owned(),
-            config.join(" "),
-        ]
-    });
-    console::data(&console::table(
-        &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
-    ))
 }

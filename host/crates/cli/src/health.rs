@@ -28,9 +28,9 @@ Examples:
   coracle health
   coracle health --wait 5m        after a restart, before the next node is stopped")]
 pub(super) struct Health {
-    /// Look again until the cluster is healthy, at most for so long, e.g. 30s, 5m. Dormant timers, fsms at
-    /// their limits, stuck links, replicas that lack nodes, failed probations and hurt or unverified backups
-    /// are then shown, and do not count
+    /// Look again until the cluster is healthy, at most for so long, e.g. 30s, 5m. Findings about an
+    /// application's work or limits, stalled moves, replicas that lack nodes, failed probations and damaged or
+    /// unverified backups are then shown, and do not count
     #[arg(long, value_name = "DURATION", value_parser = time_limit)]
     wait: Option<Duration>,
 }
@@ -110,6 +110,9 @@ fn text(found: &Found) -> String {
         "{condition}: {up} of {all} nodes answer, as n{} sees it{survives}",
         found.node
     )];
+    if let Some(fsms) = found.fsms.filter(|fsms| fsms.available < fsms.total) {
+        lines.push(format!("fsms: {fsms}"));
+    }
     if let Some(age) = found.backup_verified_age_seconds {
         let age = crate::times::span(Duration::from_secs(age));
         lines.push(format!(

@@ -4,6 +4,7 @@
 mod apply;
 mod audit;
 mod authority;
+mod availability;
 mod backup;
 mod bench;
 mod build;

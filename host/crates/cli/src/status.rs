@@ -13,6 +13,7 @@ use coracle_contract::printable;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
+use super::availability::{self, Fetched};
 use super::times::moment;
 use super::{Failure, Global, console, links, placement};
 
@@ -23,7 +24,8 @@ leader. Nodes that have the same
 APPLIED must have the same CHAIN. With -o json it prints the status of the first node that answers,
 and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
 for which nodes the others wait. Below the fsms it names those that move, with the reason, and those
-whose state cannot be exported. An fsm is `elsewhere` if no node that answers has a replica of it.
+whose state cannot be exported. A replica is `unknown` if its node does not answer. Unavailable and
+under-replicated fsms are counted and explained.
 Restores and removals in progress are listed with the fsms that they wait for.
 Links are listed with their backlogs, and with their last errors if the sender's leader answers.
 
@@ -38,6 +40,8 @@ pub(super) struct View {
     pub(super) status: Result<StatusReport, ClientError>,
     /// What it says of all nodes; one of version 0.1.0 only says what it runs itself.
     releases: Option<Releases>,
+    /// Only one node is asked for the availability of fsms.
+    availability: Option<Fetched>,
 }
 
 impl View {
@@ -52,6 +56,7 @@ impl View {
             endpoint: endpoint.to_string(),
             status,
             releases,
+            availability: None,
         }
     }
 
@@ -62,13 +67,39 @@ impl View {
 
 impl Status {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let views = ask_any(global).await?;
+        let mut views = ask_any(global).await?;
+        add_availability(&mut views, global).await?;
         if global.json() {
             console::json(&document(&views)?)
         } else {
             console::data(&text(&views))
         }
     }
+}
+
+/// Prefers the leader of the directory, because a node that is cut off must not speak for the cluster.
+async fn add_availability(views: &mut [View], global: &Global) -> Result<(), Failure> {
+    let best = views.iter_mut().max_by_key(|view| {
+        let status = view.status.as_ref().ok()?;
+        Some((
+            status.leader.is_some(),
+            status.term,
+            status.leader == Some(status.node),
+        ))
+    });
+    if let Some(view) = best {
+        let endpoint = view
+            .endpoint
+            .parse::<Endpoint>()
+            .map_err(|error| Failure::other(error.to_string()))?;
+        let client = global.builder(vec![endpoint])?.retries(false).build()?;
+        view.availability = Some(client.availability(None).await);
+    }
+    Ok(())
+}
+
+fn availability_in(views: &[View]) -> Option<&Fetched> {
+    views.iter().find_map(|view| view.availability.as_ref())
 }
 
 /// Asks all endpoints; fails if none answers.
@@ -137,6 +168,13 @@ pub(super) fn document(views: &[View]) -> Result<Map<String, Value>, Failure> {
     if let Some(releases) = fullest(views) {
         document.insert("releases".into(), json!(releases));
     }
+    if let Some(fetched) = availability_in(views) {
+        let value = match fetched {
+            Ok(list) => json!({"counts": list.counts(), "fsms": list.fsms}),
+            Err(error) => json!({"error": error.to_string()}),
+        };
+        document.insert("availability".into(), value);
+    }
     Ok(document)
 }
 
@@ -190,9 +228,15 @@ pub(super) fn text(views: &[View]) -> String {
     for line in zones::lines(&reports().collect::<Vec<_>>()) {
         text = format!("{text}\n{line}");
     }
-    fsms.extend(fsm_rows(reports()));
+    fsms.extend(fsm_rows(reports(), availability_in(views), &shown));
     if fsms.len() > 1 {
         text = format!("{text}\n\n{}", console::table(&fsms));
+    }
+    for line in availability_in(views)
+        .into_iter()
+        .flat_map(availability::summary)
+    {
+        text = format!("{text}\n{line}");
     }
     // The directory's leader knows best.
     let newest = reports().max_by_key(|it| (it.term, it.leader == Some(it.node)));
@@ -244,13 +288,27 @@ fn recovery(node: u64, recovered: &RecoveredInfo) -> String {
     )
 }
 
-/// A row for each replica, and one for an fsm that runs on none of the nodes that answer.
-fn fsm_rows<'a>(reports: impl Iterator<Item = &'a StatusReport>) -> Vec<Vec<String>> {
+/// A row for each replica, and one for an fsm whose replicas are not known.
+fn fsm_rows<'a>(
+    reports: impl Iterator<Item = &'a StatusReport>,
+    fetched: Option<&'a Fetched>,
+    answering: &[u64],
+) -> Vec<Vec<String>> {
     let all = reports.flat_map(|report| report.fsms.iter().map(move |it| (report.node, it)));
     let (absent, present): (Vec<_>, Vec<_>) =
         all.partition(|(_, it)| it.state == FsmState::Elsewhere);
     let mut shown = BTreeSet::from_iter(present.iter().map(|(_, it)| it.name.as_str()));
     let mut rows = Vec::from_iter(present.iter().map(|(node, it)| replica_row(*node, it)));
+    for fsm in fetched.into_iter().flatten().flat_map(|list| &list.fsms) {
+        for node in fsm.nodes.iter().filter(|node| !answering.contains(node)) {
+            shown.insert(fsm.name.as_str());
+            rows.push(vec![
+                fsm.name.clone(),
+                format!("n{node}"),
+                "unknown".to_owned(),
+            ]);
+        }
+    }
     for (_, fsm) in absent {
         if shown.insert(fsm.name.as_str()) {
             rows.push(vec![
@@ -306,6 +364,7 @@ mod tests {
         let mut releases = Releases::default();
         releases.nodes = vec![NodeRelease::new(node, Some("0.1.0".into()))];
         View {
+            availability: None,
             releases: Some(releases),
             endpoint: format!("http://n{node}"),
             status: Ok(StatusReport::new(status, Vec::new())),
@@ -316,6 +375,7 @@ mod tests {
         let status = Err(ClientError::Unreachable(Vec::new()));
         View {
             endpoint: "http://gone".into(),
+            availability: None,
             releases: None,
             status,
         }

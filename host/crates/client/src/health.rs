@@ -19,6 +19,9 @@ pub struct Health {
     pub nodes: u64,
     /// Those of them that have answered.
     pub answering: u64,
+    /// The numbers of fsms by availability. Nodes before 0.4.0 do not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fsms: Option<crate::FsmCounts>,
     /// What is wrong, the worst first.
     pub findings: Vec<Finding>,
     /// The age of the newest scheduled backup that was restored on trial.

@@ -42,6 +42,7 @@
 mod access;
 mod audit;
 mod authority;
+mod availability;
 mod backups;
 mod client;
 mod duration;
@@ -86,6 +87,7 @@ pub use access::{
 };
 pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
+pub use availability::{Availability, AvailabilityList, FsmAvailability, FsmCounts};
 pub use backups::{BackupOf, BackupRun, BackupSchedule, BackupStatus};
 pub use client::console::{ConsoleLink, CreateConsoleLink, WhoAmI};
 pub use client::operate::*;

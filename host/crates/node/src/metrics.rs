@@ -8,6 +8,7 @@ mod api;
 mod backups;
 mod catalogue;
 mod clock;
+mod cluster;
 mod events;
 mod fsm;
 mod labels;
@@ -28,6 +29,7 @@ use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 
 use catalogue::Catalogue;
+use cluster::Cluster;
 use links::Links;
 
 pub(crate) use api::Api;
@@ -64,6 +66,7 @@ pub(crate) struct Metrics {
     /// Calls by method.
     pub(crate) methods: Methods,
     links: Links,
+    cluster: Cluster,
     /// Where the time of the latest entries went.
     pub(crate) timeline: Timeline,
     /// Connections to peers.
@@ -90,6 +93,7 @@ impl Metrics {
             fsms: Fsms::new(&mut catalogue),
             methods: Methods::new(&mut catalogue),
             links: Links::new(&mut catalogue),
+            cluster: Cluster::new(&mut catalogue),
             timeline: Timeline::default(),
             net: Net::new(&mut catalogue),
             api: Api::new(&mut catalogue),
@@ -110,6 +114,7 @@ impl Metrics {
         self.fsms.show(scene);
         self.methods.show(scene);
         self.links.show(&scene.links);
+        self.cluster.show(scene);
         self.net.show(scene);
         self.process.show(scene);
         let mut text = String::new();
@@ -153,6 +158,7 @@ mod tests {
         Fsms::new(&mut catalogue);
         Methods::new(&mut catalogue);
         Links::new(&mut catalogue);
+        Cluster::new(&mut catalogue);
         Net::new(&mut catalogue);
         Api::new(&mut catalogue);
         Events::new(&mut catalogue);

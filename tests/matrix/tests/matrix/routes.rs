@@ -16,6 +16,7 @@ const WITHOUT_A_ROW: &[(&str, &[&str])] = &[
             "GET /livez",
             "GET /readyz",
             "GET /metrics",
+            "GET /v1/availability",
             "GET /v1/events",
             "GET /v1/health",
             "GET /v1/leader",

@@ -283,6 +283,18 @@ impl Group {
         }
     }
 
+    /// Returns the applied index if this replica leads, and has commands that are queued or logged but not applied.
+    pub(super) fn pending_after(&self) -> Option<Index> {
+        let applied = self.indexes.applied();
+        let is_pending =
+            self.leads() && (!self.queue.is_empty() || self.raft.term_at(applied + 1).is_some());
+        is_pending.then_some(applied)
+    }
+
+    pub(super) fn has_due_timer(&self, time: u64) -> bool {
+        self.leads() && self.alarm.is_due(time)
+    }
+
     /// Whether this replica is known to lead.
     fn leads(&self) -> bool {
         !self.is_stopped() && self.leader == Some(self.replica)

@@ -168,6 +168,23 @@ impl Node {
         self.groups.values().map(|it| it.status()).collect()
     }
 
+    /// Returns the groups that this node leads and that have unapplied commands, each with its applied index.
+    pub fn groups_with_pending_commands(&self) -> Vec<(GroupId, Index)> {
+        let groups = self.groups.iter();
+        groups
+            .filter_map(|(id, group)| Some((*id, group.pending_after()?)))
+            .collect()
+    }
+
+    /// Returns the groups that this node leads and that have a timer due at the wall-clock time `time`.
+    pub fn groups_with_due_timers(&self, time: u64) -> Vec<GroupId> {
+        let due = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.has_due_timer(time));
+        due.map(|(id, _)| *id).collect()
+    }
+
     /// The zones that this node knows of, and how many of them its commits wait for.
     pub fn zones(&self) -> &Zones {
         &self.shared.zones

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_client::{FsmState, FsmTable, SlowCommands, UnfitReason};
+use coracle_client::{
+    Availability, AvailabilityList, FsmAvailability, FsmCounts, FsmState, FsmTable, SlowCommands,
+    UnfitReason,
+};
 use coracle_driver::directory::Scope;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,6 +24,11 @@ pub(crate) const MAX_ROWS: usize = 200;
 pub trait ObserveService: Send + Sync {
     /// A page of fsms with their counters; must not need a leader.
     fn stats(self: Arc<Self>, wanted: Selection, deadline: Instant) -> Future<Stats> {
+        not_served()
+    }
+
+    /// The availability of the fsms in a scope; must not need a leader.
+    fn availability(self: Arc<Self>, scope: Scope, deadline: Instant) -> Future<AvailabilityList> {
         not_served()
     }
 
@@ -72,6 +80,7 @@ pub struct Selection {
     pub(crate) scope: Scope,
     pub(crate) contains: String,
     pub(crate) state: Option<FsmState>,
+    pub(crate) availability: Option<Availability>,
     pub(crate) offset: usize,
     pub(crate) limit: usize,
 }
@@ -88,8 +97,10 @@ pub struct Stats {
     pub(crate) matching: usize,
     /// How many of those are in each state on the asked node.
     pub(crate) states: BTreeMap<String, u64>,
+    /// The same fsms, counted by their availability in the cluster.
+    pub(crate) availability: FsmCounts,
     pub(crate) bounds_ms: Vec<f64>,
-    /// Of all that match. What replicas count is that of the asked node's.
+    /// Of all that match. One replica of each fsm counts, preferably that of the asked node.
     pub(crate) total: Counters,
     pub(crate) fsms: Vec<FsmStats>,
 }
@@ -138,6 +149,8 @@ pub(crate) struct Replica {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct FsmStats {
     pub(crate) name: String,
+    /// None while the fsm is being removed.
+    pub(crate) availability: Option<FsmAvailability>,
     #[serde(flatten)]
     pub(crate) replica: Replica,
     #[serde(flatten)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use coracle_client::FsmLinks;
+use coracle_client::{AvailabilityList, FsmLinks};
 use coracle_driver::GroupStatus;
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::rollback::probations::AutomaticRollback;
@@ -23,6 +23,10 @@ pub(crate) struct Scene {
     pub(crate) named: Vec<(String, GroupId)>,
     /// The links of those of them that this node leads.
     pub(crate) links: Vec<FsmLinks>,
+    /// The availability of all fsms in the cluster.
+    pub(crate) availability: AvailabilityList,
+    /// The numbers of fsms with stuck or dropped work, by kind.
+    pub(crate) work_problems: Vec<(&'static str, usize)>,
     /// What tenants have used, by name.
     pub(crate) tenants: Vec<(String, Totals)>,
     /// All groups hosted here, also those that are not shown.

@@ -318,6 +318,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
         tokio::spawn(Watcher::new(parts).run()),
         tokio::spawn(Arc::clone(&owners.monitor).watch_log()),
         tokio::spawn(Arc::clone(&owners.monitor).watch_stuck()),
+        tokio::spawn(Arc::clone(&owners.monitor).watch_progress()),
         tokio::spawn(Arc::clone(&owners.features).equip_new_cluster()),
     ]
 }

@@ -1,5 +1,6 @@
 //! How this node and the cluster are: `/readyz`, what a node tells another of itself, and `coracle health`.
 
+pub(super) mod availability;
 mod backups;
 mod halted;
 mod limits;
@@ -7,11 +8,13 @@ mod links;
 mod lost;
 mod operations;
 mod placement;
+mod progress;
 pub(super) mod scrape;
 pub(super) mod status;
 mod stuck;
 mod verdict;
 pub(super) mod watch;
+mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +32,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use self::limits::AtLimits;
+use self::progress::Samples;
 use self::stuck::Stuck;
+use self::work::{WorkProblems, WorkReport};
 use crate::server::alarm::Alarm;
 use crate::server::clocks::Clocks;
 use crate::server::consensus::Inbox;
@@ -43,6 +48,7 @@ use crate::server::known::workers::{Subscriber, stands_still};
 use crate::server::library::plugins::Plugins;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
+use crate::server::placement::mover::Mover;
 use crate::server::replicas::{describe, state_of};
 use crate::server::rpc::reply::{HealthJson, Unwilling};
 use crate::server::rpc::request;
@@ -90,6 +96,11 @@ pub(crate) struct Report {
     /// The node's disk has too little room to lead an fsm, or even to follow one.
     is_short: bool,
     is_full: bool,
+    /// The node refuses clients, because it has lost contact with the leader of the directory.
+    is_isolated: bool,
+    /// The report may omit fsms that have problems.
+    is_incomplete: bool,
+    work: WorkReport,
     zone: Option<String>,
     commit_zones: usize,
     /// What is wrong with its time, though it is ready.
@@ -167,14 +178,21 @@ pub(crate) struct Monitor {
     alarm: Alarm,
     clocks: Arc<Clocks>,
     backlog: Arc<Backlog>,
+    mover: Arc<Mover>,
     stuck: Mutex<Stuck>,
+    samples: Mutex<Samples>,
     /// A group stays on it while it [is notable](Self::is_notable).
     agenda: Mutex<Agenda>,
     started: Instant,
 }
 
 impl Monitor {
-    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>, couriers: &Arc<Couriers>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Parts,
+        clocks: &Arc<Clocks>,
+        couriers: &Arc<Couriers>,
+        mover: &Arc<Mover>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
@@ -188,7 +206,9 @@ impl Monitor {
             alarm: parts.alarm.clone(),
             clocks: Arc::clone(clocks),
             backlog: Arc::clone(&parts.backlog),
+            mover: Arc::clone(mover),
             stuck: Mutex::default(),
+            samples: Mutex::default(),
             agenda: Mutex::new(Agenda::new(Subscriber::Health)),
             started: Instant::now(),
         })
@@ -262,6 +282,9 @@ impl Monitor {
             || self.known.leader(group).is_none()
             || self.fsms.flaw(group).is_some()
             || self.leads_with_dormant_timers(group)
+            || status.is_frozen()
+            || self.has_dropped_work(&status)
+            || self.leads_misplaced(directory, fsm)
             || !AtLimits::among([(name, fsm)], &self.known, &self.fsms).is_empty()
     }
 
@@ -364,13 +387,13 @@ impl Monitor {
             return Some(Trouble::Starting);
         };
         match state_of(&self.known, &status) {
-            _ if self.known.awaits_restore(&status) => None,
+            _ if self.known.awaits_restore(&status) => Some(Trouble::Starting),
             FsmState::Running => self.behind(&status).map(|_| Trouble::Behind),
             FsmState::Retired | FsmState::Elsewhere => None,
             // It cannot store the next entry, so no majority can count on it.
             FsmState::Starting if self.known.lag.lacks_snapshot(&status) => Some(Trouble::Behind),
             // One that ran before is rebuilt after a failed command, in a moment.
-            FsmState::Starting if status.applied > 0 => {
+            FsmState::Starting if status.applied > 0 && status.spec.is_some() => {
                 self.behind(&status).map(|_| Trouble::Starting)
             }
             FsmState::Starting => Some(Trouble::Starting),
@@ -400,7 +423,7 @@ impl Monitor {
 
     fn report(&self) -> Report {
         // First, so that a node that says it has caught up also names the replicas that have not.
-        let failing = self.own_checks().into_iter().filter(|it| !it.ok).collect();
+        let failing: Vec<Check> = self.own_checks().into_iter().filter(|it| !it.ok).collect();
         let notable = self.notable();
         let fsms = notable.fsms().into_values();
         let here = fsms.filter(|fsm| self.known.counts_here(&notable.directory, fsm));
@@ -412,8 +435,28 @@ impl Monitor {
             .iter()
             .filter_map(|it| Some((it.0, self.trouble(*it)?)));
         // A backlog grows old without news, so the agenda would miss it.
-        let linked = self.couriers.led().into_iter();
+        let (mut work, mut linked) = (self.work_report(&notable), Vec::new());
+        for group in self.couriers.led() {
+            if let Some(links) = self.couriers.links_here(group) {
+                work.messages.extend(
+                    links
+                        .outgoing
+                        .iter()
+                        .any(links::is_stuck)
+                        .then_some(group.0),
+                );
+                linked.push(links);
+            }
+        }
+        let members = notable
+            .directory
+            .active_operations()
+            .flat_map(|operation| &operation.members);
+        let locked: BTreeSet<&str> = members.map(|member| member.fsm.as_str()).collect();
         Report {
+            is_isolated: !self.known.is_in_touch(),
+            is_incomplete: failing.iter().any(|check| check.name == "directory"),
+            work,
             unwilling: self.fitness.is_unwilling(),
             failing,
             troubles: troubles.collect(),
@@ -426,7 +469,7 @@ impl Monitor {
             }),
             dormant: those(&|group| self.leads_with_dormant_timers(group)),
             at_limits: AtLimits::among(notable.fsms(), &self.known, &self.fsms),
-            links: links::findings(linked.filter_map(|it| self.couriers.links_here(it))),
+            links: links::findings(linked.into_iter(), &locked),
             is_short: self.fitness.has(Unfit::Disk),
             is_full: self.inbox.is_full(),
             halted: self.halted_here(),
@@ -474,6 +517,7 @@ impl Monitor {
             .ok()?;
         Some(Report {
             unwilling,
+            is_incomplete: true,
             ..Report::default()
         })
     }
@@ -491,9 +535,14 @@ impl Monitor {
         operations::add(&mut health, &directory);
         limits::add(&mut health, &survey);
         links::add(&mut health, &survey);
+        WorkProblems::of(&directory, &survey).add_to(&mut health);
         placement::add(&mut health, &directory, &survey);
         backups::add(&mut health, &directory, now);
         health.findings.extend(self.advice(&directory, &nodes));
+        health
+            .findings
+            .sort_by_key(|finding| std::cmp::Reverse(finding.condition));
+        health.fsms = Some(availability::list(directory.fsms.iter(), &survey).counts());
         health.node = self.node.0;
         health
     }

@@ -9,7 +9,8 @@
 //! | `service`, `responder` | which owner serves what clients ask, and what peers ask |
 //! | `owners` | all of the owners below, in one value |
 //! | `backups`, `leadership`, `steward` | what goes into backups, and their schedule; who leads; what the driver's steward wants |
-//! | `health`, `observe` | how this node and the cluster are; what goes on in fsms |
+//! | `observe` | what goes on in fsms |
+//! | `health` | how this node and the cluster are |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
 //! | `clocks`, `links`, `placement`, `security` | whether time is right; who may send to whom; where replicas go; tokens, tenants, certificates and the audit trail |
 //! | `couriers`, `operations` | messages on their way; restores and removals in progress |

@@ -171,11 +171,11 @@ impl Owners {
         let rollbacks = Rollbacks::new(
             &parts, &revisions, &histories, &plans, &replays, &couriers, online,
         );
-        let monitor = Monitor::new(&parts, &clocks, &couriers);
         let leaderships = Leaderships::new(&parts);
         let placements = Placements::new(&parts, &features);
         let load = LoadReporter::new(&parts);
         let mover = Mover::new(&parts, &load);
+        let monitor = Monitor::new(&parts, &clocks, &couriers, &mover);
         let starts = Starts::new(&parts);
         let creator = Creator::new(&parts, &mover, &starts);
         let lifecycle = Lifecycle::new(
@@ -202,7 +202,7 @@ impl Owners {
             ),
             methods,
             slow: SlowLog::new(&parts, noticed),
-            statistics: Statistics::new(&parts),
+            statistics: Statistics::new(&parts, &monitor),
             gauges: Gauges::new(&parts),
             tails: Tails::new(&parts),
             waits: Waits::new(&parts, &feeds),
@@ -246,7 +246,7 @@ impl Owners {
             schedules: Schedules::new(&parts, &features),
             configurator: Configurator::new(&parts),
             reporter: Reporter::new(&parts, &clocks, &couriers),
-            scraper: Scraper::new(&parts, &couriers),
+            scraper: Scraper::new(&parts, &couriers, &monitor),
             spreader: Spreader::new(&parts, &monitor, &leaderships),
             features,
             clocks,

@@ -17,7 +17,7 @@ use coracle_client::{
     TicketRevoked, TokenList, TokensEnabled, Trust, Trusted, Upgraded, UploadReceived,
     Verification, Version,
 };
-use coracle_client::{BackupOf, BackupSchedule, BackupStatus};
+use coracle_client::{AvailabilityList, BackupOf, BackupSchedule, BackupStatus};
 use coracle_client::{ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, ReplicaRule};
 use coracle_client::{
     FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, UpgradeStatus, Way,
@@ -321,6 +321,8 @@ impl MethodService for Owners {
 impl ObserveService for Owners {
     serve! {
         fn stats(wanted: Selection, deadline: Instant) -> Stats = statistics.stats(wanted, deadline);
+        fn availability(scope: Scope, deadline: Instant) -> AvailabilityList
+            = statistics.availability(&scope, deadline);
         fn slow(scope: Scope, limit: usize, deadline: Instant) -> SlowCommands
             = slow.list(scope, limit, deadline);
         fn output(fsm: String, after: u64, deadline: Instant) -> FsmOutput

@@ -58,6 +58,10 @@ impl Alarm {
         self.paused_until = now;
     }
 
+    pub(super) fn is_due(&self, time: u64) -> bool {
+        self.due.is_some_and(|due| due <= time)
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.deadline
     }

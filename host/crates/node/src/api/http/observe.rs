@@ -4,7 +4,7 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
-use coracle_client::{FsmState, SlowCommands, check_fsm_name};
+use coracle_client::{Availability, AvailabilityList, FsmState, SlowCommands, check_fsm_name};
 use coracle_driver::directory::Scope;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -32,10 +32,19 @@ struct WhichStats {
     contains: Option<String>,
     /// Only fsms in this state on the asked node. `states` and `total` still count the others.
     state: Option<FsmState>,
+    /// Only fsms with this availability. The counts and `total` still include the others.
+    availability: Option<Availability>,
     /// How many to leave out.
     offset: Option<usize>,
     /// How many to show, at most 200.
     limit: Option<usize>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct WhichFsm {
+    /// Only this fsm.
+    fsm: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -75,6 +84,16 @@ pub(super) fn operations() -> Vec<Operation> {
         .open()
         .asks::<WhichStats>()
         .answers::<Stats>(),
+        get(
+            ANY_TOKEN,
+            "/v1/availability",
+            availability,
+            "getAvailability",
+            "Whether the caller's fsms accept commands and have all their replicas.",
+        )
+        .open()
+        .asks::<WhichFsm>()
+        .answers::<AvailabilityList>(),
         get(
             SOMEWHERE,
             "/v1/slow",
@@ -156,12 +175,29 @@ async fn stats(
         scope: scope(&caller, MONITOR, asked.fsm)?,
         contains: asked.contains.unwrap_or_default(),
         state: asked.state,
+        availability: asked.availability,
         offset: asked.offset.unwrap_or(0),
         limit: limit(asked.limit, PAGE)?,
     };
     let _slot = api.admission.survey_slot(&caller)?;
     let stats = api.service().observer().stats(wanted, time.deadline());
     time.read(stats).await.map(Json)
+}
+
+async fn availability(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    asked: Asked<WhichFsm>,
+    headers: HeaderMap,
+) -> Result<Json<AvailabilityList>, ApiError> {
+    let (asked, time) = (query_string(asked)?, api.time(&headers)?);
+    let scope = scope(&caller, MONITOR, asked.fsm)?;
+    let _slot = api.admission.survey_slot(&caller)?;
+    let list = api
+        .service()
+        .observer()
+        .availability(scope, time.deadline());
+    time.read(list).await.map(Json)
 }
 
 async fn slow(

@@ -1,5 +1,6 @@
 //! What `coracle health` says of links that do not move.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coracle_client::{Condition, Finding, FsmLinks, Health, IncomingLink, LinkState, OutgoingLink};
@@ -12,11 +13,38 @@ const MAX_NAMED: usize = 16;
 /// A backlog is named once its oldest message has waited so long. The alert has the same.
 const OLD_BACKLOG: Duration = Duration::from_secs(300);
 
-/// What is wrong with the links of the fsms that a node leads.
-pub(super) fn findings(led: impl Iterator<Item = FsmLinks>) -> Vec<Finding> {
+/// The shorter grace period that applies while deliveries fail. The alert has the same.
+const FAILING_BACKLOG: Duration = Duration::from_secs(60);
+
+/// Whether the oldest message of a link has exceeded its grace period.
+pub(super) fn is_stuck(link: &OutgoingLink) -> bool {
+    let grace = if link.last_error.is_some() {
+        FAILING_BACKLOG
+    } else {
+        OLD_BACKLOG
+    };
+    Duration::from_millis(link.age_ms.unwrap_or(0)) >= grace
+}
+
+/// What is wrong with the links of the fsms that a node leads. `locked` names the members of operations in progress.
+pub(super) fn findings(
+    led: impl Iterator<Item = FsmLinks>,
+    locked: &BTreeSet<&str>,
+) -> Vec<Finding> {
     let mut found = Vec::new();
-    for links in led {
+    for mut links in led {
         let fsm = links.fsm.as_str();
+        // A restore holds links until all its members have switched, so advice to link again would be premature.
+        let awaits_operation = |state: LinkState, peer: Option<&str>| {
+            state == LinkState::Held
+                && (locked.contains(fsm) || peer.is_some_and(|peer| locked.contains(peer)))
+        };
+        links
+            .outgoing
+            .retain(|link| !awaits_operation(link.state, link.to.as_deref()));
+        links
+            .incoming
+            .retain(|link| !awaits_operation(link.state, link.from.as_deref()));
         let outgoing = links
             .outgoing
             .iter()
@@ -65,7 +93,7 @@ fn of_queue(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
              `coracle fsm link` makes room"
         );
         ("has a full queue", remedy)
-    } else if age >= OLD_BACKLOG {
+    } else if is_stuck(link) {
         let remedy = format!(
             "see to its receiver, and run `coracle fsm link {fsm} {name} --retry`; `--give-up` answers its messages `unknown`"
         );
@@ -130,7 +158,7 @@ mod tests {
     }
 
     fn problems<const N: usize>(led: [FsmLinks; N]) -> Vec<String> {
-        let found = findings(led.into_iter());
+        let found = findings(led.into_iter(), &BTreeSet::new());
         assert!(found.iter().all(|it| it.lasting));
         found.into_iter().map(|it| it.problem).collect()
     }
@@ -157,6 +185,28 @@ mod tests {
             "e: the link in from a is held",
         ];
         assert_eq!(problems(led), wanted);
+    }
+
+    #[test]
+    fn a_failing_link_is_named_after_a_minute() {
+        let mut failing = sender("a", |link| link.last_error = Some("503".into()));
+        for (age_ms, count) in [(59_999, 0), (60_000, 1)] {
+            failing.outgoing[0].age_ms = Some(age_ms);
+            assert_eq!(problems([failing.clone()]).len(), count);
+        }
+    }
+
+    #[test]
+    fn linking_again_is_not_advised_while_either_end_is_being_restored() {
+        for (restored, count) in [("a", 0), ("b", 0), ("other", 1)] {
+            let held = sender("a", |link| {
+                (link.state, link.to) = (LinkState::Held, Some("b".into()))
+            });
+            assert_eq!(
+                findings([held].into_iter(), &[restored].into()).len(),
+                count
+            );
+        }
     }
 
     #[test]

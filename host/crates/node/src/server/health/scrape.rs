@@ -10,7 +10,10 @@ use coracle_driver::directory::{DirectoryState, tenant_of};
 use coracle_driver::rollback::probations::AutomaticRollback;
 use coracle_proto::{GroupId, NodeId, PeerStatus, ProgressState, Status};
 use coracle_transport::identity::certificate_expiry;
+use tokio::time::Instant;
 
+use super::work::WorkProblems;
+use super::{Monitor, SURVEY_TIMEOUT, Survey, availability};
 use crate::metrics::{GroupScene, Metrics, PeerScene, Scene, StoreScene};
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
@@ -40,11 +43,16 @@ pub(crate) struct Scraper {
     library: Arc<Library>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
+    monitor: Arc<Monitor>,
     alarm: Alarm,
 }
 
 impl Scraper {
-    pub(crate) fn new(parts: &Parts, couriers: &Arc<Couriers>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Parts,
+        couriers: &Arc<Couriers>,
+        monitor: &Arc<Monitor>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
@@ -55,11 +63,13 @@ impl Scraper {
             library: Arc::clone(&parts.library),
             settings: Arc::clone(&parts.settings),
             metrics: Arc::clone(&parts.metrics),
+            monitor: Arc::clone(monitor),
             alarm: parts.alarm.clone(),
         })
     }
 
     pub(crate) async fn metrics_text(&self) -> Result<String, Failure> {
+        let survey = self.monitor.survey(Instant::now() + SURVEY_TIMEOUT).await;
         let statuses = self
             .inbox
             .look(|node| node.statuses())
@@ -71,7 +81,7 @@ impl Scraper {
         let on_disk =
             tokio::task::spawn_blocking(move || (StoreScene::measure(&folder), ends(&files)));
         let (store, certificates) = on_disk.await.unwrap_or_default();
-        let scene = self.scene(statuses, store, certificates);
+        let scene = self.scene(statuses, store, certificates, &survey);
         let (directory, now) = (self.known.directory(), self.known.time.seconds());
         self.metrics.backups.show(&directory, now);
         Ok(self.metrics.encode(&scene))
@@ -82,6 +92,7 @@ impl Scraper {
         statuses: Vec<GroupStatus>,
         store: StoreScene,
         certificates: Vec<(&'static str, i64)>,
+        survey: &Survey,
     ) -> Scene {
         let directory = self.known.directory();
         let hosted = statuses.len();
@@ -93,9 +104,19 @@ impl Scraper {
         let named = first_fsms(&directory, most);
         let led = named.iter().filter(|(_, group)| self.known.leads(*group));
         let links = led.filter_map(|(_, group)| self.couriers.links_here(*group));
+        let availability = availability::list(directory.fsms.iter(), survey);
+        let mut groups = self.group_scenes(&directory, statuses, &named);
+        for group in &mut groups {
+            // Consensus alone does not know that a follower is halted, has a full disk or is the last in its zone.
+            if let Some(fsm) = availability.get(&group.fsm) {
+                group.tolerance = group.tolerance.min(fsm.survives);
+            }
+        }
         Scene {
+            availability,
+            work_problems: WorkProblems::of(&directory, survey).counts(),
             links: links.collect(),
-            groups: self.group_scenes(&directory, statuses, &named),
+            groups,
             named,
             tenants: self.known.usage.with(|shares, _, _| {
                 let first = shares.totals().take(most);

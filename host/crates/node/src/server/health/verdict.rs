@@ -4,101 +4,15 @@ use std::collections::BTreeMap;
 
 use coracle_client::Condition::{Degraded, Unavailable};
 use coracle_client::{Finding, Health};
-use coracle_driver::directory::{DirectoryState, Fsm};
+use coracle_driver::directory::DirectoryState;
 use coracle_driver::rollback::probations::AutomaticRollback;
-use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, NodeId};
 
-use super::{Report, Survey, TimeTrouble, Trouble};
+use super::availability::{Lack, Voters};
+use super::{Survey, TimeTrouble, Trouble};
 
 /// Fsms that one finding names; the others are counted.
 const NAMED: usize = 5;
-
-/// The voters of a group.
-struct Voters {
-    group: GroupId,
-    all: Vec<NodeId>,
-    witnesses: Vec<NodeId>,
-    /// The nodes to which a replica moves.
-    coming: Vec<NodeId>,
-}
-
-impl Voters {
-    fn of(fsm: &Fsm) -> Self {
-        let present = fsm.present();
-        Self {
-            group: fsm.group,
-            all: present.voters.union(&present.witnesses).copied().collect(),
-            witnesses: present.witnesses.into_iter().collect(),
-            coming: fsm.coming(),
-        }
-    }
-
-    /// How many more of them may fail; or what the group lacks already.
-    fn spare(&self, survey: &Survey) -> Result<usize, Lack> {
-        let group = &self.group.0;
-        let up = || {
-            self.all
-                .iter()
-                .filter_map(|node| Some((node, survey.get(node)?)))
-        };
-        let full = || {
-            up().filter(|(node, _)| !self.witnesses.contains(node))
-                .map(|(_, it)| it)
-        };
-        if up().count() < majority(self.all.len()) {
-            return Err(Lack::Majority);
-        }
-        let serving = || full().filter(|it| !it.troubles.contains_key(group));
-        // The directory takes what makes room, however full the disks are.
-        let is_fsm = self.group != GroupId::SYSTEM;
-        let with_room = || up().filter(|(_, it)| !(is_fsm && it.is_full));
-        if with_room().count() < majority(self.all.len()) || is_fsm && full().all(|it| it.is_short)
-        {
-            return Err(Lack::Room);
-        }
-        let able = serving().filter(|it| !(is_fsm && it.is_short)).count();
-        let others = able.checked_sub(1).ok_or(Lack::Replica)?;
-        let in_zones = spare_in_zones(&Vec::from_iter(full()))?;
-        if full().all(|it| it.leaderless.contains(group)) {
-            return Err(Lack::Leader);
-        }
-        // A replica that stands still goes on storing entries. One that is behind cannot store the next.
-        let storing =
-            with_room().filter(|(_, it)| it.troubles.get(group) != Some(&Trouble::Behind));
-        let storing = storing.count().saturating_sub(majority(self.all.len()));
-        Ok(others.min(storing).min(in_zones))
-    }
-}
-
-/// How many of these voters may fail before too few zones are left. Any of them may come to lead, with its own rule.
-fn spare_in_zones(voters: &[&Report]) -> Result<usize, Lack> {
-    let mut zones = BTreeMap::<&str, usize>::new();
-    for zone in voters.iter().filter_map(|it| it.zone.as_deref()) {
-        *zones.entry(zone).or_default() += 1;
-    }
-    if voters.iter().all(|it| it.commit_zones > zones.len().max(1)) {
-        return Err(Lack::Zones);
-    }
-    let needed = voters.iter().map(|it| it.commit_zones).max().unwrap_or(0);
-    if needed < 2 {
-        return Ok(usize::MAX);
-    }
-    let mut sizes = Vec::from_iter(zones.into_values());
-    sizes.sort_unstable();
-    let smallest = sizes.iter().rev().skip(needed - 1);
-    Ok(smallest.sum::<usize>().saturating_sub(1))
-}
-
-/// What keeps a group from serving.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Lack {
-    Majority,
-    Room,
-    Replica,
-    Zones,
-    Leader,
-}
 
 /// What is said once for all groups of which it is true.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,50 +20,22 @@ enum Topic {
     Lacks(Lack),
     Replica(NodeId, Trouble),
     Unexportable,
-    Unfilled,
     Dormant,
     Probation(AutomaticRollback),
 }
 
 impl Topic {
     fn finding(self, names: &[&str]) -> Finding {
-        let is_lasting = matches!(self, Self::Dormant | Self::Probation(_));
+        let is_lasting = matches!(
+            self,
+            Self::Unexportable | Self::Dormant | Self::Probation(_)
+        );
         let (condition, what, remedy) = match self {
-            Self::Lacks(Lack::Majority) => (
-                Unavailable,
-                "no majority of the voters answers".into(),
-                "start the nodes that are down; only if they are lost for good, see `coracle recover --help`",
-            ),
-            Self::Lacks(Lack::Room) => (
-                Unavailable,
-                "too few voters have room on their disks".into(),
-                "free some space, start the nodes that are down, or take a snapshot so that the log shrinks",
-            ),
-            Self::Lacks(Lack::Zones) => (
-                Unavailable,
-                "the voters that answer stand in fewer zones than commits wait for".into(),
-                "bring the zone back, or run `coracle config set raft.commit_zones 0 --all-nodes`",
-            ),
-            Self::Lacks(Lack::Replica) => (
-                Unavailable,
-                "no replica serves".into(),
-                "see what is said of each node",
-            ),
-            Self::Lacks(Lack::Leader) => (
-                Unavailable,
-                "there is no leader".into(),
-                "wait a few seconds; if it lasts, see that the nodes reach each other over UDP",
-            ),
+            Self::Lacks(lack) => (Unavailable, lack.problem().into(), lack.remedy()),
             Self::Replica(node, trouble) => {
                 let (state, remedy) = trouble.words();
                 (Degraded, format!("{state} on {node}"), remedy)
             }
-            Self::Unfilled => (
-                Unavailable,
-                "waiting for a restore to give it its state".into(),
-                "if none is under way, run `coracle restore LOCATION --fsm FSM`. It has no state to lose, so without a \
-                 backup, remove it and create it again",
-            ),
             Self::Unexportable => (
                 Degraded,
                 "an upgrade or an export would be refused".into(),
@@ -272,16 +158,17 @@ fn judge_groups<'a>(
             .filter(|lack| *lack != Lack::Majority || !has_directory);
         let lacks = lack.map(Topic::Lacks);
         survives = survives.min(spare.unwrap_or(0));
-        let replicas = survey
-            .iter()
-            .filter_map(|(node, it)| Some(Topic::Replica(*node, *it.troubles.get(group)?)));
-        // A replica that is being added has to catch up, and nothing counts on it yet.
-        let replicas = replicas.filter(|it| !matches!(it, Topic::Replica(node, Trouble::Starting | Trouble::Behind) if voters.coming.contains(node)));
+        let replicas = survey.iter().filter_map(|(node, report)| {
+            let trouble = *report.troubles.get(group)?;
+            // Nothing depends on a replica that is being added, and waiting does not bring back a lost fsm.
+            let is_expected = matches!(trouble, Trouble::Starting | Trouble::Behind)
+                && (voters.coming.contains(node)
+                    || matches!(spare, Err(Lack::Majority | Lack::Restore)));
+            (!is_expected).then_some(Topic::Replica(*node, trouble))
+        });
         let is_unexportable = survey.values().any(|it| it.unexportable.contains(group));
-        let is_unfilled = survey.values().any(|it| it.unfilled.contains(group));
         let has_dormant = survey.values().any(|it| it.dormant.contains(group));
         let others = [
-            is_unfilled.then_some(Topic::Unfilled),
             lacks,
             is_unexportable.then_some(Topic::Unexportable),
             has_dormant.then_some(Topic::Dormant),
@@ -353,6 +240,7 @@ mod tests {
     use coracle_client::Condition::{self, Healthy};
 
     use super::*;
+    use crate::server::health::Report;
 
     /// One fsm on so many nodes, of which these are witnesses, are down, or have a trouble.
     fn judged(
@@ -458,6 +346,35 @@ mod tests {
         assert_eq!(judged(3, &[3], &[], &[]), (Healthy, 1));
         assert_eq!(judged(3, &[3], &[], &[(1, Stuck)]), (Degraded, 0));
         assert_eq!(judged(3, &[3], &[2], &[(1, Stuck)]), (Unavailable, 0));
+    }
+
+    #[test]
+    fn a_lost_fsm_is_not_described_as_starting() {
+        for (voters, problem) in [(1, "kv: waiting for a restore"), (3, "kv: no majority")] {
+            let report = Report {
+                troubles: [(9, Trouble::Starting)].into(),
+                unfilled: [9].into(),
+                ..Report::default()
+            };
+            let voters = Voters {
+                group: GroupId(9),
+                all: (1..=voters).map(NodeId).collect(),
+                witnesses: Vec::new(),
+                coming: Vec::new(),
+            };
+            let survey = Survey::from([(NodeId(1), report)]);
+            let health = judge_groups(
+                [("kv", voters)].into_iter(),
+                |_| None,
+                &[NodeId(1)],
+                &survey,
+                Vec::new(),
+            );
+            assert!(
+                matches!(&health.findings[..], [only] if only.problem.starts_with(problem)),
+                "{health:?}"
+            );
+        }
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_client::{FsmState, FsmTable};
-use coracle_driver::directory::{DirectoryState, Fsm, Scope};
+use coracle_client::{AvailabilityList, FsmState, FsmTable};
+use coracle_driver::directory::{DirectoryState, Fsm, Placement, Scope};
 use coracle_driver::fsm::WorkerStatus;
 use coracle_proto::{GroupId, NodeId};
 use futures_util::StreamExt as _;
@@ -16,15 +16,17 @@ use crate::api::observe::{
     Counters, FsmStats, MAX_ROWS, Replica, ReplicaRow, Selection, Stats, Traffic, Work,
 };
 use crate::metrics::{BOUNDS_MS, ByMethod, CallKind, Metrics};
+use crate::server::health::{Monitor, availability};
 use crate::server::known::Known;
 use crate::server::parts::Parts;
-use crate::server::replicas::state_of;
+use crate::server::replicas::{halfway, state_of};
 use crate::server::rpc::{Failure, request};
 
 #[derive(Debug)]
 pub(crate) struct Statistics {
     known: Arc<Known>,
     metrics: Arc<Metrics>,
+    monitor: Arc<Monitor>,
     survey: Survey,
 }
 
@@ -34,6 +36,9 @@ pub(crate) struct Counted {
     total: Traffic,
     /// In the order of the request.
     page: Vec<Row>,
+    /// The work of the placed fsms on this node, summed by the set of nodes that run them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    placed: Vec<(Vec<u64>, Work)>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -50,12 +55,24 @@ struct Row {
 }
 
 impl Statistics {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, monitor: &Arc<Monitor>) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             metrics: Arc::clone(&parts.metrics),
+            monitor: Arc::clone(monitor),
             survey: Survey::new(parts),
         })
+    }
+
+    pub(crate) async fn availability(
+        &self,
+        scope: &Scope,
+        deadline: Instant,
+    ) -> Result<AvailabilityList, Failure> {
+        self.survey.check(scope)?;
+        let reports = self.monitor.survey(halfway(deadline)).await;
+        let directory = self.known.directory();
+        Ok(availability::list(within(&directory, scope), &reports))
     }
 
     pub(crate) async fn stats(
@@ -63,17 +80,24 @@ impl Statistics {
         wanted: Selection,
         deadline: Instant,
     ) -> Result<Stats, Failure> {
-        self.survey.check(&wanted.scope)?;
+        let mut available = self.availability(&wanted.scope, deadline).await?;
+        available
+            .fsms
+            .retain(|fsm| fsm.name.contains(&wanted.contains));
         let (directory, time_ms) = (self.known.directory(), self.known.time.now() / 1_000_000);
         let mut matching: Vec<_> = within(&directory, &wanted.scope).collect();
         matching.retain(|(name, _)| name.contains(&wanted.contains));
         let (mut work, mut states) = (Work::default(), BTreeMap::new());
-        matching.retain(|(_, fsm)| {
+        matching.retain(|(name, fsm)| {
             let status = self.known.worker(fsm.group);
             let state = self.state(&directory, fsm, status.as_deref());
             *states.entry(state.to_string()).or_default() += 1;
             add_work(&mut work, status.as_deref());
-            wanted.state.is_none_or(|it| it == state)
+            let availability = available.get(name).map(|fsm| fsm.availability);
+            wanted.state.is_none_or(|only| only == state)
+                && wanted
+                    .availability
+                    .is_none_or(|only| availability == Some(only))
         });
         let page: Vec<_> = matching
             .iter()
@@ -92,12 +116,14 @@ impl Statistics {
             _ => Vec::new(),
         };
         let mut tables = newest_tables(&answers);
+        add_remote_work(&mut work, self.known.node, &answers);
         let counted = self.sum(answers);
         let fsms = page
             .into_iter()
             .zip(counted.page)
             .map(|((name, fsm), row)| FsmStats {
                 name: (*name).clone(),
+                availability: available.get(name).cloned(),
                 replica: row
                     .replica
                     .unwrap_or_else(|| self.replica(&directory, fsm, None)),
@@ -112,6 +138,7 @@ impl Statistics {
             nodes,
             matching: matching.len(),
             states,
+            availability: available.counts(),
             bounds_ms: BOUNDS_MS.into(),
             total: Counters {
                 work,
@@ -153,11 +180,20 @@ impl Statistics {
 
     pub(crate) fn count_here(&self, wanted: &request::Counters) -> Counted {
         let (directory, mut counted) = (self.known.directory(), Counted::default());
+        let mut placed = BTreeMap::<Vec<u64>, Work>::new();
         for (name, fsm) in within(&directory, &wanted.scope) {
             if name.contains(&wanted.contains) {
                 self.add_traffic(&mut counted.total, fsm.group);
+                if fsm.placement != Placement::All
+                    && let Some(status) = self.known.worker(fsm.group)
+                {
+                    let present = fsm.present();
+                    let nodes = present.voters.union(&present.learners).map(|node| node.0);
+                    add_work(placed.entry(nodes.collect()).or_default(), Some(&status));
+                }
             }
         }
+        counted.placed = placed.into_iter().collect();
         for &group in wanted.page.iter().take(MAX_ROWS) {
             let hosted = directory.fsm_of(group).zip(self.known.worker(group));
             let replica = hosted
@@ -281,6 +317,23 @@ fn newest_tables(answers: &BTreeMap<NodeId, Counted>) -> Vec<FsmTable> {
         (applied, row.tables.len())
     });
     newest.map(|it| it.tables.clone()).unwrap_or_default()
+}
+
+/// Adds the work of the fsms without a replica on the node `asked`, counting one replica of each.
+fn add_remote_work(sum: &mut Work, asked: NodeId, answers: &BTreeMap<NodeId, Counted>) {
+    for (node, counted) in answers {
+        for (hosts, work) in &counted.placed {
+            let first = hosts
+                .iter()
+                .find(|host| answers.contains_key(&NodeId(**host)));
+            if first == Some(&node.0) && !hosts.contains(&asked.0) {
+                sum.applied += work.applied;
+                sum.failed += work.failed;
+                sum.fuel += work.fuel;
+                sum.memory_bytes += work.memory_bytes;
+            }
+        }
+    }
 }
 
 fn add_work(sum: &mut Work, status: Option<&WorkerStatus>) {

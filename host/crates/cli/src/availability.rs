@@ -1,0 +1,76 @@
+//! How `status`, `fsm list` and `fsm show` present the availability of fsms.
+
+use coracle_client::{Availability, AvailabilityList, ClientError, FsmAvailability, FsmState};
+use coracle_contract::printable;
+
+/// The maximum number of fsms that a summary explains.
+const MAX_EXPLAINED: usize = 20;
+
+/// The result of asking a node for availability.
+pub(super) type Fetched = Result<AvailabilityList, ClientError>;
+
+/// Returns the availability of an fsm, which is unknown if the node has not reported it.
+pub(super) fn of(fetched: &Fetched, name: &str) -> FsmAvailability {
+    let reason = match fetched.as_ref().map(|list| list.get(name)) {
+        Ok(Some(fsm)) => return fsm.clone(),
+        Ok(None) => "the fsm is being created or removed".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let mut unknown = FsmAvailability::default();
+    (unknown.name, unknown.reason) = (name.to_owned(), Some(reason));
+    unknown
+}
+
+/// Returns the STATE column for a whole fsm. One node's `state` is replaced if it would hide an outage.
+pub(super) fn state(fetched: &Fetched, name: &str, state: FsmState) -> String {
+    let fsm = fetched.as_ref().ok().and_then(|list| list.get(name));
+    match (state, fsm.map(|fsm| fsm.availability)) {
+        (
+            FsmState::Running | FsmState::Starting | FsmState::Elsewhere,
+            Some(availability @ (Availability::Unavailable | Availability::Unknown)),
+        ) => availability.to_string(),
+        _ => state.to_string(),
+    }
+}
+
+/// Says why an fsm is not fully available.
+pub(super) fn explanation(fsm: &FsmAvailability) -> Option<String> {
+    let availability = fsm.availability.to_string().replace('_', "-");
+    Some(format!(
+        "{availability} ({})",
+        printable(fsm.reason.as_ref()?)
+    ))
+}
+
+/// Returns the counts and the reasons, or no lines if all fsms are available.
+pub(super) fn summary(fetched: &Fetched) -> Vec<String> {
+    let list = match fetched {
+        Ok(list) => list,
+        Err(error) => {
+            return vec![format!(
+                "availability: unknown ({})",
+                printable(&error.to_string())
+            )];
+        }
+    };
+    let mut affected = Vec::from_iter(
+        list.fsms
+            .iter()
+            .filter_map(|fsm| Some((fsm, explanation(fsm)?))),
+    );
+    if affected.is_empty() {
+        return Vec::new();
+    }
+    affected.sort_by_key(|(fsm, _)| fsm.availability != Availability::Unavailable);
+    let mut lines = vec![format!("fsms: {}", list.counts())];
+    for (fsm, explanation) in affected.iter().take(MAX_EXPLAINED) {
+        lines.push(format!("- {}: {explanation}", printable(&fsm.name)));
+    }
+    if affected.len() > MAX_EXPLAINED {
+        lines.push(format!(
+            "- and {} more; `-o json` lists all",
+            affected.len() - MAX_EXPLAINED
+        ));
+    }
+    lines
+}

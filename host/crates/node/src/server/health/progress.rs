@@ -1,0 +1,165 @@
+//! Detects commands, timers and moves that make no progress on this node, and work that was dropped.
+//!
+//! Stuck work causes no events, so a task samples the groups that this node leads. Sampling wakes no idle group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coracle_driver::directory::{DirectoryState, Fsm};
+use coracle_driver::fsm::WorkerStatus;
+use coracle_proto::{GroupId, Index};
+use tokio::time::{Instant, sleep};
+
+use super::work::{COMMAND_GRACE, MOVE_GRACE, TIMER_GRACE, WorkReport};
+use super::{Monitor, Notable};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The groups that had work waiting in the latest sample.
+#[derive(Debug, Default)]
+pub(super) struct Samples {
+    /// Groups with unapplied commands, and their applied index.
+    commands: Unchanged<Index>,
+    /// Groups that an operation has frozen.
+    frozen: Unchanged<()>,
+    /// Groups that are not on the nodes that their placement names.
+    misplaced: Unchanged<()>,
+    /// Groups with a timer that is due.
+    timers: Vec<GroupId>,
+}
+
+/// Tracks since when each group has appeared with the same value in every sample.
+#[derive(Debug, Default)]
+struct Unchanged<T>(BTreeMap<GroupId, (T, Instant)>);
+
+impl<T: Copy + PartialEq> Unchanged<T> {
+    fn record(&mut self, sample: impl Iterator<Item = (GroupId, T)>, now: Instant) {
+        let previous = std::mem::take(&mut self.0);
+        for (group, value) in sample {
+            let unchanged = previous.get(&group).filter(|(before, _)| *before == value);
+            self.0
+                .insert(group, unchanged.copied().unwrap_or((value, now)));
+        }
+    }
+
+    fn for_at_least(&self, period: Duration, now: Instant) -> BTreeSet<u64> {
+        let groups = self
+            .0
+            .iter()
+            .filter(|(_, (_, since))| *since + period <= now);
+        groups.map(|(group, _)| group.0).collect()
+    }
+}
+
+impl Monitor {
+    /// Samples the waiting work until the node stops.
+    pub(crate) async fn watch_progress(self: Arc<Self>) {
+        loop {
+            sleep(SAMPLE_INTERVAL).await;
+            let time = self.known.time.now();
+            let sample = self.inbox.look(move |node| {
+                (
+                    node.groups_with_pending_commands(),
+                    node.groups_with_due_timers(time),
+                )
+            });
+            let Some((commands, timers)) = sample.await else {
+                continue;
+            };
+            let notable = self.notable();
+            let (mut frozen, mut misplaced) = (Vec::new(), Vec::new());
+            for fsm in notable.fsms().into_values() {
+                let is_frozen = self
+                    .known
+                    .worker(fsm.group)
+                    .is_some_and(|status| status.is_frozen());
+                if is_frozen && self.known.leads(fsm.group) {
+                    frozen.push((fsm.group, ()));
+                }
+                if self.leads_misplaced(&notable.directory, fsm) {
+                    misplaced.push((fsm.group, ()));
+                }
+            }
+            let (mut samples, now) = (self.samples(), Instant::now());
+            samples.commands.record(commands.into_iter(), now);
+            samples.frozen.record(frozen.into_iter(), now);
+            samples.misplaced.record(misplaced.into_iter(), now);
+            samples.timers = timers;
+        }
+    }
+
+    /// Whether this node leads an fsm that has yet to move to named nodes. The mover tracks all other moves.
+    pub(super) fn leads_misplaced(&self, directory: &DirectoryState, fsm: &Fsm) -> bool {
+        fsm.replica_set().is_none()
+            && !directory.members.nodes.is_empty()
+            && self.known.leads(fsm.group)
+            && fsm.present() != directory.wanted(fsm)
+    }
+
+    pub(super) fn has_dropped_work(&self, status: &WorkerStatus) -> bool {
+        let (totals, now) = (&status.totals, self.known.time.now());
+        totals.dropped_messages.is_recent(now) || totals.dropped_timers.is_recent(now)
+    }
+
+    fn has_overdue_timer(&self, status: &WorkerStatus) -> bool {
+        let next = status.tables.as_ref().and_then(|tables| tables.timers.next);
+        let now = self.known.time.now();
+        next.is_some_and(|due| Duration::from_nanos(now.saturating_sub(due)) >= TIMER_GRACE)
+    }
+
+    pub(super) fn work_report(&self, notable: &Notable) -> WorkReport {
+        let moves = self.mover.stalled_moves(MOVE_GRACE).into_iter();
+        let (samples, now) = (self.samples(), Instant::now());
+        let due = samples
+            .timers
+            .iter()
+            .filter_map(|group| self.known.worker(*group));
+        let workers = notable
+            .groups
+            .iter()
+            .filter_map(|group| self.known.worker(*group));
+        let mut commands = samples.commands.for_at_least(COMMAND_GRACE, now);
+        commands.extend(samples.frozen.for_at_least(COMMAND_GRACE, now));
+        WorkReport {
+            commands,
+            timers: due
+                .filter(|status| self.has_overdue_timer(status))
+                .map(|status| status.group.0)
+                .collect(),
+            moves: moves.map(|(group, reason)| (group.0, reason)).collect(),
+            misplaced: samples.misplaced.for_at_least(MOVE_GRACE, now),
+            dropped: workers
+                .filter(|status| self.has_dropped_work(status))
+                .map(|status| status.group.0)
+                .collect(),
+            messages: BTreeSet::new(),
+        }
+    }
+
+    fn samples(&self) -> MutexGuard<'_, Samples> {
+        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_stuck_only_if_work_waits_at_the_same_index_throughout() {
+        let (mut commands, start) = (Unchanged::<Index>::default(), Instant::now());
+        let mut stuck_at = |seconds: u64, sample: &[(u64, Index)]| {
+            let now = start + Duration::from_secs(seconds);
+            commands.record(
+                sample.iter().map(|&(group, index)| (GroupId(group), index)),
+                now,
+            );
+            Vec::from_iter(commands.for_at_least(COMMAND_GRACE, now))
+        };
+        assert!(stuck_at(0, &[(1, 5), (2, 5), (3, 5)]).is_empty());
+        assert!(stuck_at(29, &[(1, 5), (2, 6)]).is_empty());
+        assert_eq!(stuck_at(30, &[(1, 5), (2, 6), (3, 5)]), [1]);
+        assert!(stuck_at(32, &[(1, 6), (2, 6), (3, 5)]).is_empty());
+    }
+}
