@@ -87,6 +87,9 @@ pub(super) struct Start {
     /// The same for clients [default: the host of --announce, the port of --http]
     #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
     announce_http: Option<String>,
+    /// Rewrite the log file first, so that no compacted entry remains readable in it
+    #[arg(long)]
+    rewrite_log: bool,
     /// Append what the node does to this file, for `coracle-trace` to judge (docs/testing.md)
     #[arg(long, value_name = "FILE", env = "CORACLE_TRACE_EVENTS", hide = true)]
     trace_events: Option<PathBuf>,
@@ -133,6 +136,7 @@ impl Start {
     {
         let mut config = Config::load(file)?;
         config.trace_events.clone_from(&self.trace_events);
+        config.rewrite_log = self.rewrite_log;
         let log = log_to_stderr(&config.log.level)?;
         server::run_with(config, log, beside)
             .await
@@ -189,6 +193,7 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     subscriber
         .try_init()
         .map_err(|e| Failure::other(format!("cannot log: {e}")))?;
+    coracle_store::forward_library_warnings();
     if let Some(typo) = typo {
         tracing::warn!(target: "coracle::cli::start", "the log has the level info: {typo}");
     }

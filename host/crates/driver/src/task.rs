@@ -299,6 +299,8 @@ pub enum Task {
     SnapshotDamaged,
     /// Nothing has happened for a moment: tidy up, if the fsm is imaged.
     Rest,
+    /// Sent periodically: free the disk space of deleted rows, if enough were deleted.
+    Reclaim,
     /// Nothing has happened for long: give up all memory of the guest, if the fsm is imaged.
     Sleep,
     /// Somebody wants to query an fsm that sleeps. Entries wake it by themselves.

@@ -15,7 +15,7 @@ use crate::fields::Malformed;
 use crate::index::{LogIndex, Replica};
 use crate::record::{RECORD_HEADER_BYTES, Record};
 use crate::row::{Location, ROW_BODY_BYTES, parse};
-use crate::space::Space;
+use crate::space::{LowWaterMark, Space};
 use crate::table::{Table, View};
 
 /// What the store and its readers share.
@@ -31,6 +31,11 @@ pub(crate) struct Shared {
 pub struct Reader(pub(crate) Arc<Shared>);
 
 impl Reader {
+    /// The mark with which the log compares the free space.
+    pub fn low_water_mark(&self) -> LowWaterMark {
+        self.0.space.mark.clone()
+    }
+
     /// Whether free room is below the low-water mark: new proposals should be refused, votes not.
     pub fn low_on_space(&self) -> bool {
         self.0.space.low()

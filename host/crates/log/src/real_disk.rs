@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use coracle_driver::{Disk, File};
 
-/// A disk with fewer free inodes counts as full.
-const LEAST_INODES: u64 = 4;
+use crate::volumes::Volumes;
 
 /// Held locked while anything in the folder is in use.
 const LOCK: &str = "lock";
@@ -22,6 +21,7 @@ const FILE_MODE: u32 = 0o600;
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
+    volumes: Volumes,
     lock: Arc<fs::File>,
 }
 
@@ -45,6 +45,7 @@ impl RealDisk {
             .open(root.join(LOCK))?;
         match lock.try_lock() {
             Ok(()) => Ok(Self {
+                volumes: Volumes::of_log_and_states(&root),
                 root,
                 lock: Arc::new(lock),
             }),
@@ -117,7 +118,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {
-        free_bytes(&self.root).map(Some)
+        self.volumes.fullest().map(|(free, _)| Some(free))
     }
 }
 
@@ -126,14 +127,6 @@ fn create_folder(path: &Path) -> io::Result<()> {
         .recursive(true)
         .mode(FOLDER_MODE)
         .create(path)
-}
-
-/// Bytes that are free where `path` is.
-pub fn free_bytes(path: &Path) -> io::Result<u64> {
-    let stat = rustix::fs::statvfs(path)?;
-    // Bytes are of no use to a snapshot that gets no inode. Some file systems count none.
-    let has_inodes = stat.f_files == 0 || stat.f_favail >= LEAST_INODES;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize) * u64::from(has_inodes))
 }
 
 impl File for RealFile {

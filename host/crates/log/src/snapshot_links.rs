@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_contract::rows::{StoreError, TreeFile};
-use coracle_driver::{File, SnapshotError};
+use coracle_driver::{Disk, File, SnapshotError};
 
 use crate::fields::Malformed;
 use crate::snapshot_format::{Head, damaged, io_error};
@@ -60,7 +60,11 @@ impl Links {
         if let Some(parent) = parent.as_ref().filter(|it| it.join(FOLDER).exists()) {
             for folder in fs::read_dir(parent.join(FOLDER))? {
                 let folder = folder?;
-                if folder.file_type()?.is_dir() && !parent.join(folder.file_name()).try_exists()? {
+                // Snapshot names have an extension, unlike `lost+found` or `.zfs` in a mount point.
+                if folder.path().extension().is_some()
+                    && folder.file_type()?.is_dir()
+                    && !parent.join(folder.file_name()).try_exists()?
+                {
                     fs::remove_dir_all(folder.path())?;
                 }
             }
@@ -169,9 +173,22 @@ impl Drop for Linked {
 }
 
 impl Draft {
-    pub(crate) fn link(&self, files: &[TreeFile]) -> io::Result<()> {
+    /// Files from another file system are copied through `disk`, which protects the space that the log needs.
+    pub(crate) fn link(&self, files: &[TreeFile], disk: &dyn Disk) -> io::Result<()> {
         for (at, file) in files.iter().enumerate() {
-            file.link(&self::file(&self.0, at))?;
+            let target = self::file(&self.0, at);
+            if fs::hard_link(&file.path, &target).is_ok() {
+                continue;
+            }
+            let source = fs::File::open(&file.path)?;
+            // An existing file may be a link to a table file, which must not be overwritten.
+            fs::File::create_new(&target)?;
+            let copy = disk.open(&std::path::absolute(target)?, false)?;
+            for (offset, mut piece) in pieces(file.bytes) {
+                source.read_exact_at(&mut piece, offset)?;
+                copy.write_at(offset, &piece)?;
+            }
+            copy.sync()?;
         }
         Ok(())
     }

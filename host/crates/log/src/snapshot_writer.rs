@@ -109,7 +109,8 @@ impl Temporary {
 
     pub(crate) fn link(&mut self, files: &[TreeFile]) -> Result<(), SnapshotError> {
         if !files.is_empty() {
-            let linked = self.begin_draft()?.link(files);
+            let disk = Arc::clone(&self.folder.disk);
+            let linked = self.begin_draft()?.link(files, &*disk);
             linked.map_err(io_error("linking the rows of", &self.name))?;
         }
         Ok(())

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use coracle_driver::{Disk, LogError};
 
@@ -33,13 +34,33 @@ pub enum Level {
     Exhausted,
 }
 
+/// The free bytes below which a disk counts as full. Clones share the value, which can change while the node runs.
+#[derive(Debug, Clone)]
+pub struct LowWaterMark(Arc<AtomicU64>);
+
+impl LowWaterMark {
+    pub fn new(bytes: u64) -> Self {
+        Self(Arc::new(AtomicU64::new(bytes)))
+    }
+
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub fn set(&self, bytes: u64) {
+        self.0.store(bytes, Ordering::Relaxed);
+    }
+}
+
 /// Watches the free space of the data folder.
 #[derive(Debug, Clone)]
 pub(crate) struct Space {
     disk: Arc<dyn Disk>,
     ballast: PathBuf,
     ballast_bytes: u64,
+    /// The configured mark. Lowering `mark` does not let the ballast take the space.
     low_water_bytes: u64,
+    pub(crate) mark: LowWaterMark,
     /// Makes the ballasts of two nodes on one disk differ.
     seed: u64,
 }
@@ -51,13 +72,14 @@ impl Space {
             ballast,
             ballast_bytes: options.ballast_bytes,
             low_water_bytes: options.low_water_bytes,
+            mark: LowWaterMark::new(options.low_water_bytes),
             seed: u128::from_le_bytes(options.store) as u64,
         }
     }
 
     /// Not being able to tell counts as low.
     pub(crate) fn level(&self) -> Level {
-        let mark = self.low_water_bytes;
+        let mark = self.mark.get();
         match self.disk.free_bytes() {
             Ok(Some(free)) if free < LAST_BYTES.min(mark / 2) => Level::Exhausted,
             Ok(Some(free)) if free < mark => Level::Low,

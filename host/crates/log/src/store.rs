@@ -30,6 +30,7 @@
 //! again ([`Store::guarded`]), because nobody knows what a failed write or sync has left behind.
 
 mod reclaim;
+mod rewrite;
 
 use std::collections::BTreeMap;
 use std::io;

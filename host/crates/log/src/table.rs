@@ -71,6 +71,26 @@ impl Table {
         disk.rename(temporary, path).map_err(io_error(context))
     }
 
+    /// Writes all rows into a new file, durably. Nobody may write meanwhile.
+    pub(crate) fn copy_to(&self, disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
+        let context = "copying the log";
+        let file: Arc<dyn File> = Arc::from(disk.open(path, true).map_err(io_error(context))?);
+        let copy = Self::start(Arc::clone(&file), MIN_CACHE_BYTES, true)?;
+        copy.write_identity(&self.identity()?)?;
+        copy.transaction(context, true, |transaction| {
+            let mut rows = transaction
+                .open_table(ROWS)
+                .map_err(|error| copy.failed(context, error))?;
+            self.view()?.each(|key, value| {
+                rows.insert(key, value)
+                    .map(drop)
+                    .map_err(|error| copy.failed(context, error))
+            })
+        })?;
+        copy.close()?;
+        file.sync().map_err(io_error(context))
+    }
+
     /// Opens an existing file and makes sure that what is read from it is durable.
     pub(crate) fn open(
         disk: &dyn Disk,

@@ -25,6 +25,7 @@ pub use defaults::new_fsm_limits;
 pub use load::ConfigError;
 #[doc(hidden)]
 pub use settings::distance;
+pub(crate) use settings::is_hot;
 pub use settings::{HOT, SettingError, parse_value};
 
 /// One node's settings.
@@ -102,6 +103,9 @@ pub struct Config {
     /// Where a trace for the specification is written, if one is asked for on the command line.
     #[serde(skip)]
     pub trace_events: Option<PathBuf>,
+    /// Whether the command line asks for the log file to be rewritten at startup.
+    #[serde(skip)]
+    pub rewrite_log: bool,
     /// It runs for the author of its plugins, who builds them again and again.
     #[serde(skip)]
     pub for_author: bool,
@@ -219,6 +223,8 @@ pub struct Storage {
     pub ballast_bytes: u64,
     /// With less free space than this, commands are refused.
     pub low_water_bytes: u64,
+    /// Lets commands, snapshots and merges use most of `low_water_bytes`, so that data can be deleted on a full node.
+    pub use_reserve: bool,
 }
 
 /// The rows of tables on disk.
@@ -344,6 +350,7 @@ impl Default for Storage {
             two_phase: false,
             ballast_bytes: 16 << 20,
             low_water_bytes: 128 << 20,
+            use_reserve: false,
         }
     }
 }

@@ -25,13 +25,32 @@ pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
         .any(|name| entry.file_name() == *name)
 }
 
+/// Removes the contents of a folder, if it exists. The folder stays, because it may be a mount point or a symbolic link.
+pub(crate) fn empty_folder(folder: &Path) -> io::Result<()> {
+    if !folder.try_exists()? {
+        return Ok(());
+    }
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if is_of_the_file_system(&entry) {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
 /// In the folder of a node that is not a member yet: the address of a member of the cluster that it belonged to.
 pub(crate) const HEARD_MEMBER: &str = "heard-member";
 
 /// Whether a folder is missing or holds nobody's files. It may be a fresh volume, or have one mounted in it.
 pub(crate) fn is_unused(folder: &Path) -> bool {
-    /// Down to `n1/data`.
-    const DEPTH: u32 = 2;
+    /// Down to `n1/data/snapshots/rows`.
+    const DEPTH: u32 = 4;
     !folder.is_file() && has_no_files(folder, DEPTH)
 }
 

@@ -78,11 +78,7 @@ impl Cache {
         reserve: u64,
         most_bytes: Option<u64>,
     ) -> Result<Self, StageError> {
-        let made = fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&folder);
-        made.map_err(|source| failed("create", &folder, &source))?;
+        create_folder(&folder)?;
         let secret = Secret(secret);
         Ok(Self {
             folder,
@@ -104,7 +100,9 @@ impl Cache {
         Packs::open(&self.folder, &self.secret, scope.as_bytes(), spare)
     }
 
+    /// Also recreates the folder, which a cache cleaner may delete at any time.
     fn free_bytes(&self) -> Result<u64, StageError> {
+        create_folder(&self.folder)?;
         let room = rustix::fs::statvfs(&self.folder);
         let room = room.map_err(|error| failed("measure", &self.folder, &error.into()))?;
         Ok(room.f_bavail.saturating_mul(room.f_frsize))
@@ -174,7 +172,14 @@ impl Cache {
     pub(crate) fn store(&self, key: &CacheKey, compiled: &Compiled) -> Result<(), StageError> {
         let written = self.write(key, compiled);
         let Some(capacity) = self.capacity else {
-            return written;
+            // The plugin runs without its cached code, if the folder was deleted during the write.
+            return written.or_else(|error| {
+                if self.folder.exists() {
+                    Err(error)
+                } else {
+                    Ok(())
+                }
+            });
         };
         eviction::trim(&self.folder, is_code, capacity);
         Ok(())
@@ -214,6 +219,14 @@ impl Cache {
             }),
         }
     }
+}
+
+fn create_folder(folder: &Path) -> Result<(), StageError> {
+    let created = fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder);
+    created.map_err(|source| failed("create", folder, &source))
 }
 
 /// The length and the time of this program's file.

@@ -302,6 +302,7 @@ impl World {
             | Task::Saved
             | Task::SnapshotDamaged
             | Task::Rest
+            | Task::Reclaim
             | Task::Sleep
             | Task::Wake
             | Task::Hold { .. }

@@ -529,6 +529,21 @@ impl Guest {
         Ok(())
     }
 
+    /// Starts to compact the table files of an imaged instance. Returns false if the deletions could not be flushed.
+    pub(super) fn compact_rows(&mut self) -> Result<bool, Stop> {
+        let Some(mut rows) = self.rows().cloned() else {
+            return Ok(true);
+        };
+        // The row monitor reports damage, and a lack of space only postpones the compaction.
+        if rows.compact().is_err() {
+            return Ok(false);
+        }
+        self.live_to("compact")?.replace_rows(rows)?;
+        // The previous image would keep the old files, and an undo would return to them.
+        self.frozen = None;
+        self.freeze().map(|_| true)
+    }
+
     /// Tidies up an imaged instance that is idle. A failed call will repeat nothing, and the instance gives up its copies
     /// of pages: it keeps those only that have changed since the freeze before.
     pub(super) fn rest(&mut self) -> Result<(), Stop> {

@@ -1,11 +1,15 @@
-//! An idle fsm frees the disk of its deleted rows before it sleeps.
+//! Frees the disk space of deleted rows.
 //!
-//! Sleep would end the merge that drops them. And the old files stay until newer snapshots replace those that link them.
+//! The store merges only after flushes, which a lightly used fsm rarely has, so the worker requests a compaction when
+//! its tables have shrunk. The old files stay until newer snapshots replace those that link them. Sleep is postponed
+//! meanwhile, because an fsm wakes up with the files of its newest snapshot.
 
-use coracle_contract::rows::Rows;
+use coracle_contract::rows::{Compaction, Rows};
+use coracle_proto::Index;
 
 use super::applier::Applier;
 use super::outbox::Outbox;
+use super::stop::Stop;
 use crate::task::Progress;
 
 /// The most times that sleep is put off for the same rows: half an hour on a node. A merge may have no room, and a follower
@@ -16,14 +20,100 @@ const MAX_DELAYS: u32 = 900;
 const WASTE_FACTOR: u64 = 2;
 const SPARE_FLUSHES: u64 = 2;
 
+/// A compaction rewrites all rows, so the tables must have lost this fraction of their size, and [`MIN_DELETED_BYTES`].
+const DELETED_FRACTION: u64 = 8;
+const MIN_DELETED_BYTES: u64 = 1 << 20;
+
+/// The steps that are skipped after a compaction, so that a long series of deletions does not merge continuously.
+const PAUSE_STEPS: u32 = 12;
+
+#[derive(Debug, Default)]
+enum Phase {
+    /// The files that the worker started with have not been measured.
+    #[default]
+    Starting,
+    Watching,
+    /// `peak_bytes` is restored if the compaction is incomplete.
+    Compacting {
+        peak_bytes: u64,
+    },
+    Pausing {
+        steps: u32,
+    },
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
     /// The sum of the rows for which `delays` counts.
     sum: u64,
     delays: u32,
+    phase: Phase,
+    /// The largest size of the rows since the last compaction began.
+    peak_bytes: u64,
+    /// The applied index when the last compaction ended.
+    compacted_at: Option<Index>,
 }
 
 impl Reclaim {
+    pub(super) fn observe(&mut self, applier: &Applier) {
+        self.peak_bytes = self.peak_bytes.max(stored_bytes(applier));
+    }
+
+    /// Starts a compaction that is due, or publishes the end of a compaction. The guest must be imaged and live.
+    pub(super) fn step(&mut self, applier: &mut Applier) -> Result<(), Stop> {
+        match self.phase {
+            Phase::Starting if applier.guest().rows().is_none() => self.phase = Phase::Watching,
+            Phase::Starting => {
+                // Rows may have been deleted before a restart. Up to a quarter of a file is indexes and filters.
+                self.peak_bytes = self.peak_bytes.max(disk_bytes(applier) / 4 * 3);
+                self.phase = Phase::Watching;
+            }
+            Phase::Pausing { steps: 0 } => self.phase = Phase::Watching,
+            Phase::Pausing { steps } => self.phase = Phase::Pausing { steps: steps - 1 },
+            Phase::Watching | Phase::Compacting { .. } => {}
+        }
+        if matches!(self.phase, Phase::Watching) && self.is_due(applier) {
+            if !applier.guest_mut().compact_rows()? {
+                return Ok(());
+            }
+            if disk_bytes(applier) > 0 || applier.snapshots().unsaved() > 0 {
+                self.phase = Phase::Compacting {
+                    peak_bytes: self.peak_bytes,
+                };
+            }
+            self.peak_bytes = stored_bytes(applier);
+        }
+        if let Phase::Compacting { peak_bytes } = self.phase {
+            self.finish_compaction(applier, peak_bytes);
+        }
+        Ok(())
+    }
+
+    fn is_due(&self, applier: &Applier) -> bool {
+        let deleted = self.peak_bytes.saturating_sub(stored_bytes(applier));
+        deleted >= MIN_DELETED_BYTES.max(self.peak_bytes / DELETED_FRACTION)
+    }
+
+    fn finish_compaction(&mut self, applier: &Applier, peak_bytes: u64) {
+        let rows = applier.guest().rows();
+        let has_freed_files = match rows.map(Rows::compaction).unwrap_or_default() {
+            Compaction::Running => return,
+            Compaction::Done => true,
+            Compaction::Incomplete => {
+                self.peak_bytes = self.peak_bytes.max(peak_bytes);
+                rows.map_or(0, file_bytes) < applier.snapshots().linked_bytes()
+            }
+        };
+        if has_freed_files {
+            self.compacted_at = Some(applier.applied());
+            applier
+                .guest()
+                .published()
+                .publish_compaction(applier.applied());
+        }
+        self.phase = Phase::Pausing { steps: PAUSE_STEPS };
+    }
+
     /// Returns true if the fsm is to stay awake. Checkpoints are asked for only after the merge, so two are enough.
     pub(super) fn delays_sleep(&mut self, applier: &Applier, outbox: &mut Outbox) -> bool {
         let store = applier.context().machines.store();
@@ -38,8 +128,11 @@ impl Reclaim {
             .stored_bytes()
             .saturating_add(spare)
             .saturating_mul(WASTE_FACTOR);
-        let (is_merged, snapshots) = (file_bytes(rows) <= most, applier.snapshots());
-        if is_merged && snapshots.linked_bytes() <= most {
+        let is_compacting = matches!(self.phase, Phase::Compacting { .. }) || self.is_due(applier);
+        let is_merged = !is_compacting && file_bytes(rows) <= most;
+        let snapshots = applier.snapshots();
+        let is_saved = self.compacted_at < Some(snapshots.index());
+        if is_merged && is_saved && snapshots.linked_bytes() <= most {
             self.delays = 0;
             return false;
         }
@@ -52,6 +145,16 @@ impl Reclaim {
         }
         true
     }
+}
+
+fn stored_bytes(applier: &Applier) -> u64 {
+    applier.guest().rows().map_or(0, Rows::stored_bytes)
+}
+
+/// The size of the table files in use, or of those in a recent snapshot if that is larger.
+fn disk_bytes(applier: &Applier) -> u64 {
+    let in_use = applier.guest().rows().map_or(0, file_bytes);
+    in_use.max(applier.snapshots().linked_bytes())
 }
 
 /// Files that cannot be listed count as none. The next read or checkpoint reports them.

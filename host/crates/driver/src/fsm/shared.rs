@@ -41,6 +41,7 @@ struct Shared {
     /// An operation has frozen the fsm.
     refuses_queries: bool,
     traps: Vec<Trap>,
+    compacted_at: Option<Index>,
     links: Option<Arc<LinkView>>,
 }
 
@@ -79,6 +80,15 @@ pub(super) struct Target {
 }
 
 impl Published {
+    pub(super) fn publish_compaction(&self, applied: Index) {
+        self.shared().compacted_at = Some(applied);
+    }
+
+    /// Returns the applied index at the end of the last compaction, once. Snapshots up to there retain deleted rows.
+    pub fn take_compaction(&self) -> Option<Index> {
+        self.shared().compacted_at.take()
+    }
+
     /// Takes the new heads of the chain. `skipped`: the last entry that is known to be.
     pub(super) fn publish_chain(&self, heads: &mut Unpublished, committed: Index, skipped: Index) {
         let mut shared = self.shared();

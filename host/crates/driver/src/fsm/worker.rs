@@ -33,6 +33,7 @@ pub struct Worker {
     /// What it was told to do if it has nothing else to do.
     idle_task: Option<Task>,
     reclaim: Reclaim,
+    is_reclaim_due: bool,
     waiting: Option<Wait>,
     /// The entries that are about to be skipped, by who has asked for that.
     holds: BTreeMap<WaiterId, Index>,
@@ -64,6 +65,7 @@ impl Worker {
             arrived: floor.snapshot.clone(),
             idle_task: None,
             reclaim: Reclaim::default(),
+            is_reclaim_due: false,
             waiting: None,
             holds: BTreeMap::new(),
             quarantine: None,
@@ -121,6 +123,7 @@ impl Worker {
             (Task::Saved, _) => {}
             (Task::SnapshotDamaged, _) => self.applier.distrust_files(),
             (task @ (Task::Rest | Task::Sleep), _) => self.idle_task = Some(task),
+            (Task::Reclaim, _) => self.is_reclaim_due = true,
             (Task::Wake, _) => {
                 self.idle_task = None;
                 self.applier.guest_mut().wake();
@@ -275,6 +278,9 @@ impl Worker {
         let (applier, outbox) = (&mut self.applier, &mut self.outbox);
         if applier.snapshots().saver().has_failed() {
             // Until there is room for it, nothing more is applied that would have to be kept.
+            while applier.applied() < last && applier.is_before_bookkeeping() {
+                applier.apply_up_to(applier.applied() + 1, outbox)?;
+            }
             applier.save_all(outbox)?;
         }
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
@@ -287,8 +293,16 @@ impl Worker {
         let snapshots = applier.snapshots();
         snapshots.saver().set_urgent(snapshots.is_due(2));
         let (guest, more) = (applier.guest(), applier.applied() < last);
-        let may_idle = !more && guest.mode() == Mode::Imaged && guest.live().is_some();
-        match idle_task.filter(|_| may_idle && !applier.replicated().is_frozen()) {
+        let may_tidy = guest.mode() == Mode::Imaged
+            && guest.live().is_some()
+            && !applier.replicated().is_frozen();
+        let idle_task = idle_task.filter(|_| may_tidy && !more);
+        self.reclaim.observe(applier);
+        if may_tidy && (std::mem::take(&mut self.is_reclaim_due) || idle_task == Some(Task::Sleep))
+        {
+            self.reclaim.step(applier)?;
+        }
+        match idle_task {
             Some(Task::Sleep) if self.reclaim.delays_sleep(applier, outbox) => {}
             Some(Task::Sleep) => applier.sleep(outbox),
             Some(_) => applier.guest_mut().rest()?,
@@ -342,6 +356,10 @@ impl Worker {
         let is_there = match &self.waiting {
             None => true,
             Some(Wait::Plugin(plugin)) => self.applier.context().machines.has(plugin),
+            Some(Wait::Room(_)) => {
+                self.applier.snapshots().saver().has_failed()
+                    && self.applier.is_before_bookkeeping()
+            }
             Some(_) => false,
         };
         is_there || self.applier.lookahead().skips(self.applier.applied() + 1)

@@ -10,7 +10,7 @@ use crate::directory::DirectoryCommand;
 use crate::features::Feature;
 use crate::fsm::WorkerState;
 use crate::operations::{
-    OperationId, OperationPhase, OperationStep, coordinator_step, member_step,
+    OperationId, OperationKind, OperationPhase, OperationStep, coordinator_step, member_step,
 };
 
 /// Creates missing members and expires operations, while this node leads the directory.
@@ -52,6 +52,15 @@ pub(super) fn led(view: &View) -> impl Iterator<Item = Wish> {
         .filter(|(group, _)| leads(view, **group));
     workers.filter_map(move |(&group, worker)| match worker.state {
         WorkerState::Starting | WorkerState::Running | WorkerState::Failed { .. } => {
+            member_step(directory, group, worker.operation.as_ref()).map(Wish::Begin)
+        }
+        // A removal may be the only way to free space.
+        WorkerState::WaitingForRoom { .. }
+            if matches!(
+                directory.lock_of(group)?.kind,
+                OperationKind::Remove { .. } | OperationKind::Unlink { .. }
+            ) =>
+        {
             member_step(directory, group, worker.operation.as_ref()).map(Wish::Begin)
         }
         // A cancellation of an earlier release retired the log first, and may have been interrupted.

@@ -11,7 +11,7 @@ use crate::collector::Plan;
 use crate::space::Level;
 
 /// Live bytes that are written anew at once: they are all in memory.
-const MAX_REWRITTEN_BYTES: u64 = 64 << 20;
+pub(super) const MAX_REWRITTEN_BYTES: u64 = 64 << 20;
 
 /// Rounds at a start. Each may make the room that the next one needs.
 const ROUNDS: usize = 4;
@@ -68,7 +68,7 @@ impl Store {
         Ok(true)
     }
 
-    fn delete_dead_rows(&mut self) -> Result<(), LogError> {
+    pub(super) fn delete_dead_rows(&mut self) -> Result<(), LogError> {
         self.write_anchor()?;
         let index = self.shared.index();
         let pins = index.oldest_commits().map(|(commit, _)| commit);

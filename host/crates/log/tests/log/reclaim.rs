@@ -151,3 +151,47 @@ fn the_term_that_names_a_replica_outlasts_its_row_but_not_the_next_hard_state() 
     let known_in = [2, 3].map(|group| recovered.groups[&GroupId(group)].known_in);
     assert_eq!(known_in, [Some(2), None]);
 }
+
+#[test]
+fn a_rewrite_erases_dead_entries_and_a_crash_during_it_loses_nothing() {
+    let dead = coracle_proto::Entry {
+        payload: "a deleted secret".into(),
+        ..entry(1, 1, 0)
+    };
+    let has_secret = |disk: &MemoryDisk| {
+        let mut files = disk
+            .files()
+            .into_iter()
+            .filter_map(|file| disk.contents(&file));
+        files.any(|bytes| {
+            bytes
+                .windows(dead.payload.len())
+                .any(|window| window == dead.payload)
+        })
+    };
+    for operations in 0.. {
+        let disk = MemoryDisk::new();
+        let (mut store, _) = open_with(&disk, 0);
+        store.commit(&[host(1, 0), host(2, 0), vote(1, 4)]).unwrap();
+        store
+            .commit(&[
+                append(1, entries(1, 1..=10, 100)),
+                append(2, vec![dead.clone()]),
+            ])
+            .unwrap();
+        store.commit(&[remove(2)]).unwrap();
+        assert!(operations > 0 || has_secret(&disk));
+
+        disk.fail_after(operations, Fault::Crash);
+        let rewritten = store.rewrite(&disk);
+        disk.crash(operations);
+        disk.clear_fault();
+
+        assert_whole(&disk);
+        if rewritten.is_ok() {
+            assert!(!has_secret(&disk));
+            break;
+        }
+        assert!(operations < 1000, "{rewritten:?}");
+    }
+}

@@ -30,6 +30,14 @@ pub const HOT: [&str; 19] = [
     "snapshot.retained_entries",
 ];
 
+/// Further hot settings. The length of [`HOT`] is part of the released API.
+const MORE_HOT: [&str; 1] = ["storage.use_reserve"];
+
+/// Whether a setting can change while the node runs.
+pub(crate) fn is_hot(key: &str) -> bool {
+    HOT.contains(&key) || MORE_HOT.contains(&key)
+}
+
 /// A name is taken for a misspelt other one if so few letters differ.
 const MAX_TYPOS: usize = 4;
 
@@ -86,7 +94,7 @@ impl Config {
     /// # Errors
     /// If there is no such setting, it needs a restart, or the value is none for it.
     pub fn with_setting(&self, key: &str, value: &Value) -> Result<Self, SettingError> {
-        if HOT.binary_search(&key).is_err() {
+        if !is_hot(key) {
             let settings = self.settings();
             let key = key.to_owned();
             return Err(if settings.contains_key(&key) {
@@ -225,7 +233,7 @@ heartbeat_ms = 50
                 continue;
             }
             let (default, hot) = rows.get(key.as_str()).unwrap_or_else(|| panic!("{key}"));
-            assert_eq!(*hot, HOT.contains(&key.as_str()), "{key}");
+            assert_eq!(*hot, is_hot(key), "{key}");
             let shown = match &value {
                 Value::String(text) => format!("`{text}`"),
                 value => value.to_string(),

@@ -18,7 +18,7 @@ use toml::Value;
 use tracing::{error, info, warn};
 
 use self::zones::{COMMIT_ZONES, check_groups};
-use crate::config::{Config, HOT, SettingError};
+use crate::config::{Config, SettingError, is_hot};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
@@ -76,7 +76,7 @@ impl Configurator {
                 "default"
             };
             Setting {
-                hot: HOT.binary_search(&key.as_str()).is_ok(),
+                hot: is_hot(&key),
                 value: serde_json::to_value(value).unwrap_or_default(),
                 origin: origin.to_owned(),
                 key,
@@ -212,7 +212,7 @@ impl Configurator {
         };
         info!(?changed, "the configuration was read again");
         for key in ignored {
-            match HOT.contains(&key.as_str()) {
+            match is_hot(&key) {
                 true => warn!(
                     "{key} is not as in the file: `coracle config set` or the environment goes before it"
                 ),

@@ -245,6 +245,7 @@ impl Dispatch {
             | Task::Saved
             | Task::SnapshotDamaged
             | Task::Rest
+            | Task::Reclaim
             | Task::Sleep
             | Task::Wake
             | Task::Hold { .. }

@@ -14,7 +14,7 @@ use coracle_client::Code;
 use coracle_contract::Reply;
 use coracle_driver::divergence::Testimony;
 use coracle_driver::events::Feed;
-use coracle_driver::fsm::{Needs, Published, QueryError, Trap, Worker};
+use coracle_driver::fsm::{Needs, Published, QueryError, Trap, Worker, WorkerStatus};
 use coracle_driver::links::LinkView;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
@@ -219,6 +219,15 @@ impl Fsms {
     /// What the state of the fsm of a group has needed when this node last checked it.
     pub(super) fn needs(&self, group: GroupId) -> Option<Needs> {
         self.hosted().get(&group)?.record.growth.needs()
+    }
+
+    /// Like [`needs`](Self::needs), but extrapolated if the state has grown towards a limit since the check.
+    pub(super) fn expected_needs(&self, status: &WorkerStatus) -> Option<Needs> {
+        self.hosted()
+            .get(&status.group)?
+            .record
+            .growth
+            .expected_needs(status)
     }
 
     fn hosted(&self) -> MutexGuard<'_, BTreeMap<GroupId, Box<Hosted>>> {

@@ -13,7 +13,12 @@ use std::thread;
 use std::time::Instant;
 
 use coracle_driver::{Disk, File};
+use coracle_log::{LowWaterMark, Volumes};
 use coracle_store::Room;
+use tokio::sync::watch;
+use tracing::warn;
+
+use crate::config::Config;
 
 /// Free bytes that snapshots, images and plugins leave to the log, as a part of
 /// `storage.low_water_bytes`: checkpoints go on below that mark, because they let the log shrink.
@@ -27,32 +32,75 @@ const LEAST_BYTES: u64 = 4 << 20;
 /// the file was synced once, 35 ms in steps of this size, and 29 ms with pauses between them.
 const STEP_BYTES: u64 = 1 << 20;
 
+/// The low-water mark while `storage.use_reserve` is set. The log needs this much for votes and checkpoints.
+const LOWERED_MARK_BYTES: u64 = 16 << 20;
+
+/// Keeps the low-water mark in step with `storage.use_reserve`, for as long as the node runs.
+pub(super) async fn follow_settings(
+    mark: LowWaterMark,
+    mut settings: watch::Receiver<Arc<Config>>,
+) {
+    loop {
+        let storage = settings.borrow_and_update().storage;
+        if storage.use_reserve {
+            warn!(
+                "commands may use the reserved disk space: unset storage.use_reserve once space has been freed"
+            );
+            mark.set(storage.low_water_bytes.min(LOWERED_MARK_BYTES));
+        } else {
+            mark.set(storage.low_water_bytes);
+        }
+        if settings.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Another disk, which is full while there is still room for the log.
 #[derive(Debug)]
 pub(super) struct ReservingDisk {
     disk: Arc<dyn Disk>,
-    reserve: u64,
+    mark: LowWaterMark,
+    states: Option<Volumes>,
 }
 
 impl ReservingDisk {
-    pub(super) fn over(disk: Arc<dyn Disk>, low_water_bytes: u64) -> Arc<dyn Disk> {
-        let reserve = low_water_bytes / SHARE;
-        Arc::new(Self { disk, reserve })
+    pub(super) fn over(disk: Arc<dyn Disk>, mark: LowWaterMark) -> Arc<dyn Disk> {
+        let states = disk
+            .real_path(Path::new(""))
+            .map(|data| Volumes::of_states(&data));
+        Arc::new(Self { disk, mark, states })
     }
 }
 
-/// Keeps the same reserve from flushes and merges, which write their files without a [`Disk`].
-pub(super) fn room_for_rows(disk: &Arc<dyn Disk>, low_water_bytes: u64) -> Room {
+/// Keeps the same reserve from flushes and merges, which write their files into `folder` without a [`Disk`].
+pub(super) fn room_for_rows(disk: &Arc<dyn Disk>, folder: &Path, mark: LowWaterMark) -> Room {
+    let volume = volume_of(&**disk, folder);
     // The engine outlives its node, and must not keep the data folder locked.
-    let (disk, reserve) = (Arc::downgrade(disk), low_water_bytes / SHARE);
-    Arc::new(move |bytes| {
-        disk.upgrade()
-            .map_or(Ok(()), |disk| check_room(&*disk, bytes, reserve))
+    let disk = Arc::downgrade(disk);
+    Arc::new(move |bytes| match disk.upgrade() {
+        Some(disk) => check_room(
+            free_bytes(&*disk, volume.as_ref())?,
+            bytes,
+            mark.get() / SHARE,
+        ),
+        None => Ok(()),
     })
 }
 
-fn check_room(disk: &dyn Disk, bytes: u64, reserve: u64) -> io::Result<()> {
-    let free = disk.free_bytes()?;
+/// The file system of a path, unless the disk is simulated.
+fn volume_of(disk: &dyn Disk, path: &Path) -> Option<Volumes> {
+    disk.real_path(path).map(|path| Volumes::of([path]))
+}
+
+fn free_bytes(disk: &dyn Disk, volumes: Option<&Volumes>) -> io::Result<Option<u64>> {
+    match volumes {
+        Some(volumes) => volumes.fullest().map(|(free, _)| Some(free)),
+        None => disk.free_bytes(),
+    }
+}
+
+fn check_room(free: Option<u64>, bytes: u64, reserve: u64) -> io::Result<()> {
     if free.is_some_and(|free| free < reserve.saturating_add(bytes)) {
         let reason = format!("the last {reserve} bytes of the disk are kept for the log");
         return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
@@ -63,11 +111,11 @@ fn check_room(disk: &dyn Disk, bytes: u64, reserve: u64) -> io::Result<()> {
 impl Disk for ReservingDisk {
     fn open(&self, path: &Path, create: bool) -> io::Result<Box<dyn File>> {
         let file = self.disk.open(path, create)?;
-        let (disk, reserve) = (Arc::clone(&self.disk), self.reserve);
         Ok(Box::new(ReservingFile {
             file,
-            disk,
-            reserve,
+            disk: Arc::clone(&self.disk),
+            volume: volume_of(&*self.disk, path),
+            mark: self.mark.clone(),
         }))
     }
 
@@ -95,8 +143,9 @@ impl Disk for ReservingDisk {
         self.disk.real_path(path)
     }
 
+    /// The space for snapshots and tables. A small volume for the log does not limit their size.
     fn free_bytes(&self) -> io::Result<Option<u64>> {
-        self.disk.free_bytes()
+        free_bytes(&*self.disk, self.states.as_ref())
     }
 }
 
@@ -104,7 +153,8 @@ impl Disk for ReservingDisk {
 struct ReservingFile {
     file: Box<dyn File>,
     disk: Arc<dyn Disk>,
-    reserve: u64,
+    volume: Option<Volumes>,
+    mark: LowWaterMark,
 }
 
 impl File for ReservingFile {
@@ -117,8 +167,12 @@ impl File for ReservingFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let reserve = self.reserve.min(offset.saturating_add(LEAST_BYTES));
-        check_room(&*self.disk, data.len() as u64, reserve)?;
+        let reserve = (self.mark.get() / SHARE).min(offset.saturating_add(LEAST_BYTES));
+        check_room(
+            free_bytes(&*self.disk, self.volume.as_ref())?,
+            data.len() as u64,
+            reserve,
+        )?;
         let (mut at, mut left) = (offset, data);
         while !left.is_empty() {
             let step = STEP_BYTES - at % STEP_BYTES;
@@ -154,7 +208,7 @@ mod tests {
         let memory = MemoryDisk::new();
         memory.set_capacity(Some(1000));
         let disk: Arc<dyn Disk> = Arc::new(memory);
-        let room = room_for_rows(&disk, 600);
+        let room = room_for_rows(&disk, Path::new("rows"), LowWaterMark::new(600));
         room(700).unwrap();
         assert_eq!(room(701).unwrap_err().kind(), io::ErrorKind::StorageFull);
     }
@@ -163,7 +217,7 @@ mod tests {
     fn a_small_file_finds_room_far_below_the_mark_and_a_large_one_leaves_half() {
         let memory = MemoryDisk::new();
         memory.set_capacity(Some(16 << 20));
-        let others = ReservingDisk::over(Arc::new(memory), 128 << 20);
+        let others = ReservingDisk::over(Arc::new(memory), LowWaterMark::new(128 << 20));
         let snapshot = others.open("snapshot".as_ref(), true).unwrap();
         let fits = |at: &u64| snapshot.write_at(at << 20, &vec![0; 1 << 20]).is_ok();
         assert_eq!((0..16).take_while(fits).count(), 6);
@@ -174,7 +228,7 @@ mod tests {
         let memory = MemoryDisk::new();
         memory.set_capacity(Some(1000));
         let disk: Arc<dyn Disk> = Arc::new(memory);
-        let others = ReservingDisk::over(Arc::clone(&disk), 600);
+        let others = ReservingDisk::over(Arc::clone(&disk), LowWaterMark::new(600));
         let snapshot = others.open("snapshot".as_ref(), true).unwrap();
         snapshot.write_at(0, &[0; 700]).unwrap();
         let full = snapshot.write_at(700, &[0]).unwrap_err();

@@ -1,9 +1,9 @@
 //! Where this node keeps the rows of tables. It has no folder and no timer until an fsm has rows on disk.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
 use coracle_contract::rows::{Store, StoreError, Tree, TreeFile};
 use coracle_runtime::Share;
@@ -11,7 +11,7 @@ use coracle_store::{DiskStore, Room, StoreOptions};
 use tokio::sync::Notify;
 
 use crate::config;
-use crate::files::create_private_folder;
+use crate::files::{create_private_folder, empty_folder};
 
 /// The scratch folder of the trees, in the data folder.
 pub(crate) const ROWS: &str = "rows";
@@ -33,9 +33,7 @@ impl RowStore {
         settings: config::Store,
         room: Room,
     ) -> io::Result<Arc<Self>> {
-        if folder.try_exists()? {
-            fs::remove_dir_all(&folder)?;
-        }
+        empty_folder(&folder)?;
         let trees = DiskStore::new(StoreOptions {
             folder: folder.clone(),
             cache_bytes: settings.cache_bytes,
@@ -82,16 +80,18 @@ impl Store for RowStore {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
-    fn the_folder_goes_at_the_start_and_comes_with_the_first_tree() {
+    fn the_folder_is_emptied_at_the_start() {
         let data = tempfile::tempdir().unwrap();
         let folder = data.path().join(ROWS);
         fs::create_dir_all(folder.join("left")).unwrap();
         let room = StoreOptions::default().room;
         let store = RowStore::emptied(folder.clone(), config::Store::default(), room).unwrap();
-        assert!(!folder.exists());
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
         let _tree = store.create().unwrap();
         assert_eq!(fs::read_dir(folder).unwrap().count(), 1);
     }

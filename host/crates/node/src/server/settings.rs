@@ -19,7 +19,7 @@ use toml::Value;
 
 use self::file::{FILE, SettingsFile};
 use crate::api::http;
-use crate::config::{Config, HOT, SettingError};
+use crate::config::{Config, SettingError, is_hot};
 
 /// Changes what the log of this process shows.
 #[derive(Clone)]
@@ -126,6 +126,11 @@ impl Settings {
         Arc::clone(&self.current.borrow())
     }
 
+    /// All settings, as they change.
+    pub(super) fn watch(&self) -> watch::Receiver<Arc<Config>> {
+        self.current.subscribe()
+    }
+
     /// The bounds of the HTTP interface, as they change.
     pub(super) fn http(&self) -> watch::Receiver<http::HttpLimits> {
         self.http.subscribe()
@@ -211,7 +216,6 @@ impl Settings {
     /// Takes the hot settings of the file as it is now, all or none. What was changed at run time still goes before them.
     pub(super) fn reload(&self, new: &Config) -> Result<Reloaded, ChangeError> {
         let changes = self.changes();
-        let is_hot = |key: &String| HOT.contains(&key.as_str());
         let mut hot = new.settings();
         hot.retain(|key, _| is_hot(key) && !(self.log.ignores_file && key == "log.level"));
         let mut base = merge(&self.file, &hot)?;

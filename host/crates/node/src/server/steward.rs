@@ -3,6 +3,7 @@
 pub(super) mod address_book;
 mod operations;
 mod own_copy;
+pub(super) mod reclaimer;
 pub(super) mod scrubber;
 pub(super) mod wishes;
 

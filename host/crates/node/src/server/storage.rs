@@ -76,6 +76,12 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
             another_instead(config.node),
         );
     }
+    if config.rewrite_log && !fresh {
+        Store::open(Arc::clone(&disk), options.clone())
+            .and_then(|(store, ..)| store.rewrite(&*disk))
+            .map_err(|error| advise(error, config.node))?;
+        info!("the log file was rewritten");
+    }
     info!(folder = %folder.display(), "opening the log; after a crash it is read in full");
     let (mut store, reader, recovered) =
         Store::open(Arc::clone(&disk), options).map_err(|error| advise(error, config.node))?;
@@ -84,7 +90,7 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
     close_to_others(folder);
     name_cluster(folder, &config.cluster)?;
     info!(groups = recovered.groups.len(), fresh, "the log is open");
-    let outside = ReservingDisk::over(Arc::clone(&disk), config.storage.low_water_bytes);
+    let outside = ReservingDisk::over(Arc::clone(&disk), reader.low_water_mark());
     let files = SnapshotFiles::open(outside, Path::new(SNAPSHOTS))?;
     files.retain_groups(|group| recovered.groups.contains_key(&group))?;
     Ok(Storage {

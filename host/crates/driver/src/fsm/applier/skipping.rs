@@ -4,12 +4,12 @@ use coracle_proto::{EntryKind, Index};
 
 use crate::SnapshotRef;
 use crate::fsm::applier::Applier;
-use crate::fsm::entries::{configuration, read};
+use crate::fsm::entries::{configuration, decode, read};
 use crate::fsm::lookahead::{Lookahead, skipped_by};
 use crate::fsm::outbox::Outbox;
 use crate::fsm::replicated::Phase;
 use crate::fsm::stop::Stop;
-use crate::payload::retires;
+use crate::payload::{Body, retires};
 
 impl Applier {
     /// Looks through what is committed for entries that have others skipped. Answers whether it has begun again for one.
@@ -83,6 +83,23 @@ impl Applier {
         // What is kept for those who ask late is no longer true.
         outbox.covered(self.applied());
         Ok(())
+    }
+
+    /// Whether the next committed entry needs neither the guest nor the disk. An fsm that has no space for its snapshot
+    /// still applies such entries, because the removal of a linked fsm consists of them.
+    pub(in crate::fsm) fn is_before_bookkeeping(&self) -> bool {
+        let next = self.applied() + 1;
+        if next > self.lookahead.commit() || self.replicated.is_frozen() {
+            return false;
+        }
+        let entries = read(&self.context, self.group, next, next).unwrap_or_default();
+        entries.first().is_some_and(|entry| {
+            entry.kind != EntryKind::Normal
+                || decode(entry).is_ok_and(|payload| {
+                    matches!(payload.body, Body::Operation(_))
+                        && payload.body.restored_upload().is_none()
+                })
+        })
     }
 
     /// Looks whether the fsm is to be removed, where nothing else that is committed could help.

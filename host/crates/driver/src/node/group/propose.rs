@@ -215,6 +215,7 @@ impl Group {
         let settles = matches!(entry, Body::Operation(_)) && entry.restored_upload().is_none();
         let full = match self.availability {
             _ if frees => None,
+            Availability::NoRoom if settles => None,
             Availability::NoRoom | Availability::Starved => self.refusal(),
             _ => self
                 .short_of_room(turn)

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::server::clock::Clock;
 use crate::server::data::feeds::{Feeds, Reading};
+use crate::server::known::Known;
 use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
@@ -28,6 +29,7 @@ const LEADER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Wakes the commands that wait.
 #[derive(Debug)]
 pub(crate) struct Waits {
+    known: Arc<Known>,
     router: Arc<Router>,
     feeds: Arc<Feeds>,
     clock: Clock,
@@ -64,6 +66,7 @@ impl Drop for WaiterGuard<'_> {
 impl Waits {
     pub(crate) fn new(parts: &Parts, feeds: &Arc<Feeds>) -> Arc<Self> {
         Arc::new(Self {
+            known: Arc::clone(&parts.known),
             router: Arc::clone(&parts.router),
             feeds: Arc::clone(feeds),
             clock: Clock::start(),
@@ -90,9 +93,20 @@ impl Waits {
         };
         let woken = self.add(group, id, &topic, since);
         match timeout_at(until, woken).await {
+            Ok(Ok(Err(_))) if self.is_removed(fsm) => Err(Why::NoFsm {
+                name: fsm.to_owned(),
+            }
+            .into()),
             Ok(result) => result.unwrap_or(Err(Why::Stopping.into())).map(|()| true),
             Err(_) => Ok(false),
         }
+    }
+
+    fn is_removed(&self, name: &str) -> bool {
+        self.known
+            .directory()
+            .fsm(name)
+            .is_none_or(|fsm| fsm.retiring)
     }
 
     fn add(
@@ -171,7 +185,15 @@ impl Waits {
             until: Instant::now() + wait,
         };
         let deadline = reading.until + LEADER_LOOKUP_TIMEOUT;
-        self.feeds.read(reading, deadline).await.map(Some)
+        let page = self.feeds.read(reading, deadline).await;
+        if page
+            .as_ref()
+            .is_err_and(|failure| matches!(failure.why, Why::Ended { .. } | Why::NotHosted))
+        {
+            // The fsm may have been removed before this node has applied that decision.
+            let _stale = self.router.catch_up(Instant::now() + CHECK_INTERVAL).await;
+        }
+        page.map(Some)
     }
 
     /// Wakes each waiter at the time that it was given, until the future is dropped.

@@ -52,12 +52,21 @@ impl Growth {
         self.measured.map(|(needs, _)| needs)
     }
 
+    /// A check of a large state takes minutes, so the warning cannot wait for the next measurement.
+    pub(super) fn expected_needs(&self, status: &WorkerStatus) -> Option<Needs> {
+        Some(extrapolate(
+            self.measured?,
+            Size::of(status),
+            &status.spec.as_ref()?.limits,
+        ))
+    }
+
     pub(super) fn note(&mut self, needs: Needs, status: &WorkerStatus, took: Duration) {
         (self.measured, self.took) = (Some((needs, Size::of(status))), took);
     }
 
     pub(super) fn is_near(&self, status: &WorkerStatus) -> bool {
-        let both = self.needs().zip(status.spec.as_ref());
+        let both = self.expected_needs(status).zip(status.spec.as_ref());
         both.is_some_and(|(needs, spec)| near(needs, &spec.limits).next().is_some())
     }
 
@@ -68,6 +77,20 @@ impl Growth {
             true => MIN_PAUSE.max(self.took * PAUSE_PER_CHECK),
             false => Duration::MAX,
         }
+    }
+}
+
+/// Scales the needs with the memory, but only while a check is due that will correct the estimate.
+fn extrapolate((needs, then): (Needs, Size), now: Size, limits: &Limits) -> Needs {
+    let memory = percent(now.memory_bytes, then.memory_bytes);
+    let is_comparable = then.memory_bytes > 0 && now.beginnings == then.beginnings;
+    if !is_comparable || memory < MORE_MEMORY_PERCENT || !is_outdated((needs, then), now, limits) {
+        return needs;
+    }
+    Needs {
+        memory_bytes: needs.memory_bytes.saturating_mul(memory) / 100,
+        snapshot_bytes: needs.snapshot_bytes.saturating_mul(memory) / 100,
+        ..needs
     }
 }
 
@@ -118,6 +141,32 @@ mod tests {
             beginnings: 1,
         };
         is_outdated((needs, size(100, 100)), size(memory, commands), &limits)
+    }
+
+    #[test]
+    fn a_state_that_grows_between_checks_is_expected_to_need_more() {
+        let limits = Limits {
+            memory_bytes: 100,
+            ..Limits::default()
+        };
+        let needs = Needs {
+            memory_bytes: 60,
+            snapshot_bytes: 1,
+            state_fuel_per_mib: 0,
+        };
+        let size = |memory_bytes, beginnings| Size {
+            memory_bytes,
+            commands: 1,
+            beginnings,
+        };
+        let expected = |now| extrapolate((needs, size(20, 1)), now, &limits).memory_bytes;
+        assert_eq!(expected(size(26, 1)), 78);
+        assert_eq!(expected(size(10, 1)), 60);
+        assert_eq!(
+            expected(size(26, 2)),
+            60,
+            "another plugin may use its memory differently"
+        );
     }
 
     #[test]

@@ -70,6 +70,19 @@ impl Fsms {
         }
     }
 
+    /// Lets each awake fsm compact its tables. Returns the compactions that have ended, with their applied indexes.
+    pub(in crate::server) fn reclaim(&self) -> Vec<(GroupId, Index)> {
+        let awake = self.awake.borrow().clone();
+        let ended = awake.into_iter().filter_map(|(group, _)| {
+            let _gone = self.tell(group, Task::Reclaim);
+            Some((
+                group,
+                self.hosted().get(&group)?.published.take_compaction()?,
+            ))
+        });
+        ended.collect()
+    }
+
     fn sweep_once(
         &self,
         groups: &BTreeSet<GroupId>,

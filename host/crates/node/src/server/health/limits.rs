@@ -54,7 +54,7 @@ impl AtLimits {
             let commands =
                 leads.then(|| of_commands(name, status.totals.last_commands, &spec.limits, hints));
             let state = fsms
-                .needs(fsm.group)
+                .expected_needs(&status)
                 .map(|it| of_state(name, it, &spec.limits, hints));
             let rows = status.rows.as_ref().filter(|_| leads);
             let rows = rows.map(|it| of_rows(name, it.bytes(), &spec.limits, hints));

@@ -20,7 +20,7 @@ use coracle_proto::{EntryKind, GroupId, Index};
 use tempfile::TempDir;
 use tracing::warn;
 
-use crate::files::create_private_folder;
+use crate::files::{create_private_folder, empty_folder};
 use crate::server::consensus::Inbox;
 
 const FOLDER: &str = "rollback";
@@ -49,10 +49,7 @@ impl KeptStates {
     ) -> anyhow::Result<Self> {
         let files = SnapshotFiles::open(Arc::clone(disk), Path::new(FOLDER))?;
         let scratch = data.join(FOLDER).join(SCRATCH);
-        if scratch.exists() {
-            fs::remove_dir_all(&scratch)
-                .with_context(|| format!("cannot remove {}", scratch.display()))?;
-        }
+        empty_folder(&scratch).with_context(|| format!("cannot empty {}", scratch.display()))?;
         let mut unread = BTreeSet::from_iter(disk.list(Path::new(FOLDER))?);
         let groups: BTreeSet<_> = unread.iter().filter_map(|it| group_of(it)).collect();
         let mut all = All::new();

@@ -494,7 +494,7 @@ impl Failure {
     pub(crate) fn disk_full(leader: NodeId) -> Self {
         let words = format!(
             "the disk of {leader} is nearly full, and no other node can lead: free some space there, take a snapshot or \
-             remove an fsm; commands are taken again then"
+             remove an fsm; commands are taken again then. To delete data first, set storage.use_reserve"
         );
         Self::not_applied(Code::DiskFull, words)
     }
