@@ -5,9 +5,10 @@ pub(super) mod listing;
 mod secret;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
-use coracle_client::{Client, LinkState, SetLink};
+use coracle_client::{Client, LinkState, SetLink, parse_duration};
 
 use super::{Failure, Global, console, progress};
 
@@ -33,7 +34,7 @@ pub(super) struct Link {
     /// The name by which its machine sends on the link
     link: String,
     /// The fsm that receives, of the same tenant [default: the one that is named like the link]
-    #[arg(long, value_name = "FSM", conflicts_with_all = ["url", "secret_file", "ordered"])]
+    #[arg(long, value_name = "FSM", conflicts_with_all = ["url", "secret_file", "ordered", "retry_not_found"])]
     to: Option<String>,
     /// Make it a hook, which posts each message to this address
     #[arg(long)]
@@ -44,6 +45,9 @@ pub(super) struct Link {
     /// Send a hook one request at a time, in order
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     ordered: Option<bool>,
+    /// How long a hook retries 404, 405, 407 and 421 before the message is refused, from 0s to 3d [default: 15m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    retry_not_found: Option<Duration>,
     /// The size of its queue, from 1KiB to 256MiB [default: 16MiB]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     queue_bytes: Option<u64>,
@@ -62,11 +66,12 @@ pub(super) struct Link {
 }
 
 /// The flags that change a link.
-const CHANGES: [&str; 7] = [
+const CHANGES: [&str; 8] = [
     "to",
     "url",
     "secret_file",
     "ordered",
+    "retry_not_found",
     "queue_bytes",
     "resend",
     "give_up",
@@ -118,6 +123,7 @@ impl Link {
         wanted.secret = self.secret_file.as_deref().map(secret::read).transpose()?;
         (wanted.ordered, wanted.queue_bytes) = (self.ordered, self.queue_bytes);
         (wanted.resend, wanted.give_up) = (self.resend, self.give_up);
+        wanted.retry_not_found_ms = self.retry_not_found.map(|period| period.as_millis() as u64);
         Ok(wanted)
     }
 }
@@ -217,6 +223,10 @@ mod tests {
         for (flags, sent) in [
             ("", json!({})),
             ("--ordered", json!({"ordered": true})),
+            (
+                "--retry-not-found 2m",
+                json!({"retry_not_found_ms": 120_000}),
+            ),
             ("--ordered=false", json!({"ordered": false})),
             ("--queue-bytes 2KiB", json!({"queue_bytes": 2048})),
             ("--to b --give-up", json!({"to": "b", "give_up": true})),

@@ -23,6 +23,9 @@ pub struct SetLink {
     /// Whether a hook gets one request at a time, in order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ordered: Option<bool>,
+    /// How long a hook retries a message that gets 404, 405, 407 or 421. At most three days; 15 minutes for a new hook.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retry_not_found_ms: Option<u64>,
     /// How many bytes its queue holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue_bytes: Option<u64>,
@@ -43,6 +46,7 @@ impl fmt::Debug for SetLink {
             .field("url", &redacted(&self.url))
             .field("secret", &redacted(&self.secret))
             .field("ordered", &self.ordered)
+            .field("retry_not_found_ms", &self.retry_not_found_ms)
             .field("queue_bytes", &self.queue_bytes)
             .field("resend", &self.resend)
             .field("give_up", &self.give_up)
@@ -90,6 +94,9 @@ pub struct OutgoingLink {
     pub origin: Option<String>,
     /// Whether the hook gets one request at a time.
     pub ordered: bool,
+    /// How long the hook retries a message that gets 404, 405, 407 or 421.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_not_found_ms: Option<u64>,
     /// Why it is held: the sender was `restored`, or the receiver has `rejected` it. Later releases may have more.
     pub hold_reason: Option<String>,
     /// How many messages wait for their outcome.

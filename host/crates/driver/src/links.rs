@@ -12,20 +12,26 @@ pub(crate) mod golden;
 mod incoming;
 mod outgoing;
 mod parcel;
+mod policy;
 mod route;
 mod table;
 
 pub use self::courier::{
-    Action, Attempt, Courier, HOOK_CONCURRENCY, HOOK_EXPIRY, MAX_RETRY_DELAY, Ticket,
+    ANSWER_OVERFLOW_BYTES, Action, Attempt, Courier, Drain, HOOK_CONCURRENCY, HOOK_EXPIRY,
+    MAX_RETRY_DELAY, Ticket,
 };
 pub use self::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender, Span};
 pub use self::incoming::Incoming;
 pub(crate) use self::incoming::{Admission, Rejection};
+pub(crate) use self::outgoing::Settlement;
 pub use self::outgoing::{
-    DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HOOK_WINDOW, HoldReason, LinkState, MAX_QUEUE_BYTES,
-    MESSAGE_OVERHEAD, MIN_QUEUE_BYTES, MessageId, Outgoing, Queued,
+    DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HoldReason, LinkState, MAX_QUEUE_BYTES, MESSAGE_OVERHEAD,
+    MIN_QUEUE_BYTES, MessageId, Outgoing, Queued,
 };
 pub use self::parcel::{Parcel, ParcelReply};
+pub use self::policy::{
+    DEFAULT_RETRY_NOT_FOUND, DeliveryPolicy, HOOK_WINDOW, PolicyChange, WindowChange,
+};
 pub use self::route::{Receiver, Resumption, Route, Routes};
 pub(crate) use self::table::{LinkRecord, Settled};
 pub use self::table::{LinkView, Links, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, PendingAnswers};

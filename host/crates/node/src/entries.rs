@@ -93,7 +93,9 @@ fn of_body(body: Body) -> Content {
 fn of_link(entry: &LinkEntry) -> String {
     let incoming = |it: &Sender| format!("link {} from {}", it.link, it.fsm);
     match entry {
-        LinkEntry::Open { link, route } => match route.resumption {
+        LinkEntry::Open { link, route } | LinkEntry::OpenHook { link, route, .. } => match route
+            .resumption
+        {
             Resumption::Exact => format!("asked to open link {link}"),
             Resumption::Resend => format!("asked to open link {link}, and to resend"),
             Resumption::GiveUp => format!("asked to open link {link}, and to give up its backlog"),
@@ -121,6 +123,8 @@ fn of_link(entry: &LinkEntry) -> String {
         LinkEntry::Close { link, .. } => format!("link {link} is removed"),
         LinkEntry::CloseIfEmpty { link, .. } => format!("link {link} is removed if it is empty"),
         LinkEntry::End { sender, .. } => format!("{} is removed", incoming(sender)),
+        LinkEntry::SetPolicy { link, .. } => format!("the delivery settings of link {link} change"),
+        LinkEntry::PrepareRewind => "the links are prepared for a rewind".into(),
         LinkEntry::Retry { link } => format!("link {link} is tried again"),
         LinkEntry::DropAnswers { link } => format!("dormant answers of link {link} are dropped"),
     }

@@ -1,5 +1,7 @@
 //! Linking and unlinking: which fsm may send to which, or to which hook (docs/design-messages.md).
 
+use std::collections::BTreeSet;
+
 use coracle_contract::{MAX_LINK_NAME_BYTES, is_link_name};
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
@@ -10,10 +12,14 @@ use super::link_table::Link;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState, check_name};
 use super::tenant::{Quota, tenant_of};
+use crate::features::Feature;
 use crate::links::{
     DEFAULT_QUEUE_BYTES, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES, MIN_QUEUE_BYTES,
     Receiver, Resumption, Route, Routes,
 };
+
+/// The most links that a search for cycles follows. Beyond this limit, every link to an fsm counts as part of a cycle.
+const MAX_CYCLE_SEARCH: usize = 4096;
 
 /// A change of the links. New variants are added at the end only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,6 +142,8 @@ impl DirectoryState {
             outgoing: outgoing
                 .map(|(name, it)| (name.clone(), it.route))
                 .collect(),
+            deferring: self.deferring_links(group),
+            has_progress: self.uses(Feature::Progress),
             ..Routes::default()
         };
         for (name, link) in self.links_of(group) {
@@ -148,6 +156,38 @@ impl DirectoryState {
             links.insert(link.to_owned());
         }
         routes
+    }
+
+    /// The links of a group for which incoming messages may wait. Waiting for a link on a cycle could deadlock.
+    fn deferring_links(&self, group: GroupId) -> BTreeSet<String> {
+        if self.links_to(group).next().is_none() || self.links_of(group).next().is_none() {
+            return BTreeSet::new();
+        }
+        let upstream = self.upstream_of(group);
+        let acyclic = self
+            .links_of(group)
+            .filter(|(_, link)| match link.route.receiver {
+                Receiver::Fsm(to) => upstream
+                    .as_ref()
+                    .is_some_and(|groups| !groups.contains(&to)),
+                Receiver::Hook { .. } => true,
+            });
+        acyclic.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// A group and all groups from which a chain of links leads to it. Returns `None` if there are too many links.
+    fn upstream_of(&self, group: GroupId) -> Option<BTreeSet<GroupId>> {
+        let (mut found, mut unvisited) = (BTreeSet::from([group]), vec![group]);
+        let mut budget = MAX_CYCLE_SEARCH;
+        while let Some(receiver) = unvisited.pop() {
+            for (sender, _) in self.links_to(receiver) {
+                budget = budget.checked_sub(1)?;
+                if found.insert(sender) {
+                    unvisited.push(sender);
+                }
+            }
+        }
+        Some(found)
     }
 
     pub fn link(&self, sender: GroupId, link: &str) -> Option<&Link> {

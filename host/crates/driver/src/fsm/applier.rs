@@ -428,6 +428,14 @@ impl Applier {
         self.totals.count(&result.verdicts);
         self.totals.fuel += fuel + self.guest.take_conversion_fuel();
         self.totals.time = time;
+        let dropped = self
+            .replicated
+            .host_state_mut()
+            .map(HostState::take_dropped);
+        for work in dropped.unwrap_or_default() {
+            self.totals.count_dropped(time, &work);
+            self.guest.published().publish_dropped(time, work);
+        }
         if link.is_checkpoint() {
             self.totals.failed_at_snapshot = self.totals.failed;
         }

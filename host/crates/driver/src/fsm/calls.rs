@@ -62,6 +62,9 @@ impl Calls<'_> {
         let guide = self.lockstep.as_mut().and_then(|it| it.guide.as_mut());
         if let Some(guide) = &guide {
             plan.withhold(&guide.withheld());
+            if batch.delivery().is_some() {
+                plan.postpone_like(&guide.verdicts);
+            }
         }
         let mut effects = if self.lookahead.skips(position.index) {
             // Whoever comes later should not have to know.
@@ -171,6 +174,7 @@ impl Calls<'_> {
         };
         if let LinkEntry::Receipts { link, .. }
         | LinkEntry::Open { link, .. }
+        | LinkEntry::OpenHook { link, .. }
         | LinkEntry::Close { link, .. }
         | LinkEntry::CloseIfEmpty { link, .. }
         | LinkEntry::DropAnswers { link } = entry

@@ -11,10 +11,11 @@ use coracle_contract::{
 use coracle_proto::{Configuration, Index, LogId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
+use super::dropped::DroppedWork;
 use super::effects::Change;
-use super::timers::{Draft, Place, TimerLog, TimerStatus, Timers};
+use super::timers::{Draft, Place, TimerLog, TimerStatus, Timers, shown_method};
 use crate::events::{Event, Events, Marks, mixed};
-use crate::links::{LinkEntry, LinkRecord, LinkView, Links, Outgoing, Settled};
+use crate::links::{LinkEntry, LinkRecord, LinkView, Links, Outgoing, Settled, Settlement};
 use crate::task::Outcome;
 
 /// The methods for which the host itself sets timers.
@@ -31,6 +32,8 @@ pub(super) struct HostState {
     links: Option<Links>,
     /// The links on which sends must wait. Snapshots have them in the mark of the operation.
     sealed: BTreeSet<String>,
+    /// The work that the current entry has dropped. Empty between entries.
+    dropped: Vec<DroppedWork>,
 }
 
 /// A part of the host state in a snapshot. New variants go to the end.
@@ -90,7 +93,19 @@ impl HostState {
     pub(super) fn drop_stranded(&mut self, schema: Option<&Schema>) -> usize {
         let stranded: Vec<_> = self.stranded(schema).cloned().collect();
         stranded.iter().for_each(|it| self.timers.cancel(it));
+        for command in &stranded {
+            self.note_dropped_timer(command, "a rollback removed its method");
+        }
         stranded.len()
+    }
+
+    fn note_dropped_timer(&mut self, command: &[u8], cause: &'static str) {
+        let method = shown_method(command);
+        self.dropped.push(DroppedWork::Timer { method, cause });
+    }
+
+    pub(super) fn take_dropped(&mut self) -> Vec<DroppedWork> {
+        std::mem::take(&mut self.dropped)
     }
 
     /// Cancels the host timers that an upgrade has just set, if the old plugin with the schema `before` lacks their methods.
@@ -202,11 +217,18 @@ impl HostState {
         let Settled { outcome, answers } =
             self.links.get_or_insert_default().apply(position, entry);
         for answer in answers {
-            self.timers.set(&answer, now.max(1), now);
+            match answer {
+                Settlement::Answer(timer) => self.timers.set(&timer, now.max(1), now),
+                Settlement::Dropped { link, id, outcome } => self
+                    .dropped
+                    .push(DroppedWork::Message { link, id, outcome }),
+            }
         }
         match entry {
             // A timer may have failed for want of the link.
-            LinkEntry::Open { .. } | LinkEntry::Retry { .. } => self.timers.revive(),
+            LinkEntry::Open { .. } | LinkEntry::OpenHook { .. } | LinkEntry::Retry { .. } => {
+                self.timers.revive()
+            }
             LinkEntry::DropAnswers { link } => {
                 let dormant = self.timers.dormant().map(|it| it.0.clone());
                 let its: Vec<_> = dormant
@@ -217,6 +239,15 @@ impl HostState {
             _ => {}
         }
         outcome
+    }
+
+    /// Returns true if an incoming message that waits on this topic stays queued at its sender.
+    pub(super) fn defers_message(&self, topic: &[u8]) -> bool {
+        let link = str::from_utf8(topic)
+            .ok()
+            .and_then(|topic| topic.strip_prefix(LINK_TOPIC_PREFIX));
+        link.and_then(|link| self.queue(link))
+            .is_some_and(|queue| queue.policy.defers_incoming)
     }
 
     pub(super) fn is_sealed(&self, link: &str) -> bool {
@@ -325,6 +356,9 @@ impl HostState {
                     let awaited = self.note_wait(outcome);
                     let stays = awaited.is_some() || (link.is_some() && !is_ok);
                     self.timers.fired(command, *due, outcome, stays);
+                    if !stays && matches!(outcome, Outcome::Refused(_) | Outcome::NotYet(_)) {
+                        self.note_dropped_timer(command, "its method refused or waited");
+                    }
                     if let Some(link) = awaited {
                         self.timers.block(command, link);
                     }
@@ -404,9 +438,19 @@ impl HostState {
     /// The time of the group has come back to `now`.
     pub(super) fn rewind(&mut self, now: u64) {
         let has_links = self.links.is_some();
+        let is_prepared = self
+            .links
+            .as_mut()
+            .is_some_and(Links::take_rewind_preparation);
+        let waiting = self.timers.blocked().filter(|_| is_prepared);
+        let waiting =
+            Vec::from_iter(waiting.map(|(command, link)| (command.clone(), link.clone())));
         self.timers.rewind(now, |it| {
             is_host_timer(it) || (has_links && answered_link(it).is_some())
         });
+        for (command, link) in waiting {
+            self.timers.block(&command, &link);
+        }
     }
 
     /// The group has these members from an entry on, at which its time is `now`.

@@ -22,6 +22,7 @@ use crate::payload::Batch;
 struct Pass<'a> {
     attempts: Attempts<'a>,
     batch: &'a Batch,
+    host_state: &'a HostState,
     limits: &'a Limits,
     draft: Draft<'a>,
     effects: Effects,
@@ -54,6 +55,7 @@ pub(super) fn call(
     let mut pass = Pass {
         attempts: Attempts::new(guest, environment, host_state),
         batch,
+        host_state,
         limits,
         draft: host_state.draft(limits),
         effects: Effects::new(batch.len()),
@@ -79,6 +81,15 @@ impl Pass<'_> {
         match undone {
             _ if self.cutoff.leaves_out(first) => {
                 self.effects.verdicts[first] = Some(Verdict::OutOfOrder);
+            }
+            Some((_, Undone::Ended(Ending::NotYet(topic))))
+                if self.batch.delivery().is_some() && self.host_state.defers_message(&topic) =>
+            {
+                // The sender's courier delivers these messages again, in order.
+                for &ordinal in rest {
+                    self.effects.verdicts[ordinal] = Some(Verdict::OutOfOrder);
+                }
+                return Ok(rest.len());
             }
             Some((_, Undone::Ended(ending))) => {
                 self.effects.add_undone(first, &ending);

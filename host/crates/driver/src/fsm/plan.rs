@@ -178,6 +178,15 @@ impl Plan {
         }
     }
 
+    /// In the replay of a delivery, leaves out the messages that the original entry left to a later delivery.
+    pub(super) fn postpone_like(&mut self, original: &[Verdict]) {
+        for (action, verdict) in self.actions.iter_mut().zip(original) {
+            if matches!(verdict, Verdict::OutOfOrder | Verdict::Suspended) {
+                *action = Action::Cut(Verdict::OutOfOrder);
+            }
+        }
+    }
+
     /// The ordinals of the commands that the guest gets.
     pub(super) fn calls(&self) -> Vec<usize> {
         let ordinals = 0..self.actions.len();

@@ -7,6 +7,7 @@ use coracle_proto::Index;
 use super::base::Base;
 use super::chain::ChainHead;
 use super::dormancy::Trap;
+use super::dropped::{DropLog, DroppedWork};
 use super::instance::{Frozen, Instance};
 use super::lock::locked;
 use super::options::KEPT_TIMER_FAILURES;
@@ -41,6 +42,7 @@ struct Shared {
     /// An operation has frozen the fsm.
     refuses_queries: bool,
     traps: Vec<Trap>,
+    drops: DropLog,
     compacted_at: Option<Index>,
     links: Option<Arc<LinkView>>,
 }
@@ -169,6 +171,15 @@ impl Published {
 
     pub(super) fn publish_links(&self, links: Option<LinkView>) {
         let _older = std::mem::replace(&mut self.shared().links, links.map(Arc::new));
+    }
+
+    pub(super) fn publish_dropped(&self, time: u64, work: DroppedWork) {
+        self.shared().drops.push(time, work);
+    }
+
+    /// Returns a sample of the work that was dropped since the last call.
+    pub fn take_dropped(&self) -> Vec<DroppedWork> {
+        self.shared().drops.take()
     }
 
     /// Returns true if the fsm has links, or answers that are pending.

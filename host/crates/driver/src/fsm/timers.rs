@@ -191,8 +191,8 @@ impl Timers {
 
     /// Follows the time back to `now`. Timers that were set into the past stay ready, and so do those that `is_immediate` picks.
     ///
-    /// A timer that moves is no longer blocked. That is part of the semantics, and
-    /// [made up for](crate::links::LinkView::entry_after_rewind) by the leader.
+    /// A timer that moves is no longer blocked. That is part of the semantics, unless the rewind is
+    /// [prepared](crate::links::LinkEntry::PrepareRewind).
     pub(super) fn rewind(&mut self, now: u64, is_immediate: impl Fn(&[u8]) -> bool) {
         let ahead = self.all().filter(|(_, place, _)| place.ready > now);
         let moved = ahead.filter_map(|(command, place, is_dormant)| {

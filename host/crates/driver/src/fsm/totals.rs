@@ -3,6 +3,7 @@
 use coracle_contract::{FailureClass, Limits};
 use coracle_proto::Index;
 
+use super::dropped::{Dropped, DroppedWork};
 use super::runs::EntryResult;
 use super::verdict::{Explained, Verdict};
 use crate::task::Outcome;
@@ -53,6 +54,10 @@ pub struct Totals {
     pub fuel_of_undone: u64,
     /// The last commands of clients under this plugin and these limits.
     pub last_commands: LastCommands,
+    /// Messages that ended without success and had no callback.
+    pub dropped_messages: Dropped,
+    /// Timers that were discarded without success.
+    pub dropped_timers: Dropped,
 }
 
 /// Which of the last commands have ended at a limit.
@@ -94,6 +99,14 @@ impl LastCommands {
 }
 
 impl Totals {
+    pub(super) fn count_dropped(&mut self, time: u64, work: &DroppedWork) {
+        let dropped = match work {
+            DroppedWork::Message { .. } => &mut self.dropped_messages,
+            DroppedWork::Timer { .. } => &mut self.dropped_timers,
+        };
+        (dropped.count, dropped.last_time) = (dropped.count + 1, time);
+    }
+
     pub(super) fn note_sleep(&mut self, memory_bytes: Option<u64>) {
         self.slept_bytes = memory_bytes.unwrap_or(self.slept_bytes);
     }

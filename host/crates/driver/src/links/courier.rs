@@ -7,17 +7,22 @@ mod deliveries;
 mod lane;
 mod requests;
 mod slot;
+mod statuses;
+mod throttle;
+mod window;
 
 use std::collections::BTreeMap;
 
 use coracle_proto::{Instant, Term};
 
 use self::action::Round;
-pub use self::action::{Action, Attempt, Ticket};
+pub use self::action::{Action, Attempt, Drain, Ticket};
+pub use self::lane::ANSWER_OVERFLOW_BYTES;
 use self::lane::Lane;
-pub use self::requests::{HOOK_CONCURRENCY, HOOK_EXPIRY};
+pub use self::requests::HOOK_EXPIRY;
 pub use self::slot::MAX_RETRY_DELAY;
 use self::slot::Proposer;
+pub use self::throttle::HOOK_CONCURRENCY;
 use super::entry::LinkEntry;
 use super::parcel::ParcelReply;
 use super::route::Routes;
@@ -34,6 +39,8 @@ pub struct Courier {
     endings: Proposer,
     tickets: u64,
     paused_until: Instant,
+    drain: Option<Drain>,
+    is_drained: bool,
     deadline: Option<Instant>,
 }
 
@@ -46,6 +53,8 @@ impl Courier {
             endings: Proposer::default(),
             tickets: 0,
             paused_until: Instant::default(),
+            drain: None,
+            is_drained: false,
             deadline: None,
         }
     }
@@ -58,13 +67,16 @@ impl Courier {
         view: &LinkView,
         routes: &Routes,
     ) -> Vec<Action> {
-        self.deadline = (now < self.paused_until).then_some(self.paused_until);
+        // A leader change ends a pause anyway.
+        self.deadline =
+            (now < self.paused_until && self.drain.is_none()).then_some(self.paused_until);
         let links = &view.links;
         // Before its own term the queues lack what other leaders have settled, and behind it they are another's.
         if self.deadline.is_some() || (!links.is_empty() && links.term() != self.term) {
             return Vec::new();
         }
         let mut round = Round::new(now, time, self.term, &mut self.tickets);
+        (round.drain, round.answer_overflow) = (self.drain, view.answer_overflow());
         self.lanes
             .retain(|link, _| routes.outgoing.contains_key(link) || links.outgoing(link).is_some());
         for link in routes
@@ -79,6 +91,8 @@ impl Courier {
         for (link, lane) in &mut self.lanes {
             lane.poll(&mut round, link, view, routes);
         }
+        self.is_drained =
+            self.drain.is_some() && !self.lanes.values().any(|lane| lane.needs_draining);
         let unwanted = links.all_incoming().find(|(sender, end)| {
             let is_wanted = routes
                 .incoming
@@ -126,6 +140,21 @@ impl Courier {
     /// Has the courier begin nothing before this moment. An earlier moment ends a pause.
     pub fn pause(&mut self, until: Instant) {
         self.paused_until = until;
+    }
+
+    /// Starts or cancels the preparation for a planned leader change. The courier must be polled afterwards.
+    pub fn drain(&mut self, drain: Option<Drain>) {
+        (self.drain, self.is_drained) = (drain, false);
+    }
+
+    /// Returns true once a drain has logged everything that the next leader needs to know about the hooks.
+    pub fn is_drained(&self) -> bool {
+        self.is_drained
+    }
+
+    /// Returns true while a request to a hook is in flight.
+    pub fn has_requests(&self) -> bool {
+        self.lanes.values().any(Lane::has_requests)
     }
 
     /// Returns true if no entry for an outgoing link is on its way into a log. Requests to hooks may be under way.

@@ -4,6 +4,7 @@ use coracle_contract::MessageAnswer;
 use coracle_proto::Term;
 use serde::{Deserialize, Serialize};
 
+use super::policy::PolicyChange;
 use super::route::Route;
 
 /// An entry about links. New variants go to the end.
@@ -50,6 +51,20 @@ pub enum LinkEntry {
     DropAnswers { link: String },
     /// The sender ends this generation, also before it has opened. It refuses if it has a backlog, or a later one.
     CloseIfEmpty { link: String, generation: u64 },
+    /// Like `Open`, but a new queue gets this retry period. This variant and the next two need the feature `progress`.
+    OpenHook {
+        link: String,
+        route: Route,
+        retry_not_found_ms: u64,
+    },
+    /// The sender changes how a queue is delivered. It refuses if the queue has another generation.
+    SetPolicy {
+        link: String,
+        generation: u64,
+        change: PolicyChange,
+    },
+    /// Timers that wait for queue space keep waiting after the next rewind, instead of becoming dormant.
+    PrepareRewind,
 }
 
 /// A link as its receiver names it. Groups change in a restore, and these names do not.

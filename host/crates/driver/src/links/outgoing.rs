@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use coracle_contract::{Callback, Environment, Message, MessageAnswer, MessageOutcome};
-use coracle_proto::Index;
+use coracle_proto::{Index, Term};
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::entry::Span;
+use super::policy::{DeliveryPolicy, MAX_DOUBTFUL, PolicyChange, WindowChange};
 use super::route::{Resumption, Route};
 use crate::Hasher;
 use crate::events::mixed;
@@ -22,14 +23,11 @@ pub const MIN_QUEUE_BYTES: u64 = 1 << 10;
 /// The most bytes that a link may ask for. A queue is in memory, and whole in each snapshot.
 pub const MAX_QUEUE_BYTES: u64 = 256 << 20;
 
-/// What a message counts beside its command and callback. Part of the semantics, like the next three.
+/// What a message counts beside its command and callback. Part of the semantics, like the next two.
 pub const MESSAGE_OVERHEAD: u64 = 256;
 
 /// The number of unsettled messages that may go to an fsm, from the oldest on.
 pub const DELIVERY_WINDOW: usize = 1024;
-
-/// The number of unsettled messages that may go to a hook, so that a new leader knows that no other was tried.
-pub const HOOK_WINDOW: usize = 256;
 
 /// Characters that are kept of the last reason.
 const REASON_CHARS: usize = 200;
@@ -68,6 +66,19 @@ impl Queued {
         let callback = self.callback.as_ref().map_or(0, |it| it.command.len());
         MESSAGE_OVERHEAD + (self.command.len() + callback) as u64
     }
+}
+
+/// What follows from the outcome of a message, unless it is a success that no callback takes.
+#[derive(Debug)]
+pub(crate) enum Settlement {
+    /// The command of the timer that runs the callback.
+    Answer(Vec<u8>),
+    /// The message has not succeeded, and has no callback.
+    Dropped {
+        link: String,
+        id: MessageId,
+        outcome: MessageOutcome,
+    },
 }
 
 /// The state of a queue, from which messages leave only while it is open. Commands can send in every state.
@@ -123,6 +134,8 @@ pub struct Outgoing {
     last_entry: (Index, u64),
     #[serde(skip)]
     bytes: u64,
+    #[serde(skip)]
+    pub policy: DeliveryPolicy,
 }
 
 impl Outgoing {
@@ -143,6 +156,7 @@ impl Outgoing {
             queue: RedBlackTreeMapSync::default(),
             last_entry: (0, 0),
             bytes: 0,
+            policy: DeliveryPolicy::default(),
         }
     }
 
@@ -226,30 +240,69 @@ impl Outgoing {
         self.queue.insert_mut(number, Arc::new(message));
     }
 
-    /// Takes a message out, unless it is settled. Answers the timer of its answer, if it wants that.
+    /// Takes a message out, unless it is settled.
     pub(super) fn settle(
         &mut self,
         link: &str,
         number: u64,
         answer: &MessageAnswer,
-    ) -> Option<Vec<u8>> {
+    ) -> Option<Settlement> {
         let message = Arc::clone(self.message(number)?);
         self.queue.remove_mut(&number);
         self.bytes -= message.size();
-        let doubted = (number < self.doubtful_below).then(|| answer.clone().in_doubt());
+        let is_doubtful = self.policy.doubtful.remove(&number) || number < self.doubtful_below;
+        let doubted = is_doubtful.then(|| answer.clone().in_doubt());
         let answer = doubted.as_ref().unwrap_or(answer);
         let count = &mut self.outcomes[answer.outcome as usize];
         *count = count.saturating_add(1);
         if answer.outcome != MessageOutcome::Ok {
             self.last_reason = answer.reason.chars().take(REASON_CHARS).collect();
         }
-        let callback = message.callback.as_ref();
-        let callback = callback.filter(|it| it.takes(answer.outcome))?;
-        Some(callback.timer(link, &message.id.to_string(), answer))
+        let (id, outcome) = (message.id, answer.outcome);
+        match &message.callback {
+            Some(callback) if callback.takes(outcome) => Some(Settlement::Answer(callback.timer(
+                link,
+                &id.to_string(),
+                answer,
+            ))),
+            _ if outcome == MessageOutcome::Ok => None,
+            _ => Some(Settlement::Dropped {
+                link: link.to_owned(),
+                id,
+                outcome,
+            }),
+        }
     }
 
-    /// Settles all messages as `unknown`. Answers the timers of their answers.
-    pub(super) fn give_up(&mut self, link: &str, reason: &str) -> Vec<Vec<u8>> {
+    /// Applies a change from an entry of this term.
+    pub(super) fn change_policy(&mut self, term: Term, change: &PolicyChange) {
+        match change {
+            PolicyChange::RetryNotFound { millis } => self.policy.retry_not_found_ms = *millis,
+            PolicyChange::DeferIncoming(defers) => self.policy.defers_incoming = *defers,
+            PolicyChange::Window(window) => self.resize_window(term, window),
+        }
+    }
+
+    fn resize_window(&mut self, term: Term, change: &WindowChange) {
+        let policy = &mut self.policy;
+        if (change.term, change.version) != (term, policy.window_version) {
+            return;
+        }
+        policy.window = change.size;
+        policy.window_version = change.version.saturating_add(1);
+        policy.doubtful.extend(&change.doubtful);
+        while policy.doubtful.len() > MAX_DOUBTFUL
+            && let Some(oldest) = policy.doubtful.pop_first()
+        {
+            self.doubtful_below = self.doubtful_below.max(oldest.saturating_add(1));
+        }
+        policy
+            .doubtful
+            .retain(|number| self.queue.contains_key(number));
+    }
+
+    /// Settles all messages as `unknown`.
+    pub(super) fn give_up(&mut self, link: &str, reason: &str) -> Vec<Settlement> {
         let answer = MessageAnswer::because(MessageOutcome::Unknown, reason);
         let numbers: Vec<_> = self.queue.keys().copied().collect();
         let numbers = numbers.into_iter();
@@ -307,7 +360,9 @@ impl Outgoing {
         self.doubt_if_forced();
         match self.state {
             _ if reason == HoldReason::Restored => {
-                (self.generation, self.held_from) = (0, self.sent)
+                (self.generation, self.held_from) = (0, self.sent);
+                // Resuming a hook marks its whole backlog as in doubt, so the window no longer matters.
+                self.policy.reset();
             }
             LinkState::Open => self.held_from = self.sent,
             LinkState::Opening { .. } => {}
@@ -326,7 +381,7 @@ impl Outgoing {
     /// A courier has gone, and with it the knowledge of which requests it has tried.
     pub(super) fn doubt_window(&mut self) {
         let was_tried = self.is_hook && self.state == LinkState::Open;
-        if was_tried && let Some((last, _)) = self.messages(0).take(HOOK_WINDOW).last() {
+        if was_tried && let Some((last, _)) = self.messages(0).take(self.policy.window).last() {
             self.doubtful_below = self.doubtful_below.max(last.saturating_add(1));
         }
     }
@@ -336,6 +391,7 @@ impl Outgoing {
         let is_below = self.queue.last().is_none_or(|(it, _)| *it < self.sent);
         let is_small = |it: &Queued| it.command.len() <= coracle_contract::MAX_MESSAGE_BYTES;
         is_below
+            && self.policy.doubtful.len() <= MAX_DOUBTFUL
             && self.sent < u64::MAX / 2
             && self.last_reason.chars().count() <= REASON_CHARS
             && (self.is_hook || self.sent - self.settled() == self.backlog() as u64)

@@ -18,6 +18,10 @@ pub struct Routes {
     pub hooks: BTreeMap<String, u64>,
     /// The names of the links that lead here, by the name of their fsm within the tenant.
     pub incoming: BTreeMap<String, BTreeSet<String>>,
+    /// The outgoing links for whose queue space incoming messages may wait.
+    pub deferring: BTreeSet<String>,
+    /// Whether the cluster uses the feature `progress`.
+    pub has_progress: bool,
 }
 
 /// The permission to send on one link.

@@ -11,8 +11,9 @@ use super::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender};
 use super::fences::{End, Fences};
 use super::incoming::{Admission, Incoming, Rejection};
 use super::outgoing::{
-    DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HoldReason, LinkState, Outgoing, Queued,
+    DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HoldReason, LinkState, Outgoing, Queued, Settlement,
 };
+use super::policy::DeliveryPolicy;
 use super::route::{Resumption, Route};
 use crate::task::Outcome;
 
@@ -33,6 +34,8 @@ pub struct Links {
     outgoing: RedBlackTreeMapSync<String, Outgoing>,
     incoming: RedBlackTreeMapSync<Sender, Incoming>,
     fences: Fences,
+    /// See [`LinkEntry::PrepareRewind`].
+    is_rewind_prepared: bool,
 }
 
 /// What a replica shows of its links.
@@ -46,7 +49,19 @@ pub struct LinkView {
 }
 
 impl LinkView {
-    /// The entry that has to follow a rewind of the time, if something waits for room in a queue.
+    /// The bytes by which the pending answers of all links exceed the sizes of their queues.
+    pub(super) fn answer_overflow(&self) -> u64 {
+        let overflows = self.answers.iter().map(|(link, answers)| {
+            let size = self
+                .links
+                .outgoing(link)
+                .map_or(0, |queue| queue.queue_bytes);
+            answers.bytes.saturating_sub(size)
+        });
+        overflows.sum()
+    }
+
+    /// The entry that has to follow an unprepared rewind of the time, if something waits for room in a queue.
     ///
     /// Room no longer wakes a timer that a rewind has moved. Logs replay like that, so a retry makes up for it. That of any
     /// link revives all dormant timers.
@@ -77,14 +92,16 @@ pub(crate) enum LinkRecord {
     Incoming(Sender, Incoming),
     Kept(Sender, u64, Outcome),
     Fence(End, u64),
+    /// This record and the next need the feature `progress`.
+    Policy(String, DeliveryPolicy),
+    RewindPrepared,
 }
 
 /// What came of an entry.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) outcome: Outcome,
-    /// The timers that are to be set.
-    pub(crate) answers: Vec<Vec<u8>>,
+    pub(crate) answers: Vec<Settlement>,
 }
 
 impl Links {
@@ -141,6 +158,20 @@ impl Links {
 
     fn kept_bytes(&self) -> u64 {
         self.incoming.values().map(Incoming::bytes).sum()
+    }
+
+    /// Returns true if a snapshot of these links has records of the feature `progress`.
+    pub fn needs_progress(&self) -> bool {
+        self.is_rewind_prepared
+            || self
+                .outgoing
+                .values()
+                .any(|queue| !queue.policy.is_default())
+    }
+
+    /// Returns true if a [`LinkEntry::PrepareRewind`] was applied since the last call.
+    pub(crate) fn take_rewind_preparation(&mut self) -> bool {
+        std::mem::take(&mut self.is_rewind_prepared)
     }
 
     pub(super) fn term(&self) -> Term {
@@ -278,6 +309,26 @@ impl Links {
                     queue.retries = queue.retries.wrapping_add(1);
                 }
             }
+            LinkEntry::OpenHook {
+                link,
+                route,
+                retry_not_found_ms,
+            } => {
+                let is_new = self.outgoing(link).is_none();
+                answers = self.open(link, route, position.index);
+                if is_new && let Some(queue) = self.outgoing.get_mut(link) {
+                    queue.policy.retry_not_found_ms = *retry_not_found_ms;
+                }
+            }
+            LinkEntry::SetPolicy {
+                link,
+                generation,
+                change,
+            } => match self.queue_of(link, *generation) {
+                Some(queue) => queue.change_policy(position.term, change),
+                None => outcome = Outcome::Refused(Vec::new()),
+            },
+            LinkEntry::PrepareRewind => self.is_rewind_prepared = true,
             LinkEntry::Receipts { .. } | LinkEntry::DropAnswers { .. } => {}
         }
         Settled { outcome, answers }
@@ -289,7 +340,7 @@ impl Links {
             .filter(|it| it.generation == generation)
     }
 
-    fn open(&mut self, link: &str, route: &Route, index: Index) -> Vec<Vec<u8>> {
+    fn open(&mut self, link: &str, route: &Route, index: Index) -> Vec<Settlement> {
         let new = || Outgoing::new(route.receiver.is_hook(), route.queue_bytes);
         let mut queue = self.outgoing(link).cloned().unwrap_or_else(new);
         let mut answers = Vec::new();
@@ -335,7 +386,7 @@ impl Links {
         }
     }
 
-    fn settle(&mut self, link: &str, generation: u64, receipts: &[Receipt]) -> Vec<Vec<u8>> {
+    fn settle(&mut self, link: &str, generation: u64, receipts: &[Receipt]) -> Vec<Settlement> {
         let mut answers = Vec::new();
         if let Some(queue) = self
             .queue_of(link, generation)
@@ -366,6 +417,9 @@ impl Links {
             if self.outgoing(link).is_none() {
                 self.outgoing
                     .insert_mut(link.clone(), Outgoing::new(it.is_hook, it.queue_bytes));
+            }
+            if let Some(queue) = self.outgoing.get_mut(link) {
+                queue.policy.retry_not_found_ms = it.policy.retry_not_found_ms;
             }
         }
         for sender in live.incoming.keys() {
@@ -438,7 +492,11 @@ impl Links {
             let messages = queue.messages(0);
             let messages = messages
                 .map(|(number, it)| LinkRecord::Message(link.clone(), number, (**it).clone()));
-            std::iter::once(LinkRecord::Outgoing(link.clone(), queue.clone())).chain(messages)
+            let policy = (!queue.policy.is_default())
+                .then(|| LinkRecord::Policy(link.clone(), queue.policy.clone()));
+            std::iter::once(LinkRecord::Outgoing(link.clone(), queue.clone()))
+                .chain(policy)
+                .chain(messages)
         });
         let incoming = self.all_incoming().flat_map(|(sender, end)| {
             let kept = end
@@ -455,6 +513,10 @@ impl Links {
             .chain(outgoing)
             .chain(incoming)
             .chain(fences)
+            .chain(
+                self.is_rewind_prepared
+                    .then_some(LinkRecord::RewindPrepared),
+            )
     }
 
     /// Takes the next record of a snapshot in.
@@ -469,6 +531,12 @@ impl Links {
                     queue.insert(number, message);
                 }
             }
+            LinkRecord::Policy(link, policy) => {
+                if let Some(queue) = self.outgoing.get_mut(&link) {
+                    queue.policy = policy;
+                }
+            }
+            LinkRecord::RewindPrepared => self.is_rewind_prepared = true,
             LinkRecord::Kept(sender, digest, outcome) => {
                 if let Some(end) = self.incoming.get_mut(&sender) {
                     end.push(digest, outcome);

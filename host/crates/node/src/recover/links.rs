@@ -38,7 +38,7 @@ impl Remembered {
 
     pub(super) fn add_entry(&mut self, group: GroupId, entry: &LinkEntry) {
         let generation = match entry {
-            LinkEntry::Open { route, .. } => route.generation,
+            LinkEntry::Open { route, .. } | LinkEntry::OpenHook { route, .. } => route.generation,
             LinkEntry::Accept(accept) => accept.generation,
             _ => 0,
         };

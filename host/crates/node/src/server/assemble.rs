@@ -190,6 +190,7 @@ pub(super) fn assemble(
         &owners.features,
         &owners.certificates,
         &owners.restores,
+        &owners.couriers,
     );
     let steward = Poller::new(parts, &owners.certificates, &executor);
     tasks.push(tokio::spawn(steward.run(mark, book, required, met)));

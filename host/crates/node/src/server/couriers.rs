@@ -12,18 +12,20 @@ use std::time::Duration;
 
 use coracle_client::{Code, FsmLinks};
 use coracle_driver::features::Feature;
-use coracle_driver::links::{LinkEntry, LinkView};
+use coracle_driver::links::{Courier, LinkEntry, LinkView};
 use coracle_proto::{GroupId, Index};
 use tokio::time::{Instant, timeout_at};
+use tracing::warn;
 
 use self::carrier::Carrier;
 pub(super) use self::carrier::error_at;
 use self::ends::Ends;
 use self::task::CourierTask;
+pub(crate) use self::task::DrainGuard;
 use crate::server::alarm::Alarm;
 use crate::server::data::throttle::Throttle;
 use crate::server::fsms::Fsms;
-use crate::server::hooks::Hooks;
+use crate::server::hooks::{Hooks, RESPONSE_TIMEOUT};
 use crate::server::known::Known;
 use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
@@ -36,6 +38,12 @@ pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 /// How long a leader may take to hear that a pause is over.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a drain waits for its last entries, once no request is in flight.
+const DRAIN_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// With this much time, [`Couriers::drain`] outlasts every request and leaves time for the leader change.
+pub(crate) const FULL_DRAIN: Duration = Duration::from_secs(RESPONSE_TIMEOUT.as_secs() * 3 / 2);
 
 /// The couriers of this node, and the way to those of others.
 #[derive(Debug)]
@@ -121,6 +129,43 @@ impl Couriers {
     /// The linked fsms that this node leads, also those that sleep.
     pub(crate) fn led(&self) -> Vec<GroupId> {
         self.tasks().keys().copied().collect()
+    }
+
+    /// Returns true if the replica on this node is running and has a hook.
+    pub(crate) fn has_hooks(&self, group: GroupId) -> bool {
+        let view = self.fsms.links(group);
+        view.is_some_and(|view| view.links.all_outgoing().any(|(_, queue)| queue.is_hook))
+    }
+
+    /// Prepares the hooks of a group for a leader change that must finish by `deadline`. Keep the guard until then.
+    ///
+    /// An incomplete drain is safe, because the next leader then treats the change like a crash.
+    pub(crate) async fn drain(&self, group: GroupId, deadline: Instant) -> Option<DrainGuard> {
+        if !self.has_hooks(group) {
+            return None;
+        }
+        self.reconcile(group);
+        let mut guard = self.tasks().get(&group)?.drain();
+        // Each wait leaves a third of the remaining time to the later steps.
+        let within = |limit: Duration| {
+            let now = Instant::now();
+            now + limit.min(deadline.saturating_duration_since(now) * 2 / 3)
+        };
+        let responded = guard.until(|courier| !courier.has_requests());
+        if timeout_at(within(RESPONSE_TIMEOUT), responded)
+            .await
+            .is_err()
+        {
+            guard.abandon_requests();
+        }
+        let logged = guard.until(Courier::is_drained);
+        if timeout_at(within(DRAIN_COMMIT_TIMEOUT), logged)
+            .await
+            .is_err()
+        {
+            warn!(%group, "cannot log the state of the hooks in time: the next leader may report refusals as unknown");
+        }
+        Some(guard)
     }
 
     /// The links of an fsm as the replica here has them, if it has any. It wakes nothing and asks nobody.

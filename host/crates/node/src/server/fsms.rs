@@ -3,6 +3,7 @@
 
 mod bundles;
 pub(super) mod checks;
+mod dropped;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;

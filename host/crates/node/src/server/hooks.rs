@@ -22,6 +22,7 @@ use coracle_proto::GroupId;
 use rustix::process::{Resource, getrlimit};
 
 use self::connection::Connector;
+pub(crate) use self::connection::RESPONSE_TIMEOUT;
 use self::error::TryError;
 use self::guard::Guard;
 use self::network::{Network, SystemNetwork};
@@ -77,7 +78,8 @@ impl Hooks {
 
     /// Sends a message to the hook of a link, at most once. Each of its steps has a timeout.
     ///
-    /// `latest` gives the directory anew, because the steps before the request leaves can take a minute.
+    /// `latest` is called just before the request leaves. It gives the directory anew, because the earlier steps can
+    /// take a minute.
     pub(crate) async fn request(
         &self,
         directory: &DirectoryState,

@@ -3,6 +3,7 @@
 pub(super) mod spread;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 use std::sync::Arc;
 
 use coracle_client::{Code, Drained, FsmStatus, Happening, Leaders, Leadership};
@@ -15,6 +16,7 @@ use tokio::time::{Duration, Instant, sleep};
 use crate::api::{ApiError, LeaderAction};
 use crate::server::consensus::Inbox;
 use crate::server::consensus::fitness::Fitness;
+use crate::server::couriers::{Couriers, DrainGuard};
 use crate::server::known::Known;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
@@ -45,6 +47,17 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 /// The groups that a node leads, with their terms, as they travel.
 type Leading = BTreeMap<u64, Term>;
 
+/// The progress of a node that gives up all its leaderships.
+#[derive(Debug, Default)]
+struct HandOvers {
+    done: u64,
+    /// The groups in which no other node could take over.
+    stuck: Vec<GroupId>,
+    /// The groups that wait for requests to their hooks, and the groups that have finished waiting.
+    draining: BTreeSet<GroupId>,
+    drained: BTreeMap<GroupId, DrainGuard>,
+}
+
 /// Moves the leadership of groups.
 #[derive(Debug)]
 pub(crate) struct Leaderships {
@@ -56,12 +69,14 @@ pub(crate) struct Leaderships {
     replicas: Arc<Replicas>,
     fitness: Arc<Fitness>,
     settings: Arc<Settings>,
+    couriers: Arc<Couriers>,
 }
 
 impl Leaderships {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, couriers: &Arc<Couriers>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
+            couriers: Arc::clone(couriers),
             known: Arc::clone(&parts.known),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
@@ -252,6 +267,16 @@ impl Leaderships {
                 self.check_fit_at(to, group, deadline).await?;
             }
         }
+        let _guard = self.couriers.drain(group, deadline).await;
+        self.transfer_now(group, to, deadline).await
+    }
+
+    async fn transfer_now(
+        &self,
+        group: GroupId,
+        to: Option<NodeId>,
+        deadline: Instant,
+    ) -> Result<NodeId, Failure> {
         self.inbox
             .ask(deadline, |waiter| Event::Transfer { group, to, waiter })
             .await
@@ -297,6 +322,18 @@ impl Leaderships {
 
     /// Hands all leaderships over and takes no new ones, or does so no more.
     pub(crate) async fn set_draining(self: &Arc<Self>, on: bool, deadline: Instant) -> Drained {
+        let patience = deadline.saturating_duration_since(Instant::now());
+        self.drain_node(on, patience, deadline).await.0
+    }
+
+    /// Like [`set_draining`](Self::set_draining), but transfers are retried only for `patience`, and the hooks that
+    /// remain on this node send nothing until the guards are dropped.
+    pub(crate) async fn drain_node(
+        self: &Arc<Self>,
+        on: bool,
+        patience: Duration,
+        deadline: Instant,
+    ) -> (Drained, Vec<DrainGuard>) {
         let before = self.fitness.set_draining(on);
         let priority = if on {
             DRAINED_PRIORITY
@@ -309,41 +346,68 @@ impl Leaderships {
         if before != on {
             self.known.tell_all(Happening::Draining { on });
         }
-        let (handed_over, still) = if on {
-            self.hand_over_all(deadline).await
-        } else {
-            (0, Vec::new())
+        let progress = match on {
+            true => self.hand_over_all(patience, deadline).await,
+            false => HandOvers::default(),
         };
-        Drained {
+        let drained = Drained {
             node: self.node.0,
             draining: on,
-            handed_over,
-            still_leads: still.into_iter().map(|group| group.0).collect(),
+            handed_over: progress.done,
+            still_leads: progress.stuck.into_iter().map(|group| group.0).collect(),
+        };
+        (drained, progress.drained.into_values().collect())
+    }
+
+    /// Hands over every group. A group with hooks first waits for its requests, without delaying the other groups.
+    async fn hand_over_all(self: &Arc<Self>, patience: Duration, deadline: Instant) -> HandOvers {
+        let (mut progress, mut drains) = (HandOvers::default(), JoinSet::new());
+        for group in self.couriers.led() {
+            if self.couriers.has_hooks(group) {
+                let couriers = Arc::clone(&self.couriers);
+                progress.draining.insert(group);
+                drains.spawn(async move { (group, couriers.drain(group, deadline).await) });
+            }
+        }
+        loop {
+            let round_deadline = deadline.min(Instant::now() + patience);
+            self.hand_over_ready(&mut progress, round_deadline).await;
+            let Some(first) = drains.join_next().await else {
+                return progress;
+            };
+            let finished = iter::once(first).chain(iter::from_fn(|| drains.try_join_next()));
+            for (group, guard) in finished.flatten() {
+                progress.draining.remove(&group);
+                progress.drained.extend(guard.map(|guard| (group, guard)));
+            }
         }
     }
 
-    /// Hands over the leadership of every group, a few at a time. Answers how many, and which it
-    /// still has: groups in which nobody could take over.
-    async fn hand_over_all(self: &Arc<Self>, deadline: Instant) -> (u64, Vec<GroupId>) {
-        let mut stuck = Vec::new();
-        let mut handed = 0;
+    /// Hands over the groups that wait for no request, a few at a time.
+    async fn hand_over_ready(self: &Arc<Self>, progress: &mut HandOvers, deadline: Instant) {
         loop {
-            let led = self.led(&stuck).await;
+            let mut led = self.led(&progress.stuck).await;
+            led.retain(|group| !progress.draining.contains(group));
             if led.is_empty() || Instant::now() >= deadline {
-                stuck.extend(led);
-                return (handed, stuck);
+                return progress.stuck.extend(led);
             }
             let mut transfers = JoinSet::new();
             let mut pause = false;
             for group in led.into_iter().take(TRANSFERS_AT_ONCE) {
                 let this = Arc::clone(self);
-                transfers
-                    .spawn(async move { (group, this.transfer_here(group, None, deadline).await) });
+                let is_drained = progress.drained.contains_key(&group);
+                transfers.spawn(async move {
+                    let result = match is_drained {
+                        true => this.transfer_now(group, None, deadline).await,
+                        false => this.transfer_here(group, None, deadline).await,
+                    };
+                    (group, result)
+                });
             }
             while let Some(Ok((group, result))) = transfers.join_next().await {
                 match result {
-                    Ok(_) => handed += 1,
-                    Err(failure) if is_hopeless(&failure) => stuck.push(group),
+                    Ok(_) => progress.done += 1,
+                    Err(failure) if is_hopeless(&failure) => progress.stuck.push(group),
                     Err(_) => pause = true,
                 }
             }

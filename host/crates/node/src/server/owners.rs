@@ -171,7 +171,7 @@ impl Owners {
         let rollbacks = Rollbacks::new(
             &parts, &revisions, &histories, &plans, &replays, &couriers, online,
         );
-        let leaderships = Leaderships::new(&parts);
+        let leaderships = Leaderships::new(&parts, &couriers);
         let placements = Placements::new(&parts, &features);
         let load = LoadReporter::new(&parts);
         let mover = Mover::new(&parts, &load);

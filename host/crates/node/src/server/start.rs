@@ -23,6 +23,7 @@ use crate::server::assemble::{Running, assemble, transport_config};
 use crate::server::configurator::Configurator;
 use crate::server::consensus::Consensus;
 use crate::server::consensus::log_writer::LogWriter;
+use crate::server::couriers::FULL_DRAIN;
 use crate::server::owners::Owners;
 use crate::server::security::tokenless;
 use crate::server::settings::LogControl;
@@ -209,8 +210,13 @@ impl Handle {
     /// Stops it: leaderships go to other nodes, requests in progress get a moment, what is written
     /// is closed properly.
     pub async fn shutdown(mut self) {
-        let deadline = tokio::time::Instant::now() + HANDOVER;
-        let drained = self.owners.leaderships.set_draining(true, deadline).await;
+        let deadline = tokio::time::Instant::now() + FULL_DRAIN;
+        // The guards keep the hooks of sole replicas from sending again before the node stops.
+        let (drained, _guards) = self
+            .owners
+            .leaderships
+            .drain_node(true, HANDOVER, deadline)
+            .await;
         info!(
             handed_over = drained.handed_over,
             kept = drained.still_leads.len(),

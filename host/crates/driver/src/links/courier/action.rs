@@ -58,6 +58,15 @@ pub enum Attempt {
     Malformed(String),
 }
 
+/// How a courier prepares its hooks for a planned leader change. No new request starts in either mode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Drain {
+    /// Waits for the requests in flight.
+    Graceful,
+    /// Marks the messages of the requests in flight as in doubt.
+    Immediate,
+}
+
 /// One poll of a courier.
 #[derive(Debug)]
 pub(super) struct Round<'a> {
@@ -67,6 +76,9 @@ pub(super) struct Round<'a> {
     pub(super) term: Term,
     pub(super) actions: Vec<Action>,
     pub(super) deadline: Option<Instant>,
+    pub(super) drain: Option<Drain>,
+    /// The bytes by which the pending answers of all links exceed the sizes of their queues.
+    pub(super) answer_overflow: u64,
     tickets: &'a mut u64,
 }
 
@@ -78,6 +90,8 @@ impl<'a> Round<'a> {
             term,
             actions: Vec::new(),
             deadline: None,
+            drain: None,
+            answer_overflow: 0,
             tickets,
         }
     }

@@ -38,6 +38,8 @@ pub(super) struct Deliveries {
     /// The first message of a parcel that the receiver has rejected.
     rejected: Option<u64>,
     acknowledge_at: Option<Instant>,
+    /// The receiver took no message of the last parcel. Each retry enters its log, so a retry has a single message.
+    is_deferred: bool,
 }
 
 impl Deliveries {
@@ -112,7 +114,12 @@ impl Deliveries {
             };
         }
         let (mut commands, mut bytes) = (Vec::new(), 0);
-        for (number, message) in queue.messages(self.next).take(MAX_GROUP_COMMANDS) {
+        let most = if self.is_deferred {
+            1
+        } else {
+            MAX_GROUP_COMMANDS
+        };
+        for (number, message) in queue.messages(self.next).take(most) {
             bytes += message.command.len();
             if !commands.is_empty() && (number >= end || bytes > MAX_GROUP_BYTES) {
                 break;
@@ -139,13 +146,18 @@ impl Deliveries {
     ) -> Vec<(u64, MessageAnswer)> {
         let reply = match reply {
             Ok(ParcelReply::Answers(none)) if none.is_empty() && self.count > 0 => {
-                Err("the receiver keeps too many results that are not settled".into())
+                self.is_deferred = true;
+                Err(
+                    "the receiver has a full queue of its own, or keeps too many unsettled results"
+                        .into(),
+                )
             }
             reply => reply,
         };
         match self.slot.end(now, ticket, reply) {
             Some(ParcelReply::Answers(answers)) => {
                 let numbered: Vec<_> = (self.next..).zip(answers).take(self.count).collect();
+                self.is_deferred = false;
                 self.next += numbered.len() as u64;
                 self.acknowledge_at = (self.count > 0).then(|| now + ACKNOWLEDGE_DELAY);
                 return numbered;

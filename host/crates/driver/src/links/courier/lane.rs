@@ -5,19 +5,26 @@ use std::collections::BTreeMap;
 use coracle_contract::MessageAnswer;
 use coracle_proto::Instant;
 
-use super::action::{Action, Attempt, Round, Ticket};
+use super::action::{Action, Attempt, Drain, Round, Ticket};
 use super::deliveries::{Deliveries, NamedQueue};
 use super::requests::Requests;
 use super::slot::Proposer;
+use super::window::Window;
 use crate::links::entry::{LinkEntry, Receipt};
 use crate::links::outgoing::{LinkState, Outgoing};
 use crate::links::parcel::ParcelReply;
+use crate::links::policy::{DEFAULT_RETRY_NOT_FOUND, PolicyChange};
 use crate::links::route::{Receiver, Routes};
 use crate::links::table::LinkView;
 use crate::payload::MAX_GROUP_BYTES;
 
 /// The bytes of answers that are not in the log yet, at which no further message leaves.
 const MAX_UNSETTLED_BYTES: usize = 1 << 20;
+
+/// The bytes by which the pending answers of one fsm may exceed the sizes of their queues before delivery stops.
+///
+/// Answers that wait for queue space need delivery to continue. Callbacks that multiply messages forever need a limit.
+pub const ANSWER_OVERFLOW_BYTES: u64 = 64 << 20;
 
 const TOO_MANY_ANSWERS: &str = "too many answers are pending: mend their method, or raise `--queue-bytes` if it waits for room";
 
@@ -32,10 +39,12 @@ pub(super) struct Lane {
     answers: BTreeMap<u64, MessageAnswer>,
     deliveries: Deliveries,
     requests: Requests,
+    window: Window,
+    /// A leader change would lose knowledge about this hook's requests. Only maintained during a drain.
+    pub(super) needs_draining: bool,
     /// The [digest](Routes::hooks) of the hook, as last seen.
     hook: Option<u64>,
-    /// No message leaves, because the answers that are pending exceed the size of the queue. Nothing else bounds them, so
-    /// this also counts those that wait for room in this very queue, although the link then stalls.
+    /// No message leaves: see [`ANSWER_OVERFLOW_BYTES`].
     has_too_many_answers: bool,
     /// The queue is closed, and its route is still there.
     is_half_removed: bool,
@@ -66,8 +75,16 @@ impl Lane {
         }
         let route = routes.outgoing.get(link).copied();
         self.is_half_removed = route.is_some_and(|it| view.links.has_closed(link, it.generation));
+        self.needs_draining = false;
         let step = match (route, queue) {
             _ if self.is_half_removed => None,
+            (Some(route), None) if route.receiver.is_hook() && routes.has_progress => {
+                Some(LinkEntry::OpenHook {
+                    link: link.to_owned(),
+                    route,
+                    retry_not_found_ms: DEFAULT_RETRY_NOT_FOUND.as_millis() as u64,
+                })
+            }
             (Some(route), _) if queue.is_none_or(|it| it.follows(&route)) => {
                 Some(LinkEntry::Open {
                     link: link.to_owned(),
@@ -89,7 +106,7 @@ impl Lane {
                         queue,
                         may_force: queue.may_force(&route),
                     },
-                    route.receiver,
+                    (route.receiver, routes),
                     pending,
                 )
             }
@@ -101,7 +118,7 @@ impl Lane {
         }
         if let Some(step) = step {
             self.proposer.propose_step(round, link, step);
-        } else if self.answers.is_empty() {
+        } else if self.answers.is_empty() && self.window.pending().is_none() {
             // Nothing is left to propose, so no later success would clear it.
             self.proposer.slot.error = None;
         }
@@ -112,22 +129,65 @@ impl Lane {
         &mut self,
         round: &mut Round<'_>,
         named: NamedQueue<'_>,
-        receiver: Receiver,
+        (receiver, routes): (Receiver, &Routes),
         pending: u64,
     ) -> Option<LinkEntry> {
         self.forget_settled(named.queue);
         let unsettled: usize = self.answers.values().map(MessageAnswer::size).sum();
-        self.has_too_many_answers = pending > named.queue.queue_bytes && named.queue.backlog() > 0;
+        self.has_too_many_answers = pending > named.queue.queue_bytes
+            && round.answer_overflow > ANSWER_OVERFLOW_BYTES
+            && named.queue.backlog() > 0;
         let has_room = unsettled < MAX_UNSETTLED_BYTES && !self.has_too_many_answers;
+        let defers = routes.deferring.contains(named.link);
+        if routes.has_progress && defers != named.queue.policy.defers_incoming {
+            self.propose_policy(round, named.link, PolicyChange::DeferIncoming(defers));
+        }
         match receiver {
             Receiver::Fsm(to) => return self.deliveries.poll(round, named, to, has_room),
-            Receiver::Hook { is_ordered } if has_room && named.queue.state == LinkState::Open => {
-                self.requests
-                    .poll(round, named.link, named.queue, is_ordered);
+            Receiver::Hook { is_ordered } if named.queue.state == LinkState::Open => {
+                self.requests.refresh(round, named.queue);
+                self.update_window(round, named, routes.has_progress);
+                if has_room && round.drain.is_none() {
+                    let window = self.window.usable();
+                    self.requests
+                        .send(round, (named.link, named.queue), window, is_ordered);
+                }
             }
             Receiver::Hook { .. } => {}
         }
         None
+    }
+
+    fn update_window(&mut self, round: &mut Round<'_>, named: NamedQueue<'_>, can_resize: bool) {
+        self.window.refresh(named.queue);
+        let awaits_responses = round.drain == Some(Drain::Graceful) && !self.requests.is_idle();
+        let is_busy = awaits_responses || !self.answers.is_empty();
+        match round.drain {
+            None if can_resize => self
+                .window
+                .adjust(round, named.queue.backlog(), &self.requests),
+            Some(_) if can_resize && !is_busy => self.window.close(round, &self.requests),
+            _ => {}
+        }
+        self.requests.has_fixed_window = !can_resize;
+        self.needs_draining = is_busy || self.window.pending().is_some();
+        if let Some(change) = self.window.pending().cloned() {
+            self.propose_policy(round, named.link, PolicyChange::Window(change));
+        }
+    }
+
+    /// Proposes ahead of the receipts, which would otherwise always occupy the proposer of a busy link.
+    fn propose_policy(&mut self, round: &mut Round<'_>, link: &str, change: PolicyChange) {
+        let entry = LinkEntry::SetPolicy {
+            link: link.to_owned(),
+            generation: self.generation,
+            change,
+        };
+        self.proposer.propose_step(round, link, entry);
+    }
+
+    pub(super) fn has_requests(&self) -> bool {
+        !self.requests.is_idle()
     }
 
     fn forget_settled(&mut self, queue: &Outgoing) {
@@ -192,7 +252,7 @@ impl Lane {
 
     pub(super) fn tried(&mut self, now: Instant, ticket: &Ticket, attempt: Attempt) {
         self.answers
-            .extend(self.requests.tried(now, ticket, attempt));
+            .extend(self.requests.tried(now, ticket, &attempt));
     }
 
     pub(super) fn is_quiet(&self) -> bool {

@@ -1,6 +1,6 @@
-//! The requests of one generation of a hook: which is tried when, and what a response means.
+//! The requests of one generation of a hook: which message is attempted when, and when its answer is final.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +9,10 @@ use coracle_proto::Instant;
 
 use super::action::{Action, Attempt, Round, Ticket};
 use super::slot::{MAX_RETRY_DELAY, backoff};
-use crate::links::outgoing::{HOOK_WINDOW, Outgoing};
-
-/// The requests that one hook has under way at most.
-pub const HOOK_CONCURRENCY: usize = 16;
-
-/// The requests under way after a try without a response, so that hooks which hang leave the node's requests to others.
-const SILENT_CONCURRENCY: usize = 2;
+use super::statuses::TOO_MANY_REQUESTS;
+use super::throttle::Throttle;
+use crate::links::outgoing::Outgoing;
+use crate::links::policy::HOOK_WINDOW;
 
 /// A message of this age is answered `unknown` if it goes on failing.
 pub const HOOK_EXPIRY: Duration = Duration::from_secs(3 * 24 * 3600);
@@ -30,24 +27,33 @@ const EXPIRY_OUTAGE: Duration = Duration::from_secs(15 * 60);
 /// The first and the longest delay between two tries.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), MAX_RETRY_DELAY];
 
-/// The statuses with which a server has not begun with the request, and may take it later.
-const DEFERRING: [u16; 5] = [401, 403, 408, 425, 429];
-
-/// The status with which a server says that another request with the same id is still running.
-const CONFLICT: u16 = 409;
-
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    /// The tries of each message, by its number.
+    /// The attempts of each message, by its number. First attempts are in order, so this is a prefix of the queue.
     tries: BTreeMap<u64, Tries>,
     /// The numbers of the messages by their tickets.
     running: BTreeMap<u64, u64>,
+    /// The messages that wait for a retry, by due time.
+    waiting: BTreeSet<(Instant, u64)>,
+    /// The messages whose answers are not in the log yet.
+    answered: Vec<u64>,
+    /// The number of messages that have failed at least once.
+    failing: usize,
     /// The queue's count of the retries that people have asked for, as last seen.
     retries: u64,
-    /// The last try has had no response.
-    is_silent: bool,
+    retry_not_found: Duration,
+    is_draining: bool,
+    /// The cluster lacks the feature `progress`.
+    pub(super) has_fixed_window: bool,
+    /// Retries and first attempts alternate, so that neither kind starves.
+    prefers_retry: bool,
+    throttle: Throttle,
     /// The moment since which every try has failed.
     failing_since: Option<Instant>,
+    /// The last attempt has failed for a reason that does not depend on the message.
+    pub(super) is_unreachable: bool,
+    /// How many messages the server has accepted or refused.
+    pub(super) decided: u64,
     pub(super) error: Option<String>,
 }
 
@@ -56,141 +62,218 @@ struct Tries {
     failures: u32,
     /// When the next try is due. None while a try runs, and once there is an answer.
     retry_at: Option<Instant>,
+    /// The moment since which every attempt has got a 404 or a similar status.
+    not_found_since: Option<Instant>,
     may_have_arrived: bool,
     is_old: bool,
 }
 
 impl Requests {
-    pub(super) fn poll(
-        &mut self,
-        round: &mut Round<'_>,
-        link: &str,
-        queue: &Outgoing,
-        is_ordered: bool,
-    ) {
-        let is_asked = std::mem::replace(&mut self.retries, queue.retries) != queue.retries;
-        self.tries
-            .retain(|number, _| queue.message(*number).is_some());
-        if self.tries.values().all(|it| it.failures == 0) {
+    /// Catches up with the queue. The cost does not grow with the number of failing messages.
+    pub(super) fn refresh(&mut self, round: &Round<'_>, queue: &Outgoing) {
+        let settled = self
+            .answered
+            .extract_if(.., |number| queue.message(*number).is_none());
+        // A replica that is rebuilt from a snapshot may have fewer messages than before.
+        let undone = self.tries.range(queue.sent..).map(|(number, _)| *number);
+        for number in Vec::from_iter(settled.chain(undone)) {
+            self.forget(number);
+        }
+        if self.failing == 0 {
             self.error = None;
         }
-        if is_asked {
+        if std::mem::replace(&mut self.retries, queue.retries) != queue.retries {
             self.retry(round.now);
         }
-        // An ordered one waits for each receipt, or the next leader would go back to an earlier message.
-        let window = if is_ordered { 1 } else { HOOK_WINDOW };
-        let most = if self.is_silent {
-            SILENT_CONCURRENCY
-        } else {
-            HOOK_CONCURRENCY
-        };
-        let room = most.saturating_sub(self.running.len());
-        let due = queue.messages(0).take(window).filter(|(number, _)| {
-            let tries = self.tries.get(number);
-            tries.is_none_or(|it| it.retry_at.is_some_and(|at| round.has_reached(at)))
-        });
-        // Without responses the messages take turns, or a few messages on which the server hangs would keep both places.
-        let mut due = Vec::from_iter(due.take(if self.is_silent && room > 0 {
-            window
-        } else {
-            room
-        }));
-        due.sort_by_key(|(number, _)| self.tries.get(number).map_or(0, |it| it.failures));
-        for (number, message) in due.into_iter().take(room) {
-            let tries = self.tries.entry(number).or_default();
+        self.retry_not_found =
+            Duration::from_millis(queue.policy.retry_not_found_ms).min(HOOK_EXPIRY);
+        self.is_draining = round.drain.is_some();
+    }
+
+    fn forget(&mut self, number: u64) {
+        self.schedule(number, None);
+        if self
+            .tries
+            .remove(&number)
+            .is_some_and(|tries| tries.failures > 0)
+        {
+            self.failing -= 1;
+        }
+    }
+
+    fn schedule(&mut self, number: u64, retry_at: Option<Instant>) {
+        if let Some(tries) = self.tries.get_mut(&number) {
+            if let Some(previous) = std::mem::replace(&mut tries.retry_at, retry_at) {
+                self.waiting.remove(&(previous, number));
+            }
+            self.waiting.extend(retry_at.map(|at| (at, number)));
+        }
+    }
+
+    /// Starts the requests that are due among the oldest `window` messages.
+    pub(super) fn send(
+        &mut self,
+        round: &mut Round<'_>,
+        (link, queue): (&str, &Outgoing),
+        window: usize,
+        is_ordered: bool,
+    ) {
+        // Retries wait while a closed window is being reopened.
+        if window < self.tries.len().max(1) {
+            return;
+        }
+        while self.running.len() < self.throttle.limit(round) {
+            let next = match is_ordered {
+                true => self.next_in_order(round, queue),
+                false => self.next_unordered(round, queue, window),
+            };
+            let Some(number) = next else { break };
+            let Some(message) = queue.message(number).map(Arc::clone) else {
+                self.forget(number);
+                continue;
+            };
+            self.schedule(number, None);
             let age = Duration::from_nanos(round.time.saturating_sub(message.time));
-            (tries.retry_at, tries.is_old) = (None, age >= HOOK_EXPIRY);
-            let (ticket, message) = (round.ticket(link), Arc::clone(message));
+            self.tries.entry(number).or_default().is_old = age >= HOOK_EXPIRY;
+            let ticket = round.ticket(link);
             self.running.insert(ticket.serial, number);
             round.actions.push(Action::Request { ticket, message });
         }
     }
 
+    /// An ordered hook waits for each receipt, or the next leader would go back to an earlier message.
+    fn next_in_order(&self, round: &mut Round<'_>, queue: &Outgoing) -> Option<u64> {
+        let (number, _) = queue.messages(0).next()?;
+        let is_due = |tries: &Tries| tries.retry_at.is_some_and(|at| round.has_reached(at));
+        self.tries.get(&number).is_none_or(is_due).then_some(number)
+    }
+
+    fn next_unordered(
+        &mut self,
+        round: &mut Round<'_>,
+        queue: &Outgoing,
+        window: usize,
+    ) -> Option<u64> {
+        let untried = self.tries.last_key_value().map_or(0, |(last, _)| last + 1);
+        let first = queue.messages(untried).next().map(|(number, _)| number);
+        let first = first.filter(|_| self.tries.len() < window);
+        let due = self
+            .waiting
+            .first()
+            .filter(|(at, _)| round.has_reached(*at));
+        let retry = due.map(|(_, number)| *number);
+        // Without responses, a few messages on which the server hangs would occupy all requests.
+        let next = match self.prefers_retry && !self.throttle.is_silent {
+            true => retry.or(first)?,
+            false => first.or(retry)?,
+        };
+        self.prefers_retry = Some(next) == first;
+        Some(next)
+    }
+
     /// Ends the delays, and lets them begin again from the shortest. What may have arrived stays known.
     pub(super) fn retry(&mut self, now: Instant) {
         self.failing_since = None;
+        self.throttle.end_pause();
+        for (_, number) in std::mem::take(&mut self.waiting) {
+            self.schedule(number, Some(now));
+        }
         for tries in self.tries.values_mut() {
-            tries.retry_at = tries.retry_at.map(|_| now);
-            tries.failures = tries.failures.min(1);
+            (tries.failures, tries.not_found_since) = (tries.failures.min(1), None);
         }
     }
 
-    /// Answers the number of the message and its answer, unless it is to be tried again.
+    /// Returns the number of the message and its answer, unless the message is to be retried.
     pub(super) fn tried(
         &mut self,
         now: Instant,
         ticket: &Ticket,
-        attempt: Attempt,
+        attempt: &Attempt,
     ) -> Option<(u64, MessageAnswer)> {
         let number = self.running.remove(&ticket.serial)?;
+        let is_unsent = matches!(attempt, Attempt::NotSent(_));
+        if is_unsent && self.is_draining {
+            // The host has cancelled the request, which says nothing about the server.
+            self.schedule(number, Some(now));
+            return None;
+        }
+        self.throttle.record(now, attempt);
+        self.is_unreachable = is_unsent || attempt.status() == Some(TOO_MANY_REQUESTS);
+        let answer = self.answer_or_retry(now, number, attempt)?;
+        self.answered.push(number);
+        Some((number, answer))
+    }
+
+    fn answer_or_retry(
+        &mut self,
+        now: Instant,
+        number: u64,
+        attempt: &Attempt,
+    ) -> Option<MessageAnswer> {
         let tries = self.tries.get_mut(&number)?;
         let mut answer = attempt.answer();
-        if !matches!(attempt, Attempt::Malformed(_)) {
-            self.is_silent = !matches!(attempt, Attempt::Response { .. });
-        }
-        if answer.outcome != MessageOutcome::Unknown {
+        tries.may_have_arrived |= attempt.may_be_applied();
+        tries.not_found_since = attempt
+            .is_not_found()
+            .then(|| tries.not_found_since.unwrap_or(now));
+        let grace_end = tries
+            .not_found_since
+            .map(|since| since + self.retry_not_found);
+        let grace_end = grace_end.filter(|end| now < *end);
+        if answer.outcome != MessageOutcome::Unknown && grace_end.is_none() {
             self.failing_since = None;
-            return Some((
-                number,
-                if tries.may_have_arrived {
-                    answer.in_doubt()
-                } else {
-                    answer
-                },
-            ));
+            self.decided += 1;
+            return Some(if tries.may_have_arrived {
+                answer.in_doubt()
+            } else {
+                answer
+            });
         }
+        self.failing += usize::from(tries.failures == 0);
         tries.failures = tries.failures.saturating_add(1);
         let outage = now.since(*self.failing_since.get_or_insert(now));
-        if tries.is_old && (tries.failures >= EXPIRY_FAILURES || outage >= EXPIRY_OUTAGE) {
+        let has_failed_enough = tries.failures >= EXPIRY_FAILURES || outage >= EXPIRY_OUTAGE;
+        if tries.is_old && has_failed_enough && grace_end.is_none() {
             answer
                 .reason
                 .insert_str(0, "no try has succeeded in three days: ");
-            return Some((number, answer));
+            return Some(answer);
         }
-        let (may_have_arrived, asked) = match attempt {
-            Attempt::Response {
-                status,
-                retry_after,
-                ..
-            } => (!DEFERRING.contains(&status), retry_after),
-            Attempt::Lost(_) => (true, None),
-            Attempt::NotSent(_) | Attempt::Malformed(_) => (false, None),
-        };
-        tries.may_have_arrived |= may_have_arrived;
         let delay = backoff(tries.failures, RETRY_DELAYS);
-        // Those that have failed together do not all come again at once.
+        // Messages that have failed together do not all come again at once.
         let delay = delay - delay / 64 * (number % 16) as u32;
-        tries.retry_at = Some(now + delay.max(asked.unwrap_or_default()).min(MAX_RETRY_DELAY));
-        let failing = self.tries.values().filter(|it| it.failures > 0).count();
-        self.error = Some(match failing < HOOK_WINDOW {
-            true => answer.reason,
-            false => format!(
-                "{}; the oldest {HOOK_WINDOW} messages all fail, so no later one is tried",
-                answer.reason
-            ),
-        });
+        let retry_at = now + delay.max(attempt.retry_after()).min(MAX_RETRY_DELAY);
+        self.schedule(
+            number,
+            Some(grace_end.map_or(retry_at, |end| end.min(retry_at))),
+        );
+        if self.has_fixed_window && self.failing >= HOOK_WINDOW {
+            answer.reason += "; the oldest messages all fail, so no later message is tried without the feature `progress`";
+        }
+        self.error = Some(answer.reason);
         None
     }
-}
 
-impl Attempt {
-    /// The answer that this attempt means as a first try. A message whose answer is `unknown` is tried again.
-    pub fn answer(&self) -> MessageAnswer {
-        match self {
-            Self::Response { status, body, .. } => {
-                let outcome = match status {
-                    200..300 => MessageOutcome::Ok,
-                    400..500 if *status != CONFLICT && !DEFERRING.contains(status) => {
-                        MessageOutcome::Refused
-                    }
-                    _ => MessageOutcome::Unknown,
-                };
-                MessageAnswer::of_response(outcome, *status, body)
-            }
-            Self::NotSent(reason) | Self::Lost(reason) => {
-                MessageAnswer::because(MessageOutcome::Unknown, reason)
-            }
-            Self::Malformed(reason) => MessageAnswer::because(MessageOutcome::Failed, reason),
-        }
+    /// The number of unsettled messages that this courier has attempted.
+    pub(super) fn attempted(&self) -> usize {
+        self.tries.len()
+    }
+
+    pub(super) fn failing(&self) -> usize {
+        self.failing
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    /// The unsettled messages that the server may have applied, or may still apply.
+    pub(super) fn doubtful(&self) -> BTreeSet<u64> {
+        let arrived = self
+            .tries
+            .iter()
+            .filter(|(_, tries)| tries.may_have_arrived);
+        let arrived = arrived.map(|(number, _)| number);
+        arrived.chain(self.running.values()).copied().collect()
     }
 }

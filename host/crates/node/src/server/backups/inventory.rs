@@ -125,6 +125,15 @@ impl Inventories {
                 .features
                 .extend(used.map(|feature| feature.name().to_owned()));
         }
+        // The states of these fsms have delivery settings, which older programs cannot read.
+        let mut routes = fsms.iter().map(|(_, fsm)| directory.routes(fsm.group));
+        if routes.any(|routes| {
+            routes.has_progress && !(routes.hooks.is_empty() && routes.deferring.is_empty())
+        }) {
+            inventory
+                .features
+                .insert(Feature::Progress.name().to_owned());
+        }
         Ok(inventory)
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coracle_client::{ClocksAccepted, Code, Rewound};
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::features::Feature;
+use coracle_driver::links::LinkEntry;
 use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, LogId, NodeId, ReadMode};
 use tokio::task::JoinSet;
@@ -17,7 +18,7 @@ use crate::server::fsms::Fsms;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
-use crate::server::replicas::Replicas;
+use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
 use crate::server::rpc::reply::{TimeIfAhead, WasHeld};
 use crate::server::rpc::{Done, Failure, Why, request};
@@ -214,10 +215,29 @@ impl Rewinds {
         Ok(TimeIfAhead(time))
     }
 
-    /// Logs the rewind, and then wakes the timers that wait for room on a link.
+    /// Makes the next rewind keep the timers that wait for queue space. Returns false if that is needless or impossible.
+    async fn prepare(&self, group: GroupId, deadline: Instant) -> Result<bool, Failure> {
+        let view = self.fsms.links(group);
+        let has_queues = view.is_some_and(|view| view.links.all_outgoing().next().is_some());
+        if !has_queues
+            || self
+                .features
+                .use_feature(Feature::Progress, halfway(deadline))
+                .await
+                .is_err()
+        {
+            return Ok(false);
+        }
+        let entry = Body::Link(LinkEntry::PrepareRewind);
+        self.replicas.host_entry(group, entry, deadline).await?;
+        Ok(true)
+    }
+
+    /// Logs the rewind. Without the feature `progress`, a second entry wakes the timers that wait for queue space.
     ///
     /// `seen` is applied. The rewind is refused if the fsm is frozen, or if a later entry may freeze it.
     async fn rewind(&self, group: GroupId, seen: LogId, deadline: Instant) -> Result<(), Failure> {
+        let is_prepared = self.prepare(group, deadline).await?;
         let look = || self.fsms.links(group)?.entry_after_rewind();
         // Twice, because a queue may drain or fill meanwhile.
         let before = look();
@@ -225,7 +245,7 @@ impl Rewinds {
             .revision_entry(group, Body::Rewind, seen, deadline)
             .await?;
         warn!(%group, "an operator has brought its time back");
-        if let Some(entry) = before.or_else(look) {
+        if !is_prepared && let Some(entry) = before.or_else(look) {
             let retried = self.replicas.host_entry(group, Body::Link(entry), deadline);
             // The time is right, so to repeat the command would not help.
             if let Err(failure) = retried.await {

@@ -1,6 +1,7 @@
 //! Performs the actions of couriers, within the shares of their tenants.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use coracle_client::{Code, FsmState};
@@ -12,6 +13,7 @@ use coracle_driver::links::{
 use coracle_driver::payload::Body;
 use coracle_driver::shares::{Work, batch_limit};
 use coracle_proto::GroupId;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
@@ -78,12 +80,13 @@ impl Carrier {
         })
     }
 
-    /// `routes`: those with which the courier of the group was polled.
+    /// `routes`: those with which the courier of the group was polled. `draining` cancels requests that have not left.
     pub(super) async fn perform(
         self: Arc<Self>,
         group: GroupId,
         routes: Arc<Routes>,
         action: Action,
+        mut draining: watch::Receiver<bool>,
     ) -> Completion {
         let deadline = Instant::now() + ENTRY_TIMEOUT;
         match action {
@@ -103,7 +106,17 @@ impl Carrier {
                 Completion::Delivered(ticket, reply.map_err(|it| error_at("receiver", &it)))
             }
             Action::Request { ticket, message } => {
-                let tried = Box::pin(self.request(group, &routes, ticket.link(), &message)).await;
+                let has_left = AtomicBool::new(false);
+                let request = self.request(group, &routes, ticket.link(), &message, &has_left);
+                let cancelled = async {
+                    let is_draining = draining.wait_for(|is_draining| *is_draining).await.is_ok();
+                    is_draining && !has_left.load(Ordering::Relaxed)
+                };
+                let tried = tokio::select! {
+                    biased;
+                    true = cancelled => Err(Why::NotLeader.into()),
+                    tried = Box::pin(request) => tried,
+                };
                 let attempt = tried.unwrap_or_else(|it| Attempt::NotSent(error_at("sender", &it)));
                 Completion::Tried(ticket, attempt)
             }
@@ -167,7 +180,7 @@ impl Carrier {
         self.check_running(group)?;
         match &entry {
             // A copy of the directory that is behind would bring a removed link back.
-            LinkEntry::Open { link, route } => {
+            LinkEntry::Open { link, route } | LinkEntry::OpenHook { link, route, .. } => {
                 Box::pin(self.router.catch_up(deadline)).await?;
                 if self.known.directory().link(group, link).map(|it| it.route) != Some(*route) {
                     return Err(route_changed());
@@ -252,13 +265,14 @@ impl Carrier {
             .unwrap_or(usize::MAX)
     }
 
-    /// If it fails, nothing has left.
+    /// If it fails, nothing has left. Sets `has_left` before the first byte of the request leaves.
     async fn request(
         &self,
         group: GroupId,
         routes: &Routes,
         link: &str,
         message: &Queued,
+        has_left: &AtomicBool,
     ) -> Result<Attempt, Failure> {
         let deadline = Instant::now() + HOOK_ADMISSION_TIMEOUT;
         // Otherwise it would not hear that a host was taken off the list.
@@ -288,7 +302,10 @@ impl Carrier {
         if directory.link(group, link).map(|it| &it.route) != routes.outgoing.get(link) {
             return Err(route_changed());
         }
-        let latest = || self.known.directory();
+        let latest = || {
+            has_left.store(true, Ordering::Relaxed);
+            self.known.directory()
+        };
         let tried = self.hooks.request(&directory, group, link, message, latest);
         Ok(tried.await)
     }

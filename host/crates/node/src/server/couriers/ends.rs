@@ -53,6 +53,8 @@ pub(crate) struct SendingEnd {
     pub(crate) age_ms: Option<u64>,
     pub(crate) outcomes: BTreeMap<String, u64>,
     pub(crate) last_reason: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retry_not_found_ms: Option<u64>,
 }
 
 /// See [`Incoming`](coracle_driver::links::Incoming).
@@ -128,6 +130,7 @@ impl SendingEnd {
             age_ms: oldest.map(|(_, it)| time.saturating_sub(it.time) / NANOS_PER_MILLI),
             outcomes: outcomes.into_iter().zip(queue.outcomes).collect(),
             last_reason: queue.last_reason.clone(),
+            retry_not_found_ms: queue.is_hook.then_some(queue.policy.retry_not_found_ms),
         }
     }
 

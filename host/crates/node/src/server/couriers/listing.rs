@@ -61,6 +61,7 @@ fn show_queue(shown: &mut OutgoingLink, queue: &SendingEnd) {
     (shown.hook, shown.full) = (queue.is_hook, queue.is_full);
     (shown.sent, shown.backlog, shown.age_ms) = (queue.sent, queue.backlog, queue.age_ms);
     (shown.backlog_bytes, shown.queue_bytes) = (queue.bytes, queue.queue_bytes);
+    shown.retry_not_found_ms = queue.retry_not_found_ms;
     shown.outcomes.clone_from(&queue.outcomes);
     shown.last_reason = Some(queue.last_reason.clone()).filter(|it| !it.is_empty());
 }

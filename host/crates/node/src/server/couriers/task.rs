@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use coracle_driver::fsm::WorkerStatus;
-use coracle_driver::links::{Courier, LinkView, Route, Routes};
+use coracle_driver::links::{Courier, Drain, LinkView, Route, Routes};
 use coracle_proto::{GroupId, Index, Term};
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
@@ -34,6 +34,8 @@ struct Shared {
     clock: Clock,
     state: Mutex<State>,
     wake: Notify,
+    /// True while a [`DrainGuard`] exists.
+    draining: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -41,6 +43,42 @@ struct State {
     courier: Courier,
     pauses: Pauses,
     routes: Arc<Routes>,
+    drain_guards: usize,
+}
+
+/// The courier starts no request to a hook until all of its guards are dropped.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct DrainGuard {
+    shared: Arc<Shared>,
+    polled: watch::Receiver<()>,
+}
+
+impl DrainGuard {
+    /// Waits until the condition holds or the courier has ended.
+    pub(super) async fn until(&mut self, condition: fn(&Courier) -> bool) {
+        while !condition(&self.shared.state().courier) {
+            if self.polled.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Stops waiting for the requests in flight.
+    pub(super) fn abandon_requests(&self) {
+        self.shared
+            .set_drain(&mut self.shared.state(), Some(Drain::Immediate));
+    }
+}
+
+impl Drop for DrainGuard {
+    fn drop(&mut self) {
+        let mut state = self.shared.state();
+        state.drain_guards -= 1;
+        if state.drain_guards == 0 {
+            self.shared.set_drain(&mut state, None);
+        }
+    }
 }
 
 /// What only the task has.
@@ -77,8 +115,10 @@ impl CourierTask {
                 courier: Courier::new(term),
                 pauses: Pauses::default(),
                 routes: Arc::default(),
+                drain_guards: 0,
             }),
             wake: Notify::new(),
+            draining: watch::Sender::new(false),
         });
         let poller = Poller {
             group,
@@ -125,6 +165,18 @@ impl CourierTask {
         })
     }
 
+    pub(super) fn drain(&self) -> DrainGuard {
+        let mut state = self.shared.state();
+        state.drain_guards += 1;
+        if state.drain_guards == 1 {
+            self.shared.set_drain(&mut state, Some(Drain::Graceful));
+        }
+        DrainGuard {
+            shared: Arc::clone(&self.shared),
+            polled: self.polled.clone(),
+        }
+    }
+
     pub(super) fn last_errors(&self) -> BTreeMap<String, String> {
         let state = self.shared.state();
         let error =
@@ -134,6 +186,12 @@ impl CourierTask {
 }
 
 impl Shared {
+    fn set_drain(&self, state: &mut State, drain: Option<Drain>) {
+        state.courier.drain(drain);
+        self.draining.send_replace(drain.is_some());
+        self.wake.notify_one();
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -210,8 +268,12 @@ impl Poller {
         }
         for action in state.courier.poll(now, time, &view, &state.routes) {
             let (carrier, routes) = (Arc::clone(&self.carrier), Arc::clone(&state.routes));
-            self.actions
-                .spawn(carrier.perform(self.group, routes, action));
+            self.actions.spawn(carrier.perform(
+                self.group,
+                routes,
+                action,
+                self.shared.draining.subscribe(),
+            ));
         }
         let unopened = state.unopened(&view);
         if !unopened.is_empty() && !std::mem::replace(&mut self.is_removing, true) {

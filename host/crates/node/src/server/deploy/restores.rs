@@ -274,6 +274,11 @@ impl Restores {
         let links = library.links_in(image).await;
         if let Some(view) = &links {
             check_links(&self.known.directory(), group, view)?;
+            if view.links.needs_progress() {
+                self.features
+                    .use_feature_soon(Feature::Progress, deadline)
+                    .await?;
+            }
             self.features
                 .use_feature_soon(Feature::Messages, deadline)
                 .await?;

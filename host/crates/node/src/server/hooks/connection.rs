@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DIALS: usize = 2;
 
 /// From the first byte of a request to the last of its response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a connection may take to become free after a response. A server that left the request unread never frees it.
 const READY_TIMEOUT: Duration = Duration::from_millis(100);

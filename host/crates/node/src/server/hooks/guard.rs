@@ -54,7 +54,7 @@ const CLUSTER: &str = "";
 #[derive(Debug)]
 pub(super) struct Guard {
     network: Arc<dyn Network>,
-    resolver: Arc<Resolver>,
+    pub(super) resolver: Arc<Resolver>,
     own_listeners: Vec<SocketAddr>,
 }
 

@@ -1,4 +1,4 @@
-//! Looks up names on few threads. Tries share a lookup that is under way, and nothing is kept beyond it.
+//! Looks up names on few threads. Attempts share a lookup that is under way or has just succeeded.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::error::TryError;
 use super::network::Network;
@@ -20,6 +20,12 @@ pub(super) const MAX_TENANT_LOOKUPS: usize = 8;
 
 /// Longer than the five seconds after which the system asks its second name server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long a result is reused. A lookup can take several queries, because the system tries each search domain.
+const CACHE_TIME: Duration = Duration::from_secs(1);
+
+/// The most results that are kept.
+const MAX_CACHED: usize = 4096;
 
 /// A tenant and a name.
 type Key = (String, String);
@@ -67,6 +73,10 @@ impl Resolver {
             let (result, lookup) = watch::channel(None);
             tokio::spawn(async move {
                 let found = this.run(&key).await;
+                if matches!(found, Some(Ok(_))) && this.running().len() <= MAX_CACHED {
+                    result.send_replace(found.clone());
+                    sleep(CACHE_TIME).await;
+                }
                 this.running().remove(&key);
                 result.send_replace(found);
             });
@@ -80,6 +90,11 @@ impl Resolver {
         let _of_node = self.by_node.take("").await.ok()?;
         let found = self.network.resolve(name).await;
         Some(found.map_err(|error| error.to_string()))
+    }
+
+    #[cfg(test)]
+    pub(super) fn clear(&self) {
+        self.running().clear();
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<Key, Lookup>> {

@@ -121,6 +121,7 @@ impl Rig {
 
     fn name(&self, name: &str, addresses: &str) {
         self.world().names.insert(name.into(), ips(addresses));
+        self.hooks.guard.resolver.clear();
     }
 
     async fn send_as(&self, tenant: &str, hosts: &str, url: &str) -> Attempt {
@@ -468,4 +469,23 @@ async fn some_try_reaches_the_last_address() {
     while rig.send("pay.test", URL).await != ok() {
         assert!(rig.world().dialled.len() < 200);
     }
+}
+
+#[tokio::test]
+async fn a_lookup_is_reused_until_it_expires() {
+    let rig = Rig::new();
+    let resolve = || rig.hooks.guard.resolver.resolve("shop", "pay.test");
+    for _ in 0..20 {
+        resolve().await.unwrap();
+    }
+    assert!(rig.world().lookups < 20);
+    rig.world().names.insert("pay.test".into(), ips("11.0.0.9"));
+    let expired = async {
+        while resolve().await.unwrap() != ips("11.0.0.9") {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), expired)
+        .await
+        .unwrap();
 }

@@ -1,6 +1,7 @@
 //! Makes a link, or takes it into another generation. All that can refuse it comes before the write.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use coracle_client::{Code, FsmLinks, SetLink};
 use coracle_driver::directory::{
@@ -9,8 +10,8 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::links::{
-    DEFAULT_QUEUE_BYTES, LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, Receiver, Resumption,
-    Route,
+    DEFAULT_QUEUE_BYTES, HOOK_EXPIRY, LinkEntry, LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS,
+    PolicyChange, Receiver, Resumption, Route,
 };
 use coracle_proto::{GroupId, Index};
 use tokio::time::Instant;
@@ -24,6 +25,7 @@ use super::risk::Risk;
 use crate::api::{ApiError, Caller};
 use crate::server::couriers::ends::Ends;
 use crate::server::couriers::listing::whole_name;
+use crate::server::replicas::halfway;
 use crate::server::rpc::request::LinkEnds;
 use crate::server::rpc::{Failure, Why};
 
@@ -79,8 +81,60 @@ impl Links {
             check_resumption(name, &new, &own, other.as_ref()).map_err(|it| it.of(name))?;
         new.seen = own.index;
         let needs_receiver = other.is_some() || !is_resize(&new, &own);
-        self.open(name, new, needs_receiver, deadline).await?;
+        if wanted.retry_not_found_ms.is_some() {
+            self.features
+                .use_feature_soon(Feature::Progress, deadline)
+                .await?;
+        } else if route.is_none() && to.is_none() {
+            // While a node is down or older, the hook is still created, and treats a 404 as final.
+            let _optional = self
+                .features
+                .use_feature(Feature::Progress, halfway(deadline))
+                .await;
+        }
+        let generation = self.open(name, new, needs_receiver, deadline).await?;
+        if let Some(millis) = wanted.retry_not_found_ms {
+            self.set_retry_period(name, (sender, generation), millis, deadline)
+                .await?;
+        }
         Ok(self.reader.show(name.fsm, sender, deadline).await.0)
+    }
+
+    /// The period is stored with the queue, so that snapshots and backups contain it.
+    async fn set_retry_period(
+        &self,
+        name: LinkName<'_>,
+        (sender, generation): (GroupId, u64),
+        millis: u64,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let (link, change) = (name.link.to_owned(), PolicyChange::RetryNotFound { millis });
+        let entry = LinkEntry::SetPolicy {
+            link,
+            generation,
+            change,
+        };
+        // The route is already written, so a failure must not claim that nothing has changed.
+        self.couriers
+            .propose(sender, entry, deadline)
+            .await
+            .map_err(Failure::in_doubt)?;
+        let ends = self
+            .reader
+            .ends(sender, deadline)
+            .await
+            .map_err(Failure::in_doubt)?;
+        match ends
+            .outgoing
+            .get(name.link)
+            .and_then(|queue| queue.retry_not_found_ms)
+            == Some(millis)
+        {
+            true => Ok(()),
+            false => Err(refusal(LinkRefusal::OtherGeneration {
+                link: name.link.into(),
+            })),
+        }
     }
 
     /// Where it is to lead, with the name if that is an fsm.
@@ -110,7 +164,10 @@ impl Links {
                 .to_owned(),
             (.., None) => whole_name(name.fsm, name.link),
         };
-        if wanted.secret.is_some() || wanted.ordered.is_some() {
+        if wanted.secret.is_some()
+            || wanted.ordered.is_some()
+            || wanted.retry_not_found_ms.is_some()
+        {
             return Err(LinkError::NoHook.of(name));
         }
         caller.check_receiver(&to)?;
@@ -125,6 +182,13 @@ impl Links {
     }
 
     fn hook(&self, name: LinkName<'_>, wanted: &SetLink) -> Result<LinkTarget, ApiError> {
+        if let Some(millis) = wanted.retry_not_found_ms
+            && Duration::from_millis(millis) > HOOK_EXPIRY
+        {
+            let detail =
+                format!("a hook cannot retry for {millis} ms: choose a period of at most 3d");
+            return Err(ApiError::new(Code::BadRequest, detail));
+        }
         let url: Option<HookUrl> = parse(wanted.url.as_deref())?;
         let secret = parse(wanted.secret.as_deref())?;
         let directory = self.known.directory();
@@ -187,14 +251,14 @@ impl Links {
         Ok((own, other))
     }
 
-    /// Writes the route, and waits for what the sender makes of it.
+    /// Writes the route, and waits for what the sender makes of it. Returns the generation.
     async fn open(
         &self,
         name: LinkName<'_>,
         new: NewLink,
         needs_receiver: bool,
         deadline: Instant,
-    ) -> Result<(), ApiError> {
+    ) -> Result<u64, ApiError> {
         let (sender, seen) = (new.sender, new.seen);
         let command = DirectoryCommand::Links(LinkStep::Link(new));
         let applied = self.router.submit(&command, deadline).await?.reply();
@@ -218,7 +282,7 @@ impl Links {
         self.replicas
             .follow(GroupId::SYSTEM, applied.index, deadline)
             .await;
-        Ok(())
+        Ok(generation)
     }
 }
 

@@ -17,6 +17,7 @@ use tracing::{debug, info};
 use super::operations::Participants;
 use super::own_copy::OwnCopies;
 use crate::server::consensus::Inbox;
+use crate::server::couriers::{Couriers, FULL_DRAIN};
 use crate::server::deploy::restores::Restores;
 use crate::server::features::Features;
 use crate::server::fsms::Fsms;
@@ -54,6 +55,7 @@ pub(crate) struct Executor {
     transfers: Arc<Transfers>,
     features: Arc<Features>,
     certificates: Arc<Certificates>,
+    couriers: Arc<Couriers>,
     own_copies: OwnCopies,
     participants: Participants,
 }
@@ -64,6 +66,7 @@ impl Executor {
         features: &Arc<Features>,
         certificates: &Arc<Certificates>,
         restores: &Arc<Restores>,
+        couriers: &Arc<Couriers>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -76,6 +79,7 @@ impl Executor {
             transfers: Arc::clone(&parts.transfers),
             features: Arc::clone(features),
             certificates: Arc::clone(certificates),
+            couriers: Arc::clone(couriers),
             own_copies: OwnCopies::new(parts),
             participants: Participants::new(parts, restores),
         })
@@ -98,7 +102,11 @@ impl Executor {
             Errand::HandOver { group, to } => {
                 let to = self.successor(group, to).await?;
                 info!(%group, %to, "handing over: this node is to lose its vote");
-                let to = Some(to);
+                let _guard = self
+                    .couriers
+                    .drain(group, Instant::now() + FULL_DRAIN)
+                    .await;
+                let (to, deadline) = (Some(to), Instant::now() + STEP_TIMEOUT);
                 let handed =
                     self.inbox
                         .ask(deadline, |waiter| Event::Transfer { group, to, waiter });

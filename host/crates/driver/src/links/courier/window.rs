@@ -1,0 +1,90 @@
+//! Resizes a hook's window: the oldest messages of its queue, which alone may be attempted.
+//!
+//! A new term marks the window's messages as in doubt. The window therefore grows in the log before the courier uses
+//! the added space, and the courier gives space up before the window shrinks in the log.
+
+use std::time::Duration;
+
+use coracle_proto::Instant;
+
+use super::action::Round;
+use super::requests::Requests;
+use super::slot::backoff;
+use crate::links::outgoing::Outgoing;
+use crate::links::policy::{HOOK_WINDOW, MAX_DOUBTFUL, WindowChange};
+
+/// The window grows when failing messages leave less space than this to the other messages.
+const MIN_FREE: usize = HOOK_WINDOW / 4;
+
+/// The first and the longest delay between two enlargements while every message fails, as in an outage.
+const GROWTH_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
+
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    /// The change that is proposed until the log has it. A proposal that seems to have failed may still be applied.
+    pending: Option<WindowChange>,
+    /// The newest version in the log, and its size.
+    version: u64,
+    size: usize,
+    /// [`Requests::decided`] as last seen, and the enlargements since that count changed.
+    decided: u64,
+    growths: u32,
+    grow_at: Instant,
+}
+
+impl Window {
+    pub(super) fn refresh(&mut self, queue: &Outgoing) {
+        if queue.policy.window_version >= self.version {
+            (self.version, self.size) = (queue.policy.window_version, queue.policy.window);
+        }
+        self.pending.take_if(|change| change.version < self.version);
+    }
+
+    /// The size that holds whether or not the pending change is applied.
+    pub(super) fn usable(&self) -> usize {
+        self.pending
+            .as_ref()
+            .map_or(self.size, |change| change.size.min(self.size))
+    }
+
+    pub(super) fn pending(&self) -> Option<&WindowChange> {
+        self.pending.as_ref()
+    }
+
+    /// Empties the window, so that the next term doubts only the messages that may have arrived.
+    pub(super) fn close(&mut self, round: &Round<'_>, requests: &Requests) {
+        if self.pending.is_none() && self.size > 0 {
+            // One message beyond the limit makes the queue doubt all older messages too.
+            let newest = requests.doubtful().into_iter().rev().take(MAX_DOUBTFUL + 1);
+            self.resize(round, 0, newest.collect());
+        }
+    }
+
+    /// Reopens the window, extends it past failing messages, or shrinks it once they are gone.
+    pub(super) fn adjust(&mut self, round: &mut Round<'_>, backlog: usize, requests: &Requests) {
+        if std::mem::replace(&mut self.decided, requests.decided) != requests.decided {
+            (self.growths, self.grow_at) = (0, round.now);
+        }
+        if self.pending.is_some() {
+            return;
+        }
+        let is_blocked = requests.failing() + MIN_FREE > self.size && backlog > self.size;
+        let is_oversized = self.size > HOOK_WINDOW && requests.attempted() <= HOOK_WINDOW / 2;
+        if is_oversized || (self.size == 0 && backlog > 0) {
+            self.resize(round, requests.attempted().max(HOOK_WINDOW), Vec::new());
+        } else if is_blocked && !requests.is_unreachable && round.has_reached(self.grow_at) {
+            self.growths = self.growths.saturating_add(1);
+            self.grow_at = round.now + backoff(self.growths, GROWTH_DELAYS);
+            self.resize(round, self.size + HOOK_WINDOW, Vec::new());
+        }
+    }
+
+    fn resize(&mut self, round: &Round<'_>, size: usize, doubtful: Vec<u64>) {
+        self.pending = Some(WindowChange {
+            term: round.term,
+            version: self.version,
+            size,
+            doubtful,
+        });
+    }
+}
