@@ -1,5 +1,7 @@
 //! What nodes say of their health is true, and leaders spread by themselves.
 
+mod displays;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 

@@ -80,6 +80,24 @@ fn a_rewind_never_follows_a_preparation_that_it_has_not_seen() {
 }
 
 #[test]
+fn commands_count_as_pending_while_paused_and_until_they_are_applied() {
+    let mut bench = Bench::leading();
+    bench.turn([applied(1), pause(7, true)]);
+    assert_eq!(bench.node.groups_with_pending_commands(), []);
+    for event in [propose(1, b"a"), pause(7, false)] {
+        let out = bench.turn([event]);
+        assert_eq!(bench.node.groups_with_pending_commands(), [(GROUP, 1)]);
+        if !bodies(&out).is_empty() {
+            bench.persist(&out);
+        }
+    }
+    bench.turn([applied(2), worker(Progress::NextTimer(Some(u64::MAX)))]);
+    assert_eq!(bench.node.groups_with_pending_commands(), []);
+    assert_eq!(bench.node.groups_with_due_timers(0), []);
+    assert_eq!(bench.node.groups_with_due_timers(u64::MAX), [GROUP]);
+}
+
+#[test]
 fn a_pause_delays_writes_until_its_owner_ends_it_or_its_lease_expires() {
     for expires in [false, true] {
         let mut bench = Bench::leading();
