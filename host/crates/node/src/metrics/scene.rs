@@ -101,7 +101,11 @@ pub(crate) struct StoreScene {
 impl StoreScene {
     /// Looks at every file of a data folder, and blocks meanwhile.
     pub(crate) fn measure(folder: &Path) -> Self {
-        let space = rustix::fs::statvfs(folder).ok();
+        let volumes = coracle_log::Volumes::of_log_and_states(folder);
+        let space = volumes
+            .fullest()
+            .ok()
+            .and_then(|(_, volume)| rustix::fs::statvfs(volume).ok());
         let blocks = |count: u64, size: u64| count.saturating_mul(size);
         let mut counted = BTreeSet::new();
         let mut bytes = |name| folder_bytes(&folder.join(name), &mut counted);
