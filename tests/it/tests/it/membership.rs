@@ -227,8 +227,8 @@ fn one_node_and_a_witness_upgrade_roll_back_and_restore_an_fsm() {
     ok(&cluster, "apply kv put a 2");
 
     let plugin = coracle_it::plugin("kv-v2");
-    cluster.coracle_ok(&["fsm", "upgrade", "kv", plugin.to_str().unwrap()]);
-    ok(&cluster, "fsm rollback kv --replay");
+    cluster.coracle_ok(&["upgrade", "kv", plugin.to_str().unwrap()]);
+    ok(&cluster, "fsm rollback kv --replay --yes");
     ok(&cluster, "restore saved --replace");
 
     cluster.start_node(2);

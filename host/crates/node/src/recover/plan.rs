@@ -532,7 +532,80 @@ pub(super) fn names(nodes: &BTreeSet<NodeId>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use coracle_contract::{Digest, Limits, MachineSpec};
+    use coracle_driver::payload::{Body, encode_host};
+    use coracle_driver::{Floor, Log as _, Write, WriteKind};
+    use coracle_log::{Options, RealDisk, Store};
+
     use super::*;
+    use crate::recover::folder::Locked;
+
+    #[test]
+    fn only_a_log_with_the_creation_of_its_fsm_is_a_source() {
+        let (node, folder) = (NodeId(1), tempfile::tempdir().unwrap());
+        let disk = Arc::new(RealDisk::open(folder.path()).unwrap());
+        let options = Options {
+            node,
+            ballast_bytes: 0,
+            low_water_bytes: 0,
+            ..Options::default()
+        };
+        let (mut store, ..) = Store::open(disk, options).unwrap();
+        let create = Body::Create(MachineSpec {
+            plugin: Digest([3; 32]),
+            config: Vec::new(),
+            limits: Limits::default(),
+            contract: "0.1.0".into(),
+            epoch: 1,
+        });
+        let log = [
+            (1, EntryKind::Noop, Bytes::new()),
+            (
+                2,
+                EntryKind::Normal,
+                encode_host(0, [0; 32], &Body::Checkpoint),
+            ),
+            (3, EntryKind::Normal, encode_host(0, [0; 32], &create)),
+        ]
+        .map(|(index, kind, payload)| Entry {
+            term: 1,
+            index,
+            kind,
+            payload,
+        });
+        for length in 1..=3 {
+            let (group, floor) = (
+                GroupId(length as u64),
+                Floor::first(0, Configuration::initial([node])),
+            );
+            let kinds = [
+                WriteKind::Host { floor, born: 0 },
+                WriteKind::Append {
+                    hard_state: Some(HardState {
+                        term: 1,
+                        vote: None,
+                    }),
+                    entries: log[..length].to_vec(),
+                },
+            ];
+            store
+                .commit(&kinds.map(|kind| Write {
+                    group,
+                    id: None,
+                    kind,
+                }))
+                .unwrap();
+        }
+        store.close().unwrap();
+        drop(store);
+
+        let folders = [Locked::open(folder.path()).unwrap().look().unwrap()];
+        let plan = Plan::make(&folders, None, None).unwrap();
+
+        assert_eq!(Vec::from_iter(plan.groups.into_keys()), [GroupId(3)]);
+    }
 
     #[test]
     fn the_directory_is_told_of_a_replica_whose_log_stays_far_behind() {

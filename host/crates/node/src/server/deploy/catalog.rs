@@ -10,7 +10,7 @@ use coracle_contract::Digest;
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, Plugin, Signer};
 use coracle_driver::features::Feature;
 use coracle_driver::payload::Attachment;
-use coracle_proto::NodeId;
+use coracle_proto::{GroupId, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
