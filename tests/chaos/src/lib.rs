@@ -12,6 +12,7 @@ pub mod manifest;
 pub mod network;
 pub mod play;
 pub mod program;
+pub mod progress;
 pub mod relay;
 pub mod rng;
 pub mod run;

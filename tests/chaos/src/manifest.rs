@@ -30,6 +30,8 @@ pub struct Manifest {
     pub chains: BTreeMap<String, Lines>,
     /// The notes of the bank's clients, if it was there.
     pub bank: Option<u64>,
+    /// The samples of the [probe](crate::progress), if it ran.
+    pub samples: Option<usize>,
     /// The nodes of which the end is known; none if the run did not come to its end.
     pub ends: Vec<u64>,
     /// The lines of the timeline.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::cluster::{HTTP_PORT, TOKEN, address};
 
 /// Time for each step of a request.
-const IO_TIMEOUT: Duration = Duration::from_secs(1);
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes of an answer, at most.
 const MAX_ANSWER: u64 = 4 << 20;
@@ -23,6 +23,11 @@ impl Scrape {
     /// Why it says nothing.
     pub fn of(id: u64) -> Result<Self, String> {
         ask(id).map(Self).map_err(|error| error.to_string())
+    }
+
+    /// The whole answer.
+    pub fn text(&self) -> &str {
+        &self.0
     }
 
     /// The value of a series: its name, with its labels if it has any.

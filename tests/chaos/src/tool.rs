@@ -28,6 +28,8 @@ pub enum Tool {
     ProcessorGroup,
     /// A `python3` that the client library can use.
     Python,
+    /// `promtool`: the alert rules.
+    Promtool,
 }
 
 /// Where Debian and others put libfaketime.
@@ -73,6 +75,7 @@ impl Tool {
                 there(&["strace"])?;
                 allowed("strace", program::line(TRACED).map(drop))
             }
+            Self::Promtool => there(&["promtool"]),
             Self::Tmpfs => there(&["mount", "fallocate", "df"]),
             Self::Freeze => there(&["losetup", "mkfs.ext4", "fsfreeze"]),
             Self::Faketime => match faketime_library() {

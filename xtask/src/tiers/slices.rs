@@ -150,11 +150,19 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "chaos",
-        about: "every scenario of real faults on real processes; needs root",
+        about: "scenarios of real faults on real processes; needs root",
         minutes: 10,
         programs: &[Node],
         rules: &[],
         run: |_, _| chaos::test(),
+    },
+    Tier {
+        name: "chaos-health",
+        about: "health and the alert rules against a probe of progress, under long faults; needs root",
+        minutes: 10,
+        programs: &[Node],
+        rules: &[],
+        run: |_, _| chaos::test_health(),
     },
     Tier {
         name: "failpoints",

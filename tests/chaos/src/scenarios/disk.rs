@@ -66,7 +66,7 @@ const LOOP_BYTES: &str = "256M";
 const LOW_WATER: u64 = 8 << 20;
 
 /// Less than that.
-const NEARLY_FULL: u64 = 4 << 20;
+pub(super) const NEARLY_FULL: u64 = 4 << 20;
 
 /// How long a full disk stays so, at most.
 const FULL_FOR: Duration = Duration::from_secs(10);
@@ -81,14 +81,20 @@ const NO_ROOM: &str = "No space left on device";
 const LOST: &str = "but this node has run before: its data is lost";
 
 fn small_disks(run: &mut Run) -> Result<(), Failure> {
-    for id in run.cluster.ids() {
-        let data = folder(run, id)?;
-        let size = format!("size={SMALL}");
-        let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&data);
-        tool::try_out("a small disk", &mut mount)?;
-        run.mounts.push(data);
-    }
+    run.cluster
+        .ids()
+        .into_iter()
+        .try_for_each(|id| mount_disk(run, id, SMALL))
+}
+
+/// Gives a node a disk of this size, such as `64m`.
+pub(super) fn mount_disk(run: &mut Run, id: u64, size: &str) -> Result<(), Failure> {
+    let data = folder(run, id)?;
+    let size = format!("size={size}");
+    let mut mount = Command::new("mount");
+    mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&data);
+    tool::try_out("a small disk", &mut mount)?;
+    run.mounts.push(data);
     Ok(())
 }
 
@@ -195,7 +201,7 @@ fn stay_full(run: &mut Run, victim: u64) -> Result<(), Failure> {
 const MAX_FILL_ATTEMPTS: u32 = 20;
 
 /// Leaves so many bytes of a node's disk.
-fn fill(run: &mut Run, id: u64, left: u64) -> Result<PathBuf, Failure> {
+pub(super) fn fill(run: &mut Run, id: u64, left: u64) -> Result<PathBuf, Failure> {
     run.timeline
         .note("disk full", &format!("n{id}: {left} bytes left"));
     let data = folder(run, id)?;

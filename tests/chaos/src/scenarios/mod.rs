@@ -6,6 +6,7 @@ mod disk; // full, frozen and wiped disks
 mod failpoints; // a node that fails at a place in its code
 mod fsync; // crashes and errors exactly at an fsync
 mod group; // groups of processes with limits
+mod health; // stuck work that health and alerts must report
 mod kill; // crashes, alone and together
 mod members; // nodes that come and go
 mod memory; // too little memory
@@ -55,6 +56,10 @@ pub const ALL: &[Scenario] = &[
     bank::RESTORE,
     messages::MESSAGES,
     operators::OPERATORS,
+    health::SOLE_REPLICA,
+    health::MAJORITY,
+    health::APPLICATION,
+    health::MOVES,
     storm::STORM,
     failpoints::FAILPOINTS,
 ];
