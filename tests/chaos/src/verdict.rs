@@ -121,6 +121,11 @@ pub(crate) fn judge(folder: &Path, whole: bool) -> Result<Verdict, Failure> {
     if let Some(wrote) = manifest.bank {
         lacks.extend(judge_bank(folder, wrote, &mut verdict)?);
     }
+    if let Some(count) = manifest.samples {
+        verdict
+            .violations
+            .extend(crate::progress::judge(folder, count)?);
+    }
     if whole {
         lacks.extend(verdict.bank.iter().flat_map(bank::check::Report::lacks));
         lacks.extend(empty(&manifest, &verdict, &operations));

@@ -160,9 +160,9 @@ pub(crate) const SLICES: &[Tier] = &[
         name: "chaos-health",
         about: "health and the alert rules against a probe of progress, under long faults; needs root",
         minutes: 10,
-        programs: &[Node],
-        rules: &[],
-        run: |_, _| chaos::test_health(),
+        programs: &[Node, Tests("--test progress")],
+        rules: &[("tests/chaos", "promtool_")],
+        run: |suite, tests| suite.run(tests, &[]).and_then(|()| chaos::test_health()),
     },
     Tier {
         name: "failpoints",

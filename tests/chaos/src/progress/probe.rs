@@ -145,7 +145,7 @@ async fn counter(fsm: &Fsm, query: &str, field: &str) -> Option<u64> {
         .query::<Value>(query, (), QueryOptions::default())
         .await
         .ok()?;
-    answer.result[field].as_u64()
+    answer.value[field].as_u64()
 }
 
 /// Takes the samples of one run.

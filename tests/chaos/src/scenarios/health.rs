@@ -10,6 +10,7 @@ use coracle_it::{HOOK_SECRET, HookResponse, HookServer};
 
 use super::disk::{NEARLY_FULL, fill, mount_disk};
 use super::messages::order;
+use super::moves::ask;
 use crate::failure::Failure;
 use crate::play::create_fsm;
 use crate::progress::alerts::PENDING;
@@ -270,17 +271,11 @@ fn moves(run: &mut Run, workload: &mut Workload) -> Result<(), Failure> {
         .filter(|subject| CLOCKS.contains(&subject.name))
     {
         clock.replicas = DISKS.len();
-        order(
-            run,
-            &[
-                "fsm",
-                "place",
-                clock.name,
-                "--replicas",
-                &clock.replicas.to_string(),
-                "--no-wait",
-            ],
-        )?;
+        run.eventually("the number of replicas to be set", |run| {
+            ask(run, &run.awake(), async |client| {
+                client.set_replicas(clock.name, DISKS.len() as u8).await
+            })
+        })?;
     }
     hold(run, workload, &CLOCKS.map(|fsm| (fsm, Work::Moves)))?;
     std::fs::remove_file(filler).map_err(|error| Failure::harness("empty a disk", error))

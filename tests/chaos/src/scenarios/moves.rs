@@ -143,7 +143,7 @@ fn settled(
     Ok(())
 }
 
-fn ask<T>(
+pub(super) fn ask<T>(
     run: &Run,
     nodes: &[u64],
     request: impl AsyncFnOnce(Client) -> Result<T, ClientError>,
