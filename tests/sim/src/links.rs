@@ -16,6 +16,7 @@ mod traffic;
 
 use std::collections::BTreeMap;
 
+use coracle_driver::links::Drain;
 use coracle_driver::payload::Body;
 use coracle_driver::steward::Errand;
 use coracle_driver::task::Task;
@@ -185,6 +186,7 @@ impl World {
             Step::Expire => self.expire(),
             Step::Respond(response) => self.bank.server.response = response,
             Step::Elect(fsm, node) => self.elect(fsm, node)?,
+            Step::Drain(fsm, drain) => self.drain(fsm, drain),
             Step::Crash(fsm, node) => self.crash(fsm, node)?,
             Step::Sleep(fsm, node) => self.sleep(fsm, node),
             Step::Checkpoint(fsm) => self.commit_host(fsm, Body::Checkpoint)?,
@@ -198,6 +200,14 @@ impl World {
             Step::Restore => self.restore(),
         }
         Ok(())
+    }
+
+    fn drain(&mut self, fsm: usize, drain: Option<Drain>) {
+        let leader = self.fsms[fsm].leader;
+        if let Some((_, courier)) = &mut self.fsms[fsm].nodes[leader].courier {
+            courier.drain(drain);
+        }
+        self.poll(fsm, leader);
     }
 
     fn sleep(&mut self, fsm: usize, node: usize) {

@@ -58,8 +58,21 @@ macro_rules! mutants_with_messages {
                 "self.0.insert_mut(end, generation);" => ""
         LostTryRefused "lost-try-refused"
             "A hook's refusal counts behind a try that has timed out."
+            "host/crates/driver/src/links/courier/statuses.rs":
+                "Self::Response { .. } | Self::Lost(_) => true,"
+                    => "Self::Response { .. } => true, Self::Lost(_) => false,"
+        TimedOutTryRefused "timed-out-try-refused"
+            "A hook's refusal counts after a 408."
+            "host/crates/driver/src/links/courier/statuses.rs":
+                "=> UNDECIDED.contains(status)," => "=> *status == 409,"
+        NotFoundIsFinal "not-found-is-final"
+            "A proxy's 404 refuses a message at once."
             "host/crates/driver/src/links/courier/requests.rs":
-                "(true, None)" => "(false, None)"
+                "since + self.retry_not_found" => "since"
+        DrainForgetsDoubt "drain-forgets-doubt"
+            "A planned leader change forgets which messages may have arrived."
+            "host/crates/driver/src/links/outgoing.rs":
+                "policy.doubtful.extend(&change.doubtful);" => ""
         NewTermHasNoDoubt "new-term-has-no-doubt"
             "A hook's refusal counts behind a try of an earlier leader."
             "host/crates/driver/src/links/table.rs":
@@ -71,7 +84,7 @@ macro_rules! mutants_with_messages {
         OrderedHookOvertakes "ordered-hook-overtakes"
             "An ordered hook sends a message before the last one is through."
             "host/crates/driver/src/links/courier/requests.rs":
-                "if is_ordered { 1 } else { HOOK_WINDOW }" => "HOOK_WINDOW"
+                "self.next_in_order(round, queue)" => "self.next_unordered(round, queue, window)"
         ReceiverAheadIsCut "receiver-ahead-is-cut"
             "Snapshots pass for a cut although the receiver has more than was sent."
             "host/crates/driver/src/links/incoming.rs":

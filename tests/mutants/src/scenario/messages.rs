@@ -1,12 +1,13 @@
 //! Stories of transfers between fsms and to hooks, under the rules of the simulator.
 
+use coracle_driver::links::Drain::Graceful;
 use coracle_driver::links::Resumption::{Exact, GiveUp};
 use coracle_sim::links::Kind::{Gated, Plain, Timed};
 use coracle_sim::links::Luck::{Doubled, Fine, Lost};
-use coracle_sim::links::Response::{Broken, Busy, Declined};
+use coracle_sim::links::Response::{Broken, Busy, Declined, NotFound, TimedOut};
 use coracle_sim::links::Step::{
-    Checkpoint, Crash, Elect, Gate, Link, Millis, Move, Respond, Restore, Round, Save, Transfer,
-    Unlink, Upgrade,
+    Checkpoint, Crash, Drain, Elect, Gate, Link, Millis, Move, Respond, Restore, Round, Save,
+    Transfer, Unlink, Upgrade,
 };
 use coracle_sim::links::{HOOK, ORDERED_HOOK, Step, play};
 
@@ -46,6 +47,14 @@ pub(super) fn story(mutant: Mutant) -> Outcome {
             &[GO; 6],
         ],
         M::LostTryRefused => &[CHARGED, &[Round(Lost)], DECLINED],
+        M::TimedOutTryRefused => &[&[Respond(TimedOut)], CHARGED, DECLINED],
+        M::NotFoundIsFinal => &[&[Respond(NotFound)], CHARGED],
+        M::DrainForgetsDoubt => &[
+            &[Respond(Broken)],
+            CHARGED,
+            &[Drain(0, Some(Graceful)), GO, GO, GO, Elect(0, 1)],
+            DECLINED,
+        ],
         M::NewTermHasNoDoubt => &[CHARGED, &[Elect(0, 1)], DECLINED],
         M::NewGenerationHasNoDoubt => {
             &[&[Respond(Broken)], CHARGED, &[Link(HOOK, Exact)], DECLINED]

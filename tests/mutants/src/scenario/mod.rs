@@ -150,6 +150,9 @@ pub fn play(mutant: Mutant) -> Outcome {
         | Mutant::ClosingDropsAnswers
         | Mutant::EndedLinkReturns
         | Mutant::LostTryRefused
+        | Mutant::TimedOutTryRefused
+        | Mutant::NotFoundIsFinal
+        | Mutant::DrainForgetsDoubt
         | Mutant::NewTermHasNoDoubt
         | Mutant::NewGenerationHasNoDoubt
         | Mutant::OrderedHookOvertakes

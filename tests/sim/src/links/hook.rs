@@ -52,7 +52,10 @@ impl Server {
 
     pub(super) fn respond(&mut self, amount: u64) -> Attempt {
         let charge = self.charges.entry(amount).or_default();
-        charge.is_taken |= matches!(self.response, Response::Ok | Response::Broken);
+        charge.is_taken |= matches!(
+            self.response,
+            Response::Ok | Response::Broken | Response::TimedOut
+        );
         charge.is_declined |= self.response == Response::Declined;
         Attempt::Response {
             status: match self.response {
@@ -60,6 +63,8 @@ impl Server {
                 Response::Declined => 402,
                 Response::Busy => 429,
                 Response::Broken => 500,
+                Response::TimedOut => 408,
+                Response::NotFound => 404,
             },
             body: Vec::new(),
             retry_after: None,

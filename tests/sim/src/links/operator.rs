@@ -45,9 +45,10 @@ impl Operator {
             held: BTreeSet::new(),
             gated: BTreeSet::new(),
         };
-        it.directory
-            .features
-            .extend([Feature::Messages, Feature::Operations].map(|feature| feature.name().into()));
+        it.directory.features.extend(
+            [Feature::Messages, Feature::Operations, Feature::Progress]
+                .map(|feature| feature.name().into()),
+        );
         let (digest, plugin) = (
             spec(0).plugin,
             Plugin {

@@ -1,6 +1,6 @@
 //! What can happen to the bank, and how a seed draws it.
 
-use coracle_driver::links::Resumption;
+use coracle_driver::links::{Drain, Resumption};
 
 use super::{FSMS, LINKS, NODES};
 use crate::random::Random;
@@ -32,6 +32,8 @@ pub enum Step {
     Respond(Response),
     /// What is not committed is lost. The courier of the other node goes on, unaware.
     Elect(usize, usize),
+    /// The leader of an fsm starts or cancels the preparation for a leader change.
+    Drain(usize, Option<Drain>),
     /// A node starts again from its newest snapshot.
     Crash(usize, usize),
     Sleep(usize, usize),
@@ -95,6 +97,10 @@ pub enum Response {
     Busy,
     /// The server takes the money and answers 500.
     Broken,
+    /// The server takes the money, and its middleware answers 408.
+    TimedOut,
+    /// A proxy answers 404. No run outlasts the retry period.
+    NotFound,
 }
 
 /// What a seed draws from.
@@ -143,10 +149,13 @@ impl Weather {
             176..=178 => Step::Link(link, Resumption::Exact),
             179..=180 => Step::Save(fsm),
             181..=190 => {
-                use Response::{Broken, Busy, Declined, Ok};
-                Step::Respond(*random.pick(&[Ok, Ok, Declined, Declined, Busy, Broken]))
+                use Response::{Broken, Busy, Declined, NotFound, Ok, TimedOut};
+                Step::Respond(
+                    *random.pick(&[Ok, Ok, Declined, Declined, Busy, Broken, TimedOut, NotFound]),
+                )
             }
             191..=215 => Step::Steward(fsm, node, luck),
+            216..=217 => return hand_over(random, luck),
             _ => Step::Move(which, luck),
         }]
     }
@@ -188,4 +197,14 @@ fn backup(random: &mut Random) -> Vec<Step> {
     let pause = random.chance(500).then_some(Step::Pause);
     let saves = (0..FSMS).flat_map(|fsm| [Step::Round(Luck::Fine), Step::Save(fsm)]);
     pause.into_iter().chain(saves).collect()
+}
+
+/// Draws a planned leader change, which may happen or be cancelled at any stage of its drain.
+fn hand_over(random: &mut Random, luck: Luck) -> Vec<Step> {
+    let [fsm, node, ..] = places(random);
+    let drain = *random.pick(&[Drain::Graceful, Drain::Immediate]);
+    let mut steps = vec![Step::Drain(fsm, Some(drain))];
+    steps.extend((0..random.below(6)).map(|_| Step::Round(luck)));
+    steps.push(*random.pick(&[Step::Elect(fsm, node), Step::Drain(fsm, None)]));
+    steps
 }

@@ -403,3 +403,26 @@ fn the_refusals_of_links_have_their_golden_bytes() {
         |bytes| Refusal::decode(bytes).expect("a refusal"),
     );
 }
+
+#[test]
+fn incoming_messages_wait_only_for_links_outside_cycles() {
+    let mut state = state();
+    let billing = hook(Some("https://pay.test"), 1);
+    link(&mut state, billing.clone()).unwrap();
+    assert!(state.routes(BANK).deferring.is_empty(), "nothing arrives");
+    apply(&mut state, create("shop/ledger")).unwrap();
+    for new in [
+        between(SAVINGS, "in", BANK),
+        between(BANK, "back", SAVINGS),
+        between(BANK, "self", BANK),
+        between(BANK, "onward", GroupId(NOW)),
+    ] {
+        link(&mut state, new).unwrap();
+    }
+    assert_eq!(
+        state.routes(BANK).deferring,
+        [billing.link.clone(), "onward".into()].into()
+    );
+    link(&mut state, between(GroupId(NOW), "around", SAVINGS)).unwrap();
+    assert_eq!(state.routes(BANK).deferring, [billing.link].into());
+}

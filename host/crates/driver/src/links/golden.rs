@@ -201,7 +201,13 @@ pub(crate) fn some_links() -> Links {
 
 #[test]
 fn entries_and_parcels_have_their_golden_bytes() {
-    check_all("golden/link-entries.v1.hex", entries());
+    let names = "Open Accept Accepted Receipts Acknowledge Hold HoldAll Close End Retry DropAnswers CloseIfEmpty";
+    check(
+        "golden/link-entries.v1.hex",
+        &Vec::from_iter(names.split(' ').zip(entries())),
+        |entry| postcard::to_stdvec(&(1u8, entry)).unwrap(),
+        |bytes| postcard::from_bytes(&bytes[1..]).unwrap(),
+    );
     let acknowledge = Parcel::Acknowledge {
         sender: sender(),
         generation: 7,
@@ -268,4 +274,66 @@ fn records_that_no_node_writes_are_not_sound() {
         records.into_iter().for_each(|it| forged.restore(it));
         assert!(!forged.is_sound());
     }
+}
+
+#[test]
+fn delivery_policies_have_their_golden_bytes() {
+    let window = WindowChange {
+        term: 3,
+        version: 0,
+        size: 512,
+        doubtful: vec![1, 300],
+    };
+    let changes = vec![
+        PolicyChange::RetryNotFound { millis: 900_000 },
+        PolicyChange::DeferIncoming(true),
+        PolicyChange::Window(window),
+    ];
+    check_all("golden/link-policy-changes.v1.hex", changes.clone());
+    let set = |change| LinkEntry::SetPolicy {
+        link: "d".into(),
+        generation: 7,
+        change,
+    };
+    let LinkEntry::Open { link, route } =
+        open("d", Receiver::Hook { is_ordered: false }, Resumption::Exact)
+    else {
+        unreachable!()
+    };
+    let added = vec![
+        LinkEntry::OpenHook {
+            link,
+            route,
+            retry_not_found_ms: 900_000,
+        },
+        set(changes[0].clone()),
+        LinkEntry::PrepareRewind,
+    ];
+    check_all("golden/link-entries.v2.hex", [entries(), added].concat());
+
+    let mut links = some_links();
+    assert!(!links.needs_progress());
+    for entry in changes
+        .into_iter()
+        .map(set)
+        .chain([LinkEntry::PrepareRewind])
+    {
+        links.apply(
+            LogId {
+                term: 3,
+                index: 400,
+            },
+            &entry,
+        );
+    }
+    assert!(links.needs_progress());
+    let records = links
+        .records()
+        .filter(|record| matches!(record, LinkRecord::Policy(..) | LinkRecord::RewindPrepared));
+    check(
+        "golden/link-records.v2.hex",
+        &Vec::from_iter(["policy", "rewind-prepared"].into_iter().zip(records)),
+        |record| postcard::to_stdvec(record).unwrap(),
+        |bytes| postcard::from_bytes(bytes).unwrap(),
+    );
 }

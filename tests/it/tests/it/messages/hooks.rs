@@ -261,3 +261,39 @@ fn neither_the_secret_nor_the_path_is_in_any_output_log_or_backup() {
     });
     assert_eq!((link.backlog, link.origin), (1, None));
 }
+
+#[test]
+fn a_404_is_retried_across_a_planned_restart_until_the_period_is_lowered() {
+    let server = HookServer::start(|_| HookResponse::status(404));
+    let mut cluster = hooked(&server, "");
+    charge(&cluster, 5);
+    wait_for_error(&cluster, "404");
+    cluster.stop(1);
+    cluster.restart(1);
+    wait_for_error(&cluster, "404");
+
+    fails_with(
+        &cluster,
+        "fsm link bank billing --retry-not-found 4d",
+        "at most 3d",
+    );
+    ok(&cluster, "fsm link bank billing --retry-not-found 0s");
+    assert_eq!(
+        drained(&cluster, "bank", "billing").retry_not_found_ms,
+        Some(0)
+    );
+    assert_eq!(answered(&cluster, "outcome"), ["refused"]);
+
+    command(
+        &cluster,
+        "bank",
+        "flood",
+        json!({"link": "billing", "count": 1}),
+    )
+    .unwrap();
+    when(
+        "a log line",
+        || Ok(cluster.log(1)),
+        |log| log.contains("a message without a callback was dropped"),
+    );
+}

@@ -3,6 +3,8 @@
 mod answers;
 mod couriers;
 mod deliveries;
+mod drains;
+mod dropped;
 mod hooks;
 mod restores;
 mod rollbacks;
@@ -173,6 +175,10 @@ impl Pair {
     }
 
     fn of(receiver: Receiver, queue_bytes: u64) -> Self {
+        Self::with_feature(receiver, queue_bytes, false)
+    }
+
+    fn with_feature(receiver: Receiver, queue_bytes: u64, has_progress: bool) -> Self {
         let mut pair = Self {
             from: Rig::running(&sending(), Some(3)),
             to: Rig::running(&sending(), Some(3)),
@@ -182,6 +188,7 @@ impl Pair {
                 generation: 1,
                 outgoing: [(LINK.into(), first_route(receiver, queue_bytes))].into(),
                 incoming: [(sender().fsm, [LINK.into()].into())].into(),
+                has_progress,
                 ..Routes::default()
             },
             now: Instant::default(),

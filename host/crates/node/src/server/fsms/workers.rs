@@ -456,7 +456,7 @@ impl Actor for WorkerActor {
         }
         self.keep_snapshots(&reports);
         self.note_links(&status);
-        super::dropped::log(&self.reports.known, &self.worker.published(), &status);
+        super::dropped::log(&self.reports.known, &self.published(), &status);
         // First what can be seen, then the answers: who was answered may look at once.
         self.reports
             .known

@@ -33,7 +33,7 @@ impl From<Failure> for Obstacle {
 pub(super) enum LinkError {
     #[error("does not exist")]
     Missing,
-    #[error("leads to an fsm, so it takes no secret and is always in order")]
+    #[error("leads to an fsm, so it takes no secret or retry period and is always in order")]
     NoHook,
     #[error("cannot be made: {fsm} has no methods")]
     NoMethods { fsm: String },

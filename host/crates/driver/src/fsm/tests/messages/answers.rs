@@ -246,3 +246,21 @@ fn an_answer_does_not_give_its_room_to_the_timers_that_it_sets() {
         assert_eq!((rig.timers().pending, rig.pending()), (1, (1, 1)));
     });
 }
+
+#[test]
+fn an_answer_keeps_waiting_for_room_across_a_prepared_rewind() {
+    with_link(|rig| {
+        rig.call(&["ask out (a)(send out (b);send out (b);send out (b))"; 3]);
+        rig.settle(&[0, 1, 2], Ok);
+        rig.change(LinkEntry::PrepareRewind);
+        rig.checkpoint();
+        rig.restart();
+        let rewind = encode_host(1, [0; 32], &Body::RewindWithHooks);
+        let position = rig.append(EntryKind::Normal, rewind);
+        rig.apply(position, 0);
+        rig.settle(&[3, 4, 5, 6], Ok);
+        rig.fire(LATER);
+        assert_eq!((rig.queue().sent, rig.pending()), (12, (0, 0)));
+        rig.assert_repeatable();
+    });
+}

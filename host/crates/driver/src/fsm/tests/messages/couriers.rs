@@ -2,6 +2,7 @@
 
 use super::super::methods::LATER;
 use super::*;
+use crate::links::ANSWER_OVERFLOW_BYTES;
 
 #[test]
 fn an_idle_link_is_acknowledged_once_also_by_the_next_leader() {
@@ -70,23 +71,43 @@ fn the_error_of_a_step_ends_once_the_step_is_not_needed() {
 }
 
 #[test]
-fn too_many_answers_stop_a_link_which_says_so_until_it_has_more_room() {
+fn answers_that_wait_for_queue_space_do_not_stall_their_link() {
     let mut pair = Pair::of(Receiver::Fsm(GROUP), MIN_QUEUE_BYTES);
     pair.pay(&["ask out (pad 1000)(send out (note);send out (note);send out (note))"; 3]);
-    assert_eq!(
-        (pair.from.queue().backlog(), pair.from.pending()),
-        (6, (1, 1))
-    );
-    assert!(
-        pair.courier
-            .last_error(LINK)
-            .is_some_and(|it| it.contains("--queue-bytes"))
-    );
-    pair.reroute(Resumption::Exact).queue_bytes *= 2;
+    pair.from.fire(LATER);
     pair.carry();
     assert_eq!(
         (pair.from.queue().outcomes[0], pair.courier.last_error(LINK)),
         (12, None)
+    );
+}
+
+#[test]
+fn too_many_answers_stop_a_link_which_says_so_until_it_has_more_room() {
+    let mut pair = Pair::of(Receiver::Fsm(GROUP), MIN_QUEUE_BYTES);
+    let poll_with_many_answers = |pair: &mut Pair| {
+        let mut view = LinkView::clone(&pair.from.view());
+        view.answers.entry(LINK.into()).or_default().bytes =
+            MIN_QUEUE_BYTES + ANSWER_OVERFLOW_BYTES + 1;
+        pair.courier.poll(pair.now, 0, &view, &pair.routes).len()
+    };
+    pair.from.call(&[PAY]);
+    assert_eq!(poll_with_many_answers(&mut pair), 0);
+    assert!(
+        pair.courier
+            .last_error(LINK)
+            .unwrap()
+            .contains("--queue-bytes")
+    );
+    pair.reroute(Resumption::Exact).queue_bytes *= 2;
+    pair.carry();
+    pair.from.call(&[PAY]);
+    assert_eq!(
+        (
+            poll_with_many_answers(&mut pair),
+            pair.courier.last_error(LINK)
+        ),
+        (1, None)
     );
 }
 

@@ -2,10 +2,11 @@
 
 use super::*;
 use crate::links::{
-    Attempt, HOOK_CONCURRENCY, HOOK_EXPIRY, HOOK_WINDOW, MAX_RETRY_DELAY, MessageId, Ticket,
+    Attempt, DEFAULT_RETRY_NOT_FOUND, HOOK_CONCURRENCY, HOOK_EXPIRY, HOOK_WINDOW, MAX_RETRY_DELAY,
+    MessageId, Ticket,
 };
 
-fn status(status: u16) -> Attempt {
+pub(super) fn status(status: u16) -> Attempt {
     Attempt::Response {
         status,
         body: Vec::new(),
@@ -19,8 +20,23 @@ fn hook(messages: usize) -> Pair {
     pair
 }
 
+/// A hook that was created with the feature `progress`.
+pub(super) fn new_hook(messages: usize) -> Pair {
+    let mut pair = Pair::with_feature(HOOK, DEFAULT_QUEUE_BYTES, true);
+    for batch in vec![PAY; messages].chunks(256) {
+        pair.from.call(batch);
+    }
+    pair
+}
+
 impl Pair {
-    fn requests(&mut self) -> Vec<(Ticket, MessageId)> {
+    /// Responds until no request is due. Returns the number of requests.
+    pub(super) fn respond_to_all(&mut self, code: u16) -> usize {
+        let rounds = std::iter::repeat_with(|| self.respond(&status(code)).len());
+        rounds.take_while(|count| *count > 0).sum()
+    }
+
+    pub(super) fn requests(&mut self) -> Vec<(Ticket, MessageId)> {
         let requests = self.carry().into_iter().filter_map(|action| match action {
             Action::Request { ticket, message } => Some((ticket, message.id)),
             _ => None,
@@ -29,7 +45,7 @@ impl Pair {
     }
 
     /// Ends all requests that are due like this. Answers their ids.
-    fn respond(&mut self, attempt: &Attempt) -> Vec<MessageId> {
+    pub(super) fn respond(&mut self, attempt: &Attempt) -> Vec<MessageId> {
         let (tickets, ids): (Vec<_>, _) = self.requests().into_iter().unzip();
         tickets
             .iter()
@@ -52,10 +68,10 @@ fn a_refusal_is_unknown_behind_a_try_that_may_have_arrived() {
         ("failed", vec![Attempt::Malformed("no JSON".into())]),
         (
             "refused",
-            [400, 404, 401, 403, 408, 425, 429].map(status).to_vec(),
+            [400, 404, 401, 403, 425, 429].map(status).to_vec(),
         ),
         ("refused", vec![Attempt::NotSent("no route".into())]),
-        ("unknown", [302, 409, 500, 503].map(status).to_vec()),
+        ("unknown", [302, 408, 409, 500, 503].map(status).to_vec()),
         ("unknown", vec![Attempt::Lost("reset".into())]),
     ];
     for (outcome, firsts) in tries {
@@ -233,4 +249,75 @@ fn a_restored_hook_repeats_its_ids_only_when_told_to_and_gives_none_twice() {
     pair.carry();
     assert!(first[0] == again[0] && first[1] != again[1]);
     assert_eq!(pair.from.counts(["unknown", "refused"]), [1, 1]);
+}
+
+#[test]
+fn a_missing_route_is_retried_for_the_period_and_then_refused() {
+    for code in [404, 405, 407, 421] {
+        let mut pair = new_hook(1);
+        pair.from.checkpoint();
+        pair.from.restart();
+        // The period also applies to a message that is about to expire.
+        pair.wait(HOOK_EXPIRY.as_secs() + 1);
+        let mut waited = Duration::ZERO;
+        while waited < DEFAULT_RETRY_NOT_FOUND {
+            assert_eq!(pair.respond_to_all(code), 1);
+            waited += pair.wait_for_retry();
+        }
+        assert_eq!(
+            (waited, pair.respond_to_all(code)),
+            (DEFAULT_RETRY_NOT_FOUND, 1)
+        );
+        assert_eq!(pair.from.counts(["refused"]), [1]);
+    }
+}
+
+#[test]
+fn a_hook_from_before_the_feature_keeps_refusing_a_404_at_once() {
+    let mut pair = Pair::of(HOOK, DEFAULT_QUEUE_BYTES);
+    pair.routes.has_progress = true;
+    pair.relink(Resumption::Exact);
+    pair.from.call(&[PAY]);
+    assert_eq!(
+        (pair.respond_to_all(404), pair.from.counts(["refused"])),
+        (1, [1])
+    );
+}
+
+#[test]
+fn a_429_pauses_the_whole_hook_which_then_speeds_up_gradually() {
+    let mut pair = hook(100);
+    let asked = Duration::from_secs(60);
+    pair.respond(&Attempt::Response {
+        status: 429,
+        body: Vec::new(),
+        retry_after: Some(asked),
+    });
+    assert_eq!(pair.wait_for_retry(), asked);
+    let rounds = [200; 6].map(|code| pair.respond(&status(code)).len());
+    assert_eq!(rounds, [1, 2, 4, 8, 16, 16]);
+}
+
+#[test]
+fn failing_messages_do_not_block_later_messages_and_stay_in_doubt_after_a_crash() {
+    let mut pair = new_hook(700);
+    let queue = pair.from.queue();
+    let good = Vec::from_iter(queue.messages(690).map(|(_, message)| message.id));
+    for _ in 0..3 {
+        while let requests = pair.requests()
+            && !requests.is_empty()
+        {
+            for (ticket, id) in requests {
+                let code = if good.contains(&id) { 200 } else { 500 };
+                pair.courier.tried(pair.now, &ticket, status(code));
+            }
+        }
+        pair.wait(1);
+    }
+    assert_eq!(pair.from.counts(["ok"]), [10]);
+    pair.from.checkpoint();
+    pair.from.restart();
+    pair.elect();
+    pair.respond_to_all(402);
+    assert_eq!(pair.from.counts(["unknown", "refused"]), [690, 0]);
 }

@@ -5,6 +5,7 @@ use coracle_doubles::kv::DEAF_PLUGIN;
 use super::super::methods::LATER;
 use super::super::reruns::{OTHER, rerun, rerun_in};
 use super::*;
+use crate::links::PolicyChange;
 use crate::rollback::{Rollback, StateAfter};
 
 fn replay(rig: &mut Rig) {
@@ -114,4 +115,32 @@ fn the_same_code_wakes_the_same_timers_behind_a_full_queue() {
         let found = rerun(rig, "sound").0;
         assert_eq!((found.sends.count, found.timers.count), (0, 0));
     });
+}
+
+#[test]
+fn a_message_waits_for_the_full_queue_of_its_receiver_and_a_replay_applies_it_once() {
+    let mut pair = Pair::new();
+    pair.to.open(first_route(HOOK, MIN_QUEUE_BYTES));
+    pair.to.change(LinkEntry::SetPolicy {
+        link: LINK.into(),
+        generation: 1,
+        change: PolicyChange::DeferIncoming(true),
+    });
+    let relay = "ask out (add got 1;send out (note))(add $ 1)";
+    pair.pay(&[relay, relay, relay, relay, relay, PAY]);
+    assert_eq!((pair.paid(), pair.from.queue().backlog()), ((3, 3), 3));
+    assert!(
+        pair.courier
+            .last_error(LINK)
+            .unwrap()
+            .contains("full queue")
+    );
+
+    pair.to.settle(&[0, 1, 2], MessageOutcome::Ok);
+    pair.wait(2);
+    pair.carry();
+    assert_eq!(pair.paid(), (6, 6));
+    pair.to.assert_repeatable();
+    replay(&mut pair.to);
+    assert_eq!(pair.paid(), (6, 6));
 }
