@@ -1,9 +1,14 @@
 //! `coracle leader`, `coracle node` and `coracle barrier`: who leads, and nodes that are drained.
 
-use clap::{Args, Subcommand};
-use coracle_client::{Client, LeaderOrder, Leadership, node_id};
+use std::time::Duration;
 
-use super::{Failure, Global, console, members, progress, words};
+use clap::{Args, Subcommand};
+use coracle_client::{Client, LeaderOrder, Leadership, RemainingReplicas, node_id};
+
+use super::{Failure, Global, console, members, placement, progress, words};
+
+/// How long a drain waits for the list of remaining replicas, which needs a leader of the directory.
+const REMAINING_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -165,7 +170,8 @@ pub(super) enum Node {
     /// Hand over all leaderships, let replicas move away, and take no new ones
     #[command(after_help = "\
 Returns when the leaderships are handed over. Fsms with a number of replicas then move theirs to
-other nodes, where one can take them; `coracle placement show` says how far that is. Other fsms stay.
+other nodes, where one can take them. Other fsms stay. The command names the replicas that are still on
+the node, and why; `coracle placement show` repeats that list.
 A restart needs no drain: a node that is stopped hands its leaderships over, and nothing is copied.")]
     Drain,
     /// Let the node take part again
@@ -182,9 +188,24 @@ impl Node {
             Self::Undrain => false,
             Self::Ready => return ready(&global.node_client()?, global).await,
         };
-        let drained = global.node_client()?.drain(on).await?;
+        let client = global.node_client()?;
+        let drained = client.drain(on).await?;
+        let remaining = match on {
+            true => remaining_on(&client, drained.node).await,
+            false => Ok(Vec::new()),
+        };
         if global.json() {
-            return console::json(&drained);
+            let mut shown = serde_json::json!(drained);
+            shown["remaining"] = serde_json::json!(remaining.ok());
+            return console::json(&shown);
+        }
+        match remaining {
+            Ok(all) => all
+                .iter()
+                .for_each(|replicas| console::say(&placement::remaining(replicas))),
+            Err(reason) => console::say(&format!(
+                "the replicas that remain on the node are unknown: {reason}"
+            )),
         }
         if !drained.still_leads.is_empty() {
             let groups = Vec::from_iter(drained.still_leads.iter().copied().map(words::group));
@@ -200,6 +221,18 @@ impl Node {
         };
         console::data(&format!("n{} {state}", drained.node))
     }
+}
+
+async fn remaining_on(client: &Client, node: u64) -> Result<Vec<RemainingReplicas>, String> {
+    let answer = tokio::time::timeout(REMAINING_TIMEOUT, client.placement()).await;
+    let mut placement = answer
+        .map_err(|_| "the directory does not answer")?
+        .map_err(|error| error.to_string())?;
+    if placement.capacity.is_empty() {
+        return Err("the node runs an older release".into());
+    }
+    placement.remaining.retain(|replicas| replicas.node == node);
+    Ok(placement.remaining)
 }
 
 async fn ready(client: &Client, global: &Global) -> Result<(), Failure> {

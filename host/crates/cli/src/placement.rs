@@ -3,15 +3,20 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use coracle_client::{Client, ClusterPlacement, FsmReplicas, ReplicaMove, ReplicaRule};
+use coracle_client::{
+    Client, ClusterPlacement, FsmReplicas, RemainingReplicas, ReplicaMove, ReplicaRule,
+};
 use coracle_driver::directory::MAX_REPLICAS;
 
 use super::failure::for_admin;
 use super::{Failure, Global, console, times};
 
+/// The fsms that one line names. JSON has them all.
+const MAX_NAMED_FSMS: usize = 20;
+
 #[derive(Debug, Subcommand)]
 pub(super) enum Placement {
-    /// Show the rules, how many replicas each node has, and which of them move
+    /// Show the rules, each node's replicas and free space, and which replicas move or cannot move
     Show,
     /// Change the default and the bounds for numbers of replicas
     Set(Set),
@@ -114,14 +119,46 @@ impl Set {
 }
 
 fn text(placement: &ClusterPlacement) -> String {
-    let mut nodes = vec![["NODE", "REPLICAS"].map(str::to_owned).to_vec()];
+    let mut nodes = vec![
+        ["NODE", "REPLICAS", "FREE DISK", "FREE MEMORY"]
+            .map(str::to_owned)
+            .to_vec(),
+    ];
     let counts = placement.replicas.iter();
-    nodes.extend(counts.map(|(node, count)| vec![format!("n{node}"), count.to_string()]));
+    let size = |bytes: Option<u64>| {
+        bytes.map_or_else(|| "unknown".into(), |bytes| format!("{} MiB", bytes >> 20))
+    };
+    nodes.extend(counts.map(|(node, count)| {
+        let capacity = placement.capacity.get(node).copied().unwrap_or_default();
+        vec![
+            format!("n{node}"),
+            count.to_string(),
+            size(capacity.free_disk_bytes),
+            size(capacity.free_memory_bytes),
+        ]
+    }));
     let moving = match placement.moves.as_slice() {
         [] => "no replica moves".to_owned(),
         all => moves(all),
     };
-    [rules(placement), console::table(&nodes), moving].join("\n\n")
+    let mut parts = vec![rules(placement), console::table(&nodes), moving];
+    parts.extend(placement.remaining.iter().map(remaining));
+    parts.join("\n\n")
+}
+
+/// A line that names replicas which are still on a node, and the reason.
+pub(super) fn remaining(replicas: &RemainingReplicas) -> String {
+    let (named, others) = replicas
+        .fsms
+        .split_at(replicas.fsms.len().min(MAX_NAMED_FSMS));
+    let mut fsms = named.join(", ");
+    if !others.is_empty() {
+        fsms += &format!(" and {} more", others.len());
+    }
+    format!(
+        "n{} is {} and still has {fsms}: {}",
+        replicas.node, replicas.cause, replicas.reason
+    )
 }
 
 fn rules(placement: &ClusterPlacement) -> String {

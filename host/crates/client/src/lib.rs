@@ -132,8 +132,8 @@ pub use operations::{
     RestoreFsms,
 };
 pub use placement::{
-    ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, MAX_CREATED_FSMS, ReplicaMove,
-    ReplicaRule,
+    ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, MAX_CREATED_FSMS, NodeCapacity,
+    RemainingReplicas, ReplicaMove, ReplicaRule,
 };
 pub use problem::{Code, Outcome, Problem};
 pub use recovery::FsmRecovery;

@@ -61,6 +61,36 @@ pub struct ClusterPlacement {
     pub replicas: BTreeMap<u64, u64>,
     /// The moves that are under way, sorted by fsm.
     pub moves: Vec<ReplicaMove>,
+    /// The free disk and memory of each node, by its id. Empty in the reply of a release before 0.4.0.
+    #[serde(default)]
+    pub capacity: BTreeMap<u64, NodeCapacity>,
+    /// The replicas that are still on drained, leaving or full nodes.
+    #[serde(default)]
+    pub remaining: Vec<RemainingReplicas>,
+}
+
+/// The unused resources of a node. They are unknown if the node does not answer, or runs an older release.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct NodeCapacity {
+    /// The free space of its data directory.
+    pub free_disk_bytes: Option<u64>,
+    /// The unused part of its memory for guests.
+    pub free_memory_bytes: Option<u64>,
+}
+
+/// Replicas that remain on a node for the same reason.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RemainingReplicas {
+    /// The node's id.
+    pub node: u64,
+    /// Why they should leave the node: `drained`, `leaving` or `full`. Later releases may have more.
+    pub cause: String,
+    /// Why they are still there, as a sentence for people.
+    pub reason: String,
+    /// The names of their fsms, sorted.
+    pub fsms: Vec<String>,
 }
 
 /// Reply of `GET /v1/fsms/{fsm}/replicas`.
@@ -87,6 +117,6 @@ pub struct ReplicaMove {
     pub from: Vec<u64>,
     /// The nodes that get one, and do not vote yet.
     pub to: Vec<u64>,
-    /// `leaving`, `down`, `count`, `drained`, `zone` or `balance`. Later releases may have more.
+    /// `leaving`, `down`, `count`, `full`, `drained`, `zone` or `balance`. Later releases may have more.
     pub reason: String,
 }

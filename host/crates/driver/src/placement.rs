@@ -3,7 +3,9 @@
 //! The leader of group 0 polls a [`Placer`]. A move only changes what the directory wants. The [steward](crate::steward) of the
 //! fsm's leader carries it out safely, so a move that is late or wrong costs a transfer and nothing else.
 
+mod capacity;
 mod ledger;
+mod progress;
 mod round;
 mod sites;
 #[cfg(test)]
@@ -15,8 +17,13 @@ use std::time::Duration;
 use coracle_proto::{GroupId, Instant, NodeId};
 use serde::{Deserialize, Serialize};
 
+use self::capacity::Capacities;
+pub use self::capacity::{Capacity, Space};
 use self::ledger::Ledger;
-use self::round::Round;
+use self::progress::Progress;
+pub use self::progress::disk_time;
+pub use self::round::obstacles::{Obstacle, PendingMove};
+use self::round::{Decisions, Round};
 use self::sites::{Observations, Sites};
 use crate::directory::{DirectoryCommand, DirectoryState};
 
@@ -41,6 +48,14 @@ pub struct NodeReport {
     pub sizes: Vec<(GroupId, u64)>,
     /// Its replicas that stand still.
     pub stuck: BTreeSet<GroupId>,
+    /// Earlier releases leave out this field and those below, and cannot copy rollback data.
+    pub capacity: Option<Capacity>,
+    /// What each replica would need on another node. Those within [`Space::SMALL_REPLICA`] may be left out.
+    pub needs: Vec<(GroupId, Space)>,
+    /// The replicas that wait for disk or memory.
+    pub starved: BTreeSet<GroupId>,
+    /// For each fsm that moves, a counter that rises while this node receives or applies its state.
+    pub progress: Vec<(GroupId, u64)>,
 }
 
 /// Decides for one term of a leader of group 0; see the [module](self).
@@ -48,6 +63,10 @@ pub struct NodeReport {
 pub struct Placer {
     ledger: Ledger,
     observations: Observations,
+    capacities: Capacities,
+    progress: Progress,
+    /// As of the last observation.
+    pending: Vec<PendingMove>,
     /// The nodes that were chosen for fsms which the directory does not have yet, and when.
     reserved: BTreeMap<String, (Instant, Vec<NodeId>)>,
 }
@@ -63,6 +82,53 @@ impl Placer {
         self.observations.note(now, directory, reports);
         self.ledger
             .weigh(reports.values().flat_map(|it| it.sizes.iter().copied()));
+        self.capacities.observe(now, reports);
+        let sites = self.sites(now, directory);
+        self.pending = Round::new(now, directory, self, sites).pending();
+        let tracked = self.pending.iter().filter(|pending| {
+            // Between two attempts, a move is queued for a moment.
+            let is_retry =
+                pending.obstacle == Obstacle::Queued && self.progress.has_failures(pending.group);
+            is_retry || self.can_stall(pending)
+        });
+        let groups = BTreeSet::from_iter(tracked.map(|pending| pending.group));
+        let fsms = groups
+            .into_iter()
+            .filter_map(|group| Some(directory.fsm_of(group)?.1));
+        self.progress.observe(now, fsms, reports);
+        for pending in self
+            .pending
+            .iter()
+            .filter(|pending| pending.obstacle == Obstacle::NoMajority)
+        {
+            // The destination is not at fault.
+            self.progress.restart_attempt(now, pending.group);
+        }
+    }
+
+    /// The moves that were under way or needed at the last observation.
+    pub fn pending(&self) -> &[PendingMove] {
+        &self.pending
+    }
+
+    /// The moves that have made no progress, or found no space, for `grace` plus the [`disk_time`] of their state.
+    pub fn stalled(&self, grace: Duration) -> BTreeMap<GroupId, Obstacle> {
+        let is_late = |group| {
+            self.progress.idle_time(group) >= grace + disk_time(self.capacities.need(group).disk)
+        };
+        let stalled = self
+            .pending
+            .iter()
+            .filter(|pending| self.can_stall(pending) && is_late(pending.group));
+        stalled
+            .map(|pending| (pending.group, pending.obstacle))
+            .collect()
+    }
+
+    /// False for a replica that stays by design, such as on a drained node in a cluster without spare nodes.
+    fn can_stall(&self, pending: &PendingMove) -> bool {
+        self.ledger.moving().contains_key(&pending.group)
+            || matches!(pending.obstacle, Obstacle::NoSpace | Obstacle::Failed)
     }
 
     /// The nodes for each of these new fsms, ascending; fewer than `count` if the cluster has no more.
@@ -77,7 +143,7 @@ impl Placer {
         let choose = |name: &String| {
             let mut nodes = Vec::new();
             while nodes.len() < count.into()
-                && let Some(node) = sites.best_founder(&nodes)
+                && let Some(node) = sites.best_founder(&nodes, &self.capacities)
             {
                 sites.shift(None, Some(node), 1);
                 nodes.push(node);
@@ -92,11 +158,30 @@ impl Placer {
     /// The moves that begin now. Call it again once the directory has them, and after each [`observe`](Self::observe).
     pub fn turn(&mut self, now: Instant, directory: &DirectoryState) -> Vec<DirectoryCommand> {
         let sites = self.sites(now, directory);
-        Round::new(now, directory, &self.ledger, sites, &self.observations).decide()
+        let Decisions {
+            commands,
+            moved,
+            failures,
+        } = Round::new(now, directory, self, sites).decide();
+        for group in moved {
+            self.progress.restart_attempt(now, group);
+        }
+        for (group, node) in failures {
+            self.progress.note_failure(now, group, node);
+        }
+        commands
     }
 
     fn sites(&mut self, now: Instant, directory: &DirectoryState) -> Sites {
         self.ledger.follow(now, directory);
+        for (_, fsm) in self
+            .ledger
+            .moving()
+            .keys()
+            .filter_map(|group| directory.fsm_of(*group))
+        {
+            self.capacities.note_move(now, fsm);
+        }
         self.reserved.retain(|name, (since, _)| {
             now.since(*since) < RESERVATION_TIME && !directory.fsms.contains_key(name)
         });

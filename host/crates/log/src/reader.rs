@@ -18,6 +18,9 @@ use crate::row::{Location, ROW_BODY_BYTES, parse};
 use crate::space::{LowWaterMark, Space};
 use crate::table::{Table, View};
 
+/// Bytes of entries that are verified at once.
+const VERIFIED_BYTES: usize = 1 << 20;
+
 /// What the store and its readers share.
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -53,6 +56,28 @@ impl Reader {
     /// it starts again now.
     pub fn attachments(&self) -> BTreeMap<Attachment, bool> {
         self.0.index().attachments()
+    }
+
+    /// Verifies the stored records of all entries of a group, including those whose payloads are also in memory.
+    pub fn verify(&self, group: GroupId) -> Result<(), LogError> {
+        let (mut after, mut through) = (0, Index::MAX);
+        loop {
+            let index = self.0.index();
+            let Some(replica) = index.replicas.get(&group) else {
+                return Ok(());
+            };
+            after = replica.state.floor.last.index.max(after);
+            through = replica.last().min(through);
+            let mut entries = wanted(replica, group, after + 1, through, VERIFIED_BYTES);
+            let Some(last) = entries.last().map(|entry| entry.index) else {
+                return Ok(());
+            };
+            let view = self.0.table.view()?;
+            drop(index);
+            entries.iter_mut().for_each(|entry| entry.recent = None);
+            read(Some(&view), entries)?;
+            after = last;
+        }
     }
 
     /// All floors as they are on the disk.

@@ -1,5 +1,7 @@
 //! Fsms with a number of replicas, on nodes that come and go.
 
+mod disks;
+
 use std::time::Duration;
 
 use coracle_client::{
@@ -37,7 +39,7 @@ fn create(cluster: &Cluster, spec: &CreateFsm, count: u64, replicas: u8) -> Fsms
 }
 
 /// Waits until nothing moves, and the nodes have so many replicas.
-fn until_placed(cluster: &Cluster, counts: &[u64]) {
+pub(crate) fn until_placed(cluster: &Cluster, counts: &[u64]) {
     eventually("the replicas to be placed", || {
         let all = cluster
             .run(cluster.client().placement())

@@ -1,6 +1,7 @@
 //! Plans, histories, probations and both ways back from a bad upgrade.
 
 mod interruptions;
+mod moves;
 mod timers;
 mod ways;
 

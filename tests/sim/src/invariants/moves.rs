@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coracle_driver::directory::{DirectoryState, NodeRole};
+use coracle_driver::placement::NodeReport;
 use coracle_proto::{Configuration, GroupId, NodeId, ReplicaId};
 
 use super::shadow::Shadow;
@@ -81,6 +82,36 @@ pub(crate) fn full_nodes(directory: &DirectoryState) -> BTreeSet<NodeId> {
     let full =
         staying.filter(|(_, it)| ![Some(it.role), it.staged].contains(&Some(NodeRole::Witness)));
     full.map(|(node, _)| *node).collect()
+}
+
+/// A new replica goes only to a node whose last report leaves its reserve free.
+pub(crate) fn fits(
+    directory: &DirectoryState,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    group: GroupId,
+    after: &[NodeId],
+) -> Check {
+    let Some((_, fsm)) = directory.fsm_of(group) else {
+        return Ok(());
+    };
+    let needs = reports
+        .values()
+        .flat_map(|report| &report.needs)
+        .filter(|(of, _)| *of == group);
+    let need = needs.map(|(_, need)| need.disk).max().unwrap_or(0);
+    let (present, wanted) = (fsm.present(), directory.wanted(fsm));
+    let old = &(&present.voters | &present.witnesses) | &wanted.voters;
+    for node in after.iter().filter(|node| !old.contains(node)) {
+        if let Some(capacity) = reports.get(node).and_then(|report| report.capacity)
+            && capacity.free.disk < capacity.reserve.disk + need
+        {
+            return violated(
+                NAME,
+                format!("{group} needs {need} bytes, and moves to {node} with {capacity:?}"),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// A placer that sees this directory wants a group on the nodes `after`. The `silent` nodes have not answered it for so long.

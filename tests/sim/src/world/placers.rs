@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle_driver::directory::{DirectoryCommand, MoveReason, PlacementStep};
 use coracle_driver::fsm::WorkerState;
-use coracle_driver::placement::{LOAD_BYTES, NodeReport, Placer};
+use coracle_driver::placement::{Capacity, LOAD_BYTES, NodeReport, Placer, Space};
 use coracle_driver::task::{Command, WaiterId};
 use coracle_proto::{GroupId, Instant, NodeId, Role, Term};
 
@@ -25,6 +25,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The clock of a hasty placer runs so many times as fast, so that its timeouts end while the faults last.
 const HASTY_CLOCK_FACTOR: u64 = 30;
 
+/// What a node keeps free. Its disk is a multiple of this, and large enough for all fsms until a fault fills it.
+const RESERVE: Space = Space {
+    disk: 128 << 20,
+    memory: 128 << 20,
+};
+
 /// The placers of a run.
 #[derive(Debug, Default)]
 pub(super) struct Placers {
@@ -40,6 +46,7 @@ struct Polled {
     observed: Option<Instant>,
     /// The nodes that are missing from the reports, each with the time for which it has been.
     silent: BTreeMap<NodeId, Duration>,
+    reports: BTreeMap<NodeId, NodeReport>,
     /// The placer's commands that have no answer yet.
     waiters: BTreeSet<WaiterId>,
 }
@@ -103,6 +110,7 @@ impl World {
                 .collect();
             polled.observed = Some(now);
             polled.placer.observe(now, &directory, &reports);
+            polled.reports = reports;
         }
         for command in polled.placer.turn(now, &directory) {
             let waiter = self.waiter(Purpose::Move(node));
@@ -112,11 +120,19 @@ impl World {
                 group,
                 after,
                 reason,
-                ..
+                before,
             }) = &command
             {
                 moves::decided(&directory, &polled.silent, *group, after)?;
-                self.count(counted(*reason));
+                moves::fits(&directory, &polled.reports, *group, after)?;
+                let is_full = |node: &NodeId| {
+                    let capacity = polled.reports.get(node).and_then(|report| report.capacity);
+                    !after.contains(node)
+                        && capacity.is_some_and(|capacity| capacity.free.disk == 0)
+                };
+                // Without the feature `progress`, such a move is recorded as one for balance.
+                let relieves = *reason == MoveReason::Balance && before.iter().any(is_full);
+                self.count(counted(if relieves { MoveReason::Full } else { *reason }));
                 if directory.fsm_of(*group).is_some_and(|it| it.1.is_moving()) {
                     self.count("moves redirected");
                 }
@@ -169,7 +185,39 @@ impl World {
                 WorkerState::Halted { .. } | WorkerState::Quarantined(_)
             )
         });
+        let need = |group: &GroupId| Space {
+            disk: group.0 % 4 * LOAD_BYTES,
+            memory: LOAD_BYTES,
+        };
+        let used: u64 = large.clone().map(|group| need(group).disk).sum();
+        let disk = if running.low {
+            0
+        } else {
+            RESERVE.disk * (3 + node.0 % 3)
+        };
+        let free = Space {
+            disk: disk.saturating_sub(used),
+            memory: u64::MAX,
+        };
+        let progress = running
+            .workers
+            .iter()
+            .map(|(group, worker)| (*group, worker.status().applied));
+        let directory = running.directory.state();
+        let is_coming = |group| {
+            directory
+                .fsm_of(group)
+                .is_some_and(|(_, fsm)| fsm.coming().contains(&node))
+        };
         Some(NodeReport {
+            // Runs without sizes stand for releases that report no capacity.
+            capacity: placing.sizes.then_some(Capacity {
+                free,
+                reserve: RESERVE,
+            }),
+            needs: large.clone().map(|group| (*group, need(group))).collect(),
+            starved: BTreeSet::new(),
+            progress: progress.filter(|(group, _)| is_coming(*group)).collect(),
             zone: zone_of(node).filter(|_| placing.zones).map(str::to_owned),
             commit_zones: if self.awaits_zones() { 2 } else { 0 },
             is_drained: self.is_drained(node),
@@ -188,5 +236,6 @@ fn counted(reason: MoveReason) -> &'static str {
         MoveReason::Drained => "moves from a drained node",
         MoveReason::Zone => "moves for a zone",
         MoveReason::Balance => "moves for balance",
+        MoveReason::Full => "moves from a full node",
     }
 }

@@ -25,7 +25,7 @@ pub struct ReplicaSet {
     pub reason: MoveReason,
 }
 
-/// Why a replica moves, the most urgent first.
+/// Why a replica moves, the urgent reasons first. New variants are added at the end only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MoveReason {
     /// Its node is being removed, or has become a witness.
@@ -39,6 +39,8 @@ pub enum MoveReason {
     Zone,
     /// Its node has more load than another.
     Balance,
+    /// Its node is out of disk or memory. Only with the feature `progress`.
+    Full,
 }
 
 impl MoveReason {
@@ -51,6 +53,7 @@ impl MoveReason {
             Self::Drained => "drained",
             Self::Zone => "zone",
             Self::Balance => "balance",
+            Self::Full => "full",
         }
     }
 

@@ -125,9 +125,12 @@ impl Groups<'_> {
                 term,
                 snapshot,
             } => {
-                self.with(turn, group, |replica, turn| {
+                let is_hosted = self.with(turn, group, |replica, turn| {
                     replica.snapshot_arrived(turn, from, to, term, snapshot);
                 });
+                if !is_hosted {
+                    turn.out.retain.push((group, Vec::new()));
+                }
             }
             Event::SnapshotFetched { group, snapshot } => {
                 let is_hosted = self.with(turn, group, |replica, turn| {

@@ -1,5 +1,8 @@
 //! The moves that begin in one turn: first those that fsms need, then those that even out the load.
 
+pub(super) mod obstacles;
+mod space;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +10,10 @@ use std::time::Duration;
 use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, Instant, NodeId};
 
+use super::Placer;
+use super::capacity::Capacities;
 use super::ledger::{ByWeight, Class, Ledger};
+use super::progress::Progress;
 use super::sites::{Observations, Sites};
 use crate::directory::{
     DirectoryCommand, DirectoryState, Fsm, MoveReason, PlacementStep, ReplicaSet,
@@ -16,7 +22,8 @@ use crate::directory::{
 /// Two nodes are even while they differ by at most one of so many parts of the higher load.
 const BALANCE_PARTS: u64 = 100;
 
-/// A move that shows no progress for so long, for each unit of its load, no longer keeps others from its nodes.
+/// A move that shows no progress for so long gets another destination. After so long for each unit of its load, any move
+/// stops keeping others from its nodes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A replica goes, or comes, or both.
@@ -27,11 +34,22 @@ struct Move {
     reason: MoveReason,
 }
 
+/// The result of a round.
+pub(super) struct Decisions {
+    pub(super) commands: Vec<DirectoryCommand>,
+    pub(super) moved: BTreeSet<GroupId>,
+    pub(super) failures: Vec<(GroupId, NodeId)>,
+}
+
 pub(super) struct Round<'a> {
     directory: &'a DirectoryState,
     ledger: &'a Ledger,
     sites: Sites,
     observations: &'a Observations,
+    capacities: &'a Capacities,
+    progress: &'a Progress,
+    /// The replicas that `commands` give up because their nodes could not run them.
+    failures: Vec<(GroupId, NodeId)>,
     /// The nodes that take part in a move.
     busy: BTreeSet<NodeId>,
     /// The groups that `commands` are for.
@@ -45,15 +63,18 @@ impl<'a> Round<'a> {
     pub(super) fn new(
         now: Instant,
         directory: &'a DirectoryState,
-        ledger: &'a Ledger,
+        placer: &'a Placer,
         sites: Sites,
-        observations: &'a Observations,
     ) -> Self {
+        let ledger = &placer.ledger;
         let mut round = Self {
             directory,
             ledger,
             sites,
-            observations,
+            observations: &placer.observations,
+            capacities: &placer.capacities,
+            progress: &placer.progress,
+            failures: Vec::new(),
             busy: BTreeSet::new(),
             moved: BTreeSet::new(),
             commands: Vec::new(),
@@ -73,7 +94,7 @@ impl<'a> Round<'a> {
         round
     }
 
-    pub(super) fn decide(mut self) -> Vec<DirectoryCommand> {
+    pub(super) fn decide(mut self) -> Decisions {
         let ledger = self.ledger;
         for group in ledger.moving().keys() {
             self.redirect(*group);
@@ -81,19 +102,24 @@ impl<'a> Round<'a> {
         // Those that can go to the emptiest node come first, so that little is left to balance.
         let mut classes = Vec::from_iter(ledger.settled());
         classes.sort_by_cached_key(|(class, groups)| {
-            let to = self.repair(class)?.to?;
+            let to = self.repair(None, class)?.to?;
             Some((self.sites.get(to).load, Reverse(groups.len())))
         });
         for (class, groups) in classes {
-            self.try_move(groups, self.repair(class));
+            self.try_move(groups, |round, group| round.repair(group, class));
         }
+        self.relieve_full_nodes();
         for (class, groups) in ledger.settled() {
-            self.try_move(groups, self.improve(class));
+            self.try_move(groups, |round, group| round.improve(group, class));
         }
         if !self.is_repairing && self.commands.is_empty() {
             self.balance();
         }
-        self.commands
+        Decisions {
+            commands: self.commands,
+            moved: self.moved,
+            failures: self.failures,
+        }
     }
 
     /// Gives a move another goal if it cannot reach the one that it has.
@@ -104,12 +130,14 @@ impl<'a> Round<'a> {
         }
         let (fsm, set) = self.fsm(group);
         let (voters, coming) = (fsm.voters(), fsm.coming());
-        let failed = coming
-            .iter()
-            .find(|it| self.sites.get(**it).fails_newcomers);
+        let failed = coming.iter().find(|node| {
+            self.sites.get(**node).fails_newcomers || self.has_timed_out(group, **node)
+        });
         let failed = failed.map(|node| (*node, MoveReason::Down));
         let Some((node, reason)) = self.first_to_go(&set.nodes).or(failed) else {
-            let better = coming.iter().find_map(|it| self.better_zone(set, *it));
+            let better = coming
+                .iter()
+                .find_map(|node| self.better_zone(group, *node));
             if let Some(step) = better.or_else(|| self.regain_zone(group)) {
                 self.begin(group, step);
             }
@@ -124,7 +152,7 @@ impl<'a> Round<'a> {
                 reason,
             }),
             None if !self.has_majority(&voters) => None,
-            None => self.replace(&set.nodes, node, reason),
+            None => self.replace(Some(group), &set.nodes, node, reason),
         };
         if let Some(step) = step {
             self.begin(group, step);
@@ -166,7 +194,7 @@ impl<'a> Round<'a> {
         let to = match sound.iter().find(|it| self.first_to_go(&[**it]).is_none()) {
             Some(kept) => *kept,
             None if sound.is_empty() || !self.has_majority(&voters) => return None,
-            None => self.target(&voters, &[])?,
+            None => self.target(Some(group), &voters, &[], MoveReason::Down)?,
         };
         Some(Move {
             from: Some(from),
@@ -178,10 +206,11 @@ impl<'a> Round<'a> {
     /// Sends a replica that does not vote yet to a better zone, which has come back since it was placed.
     ///
     /// Where commits wait for zones, a leader never makes the change that would leave it too few.
-    fn better_zone(&self, set: &ReplicaSet, from: NodeId) -> Option<Move> {
+    fn better_zone(&self, group: GroupId, from: NodeId) -> Option<Move> {
+        let set = self.fsm(group).1;
         let rest = without(&set.nodes, from);
         let to = self
-            .target(&set.nodes, &rest)
+            .target(Some(group), &set.nodes, &rest, MoveReason::Zone)
             .filter(|_| self.sites.all_have_zones())?;
         let is_better = self.sites.adds_zone(to, &rest) && !self.sites.adds_zone(from, &rest);
         is_better.then_some(Move {
@@ -211,9 +240,11 @@ impl<'a> Round<'a> {
         let to = match kept.clone().find(is_sound) {
             Some(to) => to,
             None if self.has_majority(&fsm.voters())
-                && self.sites.accepting().any(|it| adds_zone(&it)) =>
+                && self.sites.accepting().any(|node| {
+                    adds_zone(&node) && self.admits(Some(group), node, MoveReason::Zone)
+                }) =>
             {
-                self.target(nodes, nodes)?
+                self.target(Some(group), nodes, nodes, MoveReason::Zone)?
             }
             None => kept.next()?,
         };
@@ -232,7 +263,7 @@ impl<'a> Round<'a> {
     }
 
     /// The urgent move that the fsms of a class need.
-    fn repair(&self, Class { nodes, count }: &Class) -> Option<Move> {
+    fn repair(&self, group: Option<GroupId>, Class { nodes, count }: &Class) -> Option<Move> {
         let (count, reason) = (usize::from(*count), MoveReason::Count);
         if !self.has_majority(nodes) {
             return None;
@@ -245,9 +276,9 @@ impl<'a> Round<'a> {
             });
         }
         if let Some((node, reason)) = self.first_to_go(nodes) {
-            return self.replace(nodes, node, reason);
+            return self.replace(group, nodes, node, reason);
         }
-        let to = (nodes.len() < count).then(|| self.target(nodes, nodes))??;
+        let to = (nodes.len() < count).then(|| self.target(group, nodes, nodes, reason))??;
         Some(Move {
             from: None,
             to: Some(to),
@@ -256,16 +287,23 @@ impl<'a> Round<'a> {
     }
 
     /// The move that takes the fsms of a class from a drained node, or from a crowded zone.
-    fn improve(&self, class: &Class) -> Option<Move> {
+    fn improve(&self, group: Option<GroupId>, class: &Class) -> Option<Move> {
         let nodes = &class.nodes;
         let worst = self.sites.worst(nodes, |_| false);
         let worst = worst.filter(|_| self.is_sound(class))?;
         let mut all = std::iter::once(worst).chain(without(nodes, worst));
-        all.find_map(|from| self.relieve(nodes, from))
+        all.find_map(|from| self.relieve(group, nodes, from, self.sites.get(from).exit))
     }
 
-    fn relieve(&self, nodes: &[NodeId], from: NodeId) -> Option<Move> {
-        let (reason, crowd) = (self.sites.get(from).exit, self.sites.crowd(from, nodes));
+    /// Moves a replica to a zone that is no worse, or to a better zone if there is no other `reason`.
+    fn relieve(
+        &self,
+        group: Option<GroupId>,
+        nodes: &[NodeId],
+        from: NodeId,
+        reason: Option<MoveReason>,
+    ) -> Option<Move> {
+        let crowd = self.sites.crowd(from, nodes);
         let most = match reason {
             Some(_) => crowd,
             None => crowd
@@ -273,11 +311,12 @@ impl<'a> Round<'a> {
                 .filter(|_| self.sites.all_have_zones())?,
         };
         let rest = without(nodes, from);
-        let to = self.target(nodes, &rest)?;
+        let reason = reason.unwrap_or(MoveReason::Zone);
+        let to = self.target(group, nodes, &rest, reason)?;
         (self.sites.crowd(to, &rest) <= most).then_some(Move {
             from: Some(from),
             to: Some(to),
-            reason: reason.unwrap_or(MoveReason::Zone),
+            reason,
         })
     }
 
@@ -287,7 +326,9 @@ impl<'a> Round<'a> {
         let pairs = accepting
             .clone()
             .flat_map(|from| accepting.clone().map(move |to| (from, to)));
-        let pairs = pairs.filter(|(_, to)| !self.observations.lacks_room(*to));
+        let pairs = pairs.filter(|(_, to)| {
+            !self.observations.lacks_room(*to) && self.fits(None, *to, MoveReason::Balance)
+        });
         let pairs = pairs.filter_map(|(from, to)| {
             let load = self.sites.get(from).load;
             let gap = load.checked_sub(self.sites.get(to).load)?;
@@ -323,7 +364,9 @@ impl<'a> Round<'a> {
             // With more than half of the gap, the two would only change their roles.
             let heaviest = fitting.filter_map(|(_, groups)| {
                 let mut light = groups.range(..=(gap / 2, GroupId(u64::MAX)));
-                let (weight, group) = light.rfind(|it| self.may_move(it.1, step.reason))?;
+                let (weight, group) = light.rfind(|(_, group)| {
+                    self.may_move(*group, step.reason) && self.admits(Some(*group), to, step.reason)
+                })?;
                 // The largest class gives first. If two nodes shared most fsms, neither could take the other's.
                 Some((*weight, groups.len(), *group))
             });
@@ -346,12 +389,18 @@ impl<'a> Round<'a> {
     }
 
     /// The move that takes `node` out of `nodes`. It goes without a successor only if it leaves a cluster that has none.
-    fn replace(&self, nodes: &[NodeId], node: NodeId, reason: MoveReason) -> Option<Move> {
+    fn replace(
+        &self,
+        group: Option<GroupId>,
+        nodes: &[NodeId],
+        node: NodeId,
+        reason: MoveReason,
+    ) -> Option<Move> {
         let rest = without(nodes, node);
         let shrinks = reason == MoveReason::Leaving && self.sites.others(nodes).next().is_none();
         let to = match shrinks && !rest.is_empty() {
             true => None,
-            false => Some(self.target(nodes, &rest)?),
+            false => Some(self.target(group, nodes, &rest, reason)?),
         };
         Some(Move {
             from: Some(node),
@@ -361,33 +410,50 @@ impl<'a> Round<'a> {
     }
 
     /// The free node, outside `nodes`, that suits those that stay best. A better zone is waited for, a lower load is not.
-    fn target(&self, nodes: &[NodeId], staying: &[NodeId]) -> Option<NodeId> {
+    fn target(
+        &self,
+        group: Option<GroupId>,
+        nodes: &[NodeId],
+        staying: &[NodeId],
+        reason: MoveReason,
+    ) -> Option<NodeId> {
         let rank = |it: &NodeId| {
             (
+                self.has_failed(group, *it),
                 self.sites.crowd(*it, staying),
                 self.observations.lacks_room(*it),
                 self.busy.contains(it),
+                !self.fits(group, *it, MoveReason::Balance),
                 self.sites.get(*it).load,
             )
         };
-        let others = self.sites.accepting().filter(|it| !nodes.contains(it));
+        let others = self
+            .sites
+            .accepting()
+            .filter(|node| !nodes.contains(node) && self.admits(group, *node, reason));
         others.min_by_key(rank).filter(|it| !self.busy.contains(it))
     }
 
     /// Begins a move for one of these groups, if its nodes are free.
-    fn try_move(&mut self, groups: &ByWeight, step: Option<Move>) {
-        let Some(step) = step.filter(|it| self.is_free(*it)) else {
+    ///
+    /// `plan` is first asked without a group, for a small replica, so that a class with nothing to do costs one call.
+    fn try_move(
+        &mut self,
+        groups: &ByWeight,
+        plan: impl Fn(&Self, Option<GroupId>) -> Option<Move>,
+    ) {
+        if !plan(self, None).is_some_and(|step| self.is_free(step)) {
             return;
-        };
+        }
+        let mut able = groups.iter().filter_map(|&(_, group)| {
+            let step = plan(self, Some(group))?;
+            self.may_move(group, step.reason).then_some((group, step))
+        });
         // Those that stand still come last, since their moves may hold the nodes until they time out.
-        let mut able = groups
-            .iter()
-            .map(|it| it.1)
-            .filter(|it| self.may_move(*it, step.reason));
         let running = able
             .clone()
-            .find(|it| !self.observations.has_stuck_replica(*it));
-        let Some(group) = running.or_else(|| able.next()) else {
+            .find(|(group, _)| !self.observations.has_stuck_replica(*group));
+        let Some((group, step)) = running.or_else(|| able.next()) else {
             return;
         };
         let step = self.keep_sound(group, step);
@@ -414,6 +480,12 @@ impl<'a> Round<'a> {
         self.sites.shift(from, to, self.ledger.weight(group));
         self.occupy(from.into_iter().chain(to));
         self.moved.insert(group);
+        if let Some(node) = from.filter(|_| reason == MoveReason::Down)
+            && self.capacities.is_known(node)
+            && self.sites.get(node).exit.is_none()
+        {
+            self.failures.push((group, node));
+        }
         let step = PlacementStep::Move {
             group,
             before,
@@ -437,10 +509,7 @@ impl<'a> Round<'a> {
     }
 
     fn may_move(&self, group: GroupId, reason: MoveReason) -> bool {
-        let history = self.directory.histories.get(group);
-        let has_way_back = history.is_some_and(|it| it.keeps_a_state());
-        let is_delicate = has_way_back || self.observations.has_stuck_replica(group);
-        !self.moved.contains(&group) && (reason.is_urgent() || !is_delicate)
+        !self.moved.contains(&group) && self.restriction(group, reason).is_none()
     }
 
     /// Whether the fsms of a class need nothing urgent, and have all their replicas.

@@ -6,10 +6,11 @@ use std::time::Duration;
 use coracle_proto::{GroupId, Instant, NodeId};
 
 use super::NodeReport;
+use super::capacity::{Capacities, Margin, Space};
 use crate::directory::{DirectoryState, MoveReason};
 
 /// A replica that is being added goes elsewhere once its node has been unusable, or it has stood still, for so long.
-const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a replica may wait in vain for room on a node before balance leaves that node out.
 const MAX_SHORTAGES: u8 = 3;
@@ -112,6 +113,14 @@ impl Observations {
     /// Whether any replica of a group stands still.
     pub(super) fn has_stuck_replica(&self, group: GroupId) -> bool {
         self.stuck.contains_key(&group)
+    }
+
+    pub(super) fn stuck_replicas(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
+        self.stuck
+            .get(&group)
+            .into_iter()
+            .flat_map(BTreeMap::keys)
+            .copied()
     }
 
     pub(super) fn is_stuck(&self, group: GroupId, node: NodeId) -> bool {
@@ -239,13 +248,15 @@ impl Sites {
     }
 
     /// The next node for a new fsm that has these so far.
-    pub(super) fn best_founder(&self, nodes: &[NodeId]) -> Option<NodeId> {
+    pub(super) fn best_founder(&self, nodes: &[NodeId], capacities: &Capacities) -> Option<NodeId> {
         self.others(nodes).min_by_key(|node| {
             let site = self.get(*node);
             (
                 !site.is_up,
                 !site.accepts,
                 self.crowd(*node, nodes),
+                [Margin::Narrow, Margin::Wide]
+                    .map(|margin| !capacities.fits(*node, Space::SMALL_REPLICA, margin)),
                 site.load,
             )
         })

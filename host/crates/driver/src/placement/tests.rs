@@ -1,3 +1,5 @@
+mod space;
+
 use coracle_contract::{Digest, Limits};
 use coracle_proto::Configuration;
 use proptest::prelude::*;

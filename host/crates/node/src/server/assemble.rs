@@ -40,6 +40,7 @@ use crate::server::fsms::workers::Reports;
 use crate::server::health::watch::Watcher;
 use crate::server::hooks::Hooks;
 use crate::server::known::Known;
+use crate::server::library::arrivals::Arrivals;
 use crate::server::library::machines::Sandboxes;
 use crate::server::library::plugins::{self, Plugins};
 use crate::server::library::transfers::Transfers;
@@ -47,6 +48,7 @@ use crate::server::library::{Library, Shelf};
 use crate::server::owners::Owners;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
+use crate::server::placement::rollback_data::RollbackCopier;
 use crate::server::replicas::Replicas;
 use crate::server::reserve::{ReservingDisk, room_for_rows};
 use crate::server::responder::Responder;
@@ -270,6 +272,7 @@ fn owners(
             older: size(config.snapshot.keep.saturating_sub(1)),
             offers: Mutex::new(BTreeMap::new()),
             healings: Mutex::default(),
+            arrivals: Arrivals::default(),
         }),
         library: Arc::new(library),
         backlog: Arc::new(Backlog::new()),
@@ -316,6 +319,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
         tokio::spawn(AdminRequests::new(parts, &owners.certificates).watch()),
         tokio::spawn(Arc::clone(&owners.couriers).run()),
         tokio::spawn(Arc::clone(&owners.mover).run()),
+        tokio::spawn(RollbackCopier::new(parts).run()),
         tokio::spawn(Watcher::new(parts).run()),
         tokio::spawn(Arc::clone(&owners.monitor).watch_log()),
         tokio::spawn(Arc::clone(&owners.monitor).watch_stuck()),

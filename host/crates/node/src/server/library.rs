@@ -1,6 +1,7 @@
 //! Plugins and images: large things that entries of a log name by their digest. They are durable on a
 //! majority before an entry names them, and fetched by whoever lacks one.
 
+pub(super) mod arrivals;
 pub(super) mod converter;
 mod images;
 pub(super) mod kept;
@@ -9,6 +10,7 @@ pub(super) mod plugins;
 mod quorum;
 pub(super) mod removed;
 pub(super) mod room;
+pub(super) mod segments;
 pub(super) mod skip_holds;
 pub(super) mod transfers;
 mod turns;

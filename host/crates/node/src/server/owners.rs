@@ -172,10 +172,10 @@ impl Owners {
             &parts, &revisions, &histories, &plans, &replays, &couriers, online,
         );
         let leaderships = Leaderships::new(&parts, &couriers);
-        let placements = Placements::new(&parts, &features);
         let load = LoadReporter::new(&parts);
         let mover = Mover::new(&parts, &load);
         let monitor = Monitor::new(&parts, &clocks, &couriers, &mover);
+        let placements = Placements::new(&parts, &features, &mover);
         let starts = Starts::new(&parts);
         let creator = Creator::new(&parts, &mover, &starts);
         let lifecycle = Lifecycle::new(

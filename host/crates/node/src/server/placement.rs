@@ -1,11 +1,13 @@
 //! Numbers of replicas and their rules, for clients (docs/placement.md).
 
 pub(super) mod mover;
+mod remaining;
 pub(super) mod report;
+pub(super) mod rollback_data;
 
 use std::sync::Arc;
 
-use coracle_client::{ClusterPlacement, Code, FsmReplicas, ReplicaMove, ReplicaRule};
+use coracle_client::{ClusterPlacement, Code, FsmReplicas, NodeCapacity, ReplicaMove, ReplicaRule};
 use coracle_driver::directory::{
     self, DirectoryCommand, DirectoryState, Fsm, PlacementStep, Role, Scope, tenant_of,
 };
@@ -13,10 +15,12 @@ use coracle_driver::features::Feature;
 use coracle_proto::NodeId;
 use tokio::time::Instant;
 
+use self::mover::Mover;
 use crate::api::Caller;
 use crate::server::features::Features;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
+use crate::server::replicas::halfway;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
 use crate::server::settings::Settings;
@@ -28,21 +32,23 @@ pub(crate) struct Placements {
     router: Arc<Router>,
     settings: Arc<Settings>,
     features: Arc<Features>,
+    mover: Arc<Mover>,
 }
 
 impl Placements {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, mover: &Arc<Mover>) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             router: Arc::clone(&parts.router),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
+            mover: Arc::clone(mover),
         })
     }
 
     pub(crate) async fn overview(&self, deadline: Instant) -> Result<ClusterPlacement, Failure> {
         self.router.catch_up(deadline).await?;
-        Ok(overview(&self.known.directory()))
+        Ok(self.survey(deadline).await)
     }
 
     pub(crate) async fn replicas(
@@ -92,7 +98,7 @@ impl Placements {
             deadline,
         )
         .await?;
-        Ok(overview(&self.known.directory()))
+        Ok(self.survey(deadline).await)
     }
 
     pub(crate) async fn set_tenant_rule(
@@ -105,7 +111,7 @@ impl Placements {
         self.router.catch_up(deadline).await?;
         self.record(PlacementStep::SetTenantRule { tenant, rule }, deadline)
             .await?;
-        Ok(overview(&self.known.directory()))
+        Ok(self.survey(deadline).await)
     }
 
     /// Refuses a number of replicas that an fsm may not have, or that the cluster cannot give it.
@@ -126,6 +132,24 @@ impl Placements {
             _ => return Ok(()),
         };
         Err(Failure::not_applied(Code::Conflict, words))
+    }
+
+    /// The overview, with what the nodes say of themselves.
+    async fn survey(&self, deadline: Instant) -> ClusterPlacement {
+        let reports = self.mover.reports(halfway(deadline)).await;
+        let directory = self.known.directory();
+        let mut all = overview(&directory);
+        for node in directory.members.nodes.keys() {
+            let free = reports
+                .get(node)
+                .and_then(|report| Some(report.capacity?.free));
+            let mut capacity = NodeCapacity::default();
+            (capacity.free_disk_bytes, capacity.free_memory_bytes) =
+                free.map(|free| (free.disk, free.memory)).unzip();
+            all.capacity.insert(node.0, capacity);
+        }
+        all.remaining = remaining::list(&directory, &reports);
+        all
     }
 
     async fn record(&self, step: PlacementStep, deadline: Instant) -> Result<(), Failure> {

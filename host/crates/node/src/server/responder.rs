@@ -22,6 +22,7 @@ use crate::server::library::transfers::{SnapshotSource, blocking};
 use crate::server::observe::survey::tell;
 use crate::server::owners::Owners;
 use crate::server::parts::Parts;
+use crate::server::placement::rollback_data::{give_entries, give_state};
 use crate::server::rpc::bulk::{Bulk, LinkedLengths};
 use crate::server::rpc::reply::{CallReply, Certificate, Unwilling};
 use crate::server::rpc::wire::encode_result;
@@ -155,9 +156,11 @@ impl Handler for Responder {
                         () = stopped => Err("the node is stopping".to_owned()),
                     }
                 }
-                Bulk::Plugin { .. } | Bulk::Newest { .. } | Bulk::Image { .. } => {
-                    Err("this is fetched, not sent".to_owned())
-                }
+                Bulk::Plugin { .. }
+                | Bulk::Newest { .. }
+                | Bulk::Image { .. }
+                | Bulk::RollbackState { .. }
+                | Bulk::RollbackEntries { .. } => Err("this is fetched, not sent".to_owned()),
             }
         })
     }
@@ -180,6 +183,17 @@ impl Handler for Responder {
                 }
                 Bulk::Image { digest } => {
                     blocking(move || give_image(&owners.parts.library, digest)).await
+                }
+                Bulk::RollbackState { group, upgrade } => {
+                    blocking(move || give_state(&owners.parts, GroupId(group), upgrade)).await
+                }
+                Bulk::RollbackEntries {
+                    group,
+                    upgrade,
+                    first,
+                } => {
+                    blocking(move || give_entries(&owners.parts, GroupId(group), upgrade, first))
+                        .await
                 }
                 Bulk::Snapshot(_) => Err("snapshots are sent, not fetched".to_owned()),
             }

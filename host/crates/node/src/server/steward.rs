@@ -4,6 +4,7 @@ pub(super) mod address_book;
 mod operations;
 mod own_copy;
 pub(super) mod reclaimer;
+mod rollback_guard;
 pub(super) mod scrubber;
 pub(super) mod wishes;
 

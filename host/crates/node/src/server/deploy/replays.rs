@@ -8,8 +8,8 @@ use coracle_client::{Code, Replayed};
 use coracle_contract::Digest;
 use coracle_driver::fsm::{Allowance, Other, Rerun, SnapshotHeader, SoloError};
 use coracle_driver::payload::{self, Attachment, Body};
-use coracle_driver::{LogReader as _, SnapshotRef, SnapshotStore};
-use coracle_log::{Reader, SnapshotFiles};
+use coracle_driver::{LogReader, SnapshotRef, SnapshotStore};
+use coracle_log::SnapshotFiles;
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
@@ -56,7 +56,7 @@ type Start<'a> = (Index, Option<SnapshotRef>, &'a SnapshotFiles);
 /// A replay under way.
 struct Run<'a> {
     rerun: Rerun,
-    log: &'a Reader,
+    log: &'a dyn LogReader,
     group: GroupId,
     allowance: Allowance<'a>,
     /// The replay has applied the entries above the first index, through the second.
@@ -261,7 +261,7 @@ impl Replays {
             .map(|it| Arc::new(it.0.clone()) as Arc<dyn SnapshotStore>);
         Ok(Run {
             rerun: Rerun::begin(group, &beside.context.machines, stores, snapshot, other)?,
-            log: &library.log,
+            log: &*library.kept,
             group,
             allowance: beside.allowance,
             range: (after, after),
@@ -294,7 +294,7 @@ impl Run<'_> {
 
 /// Gives the entries above one index and through another to `take`, for as long as that answers true.
 pub(super) fn read_log(
-    log: &Reader,
+    log: &dyn LogReader,
     group: GroupId,
     (mut after, through): (Index, Index),
     mut take: impl FnMut(&Entry) -> anyhow::Result<bool>,

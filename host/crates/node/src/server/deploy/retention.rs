@@ -170,7 +170,7 @@ fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<u64> {
     let file = file.and_then(|it| kept.files.open(group, it.last, &it.digest).ok());
     let mut bytes = file.map_or(0, |it| unlinked_bytes(it.as_ref()));
     let entries = (stretch.after.unwrap_or(stretch.upgrade), stretch.through);
-    read_log(&library.log, group, entries, |entry| {
+    read_log(&**kept, group, entries, |entry| {
         bytes += entry.payload.len() as u64 + ENTRY_OVERHEAD;
         Ok(true)
     })?;

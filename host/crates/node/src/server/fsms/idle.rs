@@ -8,6 +8,7 @@ use coracle_driver::fsm::Published;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
 use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 
 use super::Fsms;
 use crate::allocator;
@@ -28,6 +29,9 @@ const SLEEP_BYTES: u64 = 16 << 20;
 /// So many fsms fall asleep or leave before the small pieces of memory that they have had are given back.
 const TRIM_AFTER: usize = 256;
 
+/// Memory is also given back this long after the last of a series of replicas has left, however short the series.
+const TRIM_DELAY: Duration = Duration::from_secs(3);
+
 /// An fsm that has an image, and for how long it has applied nothing.
 pub(super) type Awake = (GroupId, Duration);
 
@@ -39,6 +43,7 @@ struct Sweep {
     awake: Vec<Awake>,
     /// So many were told to sleep, or have left this node.
     sleepers: usize,
+    has_departures: bool,
     /// Those that have something to give back later, even if nothing happens until then.
     unfinished: BTreeSet<GroupId>,
 }
@@ -51,10 +56,12 @@ impl Fsms {
         settings: Arc<Settings>,
     ) {
         let (mut groups, mut sleepers) = (BTreeSet::new(), 0);
+        let mut last_departure: Option<Instant> = None;
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if sleepers >= TRIM_AFTER {
-                sleepers = 0;
+            if sleepers >= TRIM_AFTER || last_departure.is_some_and(|at| at.elapsed() >= TRIM_DELAY)
+            {
+                (sleepers, last_departure) = (0, None);
                 spawn_blocking(allocator::trim);
             }
             groups.extend(known.take_news(Subscriber::Sleep));
@@ -63,6 +70,7 @@ impl Fsms {
             }
             let sweep = self.sweep_once(&groups, &known, settings.sleep_after());
             (groups, sleepers) = (sweep.unfinished, sleepers + sweep.sleepers);
+            last_departure = sweep.has_departures.then(Instant::now).or(last_departure);
             self.awake.send_replace(sweep.awake);
             if !sweep.unused.is_empty() {
                 spawn_blocking(move || sweep.unused.iter().for_each(Published::drop_twins));
@@ -94,6 +102,7 @@ impl Fsms {
             let mut all = self.hosted();
             let Some(hosted) = all.get_mut(group) else {
                 sweep.sleepers += 1;
+                sweep.has_departures = true;
                 continue;
             };
             let idle = &mut hosted.idle;

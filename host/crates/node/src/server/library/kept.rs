@@ -14,14 +14,17 @@ use coracle_driver::fsm::SnapshotHeader;
 use coracle_driver::payload::{self, Attachment, attachment_of};
 use coracle_driver::rollback::retention::KeptHere;
 use coracle_driver::task::Progress;
-use coracle_driver::{Disk, Event, LogReader as _, SnapshotError, SnapshotRef, SnapshotStore as _};
+use coracle_driver::{
+    Disk, Event, LogError, LogReader, SnapshotError, SnapshotRef, SnapshotStore as _,
+};
 use coracle_log::{Reader, SnapshotFiles};
-use coracle_proto::{EntryKind, GroupId, Index};
+use coracle_proto::{Entry, EntryKind, GroupId, Index};
 use tempfile::TempDir;
 use tracing::warn;
 
 use crate::files::{create_private_folder, empty_folder};
 use crate::server::consensus::Inbox;
+use crate::server::library::segments::{Segment, first_missing};
 
 const FOLDER: &str = "rollback";
 
@@ -29,6 +32,8 @@ const FOLDER: &str = "rollback";
 const SCRATCH: &str = "scratch";
 
 type All = BTreeMap<(GroupId, Index), SnapshotRef>;
+
+type Copied = BTreeMap<(GroupId, Index), Vec<Segment>>;
 
 #[derive(Debug)]
 pub(crate) struct KeptStates {
@@ -38,6 +43,8 @@ pub(crate) struct KeptStates {
     snapshots: SnapshotFiles,
     log: Reader,
     all: Mutex<All>,
+    /// The sorted segments of the states that were copied from other nodes. Locked after `all`.
+    copied: Mutex<Copied>,
 }
 
 impl KeptStates {
@@ -61,6 +68,14 @@ impl KeptStates {
                 }
             }
         }
+        let mut copied = Copied::new();
+        for segment in BTreeSet::from_iter(unread.iter().filter_map(|file| Segment::named(file))) {
+            let place = (segment.group, segment.upgrade);
+            if all.contains_key(&place) {
+                unread.remove(&Path::new(FOLDER).join(segment.name()));
+                copied.entry(place).or_default().push(segment);
+            }
+        }
         // A damaged one closes a way back on this node, and does no other harm.
         let mut damaged = unread.iter().filter(|it| group_of(it).is_some());
         damaged.try_for_each(|it| disk.remove(it))?;
@@ -71,6 +86,7 @@ impl KeptStates {
             snapshots,
             log,
             all: Mutex::new(all),
+            copied: Mutex::new(copied),
         })
     }
 
@@ -92,6 +108,42 @@ impl KeptStates {
             self.hold_log(&all, group, inbox);
         }
         linked
+    }
+
+    /// Takes in rollback data that was copied to a [scratch store](Self::scratch).
+    ///
+    /// A crash leaves a state with an incomplete log, which is removed and copied again.
+    pub(crate) fn adopt(
+        &self,
+        group: GroupId,
+        snapshot: SnapshotRef,
+        segments: Vec<Segment>,
+        (files, folder): (&SnapshotFiles, &Path),
+        inbox: &Inbox,
+    ) -> anyhow::Result<()> {
+        let place = (group, snapshot.last.index);
+        if self.get(group, place.1).is_some() {
+            return Ok(());
+        }
+        self.remove(group, place.1, inbox)?;
+        self.files
+            .copy_from(files, group, snapshot.last, &snapshot.digest)?;
+        let mut names = segments.iter().map(|segment| segment.name());
+        let moved = names.try_for_each(|name| {
+            fs::rename(folder.join(&name), self.data.join(FOLDER).join(&name))
+        });
+        let moved = moved.and_then(|()| self.disk.sync_dir(Path::new(FOLDER)));
+        let mut all = self.all();
+        all.insert(place, snapshot);
+        self.copied().insert(place, segments);
+        self.hold_log(&all, group, inbox);
+        drop(all);
+        if moved.is_err() || !self.has_log(group, place.1) {
+            self.remove(group, place.1, inbox)?;
+            moved?;
+            anyhow::bail!("the log was compacted during the copy");
+        }
+        Ok(())
     }
 
     fn link(&self, group: GroupId, snapshot: &SnapshotRef) -> io::Result<()> {
@@ -133,7 +185,9 @@ impl KeptStates {
     fn hold_log(&self, all: &All, group: GroupId, inbox: &Inbox) {
         let first = of(all, group)
             .map(|it| it.last.index)
-            .find(|it| self.has_log(group, *it));
+            .filter(|index| self.has_log(group, *index))
+            .map(|index| self.first_uncopied(group, index))
+            .min();
         inbox.push(Event::Worker {
             group,
             progress: Progress::Keep(first),
@@ -141,7 +195,15 @@ impl KeptStates {
     }
 
     fn has_log(&self, group: GroupId, from: Index) -> bool {
+        let from = self.first_uncopied(group, from);
         self.log.floor(group).is_some_and(|it| it.last.index < from)
+    }
+
+    /// The first entry since an upgrade for which a replay needs this replica's own log.
+    fn first_uncopied(&self, group: GroupId, upgrade: Index) -> Index {
+        self.copied()
+            .get(&(group, upgrade))
+            .map_or(upgrade, |segments| first_missing(segments, upgrade))
     }
 
     /// The plugin or upload that an entry names.
@@ -152,7 +214,7 @@ impl KeptStates {
 
     /// The time of a kept entry.
     pub(crate) fn time_of(&self, group: GroupId, index: Index) -> Option<u64> {
-        let entry = self.log.entries(group, index, index, 0).ok()?.pop()?;
+        let entry = self.entries(group, index, index, 0).ok()?.pop()?;
         Some(payload::decode(&entry.payload).ok()?.time)
     }
 
@@ -179,19 +241,25 @@ impl KeptStates {
     pub(crate) fn remove(&self, group: GroupId, index: Index, inbox: &Inbox) -> anyhow::Result<()> {
         let mut all = self.all();
         let removed = all.remove(&(group, index));
+        let segments = self.copied().remove(&(group, index));
         self.hold_log(&all, group, inbox);
         drop(all);
-        Ok(removed.map_or(Ok(()), |it| self.files.discard(group, &it))?)
+        removed.map_or(Ok(()), |snapshot| self.files.discard(group, &snapshot))?;
+        for segment in segments.into_iter().flatten() {
+            self.disk.remove(&Path::new(FOLDER).join(segment.name()))?;
+        }
+        Ok(())
     }
 
     /// Removes those of a group whose files are damaged, and answers whether there were any. It reads them whole.
     pub(crate) fn remove_damaged(&self, group: GroupId, inbox: &Inbox) -> bool {
         let mut damaged: Vec<_> = of(&self.all(), group).cloned().collect();
         damaged.retain(|it| {
-            matches!(
-                self.files.verify(group, it.last, &it.digest),
-                Err(SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })
-            )
+            self.has_damaged_segment(group, it.last.index)
+                || matches!(
+                    self.files.verify(group, it.last, &it.digest),
+                    Err(SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })
+                )
         });
         for index in damaged.iter().map(|it| it.last.index) {
             warn!(%group, index, "a state that was kept for a rollback is damaged on this disk, and is given up");
@@ -200,6 +268,14 @@ impl KeptStates {
             }
         }
         !damaged.is_empty()
+    }
+
+    fn has_damaged_segment(&self, group: GroupId, upgrade: Index) -> bool {
+        let segments = self.copied().get(&(group, upgrade)).cloned();
+        segments
+            .into_iter()
+            .flatten()
+            .any(|segment| segment.read(&self.data.join(FOLDER)).is_err())
     }
 
     /// An empty store for a replay or a backup. It goes with its folder, or at the next start.
@@ -219,6 +295,35 @@ impl KeptStates {
 
     fn all(&self) -> MutexGuard<'_, All> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn copied(&self) -> MutexGuard<'_, Copied> {
+        self.copied.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Reads this node's log, and below its floor the copied segments, one segment at a time.
+impl LogReader for KeptStates {
+    fn entries(
+        &self,
+        group: GroupId,
+        from: Index,
+        through: Index,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>, LogError> {
+        let compacted = match self.log.entries(group, from, through, max_bytes) {
+            Err(error @ LogError::Compacted { .. }) => error,
+            read => return read,
+        };
+        let segment = self
+            .copied()
+            .range((group, 0)..=(group, from))
+            .flat_map(|(_, segments)| segments)
+            .find(|segment| (segment.first..=segment.last).contains(&from))
+            .copied();
+        let mut entries = segment.ok_or(compacted)?.read(&self.data.join(FOLDER))?;
+        entries.retain(|entry| (from..=through).contains(&entry.index));
+        Ok(entries)
     }
 }
 

@@ -24,6 +24,7 @@ use tracing::{info, warn};
 use crate::metrics::{Direction, Metrics};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
+use crate::server::library::arrivals::{Arrival, Arrivals};
 use crate::server::library::room::{NoRoom, Room, SMALL_SNAPSHOT_BYTES};
 use crate::server::peers::Peers;
 use crate::server::rpc::bulk::{Bulk, Given, LinkedLengths, SnapshotOffer};
@@ -91,6 +92,7 @@ pub(crate) struct Transfers {
     pub(crate) offers: Mutex<BTreeMap<u64, oneshot::Sender<bool>>>,
     /// When a checkpoint was proposed for a halted peer, within the last [`HEALING_PAUSE`].
     pub(crate) healings: Mutex<BTreeMap<GroupId, Instant>>,
+    pub(crate) arrivals: Arrivals,
 }
 
 impl Transfers {
@@ -119,6 +121,9 @@ impl Transfers {
 
     async fn retain(&self, group: GroupId, keep: Vec<SnapshotRef>) {
         let files = self.files.clone();
+        if keep.is_empty() {
+            self.arrivals.cancel(group);
+        }
         // Of a group that goes, nothing stays.
         let older = if keep.is_empty() { 0 } else { self.older };
         let retained = on_disk(move || files.retain(group, &keep, older)).await;
@@ -261,7 +266,9 @@ impl Transfers {
         let raft = &self.metrics.raft;
         let (began, length) = (Instant::now(), reader.length());
         raft.snapshot_begins(Direction::Received);
-        let taken = self.write_and_check(from, group, what, reader).await;
+        let taken = self
+            .write_and_check(self.files.clone(), from, group, what, reader)
+            .await;
         let bytes = taken.as_ref().ok().map(|(had, _)| length - had);
         raft.snapshot_ends(Direction::Received, began, bytes);
         taken.map(|(_, snapshot)| snapshot)
@@ -271,12 +278,13 @@ impl Transfers {
     /// it. Answers also how much that was.
     async fn write_and_check(
         &self,
+        files: SnapshotFiles,
         from: NodeId,
         group: GroupId,
         (last, digest, mut linked): (LogId, Digest, LinkedLengths),
         mut reader: BulkReader,
     ) -> Result<(u64, SnapshotRef), TransferError> {
-        let files = self.files.clone();
+        let arrival = self.arrivals.of(group);
         let total = reader.length();
         if total <= SMALL_SNAPSHOT_BYTES {
             // `Room` does not check a small snapshot, and announced files would bypass the disk's reserve for the log.
@@ -294,14 +302,22 @@ impl Transfers {
             total,
             received: had,
             room: self.room.clone(),
+            arrival,
         };
         let mut incoming = on_disk(move || incoming.check_room()).await?;
         if had > 0 {
             info!(%group, %from, %last, had, total, "going on with a snapshot that broke off");
         }
         reader.resume_at(had).await?;
-        while let Some(chunk) = reader.read().await? {
-            incoming = on_disk(move || incoming.write(&chunk)).await?;
+        loop {
+            incoming = match reader.read().await {
+                Ok(Some(chunk)) => on_disk(move || incoming.write(&chunk)).await?,
+                Ok(None) => break,
+                Err(error) => {
+                    on_disk(move || incoming.check_wanted().map(drop)).await?;
+                    return Err(error.into());
+                }
+            };
         }
         drop(reader);
         let offered = Some((last, digest));
@@ -380,6 +396,34 @@ impl Transfers {
         let linked = LinkedLengths::behind::<Given>(reader.description());
         let what = (last, given.digest, linked);
         self.take_in(peer, group, what, reader).await
+    }
+
+    /// Fetches into `files` the state that a peer keeps for the rollback of an upgrade.
+    pub(crate) async fn fetch_rollback_state(
+        &self,
+        peer: NodeId,
+        group: GroupId,
+        upgrade: Index,
+        files: &SnapshotFiles,
+    ) -> Result<SnapshotRef, TransferError> {
+        let wanted = Bulk::RollbackState {
+            group: group.0,
+            upgrade,
+        };
+        let reader = self.peers.fetch(peer, &wanted).await?;
+        let given = Given::decode(reader.description()).map_err(TransferError::Description)?;
+        if given.last().index != upgrade {
+            return Err(TransferError::NotWanted(given.last()));
+        }
+        let what = (
+            given.last(),
+            given.digest,
+            LinkedLengths::behind::<Given>(reader.description()),
+        );
+        let (_, snapshot) = self
+            .write_and_check(files.clone(), peer, group, what, reader)
+            .await?;
+        Ok(snapshot)
     }
 
     fn offers(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<bool>>> {
@@ -468,6 +512,7 @@ struct Incoming {
     total: u64,
     received: u64,
     room: Room,
+    arrival: Arc<Arrival>,
 }
 
 impl Incoming {
@@ -481,10 +526,21 @@ impl Incoming {
         Ok(self)
     }
 
+    /// Removes the file if its replica was removed. The removal itself spares a file that is being written.
+    fn check_wanted(self) -> Result<Self, TransferError> {
+        // A complete file would be published here. Consensus removes such a file when it arrives.
+        if self.arrival.is_cancelled() && self.received < self.total {
+            let _incomplete = self.receiver.finish(Some(self.offered));
+            return Err(TransferError::NotWanted(self.offered.0));
+        }
+        Ok(self)
+    }
+
     fn write(mut self, chunk: &[u8]) -> Result<Self, TransferError> {
         self.receiver.write(chunk)?;
         self.received += chunk.len() as u64;
-        self.check_room()
+        self.arrival.add(chunk.len());
+        self.check_wanted()?.check_room()
     }
 }
 

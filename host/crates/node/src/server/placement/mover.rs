@@ -10,7 +10,7 @@ use coracle_driver::placement::{NodeReport, Placer};
 use coracle_proto::{GroupId, NodeId, ReadMode};
 use futures_util::future::join_all;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, info};
 
 use super::report::LoadReporter;
@@ -100,7 +100,39 @@ impl Mover {
                 }
             }
         };
-        tokio::join!(surveys, turns);
+        tokio::join!(surveys, turns, self.reporter.watch_disk());
+    }
+
+    /// The moves that have made no progress for `grace`, with the reasons. Empty unless this node leads group 0.
+    pub(crate) fn stalled_moves(&self, grace: Duration) -> Vec<(GroupId, String)> {
+        let stalled = self.with(|placer, _| placer.stalled(grace));
+        stalled
+            .into_iter()
+            .flatten()
+            .map(|(group, obstacle)| (group, obstacle.to_string()))
+            .collect()
+    }
+
+    /// The reports of the nodes that are connected and answer by the deadline. Any node may ask.
+    pub(crate) async fn reports(&self, deadline: Instant) -> BTreeMap<NodeId, NodeReport> {
+        let asked = self
+            .known
+            .serving_nodes()
+            .into_iter()
+            .map(|node| async move {
+                self.peers
+                    .introduction(node)
+                    .filter(|hello| hello.features.contains(Feature::Placement.name()))?;
+                Some((
+                    node,
+                    timeout_at(deadline, self.report_of(node)).await.ok()??,
+                ))
+            });
+        join_all(Vec::from_iter(asked))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     async fn propose(&self, command: &DirectoryCommand) {
@@ -131,7 +163,8 @@ impl Mover {
             BTreeMap::from_iter(join_all(Vec::from_iter(asked)).await.into_iter().flatten());
         let mut placer = self.placer.lock().unwrap_or_else(PoisonError::into_inner);
         let (_, placer) = placer.get_or_insert_with(|| (term, Placer::default()));
-        placer.observe(self.clock.now(), &directory, &reports);
+        // Moves may have begun while the nodes were being asked.
+        placer.observe(self.clock.now(), &self.known.directory(), &reports);
         self.surveyed.notify_one();
         Ok(())
     }

@@ -1,21 +1,32 @@
-//! What this node tells the leader of group 0 about its load.
+//! What this node tells the leader of group 0 about its load, its capacity and its moves.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use coracle_driver::fsm::WorkerState;
-use coracle_driver::placement::{LOAD_BYTES, NodeReport};
+use coracle_driver::directory::Fsms;
+use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_driver::placement::{Capacity, LOAD_BYTES, NodeReport, Space};
 use coracle_proto::GroupId;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use crate::server::consensus::fitness::Fitness;
 use crate::server::known::Known;
 use crate::server::known::workers::Subscriber;
+use crate::server::library::Library;
+use crate::server::library::transfers::Transfers;
 use crate::server::parts::Parts;
 use crate::server::settings::Settings;
 
 /// So many bytes of rows are as much load as one of memory, because a node has more disk.
 const ROW_BYTES_PER_MEMORY: u64 = 8;
+
+/// One of so many parts of the guests' memory is reserved for the growth of the replicas that are already here.
+const MEMORY_RESERVE_PARTS: u64 = 16;
+
+const DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct LoadReporter {
@@ -24,8 +35,14 @@ pub(crate) struct LoadReporter {
     settings: Arc<Settings>,
     /// By an operator. A node that stops drains too, and keeps its replicas.
     is_drained: AtomicBool,
-    /// The sizes of the replicas that count for more than one, in bytes of memory.
-    sizes: Mutex<BTreeMap<GroupId, u64>>,
+    library: Arc<Library>,
+    transfers: Arc<Transfers>,
+    /// Measured in the background, so that a disk that hangs does not delay a report.
+    free_disk: AtomicU64,
+    /// What the replicas need that are larger than [`Space::SMALL_REPLICA`].
+    needs: Mutex<BTreeMap<GroupId, Space>>,
+    /// The fsms as of the last report, and those of them that move.
+    moving: Mutex<(Fsms, BTreeSet<GroupId>)>,
 }
 
 impl LoadReporter {
@@ -35,7 +52,11 @@ impl LoadReporter {
             fitness: Arc::clone(&parts.fitness),
             settings: Arc::clone(&parts.settings),
             is_drained: AtomicBool::new(false),
-            sizes: Mutex::default(),
+            library: Arc::clone(&parts.library),
+            transfers: Arc::clone(&parts.transfers),
+            free_disk: AtomicU64::new(free_disk(&parts.library)),
+            needs: Mutex::default(),
+            moving: Mutex::default(),
         })
     }
 
@@ -45,42 +66,120 @@ impl LoadReporter {
 
     pub(crate) fn report(&self) -> NodeReport {
         let stuck = self.known.standing_still();
-        let lacks_room = stuck
+        let starved = stuck
             .iter()
-            .any(|it| matches!(it.state, WorkerState::WaitingForRoom { .. }));
+            .filter(|status| matches!(status.state, WorkerState::WaitingForRoom { .. }));
+        let starved = BTreeSet::from_iter(starved.map(|status| status.group));
+        let needs = Vec::from_iter(self.needs().clone());
+        let sizes = needs.iter().map(|(group, need)| {
+            (
+                *group,
+                need.memory + (need.disk - need.memory) / ROW_BYTES_PER_MEMORY,
+            )
+        });
         NodeReport {
             zone: self.settings.file.zone.clone(),
             commit_zones: self.settings.get().raft.commit_zones as usize,
             is_drained: self.is_drained.load(Ordering::Relaxed),
-            is_unfit: lacks_room || self.fitness.is_unwilling() || !self.known.is_in_touch(),
-            sizes: self
-                .sizes()
-                .iter()
-                .map(|(group, bytes)| (*group, *bytes))
-                .collect(),
-            stuck: stuck.iter().map(|it| it.group).collect(),
+            is_unfit: !starved.is_empty()
+                || self.fitness.is_unwilling()
+                || !self.known.is_in_touch(),
+            sizes: sizes.filter(|(_, bytes)| *bytes >= LOAD_BYTES).collect(),
+            stuck: stuck.iter().map(|status| status.group).collect(),
+            capacity: Some(self.capacity()),
+            needs,
+            starved,
+            progress: self.progress(),
+        }
+    }
+
+    fn capacity(&self) -> Capacity {
+        let (used, limit) = self.library.plugins.engine.memory();
+        Capacity {
+            free: Space {
+                disk: self.free_disk.load(Ordering::Relaxed),
+                memory: limit.saturating_sub(used),
+            },
+            reserve: Space {
+                disk: self.library.room.low_water_bytes,
+                memory: limit / MEMORY_RESERVE_PARTS,
+            },
+        }
+    }
+
+    fn progress(&self) -> Vec<(GroupId, u64)> {
+        let mut guard = self.moving.lock().unwrap_or_else(PoisonError::into_inner);
+        let ((before, moving), directory) = (&mut *guard, self.known.directory());
+        moving.extend(directory.fsms.changed(before));
+        moving.retain(|group| {
+            directory
+                .fsm_of(*group)
+                .is_some_and(|(_, fsm)| fsm.is_moving())
+        });
+        before.clone_from(&directory.fsms);
+        let counters = moving.iter().filter_map(|group| {
+            let (_, fsm) = directory.fsm_of(*group)?;
+            let applied = self.known.worker(*group).map_or(0, |status| status.applied);
+            // Commands that a voter applies do not advance the move, once the voter has caught up.
+            let applied = match fsm.coming().contains(&self.known.node) {
+                true => applied,
+                false if applied < fsm.members.as_ref()?.index => applied,
+                false => 0,
+            };
+            Some((
+                *group,
+                applied.saturating_add(self.transfers.arrivals.bytes(*group)),
+            ))
+        });
+        counters.collect()
+    }
+
+    /// Measures the free disk for as long as the node runs.
+    pub(super) async fn watch_disk(&self) {
+        loop {
+            sleep(DISK_INTERVAL).await;
+            let library = Arc::clone(&self.library);
+            if let Ok(bytes) = spawn_blocking(move || free_disk(&library)).await {
+                self.free_disk.store(bytes, Ordering::Relaxed);
+            }
         }
     }
 
     /// Takes in the news of the workers, which would pile up while nobody asks for a report.
     pub(super) fn measure(&self) {
-        let mut sizes = self.sizes();
+        let mut needs = self.needs();
         for group in self.known.take_news(Subscriber::Load) {
-            let bytes = self.known.worker(group).map_or(0, |it| {
-                let memory = match it.memory_bytes {
-                    0 => it.totals.slept_bytes,
-                    awake => awake,
-                };
-                memory + it.rows.as_ref().map_or(0, |it| it.bytes()) / ROW_BYTES_PER_MEMORY
-            });
-            match bytes >= LOAD_BYTES {
-                true => sizes.insert(group, bytes),
-                false => sizes.remove(&group),
+            match self.known.worker(group).map(|status| need_of(&status)) {
+                // A replica that has lost its instance still needs what it had.
+                Some(need) if need.memory == 0 && needs.contains_key(&group) => None,
+                Some(need) if !Space::SMALL_REPLICA.covers(need) => needs.insert(group, need),
+                _ => needs.remove(&group),
             };
         }
     }
 
-    fn sizes(&self) -> MutexGuard<'_, BTreeMap<GroupId, u64>> {
-        self.sizes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn needs(&self) -> MutexGuard<'_, BTreeMap<GroupId, Space>> {
+        self.needs.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The memory of a replica while it is awake, and the disk for its rows and a snapshot of that memory.
+pub(in crate::server) fn need_of(status: &WorkerStatus) -> Space {
+    let memory = match status.memory_bytes {
+        0 => status.totals.slept_bytes,
+        awake => awake,
+    };
+    Space {
+        disk: memory.saturating_add(status.rows.as_ref().map_or(0, |rows| rows.bytes())),
+        memory,
+    }
+}
+
+/// A disk that fails to answer counts as full, as it does for the log.
+fn free_disk(library: &Library) -> u64 {
+    library
+        .room
+        .disk
+        .free_bytes()
+        .map_or(0, |free| free.unwrap_or(u64::MAX))
 }

@@ -39,6 +39,14 @@ pub(crate) enum Bulk {
         /// Digest in its trailer.
         digest: Digest,
     },
+    /// The snapshot of an upgrade. Only to nodes that name the feature `progress`.
+    RollbackState { group: u64, upgrade: u64 },
+    /// A recording of some entries since that upgrade. Only to nodes that name the feature `progress`.
+    RollbackEntries {
+        group: u64,
+        upgrade: u64,
+        first: u64,
+    },
 }
 
 /// The lengths of the files of tables with which a snapshot begins. They spare its receiver a copy.
@@ -204,9 +212,20 @@ mod tests {
                 at_least: 70_000,
             },
             Bulk::Image { digest },
+            Bulk::RollbackState {
+                group: 9,
+                upgrade: 300,
+            },
+            Bulk::RollbackEntries {
+                group: 9,
+                upgrade: 300,
+                first: 70_000,
+            },
         ];
         let header = |bulk: &Bulk| bulk.encode().into();
-        coracle_golden::check_variants("../../golden/bulk.v1.hex", headers, header, Bulk::decode);
+        coracle_golden::check_variants("../../golden/bulk.v2.hex", headers, header, Bulk::decode);
+        let golden = |name| std::fs::read_to_string(format!("../../golden/{name}")).unwrap();
+        assert!(golden("bulk.v2.hex").starts_with(&golden("bulk.v1.hex")));
         let last = LogId {
             term: 2,
             index: 70_000,

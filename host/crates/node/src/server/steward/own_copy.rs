@@ -7,17 +7,20 @@ use std::time::Duration;
 use coracle_client::Code;
 use coracle_driver::fsm::{Mode, WorkerState};
 use coracle_driver::payload::Body;
+use coracle_driver::placement::disk_time;
 use coracle_driver::steward::leaves_few_copies;
 use coracle_driver::{Event, GroupStatus};
 use coracle_proto::{Change, GroupId, Index, NodeId};
-use tokio::time::{Instant, sleep};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
 use crate::server::library::Library;
-use crate::server::library::transfers::on_disk;
+use crate::server::library::transfers::{blocking, on_disk};
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
+use crate::server::placement::report::need_of;
 use crate::server::replicas::{Replicas, stands_still};
 use crate::server::rpc::Failure;
 
@@ -33,6 +36,15 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for the repair of a damaged copy, before it is read again.
 const REPAIR_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long a check may take, besides the time for the size of the state.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A check that times out starts from the beginning, so its limit allows for a disk that other work slows down.
+const BUSY_DISK_FACTOR: u32 = 8;
+
+/// A read cannot be interrupted, so each read that hangs keeps a thread.
+const MAX_READS: usize = 16;
+
 /// This node's copies of the groups that it leads.
 #[derive(Debug)]
 pub(super) struct OwnCopies {
@@ -43,6 +55,7 @@ pub(super) struct OwnCopies {
     library: Arc<Library>,
     /// Under which configuration, and when, each was found sound within the last [`TRUST_PERIOD`].
     sound: Mutex<BTreeMap<GroupId, (Index, Instant)>>,
+    reads: Arc<Semaphore>,
 }
 
 impl OwnCopies {
@@ -54,6 +67,7 @@ impl OwnCopies {
             replicas: Arc::clone(&parts.replicas),
             library: Arc::clone(&parts.library),
             sound: Mutex::default(),
+            reads: Arc::new(Semaphore::new(MAX_READS)),
         }
     }
 
@@ -63,10 +77,20 @@ impl OwnCopies {
         group: GroupId,
         changes: &[Change],
     ) -> Result<bool, Failure> {
-        let configuration = self.status(group).await?.raft.configuration;
+        let raft = self.status(group).await?.raft;
+        let (configuration, directory) = (raft.configuration, self.known.directory());
+        let is_placed = directory
+            .fsm_of(group)
+            .is_some_and(|(_, fsm)| fsm.replica_set().is_some());
         let is_given_up = |node: NodeId| {
-            let state = self.peers.transport.peer_state(node);
-            !state.is_some_and(|it| it.connected) && !self.known.directory().members.runs_fsms(node)
+            // The learner of a cancelled move may have received nothing, so it could repair nothing either.
+            let mut learners = raft
+                .peers
+                .iter()
+                .filter(|peer| configuration.learners.contains(&peer.id));
+            let is_empty =
+                is_placed && learners.any(|peer| peer.id.node == node && peer.matched == 0);
+            is_empty || (!self.peers.reaches(node) && !directory.members.runs_fsms(node))
         };
         if !leaves_few_copies(&configuration, changes, is_given_up) {
             return Ok(false);
@@ -77,6 +101,8 @@ impl OwnCopies {
         }
         self.link_tables(group).await?;
         self.verify_snapshot(group).await?;
+        self.verify_plugin(group).await?;
+        self.verify_log(group).await?;
         let found = (configuration.index, Instant::now());
         self.sound().insert(group, found);
         Ok(true)
@@ -119,7 +145,7 @@ impl OwnCopies {
         };
         let files = self.library.files.clone();
         let verified = on_disk(move || files.verify(group, snapshot.last, &snapshot.digest));
-        let Err(error) = verified.await else {
+        let Err(error) = self.read(group, "snapshot", verified).await? else {
             return Ok(());
         };
         // A busy fsm has built a newer one on the same files by now, and only a report of the newest begins a repair.
@@ -128,6 +154,61 @@ impl OwnCopies {
         }
         sleep(REPAIR_PAUSE).await;
         Err(unverified(&error.to_string()))
+    }
+
+    /// Replaces a damaged or missing plugin file while another node still has the plugin.
+    async fn verify_plugin(&self, group: GroupId) -> Result<(), Failure> {
+        let Some(plugin) = self
+            .known
+            .worker(group)
+            .and_then(|status| Some(status.spec.as_ref()?.plugin))
+        else {
+            return Ok(());
+        };
+        if group == GroupId::SYSTEM {
+            // The directory is built into the program.
+            return Ok(());
+        }
+        let library = Arc::clone(&self.library);
+        let verified = async move { library.plugin_file(plugin).await.map(drop) };
+        self.read(group, "plugin", verified)
+            .await?
+            .map_err(|failure| unverified(&failure.to_string()))
+    }
+
+    async fn verify_log(&self, group: GroupId) -> Result<(), Failure> {
+        let log = self.library.log.clone();
+        let Err(reason) = self
+            .read(group, "log", blocking(move || log.verify(group)))
+            .await?
+        else {
+            return Ok(());
+        };
+        sleep(REPAIR_PAUSE).await;
+        Err(unverified(&format!(
+            "{reason}; replace {}",
+            self.known.node
+        )))
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        file: &str,
+        read: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let bytes = self
+            .known
+            .worker(group)
+            .map_or(0, |status| need_of(&status).disk);
+        let limit = READ_TIMEOUT + disk_time(bytes) * BUSY_DISK_FACTOR;
+        let late = || {
+            unverified(&format!(
+                "its {file} could not be read within {} s; check the disk",
+                limit.as_secs()
+            ))
+        };
+        within(limit, &self.reads, read).await.ok_or_else(late)
     }
 
     async fn status(&self, group: GroupId) -> Result<GroupStatus, Failure> {
@@ -142,7 +223,42 @@ impl OwnCopies {
     }
 }
 
+/// Stops waiting for a read after `limit`. The read keeps its permit until it really ends.
+async fn within<T: Send + 'static>(
+    limit: Duration,
+    permits: &Arc<Semaphore>,
+    read: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    let finished = async {
+        let permit = Arc::clone(permits).acquire_owned().await.ok()?;
+        let task = tokio::spawn(async move {
+            let _permit = permit;
+            read.await
+        });
+        task.await.ok()
+    };
+    timeout(limit, finished).await.ok()?
+}
+
 fn unverified(reason: &str) -> Failure {
     let words = format!("the other replicas stay until the one here is found sound: {reason}");
     Failure::not_applied(Code::Unavailable, words)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_read_that_hangs_times_out_and_keeps_only_its_own_permit() {
+        let permits = Arc::new(Semaphore::new(2));
+        let hung = within(
+            Duration::from_millis(1),
+            &permits,
+            std::future::pending::<()>(),
+        );
+        assert_eq!(hung.await, None);
+        assert_eq!(within(READ_TIMEOUT, &permits, async { 7 }).await, Some(7));
+        assert_eq!(permits.available_permits(), 1);
+    }
 }

@@ -16,6 +16,7 @@ use tracing::{debug, info};
 
 use super::operations::Participants;
 use super::own_copy::OwnCopies;
+use super::rollback_guard::RollbackGuard;
 use crate::server::consensus::Inbox;
 use crate::server::couriers::{Couriers, FULL_DRAIN};
 use crate::server::deploy::restores::Restores;
@@ -57,6 +58,7 @@ pub(crate) struct Executor {
     certificates: Arc<Certificates>,
     couriers: Arc<Couriers>,
     own_copies: OwnCopies,
+    rollback_guard: RollbackGuard,
     participants: Participants,
 }
 
@@ -81,6 +83,7 @@ impl Executor {
             certificates: Arc::clone(certificates),
             couriers: Arc::clone(couriers),
             own_copies: OwnCopies::new(parts),
+            rollback_guard: RollbackGuard::new(parts),
             participants: Participants::new(parts, restores),
         })
     }
@@ -91,6 +94,7 @@ impl Executor {
         let deadline = Instant::now() + STEP_TIMEOUT;
         match errand {
             Errand::ChangeMembers { group, change } => {
+                self.rollback_guard.check(group, &change.changes).await?;
                 let copies = &self.own_copies;
                 if copies.verify_before(group, &change.changes).await? {
                     // That may have taken long, so the steward decides again whether the change is still right.
