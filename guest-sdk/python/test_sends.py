@@ -5,9 +5,9 @@ import unittest
 from dataclasses import field
 from functools import partial
 
-from coracle import Answer, Refused, Wait, caller, command, machine, query, send, timer
+from coracle import Answer, Refused, Wait, after, caller, command, machine, query, send, timer
 from coracle.host import running
-from coracle.testing import Harness, Network, Trap, answer, respond, sent, upgraded
+from coracle.testing import Harness, Network, Trap, answer, respond, sent, set_queue_full, upgraded
 
 # By the words of their errors.
 MISTAKES = {
@@ -63,6 +63,10 @@ class Branch:
     @command
     def echo(self) -> None:
         send("savings", "echo")
+
+    @command
+    def echo_later(self) -> None:
+        after(1, self.echo)
 
     @command
     def spell(self) -> str:
@@ -159,6 +163,18 @@ class Sends(unittest.TestCase):
         for words in MISTAKES:
             self.assertRaisesRegex(Trap, words, self.bank.err, words)
         self.assertRaisesRegex(Trap, "not in a query", self.bank.peek)
+
+    def test_a_full_queue_undoes_commands_and_holds_timers(self) -> None:
+        set_queue_full(self.bank, "savings")
+        with self.assertRaises(Wait) as waited:
+            self.bank.transfer("ann", 2)
+        self.assertEqual((waited.exception.topic, self.bank.state.money), ("coracle/links/savings", 10))
+        self.bank.echo_later()
+        self.bank.advance(1)
+        self.assertEqual(([each.dormant for each in self.bank.timers], sent(self.bank)), ([True], []))
+        set_queue_full(self.bank, "savings", False)
+        self.bank.advance(0)
+        self.assertEqual((self.bank.timers, len(sent(self.bank))), ([], 1))
 
     def test_a_circle_ends_at_the_limit(self) -> None:
         self.bank.echo()

@@ -93,6 +93,9 @@ export interface Message {
 /** The messages that have no answer yet, the oldest first. */
 export function sent(harness: Controls<object>): Message[];
 
+/** While a queue is full, a call that sends on its link is undone and throws `Wait`, and a timer is dormant. */
+export function setQueueFull(harness: Controls<object>, link: string, full?: boolean): void;
+
 /** Answers the oldest message on a link. Throws what the callback throws, and the answer then stays as a dormant timer. */
 export function answer(
   harness: Controls<object>,

@@ -9,7 +9,7 @@ import { startTables } from "./testing/catalog.js";
 import { OtherSdkError, checkOwnError, checkOwnTables } from "./testing/copies.js";
 import { definitionOf, withPrintedSources } from "./testing/definition.js";
 import { effectsOf, hosted } from "./testing/host.js";
-import { ends, isAnswer } from "./testing/network.js";
+import { QueueFull, ends, isAnswer } from "./testing/network.js";
 import { revealPrivateFields } from "./testing/privates.js";
 import { MemoryStore } from "./testing/store.js";
 import { inTurn } from "./testing/turns.js";
@@ -23,7 +23,7 @@ import { checkUpgrade, transferState } from "./testing/upgrade.js";
 /** @import { Firing, Pending } from "./testing/timers.js" */
 /** @import { Outbox, Told } from "./testing/network.js" */
 
-export { Network, answer, respond, sent } from "./testing/network.js";
+export { Network, answer, respond, sent, setQueueFull } from "./testing/network.js";
 
 /** Where `coracle test` begins too, in milliseconds. */
 const BEGIN = 1_700_000_000_000;
@@ -62,7 +62,7 @@ export class Harness {
   /** @type {{ topic: string, data: unknown }[]} */
   #events = [];
   /** @type {Outbox} */
-  #outbox = { queue: [], count: 0 };
+  #outbox = { queue: [], count: 0, fullLinks: new Set() };
   /** @type {unknown} The first bug in a timer that `advance` has not thrown yet. */
   #bug;
 
@@ -102,6 +102,7 @@ export class Harness {
     if (from) for (const command of startCalls) this.#timers.set(command, this.#time, this.#time);
     ends.set(this, {
       outbox: this.#outbox,
+      unblock: (link) => this.#timers.unblock(link),
       hasMethods: this.#definition.hasMethods,
       toJson: this.#definition.toJson,
       receive: (command, caller) => this.#receive(command, caller),
@@ -112,7 +113,7 @@ export class Harness {
 
   /** Restores a snapshot of another machine, as an upgrade does. @param {Harness} from */
   #takeOver(from) {
-    this.#outbox = { ...from.#outbox, queue: [...from.#outbox.queue] };
+    this.#outbox = { ...from.#outbox, queue: [...from.#outbox.queue], fullLinks: new Set(from.#outbox.fullLinks) };
     this.#timers = from.#timers.revived();
     for (const [name] of START_CALLS.map(partsOf)) {
       if (!this.#definition.method(name)) this.#timers.cancelMethod(name);
@@ -219,6 +220,7 @@ export class Harness {
       yield* this.#run(this.#find(name, "method for timers", ["command", "timer"]), json, undefined, timer);
     } catch (error) {
       if (isAnswer(timer.command) || !(error instanceof Refusal || error instanceof Wait)) this.#timers.keepDormant(timer);
+      if (error instanceof QueueFull) this.#timers.keepDormant(timer, error.link);
       throw error;
     }
   }
@@ -260,6 +262,9 @@ export class Harness {
       const effects = [...effectsOf()];
       for (const effect of effects) if ("topic" in effect) this.#definition.checkEvent?.(effect.topic, effect.json);
       for (const effect of effects) {
+        if ("send" in effect && this.#outbox.fullLinks.has(effect.send.link)) throw new QueueFull(effect.send.link);
+      }
+      for (const effect of effects) {
         if ("topic" in effect) this.#events.push({ topic: effect.topic, data: parseExact(effect.json) });
         else if ("send" in effect) this.#outbox.queue.push({ ...effect.send, number: ++this.#outbox.count });
         else {
@@ -274,7 +279,7 @@ export class Harness {
       if (error instanceof Misfit) throw new BadCall(`${name}: ${error.reason}`);
       if (error instanceof Wait && this.#definition.hasMethods) error.message = `not yet: waiting for ${error.topic}`;
       else if (!(error instanceof Refusal)) throw new Trap(`${name} has a bug: ${error}`, { cause: error });
-      isKept = checksFirst && !this.#tables.mustUndo(error);
+      isKept = checksFirst && !(error instanceof QueueFull) && !this.#tables.mustUndo(error);
       // The SDK spares a refusal its stack, which tells a test where it has failed.
       Error.captureStackTrace(error);
       throw error;

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Answer, Integer, Refusal, Wait, caller, send } from "../coracle.js";
-import { Harness, Network, answer, respond, sent } from "../coracle/testing.js";
+import { Answer, Integer, Refusal, Wait, after, caller, send } from "../coracle.js";
+import { Harness, Network, answer, respond, sent, setQueueFull } from "../coracle/testing.js";
 import { hosted } from "./wire.js";
 
 class Bank {
@@ -13,6 +13,7 @@ class Bank {
     post: { takes: { given: Object } },
     forged: { takes: { answer: Answer } },
     echo: {},
+    later: {},
   };
   static timers = { refund: { takes: { amount: Integer, answer: Answer } }, note: { takes: { answer: Answer } }, deaf: {} };
   static queries = { peek: {} };
@@ -43,6 +44,9 @@ class Bank {
   echo() {
     send("savings", "echo");
   }
+  later() {
+    after(1, "echo");
+  }
   peek() {
     this.echo();
   }
@@ -58,6 +62,18 @@ function joined(bank, other = new Harness(Bank)) {
 }
 
 const ask = (bank, id, method = "deposit") => bank.post({ given: ["savings", method, { id, amount: 1 }, { then: "note" }] });
+
+test("a full queue undoes commands and holds timers", () => {
+  const bank = new Harness(Bank);
+  setQueueFull(bank, "savings");
+  assert.throws(() => bank.transfer({ id: "ann", amount: 2 }), { topic: "coracle/links/savings" });
+  bank.later();
+  bank.advance(1);
+  assert.deepEqual([bank.state.money, bank.timers[0].dormant, sent(bank)], [10, true, []]);
+  setQueueFull(bank, "savings", false);
+  bank.advance(0);
+  assert.deepEqual([bank.timers, sent(bank).length], [[], 1]);
+});
 
 test("the bytes are those of the contract, whatever was sent before", () => {
   const { apply } = hosted(Bank);

@@ -303,7 +303,10 @@ impl<M: Machine> Harness<M> {
                 self.timers.keep_dormant(command, timer);
                 self.bug.get_or_insert(bug);
             }
-            Err(_) if self.queues.keeps_answer(&command) => {
+            Err(_)
+                if self.queues.keeps_answer(&command)
+                    || self.queues.blocked.contains_key(command.as_bytes()) =>
+            {
                 self.timers.keep_dormant(command, timer);
             }
             Err(_) => {}
@@ -339,12 +342,20 @@ impl<M: Machine> Harness<M> {
     /// Undoes what a node would undo.
     fn run(&mut self, command: &[u8], timer: Option<Firing>) -> Result<String, Failure> {
         self.world.index += 1;
+        if timer.is_some() {
+            self.queues.blocked.remove(command);
+        }
         let own = self.world.environment(None);
         let before = (M::EXPORTS.save)(&self.state, &own);
         let caller = timer.is_none().then_some(&*self.caller);
         let (environment, due) = (self.world.environment(caller), timer.map(|it| it.due));
         self.store.begin();
         let outcome = caught(|| (M::EXPORTS.apply)(&mut self.state, environment, due, command));
+        let outcome = outcome.and_then(|outcome| {
+            self.queues
+                .check_space(&outcome.effects, timer.map(|_| command))?;
+            Ok(outcome)
+        });
         if outcome.as_ref().map_or(true, Outcome::is_undone) {
             self.store.undo();
             let loaded = before.and_then(|saved| (M::EXPORTS.load)(&own, &saved, Opening::Undo));

@@ -47,6 +47,8 @@ type Harness struct {
 	// outbox has the messages without an answer, and sends counts all.
 	outbox []queued
 	sends  int
+	// fullLinks are the links whose queues are full.
+	fullLinks []string
 	// bug is the first bug in a timer that TryAdvance has not returned yet.
 	bug error
 }
@@ -169,7 +171,7 @@ func (h *Harness) fireTimer(timer *pending) {
 		h.timers.keepDormant(timer)
 		h.bug = cmp.Or(h.bug, err)
 	case *Refused, *NotYet:
-		if isAnswer(timer.command) {
+		if isAnswer(timer.command) || timer.blockedBy != "" {
 			h.timers.keepDormant(timer)
 		}
 	}
@@ -226,7 +228,7 @@ func (h *Harness) run(call string, isQuery bool, timer *pending) (string, error)
 	}
 	world := h.world
 	if world.Caller = h.Caller; timer != nil {
-		world.Caller, world.Due = "", timer.due
+		world.Caller, world.Due, timer.blockedBy = "", timer.due, ""
 	}
 	var outcome native.Outcome
 	trap := h.guarded(methodOf(call), func() {
@@ -241,6 +243,12 @@ func (h *Harness) run(call string, isQuery bool, timer *pending) (string, error)
 			}
 		}()
 		outcome = answer(world, call)
+		if link := h.fullLink(outcome.Effects); link != "" {
+			outcome = native.Outcome{Status: native.NotYet, Text: "coracle/links/" + link, Undo: true}
+			if timer != nil {
+				timer.blockedBy = link
+			}
+		}
 	})
 	switch {
 	case trap != nil:

@@ -42,6 +42,36 @@ func Sent(h *Harness) (messages []Message) {
 	return messages
 }
 
+// SetQueueFull makes the queue of a link full, or gives it space again. While the queue is full, a call that sends on
+// the link is undone and returns a [*NotYet], and a timer is dormant.
+func SetQueueFull(h *Harness, link string, full bool) {
+	if full {
+		h.fullLinks = append(h.fullLinks, link)
+		return
+	}
+	h.fullLinks = slices.DeleteFunc(h.fullLinks, func(other string) bool { return other == link })
+	for _, timer := range h.timers {
+		if timer.blockedBy == link {
+			timer.isDormant = false
+		}
+	}
+}
+
+// fullLink returns the first link on which the effects send although its queue is full, or "".
+func (h *Harness) fullLink(effects []byte) string {
+	if len(h.fullLinks) == 0 {
+		return ""
+	}
+	trial := Harness{machine: h.machine}
+	trial.keep(effects, nil)
+	for _, message := range trial.outbox {
+		if slices.Contains(h.fullLinks, message.link) {
+			return message.link
+		}
+	}
+	return ""
+}
+
 // Answer answers the oldest message on a link, and fills in Link and ID. It returns the error of the callback, and the answer then
 // stays as a dormant timer. It ends the test if there is no such message or outcome.
 func Answer(h *Harness, link string, answer coracle.Answer) error {

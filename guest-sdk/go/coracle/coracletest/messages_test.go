@@ -202,3 +202,17 @@ func TestACircleEndsAtTheLimit(t *testing.T) {
 	_, err := network.TryDeliver()
 	shows(t, "after 9 messages", err)
 }
+
+func TestAFullQueueUndoesCommandsAndHoldsTimers(t *testing.T) {
+	bank := New(t, serveBranch)
+	SetQueueFull(bank, "savings", true)
+	_, err := bank.Call("transfer", payment{"ann", 2})
+	shows(t, "coracle/links/savings 10]", err, branchOf(bank).Money)
+	branchOf(bank).Script = func() { coracle.After(1, branchOf(bank).Echo, nil) }
+	bank.MustCall("play", nil)
+	bank.Advance(1)
+	shows(t, "[true 0]", bank.Timers()[0].Dormant, len(Sent(bank)))
+	SetQueueFull(bank, "savings", false)
+	bank.Advance(0)
+	shows(t, "[0 1]", len(bank.Timers()), len(Sent(bank)))
+}

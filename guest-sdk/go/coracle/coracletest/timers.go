@@ -30,6 +30,8 @@ type pending struct {
 	// chainLength counts the timers that have set each other with no delay, up to this one.
 	chainLength int
 	isDormant   bool
+	// blockedBy is the link whose full queue has undone the last firing.
+	blockedBy string
 	// key caches what the machine keyedBy has returned from TimerKey.
 	key     string
 	keyedBy native.Machine

@@ -2,17 +2,19 @@
 // None of this is a member of `Harness`, where it would hide a machine's method of the same name.
 
 import { parseExact } from "../bare.js";
+import { Wait } from "../endings.js";
 import { partsOf } from "./timers.js";
 import { inTurn } from "./turns.js";
 
 /** @import { Steps } from "./turns.js" */
 /** @typedef {{ link: string, command: string, when: number, callback: string }} Send */
-/** @typedef {{ queue: (Send & { number: number })[], count: number }} Outbox */
+/** @typedef {{ queue: (Send & { number: number })[], count: number, fullLinks: Set<string> }} Outbox */
 /** @typedef {{ outcome?: string, result?: unknown, reason?: string, status?: number, body?: string }} Told */
 
 /**
  * @typedef {object} End What a link needs of a harness.
  * @property {Outbox} outbox
+ * @property {(link: string) => void} unblock
  * @property {boolean} hasMethods
  * @property {(value: unknown, hasFloats?: boolean) => string} toJson
  * @property {(command: string, caller: string) => Steps<Told>} receive
@@ -51,6 +53,22 @@ export function sent(harness) {
     const [method, json] = partsOf(command);
     return { link, method, arguments: parseExact(json) };
   });
+}
+
+/** A call has sent a message on a link whose queue is full. */
+export class QueueFull extends Wait {
+  /** @param {string} link */
+  constructor(link) {
+    super(`coracle/links/${link}`);
+    this.link = link;
+  }
+}
+
+/** @param {object} harness @param {string} link @param {boolean} [full] */
+export function setQueueFull(harness, link, full = true) {
+  const { outbox, unblock } = endOf(harness);
+  if (full) outbox.fullLinks.add(link);
+  else if (outbox.fullLinks.delete(link)) unblock(link);
 }
 
 /** @param {object} harness @param {string} link @param {string} [outcome] @param {Told} [told] */

@@ -8,6 +8,7 @@ import { timerKey } from "./timer_keys.js";
  * @typedef {object} Firing
  * @property {bigint} due In nanoseconds.
  * @property {number} chained How many timers have set each other for at once, up to this one.
+ * @property {string} [blockedBy] The link whose full queue has made the timer dormant.
  */
 
 /** @typedef {Firing & { command: string, ready: bigint, dormant: boolean }} Pending A timer, which fires at the time `ready`. */
@@ -87,9 +88,14 @@ export class Timers {
     return first;
   }
 
-  /** @param {Pending} timer */
-  keepDormant(timer) {
-    this.#byCommand.set(timer.command, { ...timer, dormant: true });
+  /** @param {Pending} timer @param {string} [blockedBy] */
+  keepDormant(timer, blockedBy) {
+    this.#byCommand.set(timer.command, { ...timer, dormant: true, blockedBy });
+  }
+
+  /** @param {string} link */
+  unblock(link) {
+    for (const timer of this.#byCommand.values()) if (timer.blockedBy === link) timer.dormant = false;
   }
 
   all() {

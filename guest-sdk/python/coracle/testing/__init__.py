@@ -12,7 +12,7 @@
 from typing import TYPE_CHECKING
 
 from .harness import BadCall, Event, Harness, Trap, upgraded
-from .network import Network, answer, respond, sent
+from .network import Network, answer, respond, sent, set_queue_full
 from .outbox import Message
 from .timers import Timer
 
@@ -20,4 +20,4 @@ __all__ = ["BadCall", "Event", "Harness", "Timer", "Trap", "upgraded"]
 
 # `import *` leaves these out, since it would replace the same names in an older program.
 if TYPE_CHECKING:
-    __all__ += ["Message", "Network", "answer", "respond", "sent"]
+    __all__ += ["Message", "Network", "answer", "respond", "sent", "set_queue_full"]

@@ -27,7 +27,7 @@ from ..text import FLOATS, parse
 from ..times import EPOCH
 from ..typecheck import check_output
 from .clock import Clock
-from .outbox import Outbox, is_answer
+from .outbox import Outbox, QueueFull, is_answer
 from .store import MemoryStore
 from .tables import prepare_tables
 from .timers import SECOND, Pending, Timer, Timers, method_of
@@ -216,6 +216,9 @@ class Harness(Generic[M]):
         name, _, arguments = timer.command.partition(b" ")
         try:
             self._run(self._find(name.decode(), "method for timers", COMMAND, TIMER), arguments, timer)
+        except QueueFull as full:
+            self._timers.keep_dormant(timer, full.link)
+            raise
         except (Refused, Wait, BadCall, Trap) as error:
             if isinstance(error, (BadCall, Trap)) or is_answer(timer.command):
                 self._timers.keep_dormant(timer)
@@ -234,6 +237,7 @@ class Harness(Generic[M]):
             except Wait as wait:
                 topic_of(wait.topic)
                 raise
+            self._outbox.check_space(effects)
             if method.kind == TIMER:
                 return b"null"
             check_output(method.result, result, "result")
@@ -280,7 +284,7 @@ class Harness(Generic[M]):
             raise
         except (Exception, SystemExit) as error:
             if isinstance(error, Refused) or isinstance(error, Wait) and self._methods:
-                is_kept = checks_first and not (self._store.journal or isinstance(error, TableRefused))
+                is_kept = checks_first and not (self._store.journal or isinstance(error, (TableRefused, QueueFull)))
                 raise
             raise Trap(f"{name} has a bug: {error!r}") from error
         finally:

@@ -28,6 +28,15 @@ def sent(harness: Harness[Any]) -> list[Message]:
     return [Message(link, method, parse(json, FLOATS)) for link, (method, _, json) in calls]
 
 
+def set_queue_full(harness: Harness[Any], link: str, full: bool = True) -> None:
+    """While a queue is full, a call that sends on its link is undone and raises `Wait`, and a timer is dormant."""
+    if full:
+        harness._outbox.full_links.add(link)
+    else:
+        harness._outbox.full_links.discard(link)
+        harness._timers.unblock(link)
+
+
 def answer(harness: Harness[Any], link: str, outcome: Outcome = "ok", *, result: Any = None, reason: str = "") -> None:
     """Answers the oldest message on a link. Raises what the callback raises, and the answer then stays as a dormant timer."""
     if outcome not in get_args(Outcome):

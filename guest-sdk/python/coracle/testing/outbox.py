@@ -7,7 +7,8 @@ from typing import Any, NamedTuple
 
 from ..answers import ANSWER_MARK, Answer
 from ..messages import to_json
-from ..sends import ALWAYS, NEVER
+from ..methods import Wait
+from ..sends import ALWAYS, NEVER, SEND
 
 MAX_ANSWER_BYTES = 64 << 10
 MAX_RESULT_DEPTH = 125
@@ -44,10 +45,24 @@ class Queued(NamedTuple):
         return b"%b %b%b%b%b" % (method, ANSWER_MARK, json, b"" if others == b"}" else b",", others)
 
 
+class QueueFull(Wait):
+    """A call has sent a message on a link whose queue is full."""
+
+    def __init__(self, link: str) -> None:
+        super().__init__(f"coracle/links/{link}")
+        self.link = link
+
+
 class Outbox:
     def __init__(self) -> None:
         self.queues: dict[str, deque[Queued]] = {}
         self.count = 0
+        self.full_links: set[str] = set()
+
+    def check_space(self, effects: list[bytes]) -> None:
+        for effect in effects:
+            if effect[0] == SEND and (link := split(effect[1:])[0].decode()) in self.full_links:
+                raise QueueFull(link)
 
     def add(self, effect: bytes) -> None:
         """Takes in a send as docs/contract-messages.md spells it."""

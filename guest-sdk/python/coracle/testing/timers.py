@@ -31,6 +31,8 @@ class Pending(NamedTuple):
     # How many timers have set each other for at once, up to this one.
     chained: int = 0
     dormant: bool = False
+    # The link whose full queue has made the timer dormant.
+    blocked_by: str | None = None
 
     @classmethod
     def at_once(cls, now: int) -> "Pending":
@@ -73,10 +75,16 @@ class Timers:
         first = min((each for each in self.by_command.values() if not each.dormant), default=None)
         return self.by_command.pop(first.command) if first and first.ready <= until else None
 
-    def keep_dormant(self, timer: Pending) -> None:
+    def keep_dormant(self, timer: Pending, blocked_by: str | None = None) -> None:
         # An answer was never set as a timer, so it gets its place in the order here.
         self.count += 1
-        self.by_command[timer.command] = timer._replace(dormant=True, number=timer.number or self.count)
+        number = timer.number or self.count
+        self.by_command[timer.command] = timer._replace(dormant=True, number=number, blocked_by=blocked_by)
+
+    def unblock(self, link: str) -> None:
+        for command, timer in self.by_command.items():
+            if timer.blocked_by == link:
+                self.by_command[command] = timer._replace(dormant=False)
 
     def revive(self) -> None:
         """Makes the dormant timers due again."""

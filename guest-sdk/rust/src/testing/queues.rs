@@ -1,13 +1,13 @@
 //! The messages that a machine in a harness has sent, and the answers that a test gives them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::Serialize;
 
 use super::{Failure, Firing, Harness, Machine, Value, json, parsed};
 use crate::Error;
 use crate::messages::{Answer, Outcome};
-use crate::methods::native::{self, Callback};
+use crate::methods::native::{self, Callback, Effect};
 use crate::methods::timer::with_answer;
 use crate::methods::{Kind, Signature};
 
@@ -40,9 +40,30 @@ pub(super) struct Queues {
     sent: u64,
     /// The link and the dormant timer of each answer whose method has not succeeded.
     kept: Vec<(String, String)>,
+    full_links: BTreeSet<String>,
+    /// The timers whose last firing has found a queue full, with the link of that queue.
+    pub(super) blocked: BTreeMap<Vec<u8>, String>,
 }
 
 impl Queues {
+    /// Fails if the effects of a call send on a link whose queue is full.
+    pub(super) fn check_space(
+        &mut self,
+        effects: &[Effect],
+        timer: Option<&[u8]>,
+    ) -> Result<(), Failure> {
+        for effect in effects {
+            if let Effect::Send { link, .. } = effect
+                && self.full_links.contains(link)
+            {
+                self.blocked
+                    .extend(timer.map(|command| (command.to_vec(), link.clone())));
+                return Err(Failure::NotYet(format!("coracle/links/{link}")));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn push(&mut self, link: String, command: String, callback: Option<Callback>) {
         self.sent += 1;
         let (method, arguments) = split(&command);
@@ -90,9 +111,23 @@ fn split(call: &str) -> (&str, &str) {
 }
 
 impl<M: Machine> Harness<M> {
-    /// The messages that have no answer yet, in their order. Every link exists here, and no queue is ever full.
+    /// The messages that have no answer yet, in their order. Every link exists here.
     pub fn messages(&self) -> Vec<Message> {
         self.queues.messages.clone().into()
+    }
+
+    /// While a queue is full, a call that sends on its link is undone with [`Failure::NotYet`], and a timer is dormant.
+    pub fn set_queue_full(&mut self, link: &str, full: bool) {
+        if full {
+            self.queues.full_links.insert(link.to_owned());
+        } else if self.queues.full_links.remove(link) {
+            let blocked = &self.queues.blocked;
+            self.timers.revive_if(|command| {
+                blocked
+                    .get(command.as_bytes())
+                    .is_some_and(|other| other == link)
+            });
+        }
     }
 
     /// Answers the oldest message of a link, and calls the method that the sender has named for this outcome.

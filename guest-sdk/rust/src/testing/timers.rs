@@ -70,8 +70,12 @@ impl Timers {
 
     /// Makes the dormant timers due again.
     pub(super) fn revive(&mut self) {
-        for (_, timer) in &mut self.0 {
-            timer.is_dormant = false;
+        self.revive_if(|_| true);
+    }
+
+    pub(super) fn revive_if(&mut self, matches: impl Fn(&str) -> bool) {
+        for (command, timer) in &mut self.0 {
+            timer.is_dormant &= !matches(command);
         }
     }
 

@@ -61,6 +61,12 @@ coracle_guest::methods! {
         fn bare(&mut self, _answer: Answer) {}
 
         #[timer]
+        fn resend(&mut self, _answer: Answer, context: &Context) {
+            self.is_stubborn = true;
+            context.send("out", "who", ());
+        }
+
+        #[timer]
         fn deaf(&mut self) {}
 
         #[timer]
@@ -83,6 +89,22 @@ fn deliver_to_itself(probe: &mut Harness<Probe>) -> Result<usize, Failure> {
         .join("probe", probe)
         .link("probe", "out", "probe")
         .deliver()
+}
+
+#[test]
+fn a_full_queue_undoes_commands_and_holds_callbacks() -> Result<(), Failure> {
+    let mut probe = Harness::<Probe>::new();
+    probe.call("ask", ("who", "resend", json!({})))?;
+    probe.set_queue_full("out", true);
+    let full = Failure::NotYet("coracle/links/out".into());
+    assert_eq!(probe.call("echo", ()), Err(full.clone()));
+    assert_eq!(probe.answer("out", Answer::ok(())), Err(full));
+    probe.advance(1)?;
+    assert!(probe.timers()[0].dormant && !probe.state().is_stubborn && probe.messages().is_empty());
+    probe.set_queue_full("out", false);
+    probe.advance(0)?;
+    assert_eq!((probe.timers().len(), probe.messages().len()), (0, 1));
+    Ok(())
 }
 
 #[test]
