@@ -25,7 +25,7 @@ pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
         .any(|name| entry.file_name() == *name)
 }
 
-/// Removes the contents of a folder, if it exists. The folder stays, because it may be a mount point or a symbolic link.
+/// Removes the contents of a folder, if it exists. The folder itself may be a mount point or a symbolic link.
 pub(crate) fn empty_folder(folder: &Path) -> io::Result<()> {
     if !folder.try_exists()? {
         return Ok(());

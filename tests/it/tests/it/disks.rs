@@ -1,5 +1,8 @@
 //! Nodes whose disks are short of room.
 
+mod erasure;
+mod volumes;
+
 use coracle_client::{Code, LeaderOrder};
 use coracle_it::{Cluster, eventually};
 
@@ -137,4 +140,20 @@ fn a_fresh_volume_elsewhere_is_taken_once() {
 
     assert_eq!(cluster.wait_for_exit(1).code(), Some(1));
     assert!(cluster.log(1).contains("its data is lost"));
+}
+
+#[test]
+fn the_cache_of_compiled_code_may_be_deleted_while_the_node_runs() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    std::fs::remove_dir_all(cluster.compiled()).unwrap();
+
+    cluster.create_fsm("counter", "counter", &[]);
+
+    assert!(
+        std::fs::read_dir(cluster.compiled())
+            .unwrap()
+            .next()
+            .is_some()
+    );
 }

@@ -1,5 +1,8 @@
 //! The space that tables may take, and that which they give back.
 
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+
 use coracle_it::{Cluster, eventually};
 use serde_json::{Value, json};
 
@@ -78,4 +81,48 @@ fn an_idle_fsm_frees_the_disk_of_a_cleared_table() {
             .then_some(())
             .ok_or(format!("{left} bytes"))
     });
+}
+
+#[test]
+fn every_replica_of_an_fsm_in_use_frees_the_disk_of_deleted_rows() {
+    let cluster = Cluster::start_with(
+        2,
+        "\n[store]\nflush_bytes = 1048576\n[snapshot]\nkeep = 3\n",
+    );
+    cluster.create_fsm("rows", "rows", &[]);
+    command(
+        &cluster,
+        "fill",
+        json!({"table": "t", "from": 0, "count": 600, "bytes": 10_000}),
+    );
+    ok(&cluster, "snapshot rows");
+
+    command(
+        &cluster,
+        "remove_range",
+        json!({"table": "t", "from": 100, "count": 200}),
+    );
+
+    for node in cluster.ids() {
+        eventually("a third of the space to be freed", || {
+            command(
+                &cluster,
+                "put",
+                json!({"table": "u", "key": "a", "value": "b"}),
+            );
+            let paths = ["rows", "snapshots"].map(|folder| files(&cluster.data(node).join(folder)));
+            let found = paths
+                .iter()
+                .flatten()
+                .filter_map(|path| path.metadata().ok());
+            let by_inode: BTreeMap<_, _> = found.map(|file| (file.ino(), file.len())).collect();
+            let bytes: u64 = by_inode.values().sum();
+            (4_000_000..5_000_000)
+                .contains(&bytes)
+                .then_some(())
+                .ok_or(format!("{bytes} bytes"))
+        });
+    }
+    assert_eq!(ok(&cluster, "call rows count table=t"), "400");
+    cluster.converged_chain("rows");
 }

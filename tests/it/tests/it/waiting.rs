@@ -180,3 +180,20 @@ fn a_query_waits_also_at_a_node_that_brings_it_to_the_leader() {
     call(&cluster, "add", json!({"n": 1}));
     assert_eq!(Answer::read(waiter).body, 1);
 }
+
+#[test]
+fn waiters_learn_that_their_fsm_was_removed() {
+    let cluster = probe::start(2, "");
+    let mut waiters = Vec::new();
+    for node in cluster.ids() {
+        for method in ["wait_for", "reached"] {
+            let head = format!("POST /v1/fsms/probe/call/{method}\r\nCoracle-Wait: 500s");
+            waiters.push(send(&cluster, node, &head, r#"{"total":5}"#));
+        }
+        until_watchers(&cluster, node, 2);
+    }
+    cluster.coracle_ok(&["fsm", "remove", "probe"]);
+    for answer in waiters.into_iter().map(Answer::read) {
+        assert_eq!(answer.code().0, 404, "{}", answer.body);
+    }
+}

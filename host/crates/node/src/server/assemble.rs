@@ -9,7 +9,7 @@ use coracle_driver::directory::DirectoryHandle;
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerContext;
 use coracle_driver::{Disk, Entropy, Event, Node, Outbox, Recovered, ReplicaKind};
-use coracle_log::Reader;
+use coracle_log::{LowWaterMark, Reader};
 use coracle_proto::{Configuration, GroupId, Index, NodeId};
 use coracle_runtime::{Engine, EngineOptions};
 use coracle_transport::identity::Credentials;
@@ -50,7 +50,7 @@ use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::rollback_data::RollbackCopier;
 use crate::server::replicas::Replicas;
-use crate::server::reserve::{ReservingDisk, room_for_rows};
+use crate::server::reserve::{self, ReservingDisk, room_for_rows};
 use crate::server::responder::Responder;
 use crate::server::router::Router;
 use crate::server::row_store::{ROWS, RowStore};
@@ -60,6 +60,7 @@ use crate::server::settings::required::RequiredFeatures;
 use crate::server::settings::{LogControl, Settings, node_config};
 use crate::server::steward::Poller;
 use crate::server::steward::address_book::BookKeeper;
+use crate::server::steward::reclaimer::Reclaimer;
 use crate::server::steward::scrubber::Scrubber;
 use crate::server::steward::wishes::Executor;
 use crate::server::storage::{Storage, fill_random, sound_floor};
@@ -101,8 +102,8 @@ pub(super) fn assemble(
         recovered,
         files,
     } = storage;
-    let outside = ReservingDisk::over(Arc::clone(&disk), config.storage.low_water_bytes);
-    let engine = engine(&config, &disk)?;
+    let outside = ReservingDisk::over(Arc::clone(&disk), reader.low_water_mark());
+    let engine = engine(&config, &disk, reader.low_water_mark())?;
     let directory = DirectoryHandle::default();
     let plugins = Plugins::open(
         engine,
@@ -296,6 +297,11 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
     vec![
         tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
         tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
+        tokio::spawn(reserve::follow_settings(
+            parts.library.log.low_water_mark(),
+            parts.settings.watch(),
+        )),
+        tokio::spawn(Reclaimer::new(parts, &owners.checkpoints).run()),
         tokio::spawn(Scrubber::new(parts, &owners.checkpoints).run()),
         tokio::spawn(Reservations::new(parts, &owners.revisions).run()),
         tokio::spawn(Arc::clone(&owners.skips).release_holds()),
@@ -367,7 +373,11 @@ fn consensus(
 }
 
 /// One engine per process: the engines of several nodes must not meet in one store.
-fn engine(config: &Config, disk: &Arc<dyn Disk>) -> anyhow::Result<Arc<Engine>> {
+fn engine(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    mark: LowWaterMark,
+) -> anyhow::Result<Arc<Engine>> {
     static ENGINE: Mutex<Option<Arc<Engine>>> = Mutex::new(None);
     let mut engine = ENGINE.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(engine) = engine.as_ref() {
@@ -386,7 +396,7 @@ fn engine(config: &Config, disk: &Arc<dyn Disk>) -> anyhow::Result<Arc<Engine>> 
     };
     let new = Engine::new(options).context("cannot start the WebAssembly engine")?;
     let folder = config.data_dir.join(ROWS);
-    let room = room_for_rows(disk, config.storage.low_water_bytes);
+    let room = room_for_rows(disk, ROWS.as_ref(), mark);
     let rows = RowStore::emptied(folder.clone(), config.store, room)
         .with_context(|| format!("cannot empty the scratch folder {}", folder.display()))?;
     tokio::spawn(Arc::clone(&rows).count_cache(new.share()));
