@@ -11,7 +11,7 @@ x-node: &node
   image: localhost/coracle:0.4.0
   pull_policy: never
   restart: unless-stopped
-  stop_grace_period: 30s
+  stop_grace_period: 60s
   mem_limit: 2g
   read_only: true
   tmpfs: [/tmp]

@@ -269,7 +269,7 @@ fn a_404_is_retried_across_a_planned_restart_until_the_period_is_lowered() {
     charge(&cluster, 5);
     wait_for_error(&cluster, "404");
     cluster.stop(1);
-    cluster.restart(1);
+    cluster.start_node(1);
     wait_for_error(&cluster, "404");
 
     fails_with(
