@@ -133,7 +133,7 @@ fn rows_can_be_deleted_on_a_full_node_that_has_no_space_for_a_merge() {
     fill(&cluster, ".", 22 * MIB);
     let delete = "call rows remove_range table=t from=0 count=1000";
     has(
-        &by(&cluster, TOKEN, &format!("{delete} --timeout 2s"), 4),
+        &by(&cluster, TOKEN, &format!("{delete} --timeout 2s"), 7),
         "storage.use_reserve",
     );
 
