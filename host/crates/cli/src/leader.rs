@@ -7,6 +7,9 @@ use coracle_client::{Client, LeaderOrder, Leadership, RemainingReplicas, node_id
 
 use super::{Failure, Global, console, members, placement, progress, words};
 
+/// The default timeout for moving the leader of an fsm, which waits up to 30 seconds for requests to hooks.
+const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How long a drain waits for the list of remaining replicas, which needs a leader of the directory.
 const REMAINING_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -79,10 +82,23 @@ impl Transfer {
     }
 }
 
+fn waiting_for_hooks(global: &Global) -> Global {
+    Global {
+        timeout: global.timeout.or(Some(LEADER_CHANGE_TIMEOUT)),
+        ..global.clone()
+    }
+}
+
 impl Leader {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = match self {
             Self::Campaign(_) | Self::Forget(_) => global.node_client()?,
+            Self::Spread => waiting_for_hooks(global).client()?,
+            Self::Transfer(Transfer { which, .. }) | Self::StepDown(which)
+                if which.fsm().is_some() =>
+            {
+                waiting_for_hooks(global).client()?
+            }
             _ => global.client()?,
         };
         let led = match self {
@@ -188,7 +204,7 @@ impl Node {
             Self::Undrain => false,
             Self::Ready => return ready(&global.node_client()?, global).await,
         };
-        let client = global.node_client()?;
+        let client = waiting_for_hooks(global).node_client()?;
         let drained = client.drain(on).await?;
         let remaining = match on {
             true => remaining_on(&client, drained.node).await,
