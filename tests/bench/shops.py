@@ -142,7 +142,7 @@ def compare(options: argparse.Namespace, language: str, folder: Path) -> None:
             say(f"loading {language} on {program}")
             plugin = build(program, language, options.application, folder / str(number))
             shop = Shop(program, plugin, options.seconds)
-            shop.env["CORACLE_CACHE"] = str(plugin.parent / "cache")
+            shop.compiled_dir = plugin.parent / "compiled"
             stack.enter_context(shop).fill(options.customers)
             shops.append(shop)
         for name, load in LOADS.items():

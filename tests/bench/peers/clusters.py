@@ -103,6 +103,8 @@ class Etcd(Cluster):
 
 class Coracle(Cluster):
     voters = 3
+    # Keeps compiled plugins between clusters, if set.
+    compiled_dir: Path | None = None
 
     def __init__(self, program: Path, plugin: Path, seconds: float, steady_disk: Path | None = None) -> None:
         super().__init__("/dev/shm" if steady_disk else None)
@@ -115,6 +117,9 @@ class Coracle(Cluster):
     def start(self) -> None:
         run(self.program, "init", self.folder / "cluster", f"--nodes={self.voters}", "--base-port", self.port, env=self.env)
         for node in sorted(self.folder.glob("cluster/n?")):
+            if self.compiled_dir:
+                config = node / "coracle.toml"
+                config.write_text(config.read_text().replace('"../compiled"', json.dumps(str(self.compiled_dir))))
             self.spawn(self.program, "start", node, env=self.env)
         self.token = (self.folder / "cluster/admin.token").read_text().strip()
         self.urls = self.ask("context", "list")[0]["endpoints"]
