@@ -49,7 +49,7 @@ tests:
     input_series:
       - {series: 'coracle_fsm_availability{job="bad",fsm="kv",availability="unavailable"}', values: 1x40}
       - {series: 'coracle_fsm_availability{job="good",fsm="kv",availability="unavailable"}', values: 0x40}
-      - {series: 'coracle_fsm_availability{job="good",instance="cut",fsm="kv",availability="unavailable"}', values: 1x40}
+      - {series: 'coracle_fsm_availability{job="good",instance="n3",fsm="kv",availability="unavailable"}', values: 1x40}
       - {series: 'coracle_cluster_fsms{job="bad",availability="unavailable"}', values: 1x40}
       - {series: 'coracle_cluster_fsms{job="good",availability="unavailable"}', values: 0x40}
     promql_expr_test:

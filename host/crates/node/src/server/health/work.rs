@@ -139,7 +139,7 @@ impl<'a> WorkProblems<'a> {
                     "a move has made no progress for {} s: {reason}",
                     MOVE_GRACE.as_secs()
                 ),
-                "see `coracle placement show` and the log of the fsm's leader. Start, repair or add nodes, or free space",
+                "see `coracle placement show` and the leader's log. Start, repair or add nodes, or free space",
             );
         }
     }
