@@ -83,7 +83,7 @@ pub(super) fn inquiries(view: &View) -> impl Iterator<Item = Wish> {
 
 fn inquiry(directory: &DirectoryState, status: &GroupStatus) -> Option<Wish> {
     let (group, own) = (status.group, status.raft.id);
-    let (_, fsm) = directory.fsm_of(group)?;
+    let (_, fsm) = directory.fsm_of(status.group)?;
     let reported = fsm.members.as_ref();
     if own.born <= reported.map_or(0, |members| members.index)
         || directory.recovery_of(group).is_some()
