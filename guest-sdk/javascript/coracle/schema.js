@@ -35,15 +35,25 @@ const CONVERSIONS = new Map(
  */
 function converted(root, issues, outer) {
   let hasChanged = false;
+  /** @type {Map<Set<unknown> | Map<unknown, unknown>, Map<unknown, unknown>>} New items of sets and keys of maps. */
+  const renamed = new Map();
   for (const { expected, path = [], errors } of issues) {
     const steps = [...outer, ...Array.from(path, (/** @type {any} */ step) => step?.key ?? step)];
     // The alternatives of a union. The first that wants a conversion gets it.
     if (Array.isArray(errors) && errors.some((it) => Array.isArray(it) && converted(root, it, steps))) hasChanged = true;
     const convert = CONVERSIONS.get(String(expected).toLowerCase().replace(/^an? /, ""));
+    const last = path.at(-1);
+    if (convert && (last?.type === "set" || (last?.type === "map" && last.origin === "key"))) {
+      const bare = last.type === "set" ? last.value : last.key;
+      const value = tried(convert, bare);
+      if (value !== bare) renamed.set(last.input, (renamed.get(last.input) ?? new Map()).set(bare, value));
+      continue;
+    }
     const key = steps.pop();
     /** @type {(holder: any, key: any) => any} */
     const part = (holder, key) => (holder instanceof Map ? holder.get(key) : Object.hasOwn(Object(holder), key) ? holder[key] : undefined);
-    const holder = steps.reduce(part, root);
+    // In valibot, a step into a set has the item in place of a key.
+    const holder = steps.reduce((holder, step) => (step?.type === "set" ? step.value : part(holder, step)), root);
     const bare = part(holder, key);
     if (!convert || bare === undefined) continue;
     try {
@@ -57,7 +67,19 @@ function converted(root, issues, outer) {
       if (!(error instanceof Misfit)) throw error;
     }
   }
-  return hasChanged;
+  renamed.forEach(replaceKeys);
+  return hasChanged || renamed.size > 0;
+}
+
+/** @type {(replacements: Map<unknown, unknown>, collection: Set<unknown> | Map<unknown, unknown>) => void} */
+function replaceKeys(replacements, collection) {
+  // All entries are inserted again, so that they keep their order.
+  const entries = [...collection.entries()];
+  collection.clear();
+  for (const [key, item] of entries) {
+    if (collection instanceof Set) collection.add(replacements.get(key) ?? key);
+    else collection.set(replacements.get(key) ?? key, item);
+  }
 }
 
 /** @type {(convert: (bare: any) => unknown, bare: unknown) => unknown} Converts a value. One that does not fit stays, and the schema says what it wants. */
@@ -153,7 +175,10 @@ export function validated(schema, bare, isOpen) {
   const input = given.value;
   if (issues) {
     /** @type {(issue: { message: string, path?: any[] }) => string} */
-    const said = ({ message, path = [] }) => [...path.map((step) => String(step?.key ?? step)), message].join(": ");
+    const said = ({ message, path = [] }) => {
+      const named = path.filter((step) => step?.key !== null);
+      return [...named.map((step) => String(step?.key ?? step)), message].join(": ");
+    };
     throw new Misfit(issues.map(said).join("; "));
   }
   /** @type {Suspect[]} */

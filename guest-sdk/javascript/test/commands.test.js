@@ -103,3 +103,25 @@ test("a schema neither drops a field nor rounds within a set or a map", () => {
   assert.match(command(records, '{"k":{"a":1,"b":2}}'), /b: unknown field/);
   assert.match(command(numbers, `[${LARGE}]`), /beyond 2\^53/);
 });
+
+test("the items of sets and the keys of maps are converted for issues in the form of valibot", () => {
+  const date = (value, path) => (value instanceof Date ? [] : [{ expected: "Date", message: "want a Date", path }]);
+  const collection = (Class, issuesOf) => (input, path) => {
+    if (!(input instanceof Class)) return [{ expected: Class.name, path }];
+    const step = (key, value, origin) => [...path, { type: Class.name.toLowerCase(), origin, input, key, value }];
+    return [...input.entries()].flatMap(([key, value]) => issuesOf(key, value, step));
+  };
+  const set = (item) => collection(Set, (_, value, step) => item(value, step(null, value, "value")));
+  const map = collection(Map, (key, value, step) => [
+    ...date(key, step(key, value, "key")),
+    ...date(value, step(key, value, "value")),
+  ]);
+  const read = (issuesOf, json) => {
+    const validate = (value) => (issuesOf(value, []).length > 0 ? { issues: issuesOf(value, []) } : { value });
+    return command({ "~standard": { validate } }, JSON.stringify(json));
+  };
+  const [early, late] = [new Date(0), new Date(1)];
+  assert.deepEqual([...read(set(date), [late, early])], [late, early]);
+  assert.deepEqual(read(set(map), [{ [early.toJSON()]: late }]), new Set([new Map([[early, late]])]));
+  assert.equal(read(set(date), [early, "soon"]), "malformed: want a Date");
+});
