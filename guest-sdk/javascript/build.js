@@ -22,8 +22,9 @@ const ENTRY = `
 
 const TABLES = `
   import { clear, count, get, put, remove, scan } from "coracle:fsm/store@0.1.0";
+  import { encodeText, getText, scanJson, setText } from "coracle:fsm/rows@0.1.0";
   import { Tables } from "./coracle/tables/tables.js";
-  const tables = new Tables({ clear, count, get, put, remove, scan });
+  const tables = new Tables({ clear, count, get, put, remove, scan, encodeText, getText, scanJson, setText });
 `;
 
 /** A bundle has the words of coracle/table.js only if the machine uses that. To drop its last table, it needs the store too. */
@@ -148,7 +149,7 @@ async function component(code, hasMethods) {
   if (!code.includes("coracle:fsm/caller")) wit = wit.replace("import caller;", "");
   // Who imports this runs only on newer nodes.
   if (!hasMethods) wit = wit.replace("import methods;", "");
-  if (!code.includes("coracle:fsm/store")) wit = wit.replace("import store;", "");
+  if (!code.includes("coracle:fsm/store")) wit = wit.replace("import store;", "").replace("import rows;", "");
   // A bug ends a call by `exit`. An exception would do so too, but not without many words about the inside of QuickJS.
   wit = wit.replace("world plugin {", "world plugin {\n  import wasi:cli/exit@0.2.12;");
   wit += "package wasi:cli@0.2.12 { interface exit { exit: func(status: result); } }";

@@ -58,8 +58,8 @@ for (const Class of [Promise, Eventual]) {
 /** @param {string} key */
 const placeOf = (key) => (key ? `the field \`${key}\`` : "the value");
 
-/** JavaScript pads the shortest digits of a large float with zeros, which other readers take for another integer. */
-const LONG_DIGITS = /\d{16}/;
+/** @type {(text: string) => boolean} In QuickJS, `replace` searches five times as fast as `includes`. */
+const hasNull = (text) => text.replace("null", "").length < text.length;
 
 /**
  * @param {Classes} classes
@@ -69,12 +69,19 @@ export function answerWriter({ hooks }) {
   /** @type {(this: any, key: string, value: unknown) => unknown} */
   function bare(key, value) {
     const original = this[key];
-    const hook = typeof original === "object" && original && hooks.get(Object.getPrototypeOf(original));
-    if (hook) return bare.call({ "": undefined }, "", toJson(hook.save(original)));
-    if (value === null && original instanceof Date) throw new RangeError(`${placeOf(key)} is an invalid Date`);
+    const kind = typeof original;
+    if (kind === "string") return value;
+    if (kind === "object" && original) {
+      const hook = hooks.get(Object.getPrototypeOf(original));
+      if (hook) value = toJson(hook.save(original));
+      else if (value === null && original instanceof Date) throw new RangeError(`${placeOf(key)} is an invalid Date`);
+    }
     return typeof value === "number" && !isFinite(value) ? String(value) : value;
   }
-  /** @type {typeof bare} */
+  /**
+   * JavaScript pads the shortest digits of a large float with zeros, which other readers take for another integer.
+   * @type {typeof bare}
+   */
   function withExponents(key, value) {
     const json = bare.call(this, key, value);
     const isLarge = typeof json === "number" && Math.abs(json) > MAX_SAFE;
@@ -88,11 +95,9 @@ export function answerWriter({ hooks }) {
     let text;
     isAnswering = true;
     try {
-      // A replacer triples the cost, so it runs only if the text shows a value that may have been written wrongly.
-      text = hasHooks ? undefined : JSON.stringify(value);
-      if (text === undefined || text.includes("null") || (hasFloats && LONG_DIGITS.test(text))) {
-        text = JSON.stringify(value, hasFloats ? withExponents : bare);
-      }
+      // A replacer adds about half to the cost, which is less than a search of the text for long numbers would add.
+      text = hasHooks || hasFloats ? undefined : JSON.stringify(value);
+      if (text === undefined || hasNull(text)) text = JSON.stringify(value, hasFloats ? withExponents : bare);
     } finally {
       isAnswering = false;
       drained = undefined;

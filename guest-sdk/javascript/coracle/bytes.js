@@ -33,8 +33,12 @@ export function asciiBytes(text) {
   }
 }
 
+/** Up to this length, one call with all bytes as its arguments costs less than a view and a loop. */
+const MAX_SPREAD = 96;
+
 /** @param {Uint8Array} bytes They begin where their buffer does. */
 export function isAscii(bytes) {
+  if (bytes.length <= MAX_SPREAD) return Reflect.apply(Math.max, undefined, bytes) < 0x80;
   // A step of a loop costs as much as eight of these.
   const words = new Int32Array(bytes.buffer, 0, bytes.length >> 2);
   let all = 0;

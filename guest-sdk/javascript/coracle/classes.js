@@ -263,10 +263,15 @@ export class Layout {
     return this.#methods;
   }
 
+  /** Whether instances have private members or arrow functions, which only a constructor can add. */
+  get isRevealed() {
+    return this.chain.some((Part) => revealed.has(Part));
+  }
+
   /** An instance without data. */
   blank() {
     let object = this.Base ? Reflect.construct(this.Base, [], this.Class) : Object.create(this.Class.prototype);
-    if (!this.chain.some((Part) => revealed.has(Part))) return object;
+    if (!this.isRevealed) return object;
     build.isBlank = true;
     for (const Part of this.chain.filter((Part) => revealed.has(Part))) {
       const Parent = Object.getPrototypeOf(Part);

@@ -1,6 +1,7 @@
 // Makes the value that a method, `apply` or `query` wants out of a text.
 
 import { Misfit, bytesArgument, dateArgument, define, hasUnsafe, isPlain, parseExact, tooLarge } from "./bare.js";
+import { primitivesTest } from "./generated.js";
 import { validated } from "./schema.js";
 import { Integer, OTHERS, bareKey, typeOf, valueOf } from "./types.js";
 
@@ -70,6 +71,7 @@ export function argumentsReader(type, where, isOpen, classes) {
   const read = usual.reader(type);
   const readExact = new Compiler(classes, where, isOpen, true).reader(type);
   const { takesLarge } = usual;
+  const surelyFits = primitivesTest(type?.fields);
 
   return (text) => {
     let value;
@@ -78,6 +80,7 @@ export function argumentsReader(type, where, isOpen, classes) {
     } catch {
       // It is told below.
     }
+    if (surelyFits(value)) return value;
     if (typeof value !== "object" || value === null || (text[0] !== "{" && Array.isArray(value))) {
       throw new Misfit("the arguments are no JSON object", true);
     }

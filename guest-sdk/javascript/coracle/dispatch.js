@@ -43,6 +43,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
   const only = (...kinds) => new Map([...methods].filter(([, it]) => kinds.includes(it.kind)));
   const [commands, queries, ofTimers] = [only("command"), only("query"), only("command", "timer")];
   const toJson = jsonWriter(answerWriter(classes));
+  const encodeText = tables?.store.imports.encodeText;
   let results = 0;
   Object.assign(running, { host, toJson, method: (/** @type {string} */ name) => methods.get(wireName(name)) });
 
@@ -67,7 +68,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
         const [status, effects] = isRefused ? [REFUSED + UNDO, ""] : [0, number(0)];
         return fromLetters(number(count) + String.fromCharCode(status) + number(result.length) + result + effects);
       }
-      const isText = isAscii(frame);
+      const isText = encodeText && count > 1 ? encodeText(letters).length === letters.length : isAscii(frame);
       const reply = (running.reply = [""]);
       let position = 0;
       let isUndone = false;
@@ -109,7 +110,7 @@ export function dispatcher(Machine, classes, host, docs, tables) {
       running.position = 0;
       reply[0] = number(position);
       if (!isUndone) collector.after(count, frame.length, Number(host.index()));
-      return bytesOf(reply);
+      return bytesOf(reply, encodeText);
     },
 
     /** @type {(machine: object, query: Uint8Array) => Uint8Array} Throws a Refusal. */
@@ -120,14 +121,13 @@ export function dispatcher(Machine, classes, host, docs, tables) {
         const space = text.indexOf(" ");
         method = queries.get(space < 0 ? text : text.slice(0, space)) ?? unknown(text, queries, "query");
         const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
-        tables?.begin(false);
+        tables?.beginQuery();
         const json = toJson(settled(method.code.call(machine, args)), method.givesFloats);
         if (++results % SAMPLE_PERIOD === 0) warnIfMistyped(method, json);
-        tables?.commit();
-        tables?.end(false);
-        return toBytes(json);
+        tables?.endQuery();
+        return (encodeText ?? toBytes)(json);
       } catch (error) {
-        tables?.end(false);
+        tables?.endQuery();
         if (error instanceof Wait) throw new Refusal(QUERY_WAITS + error.topic);
         throw error instanceof Misfit ? new Refusal(BAD_QUERY + endingOf(error, method)[1]) : error;
       }
@@ -175,13 +175,15 @@ function endingOf(error, method) {
   return [BAD_CALL, method ? `${method.name}: ${shortened(error.reason)}` : error.reason];
 }
 
-/** @param {string[]} reply As `encoded` takes it. */
-function bytesOf(reply) {
+/** @param {string[]} reply As `encoded` takes it. @param {(text: string) => Uint8Array} [encodeText] The host's. */
+function bytesOf(reply, encodeText) {
   const letters = reply.join("");
-  const bytes = asciiBytes(letters);
+  const bytes = encodeText ? undefined : asciiBytes(letters);
   if (bytes) return bytes;
   // Mostly a length or the time of a timer is all that is not ASCII.
   const texts = [];
   for (let at = 3; at < reply.length; at += 3) texts.push(reply[at]);
-  return asciiBytes(texts.join("")) ? fromLetters(letters) : encoded(reply);
+  const text = texts.join("");
+  const isText = encodeText ? encodeText(text.toWellFormed()).length === text.length : asciiBytes(text);
+  return isText ? fromLetters(letters) : encoded(reply);
 }

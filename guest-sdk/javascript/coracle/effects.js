@@ -100,6 +100,7 @@ export const client = () => running.host?.client(running.position) ?? null;
  */
 function nanoseconds(amount, unit) {
   if (amount === Infinity) return LAST;
+  if (Number.isInteger(amount)) return BigInt(amount) * BigInt(unit);
   return BigInt(Math.floor(amount)) * BigInt(unit) + BigInt(Math.round((amount % 1) * unit));
 }
 
@@ -120,14 +121,18 @@ function add(verb, head, name, args = {}) {
   if (!method || method.kind === "query") {
     throw new TypeError(`${verb}() wants a name from \`static timers\` or \`static commands\`, not ${shownName(name)}`);
   }
-  const json = canonical(args);
-  let received;
-  try {
-    received = method.read(json);
-  } catch (error) {
-    throw error instanceof Misfit ? new TypeError(`${verb}() cannot call ${name}: ${error.reason}`) : error;
+  const plain = method.writePlain(args);
+  const json = plain ?? canonical(args);
+  let normal = json;
+  if (plain === undefined) {
+    let received;
+    try {
+      received = method.read(json);
+    } catch (error) {
+      throw error instanceof Misfit ? new TypeError(`${verb}() cannot call ${name}: ${error.reason}`) : error;
+    }
+    if (!hasOneSpelling(received)) normal = normalArguments(method, json, received);
   }
-  const normal = hasOneSpelling(received) ? json : normalArguments(method, json, received);
   if (normal !== json) {
     // SDKs up to 0.3.0 named the same timer by its arguments as they were given. That name is cancelled first,
     // because a host that compares values would cancel the new timer too.

@@ -5,6 +5,7 @@ import { Misfit, isPlain } from "./bare.js";
 import { argumentsReader } from "./commands.js";
 import { described } from "./described.js";
 import { checkTopic } from "./endings.js";
+import { primitivesTest } from "./generated.js";
 import { KINDS } from "./kind.js";
 import { Integer, typeOf } from "./types.js";
 
@@ -23,6 +24,7 @@ import { Integer, typeOf } from "./types.js";
  * @property {{ name: string, type: Described, optional?: true }[]} [params] None if only the machine can check them.
  * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback] Checks
  *   the other arguments of a timer that takes answers.
+ * @property {(args: unknown) => string | undefined} writePlain The canonical JSON of valid, primitive arguments.
  * @property {Described} result
  * @property {boolean} [givesFloats] The declared result contains a `Number`.
  * @property {string} [doc]
@@ -126,12 +128,15 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
   const givesNothing = gives === undefined && !/\breturn\b(?!;)/.test(String(code));
   const read = withRequired(argumentsReader(type, `${where}.takes`, isOpen, classes), required, type);
   const result = given(givesNothing ? null : gives, `${where}.gives`, classes);
+  const surelyFits = primitivesTest(type?.fields);
+  const sortedNames = params.map((param) => param.name).sort();
   return {
     name: wireName(name),
     kind,
     checksFirst: checksFirst === true,
     code,
     read,
+    writePlain: (args) => (surelyFits(args) ? JSON.stringify(args, sortedNames) : undefined),
     callback: kind === "timer" ? callbackOf(type, read) : undefined,
     params: properties && !additionalProperties && !isOpen ? params : undefined,
     result,
@@ -143,19 +148,9 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
 /** @type {(type: ReturnType<typeof typeOf>, read: Method["read"]) => Method["callback"]} */
 function callbackOf(type, read) {
   if (!type?.fields || type.fields.get("answer")?.type?.declared !== ANSWER_TYPE) return undefined;
-  const others = [...type.fields].filter(([name]) => name !== "answer");
-  // Only these values come back from JSON as they are, so they need not be read to be checked.
-  const checks = new Map(others.map(([name, { type }]) => [name, [String, Boolean, Integer].includes(type?.declared) && type?.holds]));
   return {
     read: (text) => read(`{"answer":{"outcome":"ok"}${text === "{}" ? "" : ","}${text.slice(1)}`),
-    surelyFits(args) {
-      const keys = Object.keys(args);
-      for (let at = 0; at < keys.length; at++) {
-        const holds = checks.get(keys[at]);
-        if (!holds || !holds(args[keys[at]])) return false;
-      }
-      return keys.length === others.length && isPlain(args);
-    },
+    surelyFits: primitivesTest(new Map([...type.fields].filter(([name]) => name !== "answer"))),
   };
 }
 

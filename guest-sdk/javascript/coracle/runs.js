@@ -6,7 +6,7 @@
 export const EDGE = "\r\t\r";
 
 /** The letters after which a run ends. */
-const RUN = 65_536;
+export const RUN = 65_536;
 
 /** Keeps what is long. In the text around it stands only its number, between two NULs. */
 export class Runs {

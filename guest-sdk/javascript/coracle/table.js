@@ -2,6 +2,7 @@
 
 /** @import { Rows } from "./tables/rows.js" */
 /** @import { Range } from "./tables/ranges.js" */
+/** @import { Yielded } from "./tables/scans.js" */
 
 /**
  * @typedef {object} Options
@@ -26,12 +27,18 @@ function rowsOf(table) {
   throw new TypeError(`${MISPLACED}. A constructor cannot use it yet, but onStart() can. A test needs a Harness`);
 }
 
+/** The key of a selection's function that begins a scan. `Object.keys` and `for...in` do not report a symbol. */
+const SCAN = Symbol("scan");
+
 class Selection {
-  /** @param {(range?: Range) => Generator<[unknown, unknown]>} scan */
+  /** @param {(range: Range, yielded: Yielded) => Generator<any>} scan */
   constructor(scan) {
-    this.scan = scan;
-    // Otherwise `Object.keys` and `for...in` would report "scan" as if it were the key of a row.
-    Object.defineProperty(this, "scan", { enumerable: false });
+    this[SCAN] = scan;
+  }
+
+  /** @returns {(range?: Range) => Generator<[unknown, unknown]>} */
+  get scan() {
+    return (range = {}) => this[SCAN](range, "entries");
   }
 
   /** @param {Range} [range] */
@@ -45,13 +52,13 @@ class Selection {
   }
 
   /** @param {Range} [range] */
-  *keys(range) {
-    for (const entry of this.scan(range)) yield entry[0];
+  keys(range = {}) {
+    return this[SCAN](range, "keys");
   }
 
   /** @param {Range} [range] */
-  *values(range) {
-    for (const entry of this.scan(range)) yield entry[1];
+  values(range = {}) {
+    return this[SCAN](range, "values");
   }
 
   [Symbol.iterator]() {
@@ -82,7 +89,7 @@ export class Table extends Selection {
 
   /** @param {unknown} key @param {unknown} row @param {Options} options */
   constructor(key, row, options = {}) {
-    super((range = {}) => rowsOf(this).scan(range));
+    super((range, yielded) => rowsOf(this).scan(range, yielded));
     declarations.set(this, { key, row, options });
     // Otherwise `table[key] = row` would seem to work.
     Object.freeze(this);
@@ -119,6 +126,6 @@ export class Table extends Selection {
 
   /** @param {string | string[]} fields @param {unknown[]} values */
   by(fields, ...values) {
-    return new IndexSelection((range = {}) => rowsOf(this).scanIndex(String(fields), values, range));
+    return new IndexSelection((range, yielded) => rowsOf(this).scanIndex(String(fields), values, range, yielded));
   }
 }

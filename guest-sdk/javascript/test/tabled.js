@@ -44,5 +44,9 @@ export function wired(fields, store) {
     works.splice(0, Infinity, ...all);
     return wire.apply(...all.map(() => "change"));
   };
-  return { ...wire, batch };
+  const look = (work) => {
+    works.splice(0, Infinity, work);
+    return JSON.parse(wire.query("look"));
+  };
+  return { ...wire, batch, look };
 }

@@ -1,6 +1,7 @@
 // The entries of one index.
 
 import { Foreign, toBase64 } from "../bare.js";
+import { hasPlainField } from "./forms.js";
 import { instantText } from "./key-types.js";
 import { ABOVE, MAX_KEY_BYTES, TableRefusal, decodedParts, endOfPart, shown, shownKey } from "./keys.js";
 import { FieldType } from "./sought.js";
@@ -8,8 +9,6 @@ import { HostTable } from "./store.js";
 
 /** @import { Rows } from "./rows.js" */
 /** @import { UnbuiltIndex } from "./unbuilt.js" */
-
-const EMPTY = new Uint8Array(0);
 
 /** @type {(value: unknown) => unknown} The primitive by which a field is indexed. */
 export function partOf(value) {
@@ -39,6 +38,7 @@ export class Index {
     /** Where its fields are among all that the table's indexes have. */
     this.positions = fields.map((name) => rows.indexed.indexOf(name));
     this.types = fields.map((name) => new FieldType(rows.values.form.properties?.[name] ?? {}));
+    this.selection = { table: this.fullName, fields: fields.length };
     this.unique = unique;
     /** Only the entries of dates differ from those of release 0.3.0. */
     this.encoding = this.types.some((type) => type.isDate || type.words.has(undefined)) ? "javascript-2" : "javascript";
@@ -46,7 +46,8 @@ export class Index {
 
   /** @param {string} key Of a row. @param {unknown[]} parts Its indexed fields. */
   entry(key, parts) {
-    const entry = this.positions.map((position, at) => this.types[at].encode(parts[position])).join("") + key;
+    let entry = key;
+    for (let at = this.positions.length; at--; ) entry = this.types[at].encode(parts[this.positions[at]]) + entry;
     if (entry.length <= MAX_KEY_BYTES) return entry;
     throw new TableRefusal(`a key of the index ${this.fullName} would have ${entry.length} bytes: want at most ${MAX_KEY_BYTES}`);
   }
@@ -59,16 +60,35 @@ export class Index {
    */
   sought(values, bound = [], role = "prefix") {
     let start = "";
-    for (const [at, value] of [...values, ...bound].entries()) {
-      const [type, isBound, isDate] = [this.types[at], at >= values.length && role !== "prefix", value instanceof Date];
-      /** @type {(what: string, want: string) => TypeError} */
-      const misfit = (what, want) => new TypeError(`the index ${this.fullName} cannot have ${what} for ${this.fields[at]}: want ${want}`);
-      if (isDate && partOf(value) === null) throw misfit("an invalid Date", "a valid one");
-      const part = isDate && type.isDate ? value : type.fitted(partOf(value), isBound);
-      if (part === undefined) throw misfit(shown(partOf(value)), type.want);
+    for (let at = 0; at < values.length + bound.length; at++) {
+      const type = this.types[at];
+      const value = at < values.length ? values[at] : bound[at - values.length];
+      const isDate = value instanceof Date;
+      if (isDate && partOf(value) === null) throw this.#misfit(at, "an invalid Date", "a valid one");
+      const part = isDate && type.isDate ? value : type.fitted(partOf(value), at >= values.length && role !== "prefix");
+      if (part === undefined) throw this.#misfit(at, shown(partOf(value)), type.want);
       start += type.encode(partOf(part));
     }
     return start;
+  }
+
+  /** @type {(at: number, what: string, want: string) => TypeError} */
+  #misfit(at, what, want) {
+    return new TypeError(`the index ${this.fullName} cannot have ${what} for ${this.fields[at]}: want ${want}`);
+  }
+
+  /**
+   * Without an assignment a field can only vanish, or change within an object. Most lookups cannot meet such a row.
+   * @param {unknown[]} values Those of `by`.
+   */
+  mayMeetUnassigned(values) {
+    const { form } = this.rows.values;
+    return this.fields.some((field, at) => typeof (values[at] ?? null) === "object" && !hasPlainField(form, field));
+  }
+
+  /** @param {unknown[]} before @param {unknown[]} parts */
+  hasMoved(before, parts) {
+    return this.positions.some((at) => before[at] !== parts[at]);
   }
 
   /** @param {string} entry */
@@ -76,16 +96,15 @@ export class Index {
     return entry.slice(this.fields.reduce((at) => endOfPart(entry, at), 0));
   }
 
-  /** @param {string} key @param {unknown[]} parts */
-  add(key, parts) {
-    const entry = this.entry(key, parts);
-    this.host.put(entry, 0, EMPTY);
+  /** @param {string} key @param {unknown[]} parts @param {string} entry */
+  add(key, parts, entry) {
+    this.host.setText(entry, 0, "");
     if (this.unique && this.positions.every((at) => parts[at] !== null)) this.claimed.add(entry.slice(0, -key.length));
   }
 
   /** @param {string} key @param {unknown[]} parts */
   remove(key, parts) {
-    this.host.remove(this.entry(key, parts));
+    this.host.setText(this.entry(key, parts), 0, null);
   }
 
   /** Searches the whole index for a row, and copies its fields. @param {string} key @param {unknown[]} parts */

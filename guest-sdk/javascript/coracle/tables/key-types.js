@@ -54,6 +54,9 @@ export class KeyType {
     this.parts = /** @type {Type[]} */ (this.isTuple ? type?.parts : [type]);
     this.kinds = this.parts.map(kindOf);
     this.isText = type?.declared === String || type?.declared === Uint8Array;
+    /** The host's decoded keys need no conversion. */
+    this.isJson = this.parts.every((part) => [String, Integer, Boolean].includes(part?.declared));
+    this.isJson &&= !this.isTuple || this.parts.length > 1;
     if (this.kinds.length === 0 || !this.kinds.every(Boolean)) {
       faults.push(`the key of the table ${table} must be ${SUPPORTED}, or a tuple() of these`);
     }
@@ -80,6 +83,7 @@ export class KeyType {
   /** @param {unknown} part @param {number} at */
   #part(part, at) {
     const type = this.parts[at];
+    if (this.isJson && type?.holds(part)) return encodedPart(part);
     const isDate = part instanceof Date;
     const isInvalid = isDate && isNaN(+part);
     if (type?.holds(part) && !isInvalid) return encodedPart(isDate ? instantText(part) : part);

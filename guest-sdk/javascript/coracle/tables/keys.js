@@ -14,17 +14,25 @@ export const ABOVE = "\xff";
 const [NULL, FALSE, TRUE, NEGATIVE, NATURAL, BYTES, STRING] = "\x01\x02\x03\x04\x05\x06\x07";
 export const END = "\0\x01";
 
+/** The start of an integer from 0 to 2^32-1. */
+const SMALL_NATURAL = `${NATURAL}\0\0\0\0`;
+
 const digits = new Uint8Array(8);
 const integer = new DataView(digits.buffer);
 
 /** @type {(part: unknown) => string} Throws a Refusal for a value that a client may have sent, and that no key can hold. */
 export function encodedPart(part) {
+  if (typeof part === "string") {
+    if (!part.isWellFormed()) throw new TableRefusal("a key cannot hold half of a surrogate pair");
+    const escaped = encodeURI(part);
+    return STRING + (escaped === part ? part : unescape(escaped).replaceAll("\0", "\0\xff")) + END;
+  }
+  if (typeof part === "number" && part >>> 0 === part) {
+    return SMALL_NATURAL + String.fromCharCode(part >>> 24, (part >> 16) & 255, (part >> 8) & 255, part & 255);
+  }
   if (part === null) return NULL;
   if (typeof part === "boolean") return part ? TRUE : FALSE;
-  if (typeof part === "string" && !part.isWellFormed()) throw new TableRefusal("a key cannot hold half of a surrogate pair");
-  if (typeof part === "string" || part instanceof Uint8Array) {
-    return (typeof part === "string" ? STRING : BYTES) + toLetters(part).replaceAll("\0", "\0\xff") + END;
-  }
+  if (part instanceof Uint8Array) return BYTES + toLetters(part).replaceAll("\0", "\0\xff") + END;
   if (typeof part !== "bigint" && !Number.isSafeInteger(part)) {
     throw new TypeError(`a key cannot hold ${shown(part)}: want a string, a whole number or a boolean`);
   }

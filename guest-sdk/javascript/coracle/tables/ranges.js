@@ -8,6 +8,12 @@ import { ABOVE, TableRefusal, shown } from "./keys.js";
 
 const KEYS = ["start", "end", "after", "prefix", "reverse", "limit"];
 
+/** @type {(key: string) => boolean} */
+const isUnknown = (key) => !KEYS.includes(key);
+
+/** @type {(bound: unknown, role: string, encode: (bound: unknown, role: string) => string) => string | undefined} */
+const boundOf = (bound, role, encode) => (bound === undefined || bound === null ? undefined : encode(bound, role));
+
 /** @type {(prefix: string) => string} An upper bound for the keys that start with these bytes. */
 function prefixEnd(prefix) {
   let last = prefix.length - 1;
@@ -22,14 +28,16 @@ function prefixEnd(prefix) {
  * @returns {Span}
  */
 export function spanOf(range, base, encode) {
-  const unknown = isPlain(range) ? Object.keys(range).find((key) => !KEYS.includes(key)) : shown(range);
+  const unknown = isPlain(range) ? Object.keys(range).find(isUnknown) : shown(range);
   if (unknown) throw new TypeError(`a range is an object with some of ${KEYS.join(", ")}, and not ${unknown}`);
-  const [limit, reverse] = [range.limit ?? Infinity, Boolean(range.reverse)];
+  const limit = range.limit ?? Infinity;
+  const reverse = Boolean(range.reverse);
   // A limit mostly comes from a client, so a wrong one is a refusal.
   if (limit < 0 || Math.floor(limit) !== limit) throw new TableRefusal(`a limit must be a whole number from 0, not ${shown(limit)}`);
-  const [from, to, after, prefix] = /** @type {const} */ (["start", "end", "after", "prefix"]).map((role) => {
-    return range[role] === undefined || range[role] === null ? undefined : encode(range[role], role);
-  });
+  const from = boundOf(range.start, "start", encode);
+  const to = boundOf(range.end, "end", encode);
+  const after = boundOf(range.after, "after", encode);
+  const prefix = boundOf(range.prefix, "prefix", encode);
   let start = prefix ?? base;
   let end = prefix ? prefixEnd(prefix) : base + ABOVE;
   if (from !== undefined && from > start) start = from;

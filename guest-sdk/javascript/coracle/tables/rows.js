@@ -4,11 +4,13 @@
 // when the command succeeds, or when an index is read.
 
 import { toBytes, toText } from "../bytes.js";
-import { hasPlainField } from "./forms.js";
+import { MARK } from "./codecs.js";
 import { Index, partOf } from "./indexes.js";
 import { KeyType } from "./key-types.js";
 import { MAX_KEY_BYTES, TableRefusal, shownKey } from "./keys.js";
+import { QueriedRows } from "./queried.js";
 import { spanOf } from "./ranges.js";
+import { scan } from "./scans.js";
 import { HostTable, MAX_VALUE_BYTES } from "./store.js";
 import { RowType, typed } from "./values.js";
 import { unwatch, unwatchAll, unwatchChanged, watch } from "./watches.js";
@@ -16,16 +18,16 @@ import { unwatch, unwatchAll, unwatchChanged, watch } from "./watches.js";
 /** @import { Classes } from "../classes.js" */
 /** @import { Declaration } from "../table.js" */
 /** @import { Form } from "./forms.js" */
-/** @import { Range, Span } from "./ranges.js" */
+/** @import { Range } from "./ranges.js" */
+/** @import { Yielded } from "./scans.js" */
 /** @import { Store, Stored } from "./store.js" */
 
 /**
  * @typedef {object} Held A row that the call has fetched or inserted.
  * @property {string} key
  * @property {any} row
- * @property {string} text Its encoding as long as it equals the stored row.
+ * @property {string} text Its encoding as long as it equals the stored row. The mark may be missing.
  * @property {unknown[]} parts Its indexed fields, as the indexes have them.
- * @property {boolean} [isJson] The row was read as plain JSON.
  * @property {Set<object>} [fetched] The objects that were read for its key, unless they were plain JSON.
  */
 
@@ -44,6 +46,7 @@ export class Rows {
   #held = new Map();
   /** @type {Set<Held>} The rows whose indexed fields may have changed. */
   #unwatched = new Set();
+  queried = new QueriedRows();
 
   /** @param {string} name @param {Declaration} declaration @param {Store} store @param {Classes} classes */
   constructor(name, { key, row, options }, store, classes) {
@@ -59,6 +62,7 @@ export class Rows {
     this.values = new RowType(name, row, classes);
     /** @type {Index[]} */
     this.indexes = [...indexes, ...unique].map((fields, at) => new Index(this, [fields].flat(), at >= indexes.length));
+    this.uniqueIndexes = this.indexes.filter((index) => index.unique);
   }
 
   count() {
@@ -68,7 +72,11 @@ export class Rows {
   /** @param {unknown} given */
   get(given) {
     const key = this.#possible(given);
-    return key === undefined ? undefined : this.#fetch(key)?.row;
+    if (key === undefined) return undefined;
+    if (this.store.call?.tracksRows !== false) return this.fetch(key)?.row;
+    let row = this.queried.get(key);
+    if (row === undefined) this.queried.set(key, (row = this.load(key, this.#storedText(key))));
+    return row;
   }
 
   /** @param {unknown} given */
@@ -107,15 +115,15 @@ export class Rows {
     for (const index of this.indexes) index.host.clear();
   }
 
-  /** @param {Range} range */
-  scan(range) {
+  /** @param {Range} range @param {Yielded} yielded */
+  scan(range, yielded) {
     const { keys } = this;
     const span = spanOf(range, "", (bound, role) => (role === "prefix" ? keys.prefix(bound) : keys.bound(bound)));
-    return this.#scan(span, this.store.call);
+    return scan(this, span, yielded, this.store.call);
   }
 
-  /** @param {string} name @param {unknown[]} values @param {Range} range */
-  scanIndex(name, values, range) {
+  /** @param {string} name @param {unknown[]} values @param {Range} range @param {Yielded} yielded */
+  scanIndex(name, values, range, yielded) {
     const index = this.indexes.find((it) => it.name === name);
     if (!index) throw new TypeError(`the table ${this.name} has no index by ${name}: add it to \`indexes\``);
     const left = index.fields.length - values.length;
@@ -125,48 +133,51 @@ export class Rows {
       const parts = [bound].flat(2);
       return index.sought(values, parts.slice(0, left), role) + this.keys.bound(parts.slice(left));
     });
-    // Without an assignment a field can only vanish, or change within an object. Most lookups cannot meet such a row.
-    const mustCompare = index.fields.some((field, at) => typeof (values[at] ?? null) === "object" && !hasPlainField(this.values.form, field));
-    return this.#scan(span, this.store.call, index, mustCompare);
+    return scan(this, span, yielded, this.store.call, index, values);
   }
 
   /**
-   * @param {Span} span @param {Store["call"]} call @param {Index} [index] @param {boolean} [mustCompare]
-   * @returns {Generator<[unknown, unknown]>}
+   * The row of an entry, unless it has moved or gone since that was read.
+   * @param {Index} index @param {string} entry @param {string} [key] @param {string} [text] From the same page.
    */
-  *#scan(span, call, index, mustCompare) {
-    this.#checkCall(call);
-    let left = span.limit;
-    if (left === 0) return;
-    if (mustCompare) unwatchChanged();
-    if (index && call?.canWrite) this.#updateIndexes();
-    // A row that the loop moves ahead in the index would come again, and so for ever.
-    const given = index && new Set();
-    for (const stored of index?.unbuilt?.scan(span) ?? (index ?? this).host.scan(span, left)) {
-      const held = index ? this.behind(index, stored.key) : this.#fetch(stored.key, stored);
-      if (!held || given?.has(held.key)) continue;
-      given?.add(held.key);
-      yield [this.keys.decode(held.key), held.row];
-      if (--left === 0) return;
-      this.#checkCall(call);
-    }
-  }
-
-  /** The row of an entry, unless it has moved or gone since that was read. @param {Index} index @param {string} entry */
-  behind(index, entry) {
-    const key = index.rowKey(entry);
+  behind(index, entry, key = index.rowKey(entry), text = undefined) {
     const earlier = this.#held.get(key);
     if (earlier) this.#updateEntries(earlier);
-    const held = this.#fetch(key);
+    const held = this.fetch(key, text);
     return held && index.entry(key, held.parts) === entry ? held : null;
   }
 
-  /** Decodes a row, and keeps nothing. @param {Stored} stored @returns {Held} */
+  /** Decodes and validates a row of any layout, and keeps nothing. @param {Stored} stored */
   read({ key, layout, value }) {
     try {
       return this.#decode(key, this.layouts[layout].version, value, false);
     } catch (cause) {
-      throw new TypeError(`the row ${shownKey(key)} of the table ${this.name} cannot be read: ${messageOf(cause)}`, { cause });
+      throw this.#unreadable(key, cause);
+    }
+  }
+
+  /** @param {string} key @param {unknown} cause */
+  #unreadable(key, cause) {
+    const problem = `the row ${shownKey(key)} of the table ${this.name} cannot be read`;
+    return new TypeError(`${problem}: ${messageOf(cause)}`, { cause });
+  }
+
+  /** A row without its mark. Null if there is no row, and empty if only `read` can decode it. @param {string} key */
+  #storedText(key) {
+    const text = this.store.imports.getText(this.name, key, this.layout);
+    return text?.startsWith(MARK) ? text.slice(MARK.length) : text;
+  }
+
+  /** Decodes a row for a query. @param {string} key @param {string | null} text As `#storedText` returns it. */
+  load(key, text) {
+    if (!text) {
+      const stored = text === null ? undefined : this.host.get(key);
+      return stored && this.read(stored).row;
+    }
+    try {
+      return this.values.codec.read(text) ?? this.values.load(text);
+    } catch (cause) {
+      throw this.#unreadable(key, cause);
     }
   }
 
@@ -180,7 +191,7 @@ export class Rows {
     return { value: this.#valueOf(key, text), entries: this.indexes.map((index) => index.entry(key, parts)) };
   }
 
-  /** @type {(key: string, version: number, value: Uint8Array, dropsUnknown: boolean) => Held} */
+  /** @param {string} key @param {number} version @param {Uint8Array} value @param {boolean} dropsUnknown */
   #decode(key, version, value, dropsUnknown) {
     let json = toText(value);
     if (version !== this.version) {
@@ -189,32 +200,40 @@ export class Rows {
       json = this.values.migrated(json, (old) => migrate(old, version));
     }
     const { row, text, isJson } = this.values.decode(json, dropsUnknown);
-    return { key, row, text, isJson, parts: this.indexed.map((name) => partOf(Object(row)[name])) };
+    return { key, row, text, isJson, parts: this.#partsOf(row) };
+  }
+
+  /** @param {any} row */
+  #partsOf(row) {
+    const { indexed } = this;
+    const parts = [];
+    for (let at = 0; at < indexed.length; at++) parts.push(partOf(row?.[indexed[at]]));
+    return parts;
   }
 
   /** Writes the rows that have changed. Throws a Refusal if they break a rule. */
   commit() {
     if (this.#held.size === 0) return;
-    for (const held of this.#held.values()) if (held) this.#writeBack(held);
-    for (const index of this.indexes) index.checkUnique();
+    this.#held.forEach(this.#writeBack, this);
+    for (let at = 0; at < this.uniqueIndexes.length; at++) this.uniqueIndexes[at].checkUnique();
   }
 
   /** Forgets all rows. From now on a change to one would not count, so they are frozen. @param {boolean} mayBeKept */
   release(mayBeKept) {
     if (this.#held.size === 0 && !this.store.hasWritten) return;
-    if (mayBeKept) for (const held of this.#held.values()) this.values.freeze(held?.row, held?.fetched);
+    if (mayBeKept) this.#held.forEach(this.#freeze, this);
     this.#held.clear();
     this.#unwatched.clear();
-    for (const index of this.indexes) index.claimed.clear();
+    for (let at = 0; at < this.uniqueIndexes.length; at++) this.uniqueIndexes[at].claimed.clear();
+  }
+
+  /** @param {Held | null} held */
+  #freeze(held) {
+    if (held) this.values.freeze(held.row, held.fetched);
   }
 
   #checkWrite() {
     if (!this.store.call?.canWrite) throw new TypeError(`only a command can change the table ${this.name} or its rows. A query may change a copy`);
-  }
-
-  /** @param {Store["call"]} call */
-  #checkCall(call) {
-    if (call !== this.store.call) throw new TypeError(`a scan of the table ${this.name} ends with its call: keep the last key, and use \`after\``);
   }
 
   /** A key, unless no row can have it. @param {unknown} given */
@@ -228,17 +247,30 @@ export class Rows {
     }
   }
 
-  /** @param {string} key @param {Stored} [stored] From a page. @returns {Held | null} */
-  #fetch(key, stored) {
+  /** Reads a row whose changes are tracked. @param {string} key @param {string | null} [text] From a page. */
+  fetch(key, text) {
     const known = this.#held.get(key);
     if (known !== undefined) return known;
-    stored ??= this.host.get(key);
-    if (!stored) return null;
-    const held = this.read(stored);
+    text ??= this.#storedText(key);
+    if (text === null) return null;
+    const { codec } = this.values;
+    let row = text ? codec.read(text) : undefined;
+    /** @type {boolean | undefined} */
+    let isJson = !codec.hasConversions;
+    if (row === undefined) {
+      const stored = this.host.get(key);
+      if (!stored) return null;
+      ({ row, text, isJson } = this.read(stored));
+    } else if (this.store.call?.canWrite === false) {
+      // Another build may have spelled the row differently, which must not be reported as a change.
+      text = this.#encode(key, row);
+    }
     // A query cannot keep anything.
-    if (!held.isJson && this.store.call?.canWrite !== false) held.fetched = this.values.partsOf(held.row);
+    const fetched = isJson || this.store.call?.canWrite === false ? undefined : this.values.partsOf(row);
+    /** @type {Held} */
+    const held = { key, row, text, parts: this.#partsOf(row), fetched };
     if (this.store.call) this.#hold(held);
-    else this.values.freeze(held.row, held.fetched);
+    else this.#freeze(held);
     return held;
   }
 
@@ -246,7 +278,7 @@ export class Rows {
   #outgoing(key) {
     if (this.indexes.length === 0) return null;
     try {
-      return this.#fetch(key);
+      return this.fetch(key);
     } catch {
       // A hook or a check function may reject a row that it accepted earlier. Such a row must remain removable.
       const parts = this.indexed.map(() => null);
@@ -265,7 +297,7 @@ export class Rows {
   #encode(key, row) {
     unwatch(row);
     try {
-      return this.values.encode(row);
+      return this.values.codec.write(row) ?? this.values.encode(row);
     } catch (cause) {
       // The row may contain another one, whose accessors cannot be saved.
       if (unwatchAll()) return this.#encode(key, row);
@@ -273,10 +305,11 @@ export class Rows {
     }
   }
 
-  /** @param {Held} held */
+  /** @param {Held | null} held */
   #writeBack(held) {
+    if (!held) return;
     const text = this.#encode(held.key, held.row);
-    if (text === held.text) return;
+    if (text === held.text || text === MARK + held.text) return;
     this.#checkWrite();
     held.parts = this.#put(held.key, held.row, text, held.parts);
     held.text = text;
@@ -293,15 +326,20 @@ export class Rows {
 
   /** @type {(key: string, row: any, text: string, before?: unknown[]) => unknown[]} Returns the indexed fields. */
   #put(key, row, text, before) {
-    const value = this.#valueOf(key, text);
-    const parts = this.indexed.map((name) => partOf(row[name]));
-    const moved = this.indexes.filter((index) => index.positions.some((at) => before?.[at] !== parts[at]));
+    // No character takes more than three bytes.
+    if (text.length * 3 > MAX_VALUE_BYTES) this.#valueOf(key, text);
+    const { indexes } = this;
+    const parts = this.#partsOf(row);
     // The author may catch a refusal, so all come before the first write.
-    for (const index of moved) index.entry(key, parts);
-    this.host.put(key, this.layout, value);
-    for (const index of moved) {
-      if (before) index.remove(key, before);
-      index.add(key, parts);
+    const entries = [];
+    for (let at = 0; at < indexes.length; at++) {
+      entries.push(!before || indexes[at].hasMoved(before, parts) ? indexes[at].entry(key, parts) : "");
+    }
+    this.host.setText(key, this.layout, text);
+    for (let at = 0; at < indexes.length; at++) {
+      if (!entries[at]) continue;
+      if (before) indexes[at].remove(key, before);
+      indexes[at].add(key, parts, entries[at]);
     }
     return parts;
   }
@@ -311,7 +349,9 @@ export class Rows {
     if (this.indexed.some((name, at) => partOf(held.row[name]) !== held.parts[at])) this.#writeBack(held);
   }
 
-  #updateIndexes() {
+  /** @param {boolean} [mustCompare] Also finds the changes that were not assignments. */
+  updateIndexes(mustCompare) {
+    if (mustCompare) unwatchChanged();
     const areMany = this.#unwatched.size > MAX_UNWATCHED;
     for (const held of [...this.#unwatched]) {
       const isCurrent = this.#held.get(held.key) === held;

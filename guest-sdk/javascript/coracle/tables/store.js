@@ -1,4 +1,4 @@
-// The host's interface `store`, with its answers taken apart and with keys as letters.
+// The host's interfaces `store` and `rows`, with their answers taken apart and with keys as letters.
 
 import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
 
@@ -10,14 +10,32 @@ import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
  * @property {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} scan
  * @property {(table: Uint8Array) => bigint | number} count
  * @property {(table: Uint8Array) => void} clear
+ * @property {(table: string, key: string, version: number) => string | null} getText
+ * @property {(table: string, key: string, version: number, value: string | null) => void} setText
+ * @property {(selection: Selection, start: string, end: string, reverse: boolean, limit: number) => Page} scanJson
+ * @property {(text: string) => Uint8Array} encodeText
  */
+
+/** @typedef {{ table: string, version: number, index: { table: string, fields: number } | null }} Selection */
+
+/**
+ * @typedef {object} Page See docs/contract-tables.md.
+ * @property {string} values
+ * @property {string} keys
+ * @property {string} storedKeys
+ * @property {string} entries
+ * @property {boolean} tagged
+ * @property {string | null} last
+ */
+
+/** @typedef {{ canWrite: boolean, tracksRows: boolean }} Call */
 
 /** @typedef {{ key: string, layout: number, value: Uint8Array }} Stored */
 
 export const [MAX_NAME_BYTES, MAX_VALUE_BYTES, MAX_TABLES] = [128, 1 << 20, 256];
 
 /** Rows in a page. Many loops end early, so pages begin small, and double. */
-const [FIRST_PAGE, MAX_PAGE] = [16, 512];
+export const [FIRST_PAGE, MAX_PAGE] = [16, 512];
 
 /** The host has not cut an answer short that has fewer bytes, however it counts them. */
 const UNCUT_BYTES = 1 << 19;
@@ -46,7 +64,7 @@ export class Packed {
 
 /** All tables of the host, and what the running call may do and has done with them. */
 export class Store {
-  /** @type {{ canWrite: boolean } | undefined} Each call has an object of its own. */
+  /** @type {Call | undefined} Each call has an object of its own. */
   call;
   hasWritten = false;
 
@@ -59,11 +77,12 @@ export class Store {
 /** One table of the host. */
 export class HostTable {
   /** How often it was cleared, which spoils the pages that were fetched before. */
-  #clearings = 0;
+  clearings = 0;
 
   /** @param {Store} store @param {string} name */
   constructor(store, name) {
     this.store = store;
+    this.title = name;
     this.name = toBytes(name);
   }
 
@@ -79,6 +98,12 @@ export class HostTable {
     this.store.imports.put(this.name, fromLetters(key), layout, value);
   }
 
+  /** @param {string} key @param {number} layout @param {string | null} text Null deletes the row. */
+  setText(key, layout, text) {
+    this.store.hasWritten = true;
+    this.store.imports.setText(this.title, key, layout, text);
+  }
+
   /** @param {string} key */
   remove(key) {
     this.store.hasWritten = true;
@@ -91,25 +116,22 @@ export class HostTable {
 
   clear() {
     this.store.hasWritten = true;
-    this.#clearings++;
+    this.clearings++;
     this.store.imports.clear(this.name);
   }
 
   /**
    * The rows from `start` to below `end`, each as it was when its page was fetched.
    * @param {{ start?: string, end?: string, reverse?: boolean }} span
-   * @param {number} expected How many the caller wants at most, unless it skips some.
    * @returns {Generator<Stored>}
    */
-  *scan({ start = "", end = "", reverse = false }, expected = FIRST_PAGE) {
-    const clearings = this.#clearings;
-    for (let most = Math.min(expected, FIRST_PAGE); end === "" || start < end; most = Math.min(most * 2, MAX_PAGE)) {
+  *scan({ start = "", end = "", reverse = false }) {
+    for (let most = FIRST_PAGE; end === "" || start < end; most = Math.min(most * 2, MAX_PAGE)) {
       const page = new Packed(this.store.imports.scan(this.name, fromLetters(start), fromLetters(end), reverse, most));
       let [count, key] = [0, ""];
       for (; page.at < page.all.length; count++) {
         key = toLetters(page.bytes());
         yield { key, layout: page.number(), value: page.bytes() };
-        if (clearings !== this.#clearings) return;
       }
       if (count < most && page.at < UNCUT_BYTES) return;
       if (reverse) end = key;

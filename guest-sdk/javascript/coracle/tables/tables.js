@@ -105,12 +105,24 @@ export class Tables {
 
   /** @param {boolean} canWrite */
   begin(canWrite) {
-    this.store.call = { canWrite };
+    this.store.call = { canWrite, tracksRows: true };
+  }
+
+  /** Begins a query on a node. Its rows are private copies that are dropped afterwards, so changes are not tracked. */
+  beginQuery() {
+    this.store.call = { canWrite: false, tracksRows: false };
+  }
+
+  endQuery() {
+    const { all } = this;
+    for (let at = 0; at < all.length; at++) all[at].queried.clear();
+    this.store.call = undefined;
   }
 
   commit() {
     unwatchAll();
-    for (const rows of this.all) rows.commit();
+    const { all } = this;
+    for (let at = 0; at < all.length; at++) all[at].commit();
   }
 
   /** True if a refused command must be undone even if it checks first. @param {unknown} refusal */
@@ -121,8 +133,9 @@ export class Tables {
   /** Ends a call, however it went. @param {boolean} isKept The state stays as it is, and may hold rows. */
   end(isKept) {
     unwatchAll();
-    for (const rows of this.all) rows.release(isKept);
-    if (isKept) for (const rows of this.all) rows.values.kept.check();
+    const { all } = this;
+    for (let at = 0; at < all.length; at++) all[at].release(isKept);
+    if (isKept) for (let at = 0; at < all.length; at++) all[at].values.kept.check();
     this.store.call = undefined;
     this.store.hasWritten = false;
   }

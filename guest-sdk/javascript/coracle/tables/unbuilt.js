@@ -1,13 +1,12 @@
 // Lets a migration read an index that the same upgrade builds, by computing the entries from the rows.
 
+import { KEY_SEPARATOR, ROW_SEPARATOR } from "./scans.js";
+
 /** @import { Index } from "./indexes.js" */
-/** @import { Span } from "./ranges.js" */
-/** @import { Stored } from "./store.js" */
+/** @import { Page } from "./store.js" */
 
 /** Each step of an upgrade reads the whole table again, with the fuel of one call. */
 const MAX_ROWS = 2000;
-
-const EMPTY = new Uint8Array(0);
 
 /** The entries stay valid, because no row changes in an instance that converts rows. */
 export class UnbuiltIndex {
@@ -20,11 +19,14 @@ export class UnbuiltIndex {
     this.index = index;
   }
 
-  /** @param {Span} span @returns {Stored[]} */
-  scan({ start, end, reverse }) {
+  /** @type {(start: string, end: string, reverse: boolean) => Page} All entries of a range, without their rows. */
+  page(start, end, reverse) {
     const entries = (this.#entries ??= this.#compute());
     const found = entries.slice(countBelow(entries, start), countBelow(entries, end));
-    return (reverse ? found.reverse() : found).map((key) => ({ key, layout: 0, value: EMPTY }));
+    if (reverse) found.reverse();
+    const nulls = `[${found.map(() => "null").join(ROW_SEPARATOR)}]`;
+    const storedKeys = found.map((entry) => this.index.rowKey(entry)).join(KEY_SEPARATOR);
+    return { values: nulls, keys: nulls, storedKeys, entries: found.join(KEY_SEPARATOR), tagged: false, last: null };
   }
 
   #compute() {

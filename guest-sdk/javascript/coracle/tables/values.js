@@ -5,8 +5,9 @@ import { described } from "../described.js";
 import { loadRow } from "../load.js";
 import { lockContents } from "../narrow.js";
 import { saveRow } from "../save.js";
-import { isJsonNumber } from "../survey.js";
 import { OTHERS, classType, typeOf } from "../types.js";
+import { RowCodec } from "./codecs.js";
+import { isJson, isJsonType, isPrimitiveType } from "./json.js";
 import { KeptParts } from "./kept.js";
 import { shown } from "./keys.js";
 import { MapOrder } from "./map-order.js";
@@ -15,9 +16,6 @@ import { MapOrder } from "./map-order.js";
 /** @import { Type } from "../types.js" */
 /** @import { Form } from "./forms.js" */
 /** @typedef {Map<string, { type?: Type, isOptional: boolean, hasDefault?: boolean }>} Fields */
-
-/** A deeper value may be a cycle, and is left to the writer of states. */
-const MAX_PLAIN_DEPTH = 32;
 
 /** @type {(declared: unknown, where: string, classes: Classes) => Type | undefined} */
 export const typed = (declared, where, classes) => typeOf(declared, where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes) });
@@ -28,28 +26,6 @@ function forState(type) {
   if (type.kind === "nullable") return forState(type.parts?.[0]);
   const fields = type.fields && new Map(Array.from(type.fields, ([name, it]) => [name, { ...it, type: forState(it.type) }]));
   return { ...type, key: forState(type.key), item: forState(type.item), fields };
-}
-
-/** @type {(value: any, type: Type | undefined, depth: number) => boolean} True if a value fits its type, and JSON alone keeps it. */
-function isJson(value, type, depth) {
-  if (type?.kind === "nullable") return value === null || isJson(value, type.parts?.[0], depth);
-  if (type && !type.holds(value)) return false;
-  const kind = typeof value;
-  if (kind === "number") return isJsonNumber(value);
-  if (kind === "string" || kind === "boolean" || value === null) return true;
-  if (kind !== "object" || depth > MAX_PLAIN_DEPTH) return false;
-  if (Object.getPrototypeOf(value) === Array.prototype) {
-    for (let at = 0; at < value.length; at++) if (!isJson(value[at], type?.item, depth + 1)) return false;
-    return Object.keys(value).length === value.length;
-  }
-  if (!isPlain(value)) return false;
-  for (const name in value) {
-    // Such a name may look like a tag.
-    if (name[0] === "~") return false;
-    const field = type?.fields?.get(name);
-    if (!isJson(value[name], field ? field.type : type?.item, depth + 1) && !(field?.isOptional && value[name] === undefined)) return false;
-  }
-  return true;
 }
 
 /** The rows of one table. */
@@ -65,9 +41,19 @@ export class RowType {
     this.type = typed(declared, `a row of ${table}`, classes);
     this.inState = forState(this.type);
     this.form = this.#formOf(this.type, []);
+    this.codec = new RowCodec(this.type, classes, (type) => this.fieldsOf(type));
+    this.isJson = isJsonType(this.type);
+    const fields = [...(this.type?.fields?.values() ?? [{ type: this.type }])];
+    /** A row contains no objects. */
+    this.isFlat = this.isJson && fields.every(({ type }) => isPrimitiveType(type));
   }
 
-  /** @param {unknown} row */
+  /** Reads any stored row of the current layout, without validating it again. @param {string} text */
+  load(text) {
+    return loadRow(text, this.inState, this.table, this.classes, {});
+  }
+
+  /** Writes any row, or throws why it does not fit. `codec` is faster for ordinary rows. @param {unknown} row */
   encode(row) {
     if (isJson(row, this.type, 0)) return JSON.stringify(row);
     if (row === undefined) throw new TypeError("undefined is no row: use delete()");
@@ -140,9 +126,11 @@ export class RowType {
    * @param {Set<object>} [fetched] Its parts when it was read. A Map, a Set or a Date that the machine has added stays the machine's.
    */
   freeze(row, fetched) {
+    if (this.isFlat) return void Object.freeze(row);
     this.#freezePlain(row);
-    for (const part of fetched ? this.partsOf(row) : []) {
-      if (!fetched?.has(part) || LOCKED in part || part instanceof Foreign) continue;
+    if (!fetched) return;
+    for (const part of this.partsOf(row)) {
+      if (!fetched.has(part) || LOCKED in part || part instanceof Foreign) continue;
       const prototype = Object.getPrototypeOf(part);
       const isHooked = this.classes.hooks.has(prototype);
       if (!isHooked && Object.isExtensible(part) && lockContents(part)) continue;
@@ -160,14 +148,18 @@ export class RowType {
     let seen;
     for (const open = [row]; open.length > 0; ) {
       const value = open.pop();
-      if (typeof value !== "object" || value === null || Object.isFrozen(value) || seen?.has(value)) continue;
-      if (value instanceof Map || value instanceof Set) {
-        (seen ??= new Set()).add(value);
-        for (const part of value.values()) open.push(part);
-        continue;
+      if (typeof value !== "object" || value === null) continue;
+      const prototype = Object.getPrototypeOf(value);
+      if (prototype !== Object.prototype && !Array.isArray(value)) {
+        if ((value instanceof Map || value instanceof Set) && !seen?.has(value) && !Object.isFrozen(value)) {
+          (seen ??= new Set()).add(value);
+          for (const part of value.values()) open.push(part);
+        }
+        const layout = classes.layouts.get(prototype);
+        if (!layout || layout.base || classes.names.has(value)) continue;
       }
-      const layout = classes.names.has(value) ? undefined : classes.layouts.get(Object.getPrototypeOf(value));
-      if (!isPlain(value) && !Array.isArray(value) && (!layout || layout.base)) continue;
+      // `isExtensible` is much cheaper than `isFrozen`, and usually decides.
+      if (!Object.isExtensible(value) && Object.isFrozen(value)) continue;
       for (const part of Object.values(Object.freeze(value))) if (typeof part === "object") open.push(part);
     }
   }
@@ -209,7 +201,8 @@ export class RowType {
     const fields = this.fieldsOf(type);
     for (const [name, field] of fields ?? []) {
       if (field.hasDefault && name[0] !== "#" && !(name in value)) throw new TypeError(`${path}.${name} is missing, and its default would come back: assign to it`);
-      const isLeftOut = value[name] === undefined && (field.isOptional || name[0] === "#");
+      const isAbsent = value[name] === undefined || (name in Object.prototype && !Object.hasOwn(value, name));
+      const isLeftOut = isAbsent && (field.isOptional || name[0] === "#");
       if (!isLeftOut) this.#check(value[name], field.type, `${path}.${name}`, seen, drops);
     }
     if (!type.item && !type.key && !type.parts) return;

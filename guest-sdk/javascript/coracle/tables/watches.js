@@ -50,8 +50,9 @@ export function watch(row, fields, tell) {
 /** @param {unknown} row */
 export function unwatch(row) {
   const end = watched.get(row)?.end;
+  if (!end) return;
   watched.delete(row);
-  end?.();
+  end();
 }
 
 /** Finds what no accessor notices: the operator `delete`, and a change within a Date. */

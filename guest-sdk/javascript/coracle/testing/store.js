@@ -1,9 +1,12 @@
-// Stands in for the host's interface `store`, with its limits and its undo.
+// Stands in for the host's interfaces `store` and `rows`, with their limits and undo.
 
-import { fromLetters, fromUtf8, number, toLetters } from "../bytes.js";
-import { MAX_KEY_BYTES } from "../tables/keys.js";
+import { fromLetters, fromUtf8, number, toBytes, toLetters } from "../bytes.js";
+import { MARK } from "../tables/codecs.js";
+import { MAX_KEY_BYTES, decodedParts, endOfPart } from "../tables/keys.js";
+import { KEY_SEPARATOR, ROW_SEPARATOR } from "../tables/scans.js";
 import { MAX_NAME_BYTES, MAX_TABLES, MAX_VALUE_BYTES, sized } from "../tables/store.js";
 
+/** @import { Imports } from "../tables/store.js" */
 /** @typedef {{ key: string, version: number, value: string }} Row */
 
 /** A scan ends once it has so many bytes. */
@@ -18,6 +21,23 @@ function below(rows, key) {
     else high = middle;
   }
   return low;
+}
+
+/** @type {(row: Row, version: number) => string} Empty if the row can only be read as bytes. */
+function textOf(row, version) {
+  try {
+    return row.version === version ? fromUtf8(row.value) : "";
+  } catch {
+    return "";
+  }
+}
+
+/** @type {(key: string) => unknown} */
+function jsonKey(key) {
+  const parts = decodedParts(key).map((part) => (typeof part === "bigint" ? Number(part) : part));
+  const isJson = parts.every((part) => ["string", "boolean"].includes(typeof part) || Number.isSafeInteger(part));
+  if (!isJson) return null;
+  return parts.length === 1 ? parts[0] : parts;
 }
 
 export class MemoryStore {
@@ -88,15 +108,52 @@ export class MemoryStore {
 
   /** @type {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} */
   scan(table, start, end, reverse, most) {
-    const rows = this.#rows(table);
-    let [from, to] = [below(rows, toLetters(start)), end.length > 0 ? below(rows, toLetters(end)) : rows.length];
     let answer = "";
-    for (let left = most; left > 0 && from < to && answer.length < SCAN_BYTES; left--) {
-      const { key, version, value } = rows[reverse ? --to : from++];
-      answer += sized(key) + number(version) + sized(value);
+    for (const { key, version, value } of this.#range(table, toLetters(start), toLetters(end), reverse, most)) {
+      if (answer.length < SCAN_BYTES) answer += sized(key) + number(version) + sized(value);
     }
     return fromLetters(answer);
   }
+
+  /** @type {(table: Uint8Array, start: string, end: string, reverse: boolean, most: number) => Row[]} */
+  #range(table, start, end, reverse, most) {
+    const rows = this.#rows(table);
+    const [from, to] = [below(rows, start), end ? below(rows, end) : rows.length];
+    return reverse ? rows.slice(Math.max(from, to - most), to).reverse() : rows.slice(from, Math.min(to, from + most));
+  }
+
+  /** @type {Imports["getText"]} */
+  getText(table, key, version) {
+    const { row } = this.#find(toBytes(table), fromLetters(key));
+    return row ? textOf(row, version) : null;
+  }
+
+  /** @type {Imports["setText"]} */
+  setText(table, key, version, value) {
+    if (value === null) this.remove(toBytes(table), fromLetters(key));
+    else this.put(toBytes(table), fromLetters(key), version, toBytes(value));
+  }
+
+  /** @type {Imports["scanJson"]} */
+  scanJson({ table, version, index }, start, end, reverse, limit) {
+    const entries = this.#range(toBytes(index?.table ?? table), start, end, reverse, limit).map(({ key }) => key);
+    const keys = entries.map((key) => {
+      for (let left = index?.fields ?? 0; left > 0; left--) key = key.slice(endOfPart(key, 0));
+      return key;
+    });
+    const texts = keys.map((key) => this.getText(table, key, version)?.replace(MARK, ""));
+    const values = `[${texts.map((text) => (!text || text.includes("\n") ? "null" : text)).join(ROW_SEPARATOR)}]`;
+    return {
+      values,
+      keys: JSON.stringify(keys.map(jsonKey)),
+      storedKeys: keys.join(KEY_SEPARATOR),
+      entries: index ? entries.join(KEY_SEPARATOR) : "",
+      tagged: values.includes("~#"),
+      last: entries[limit - 1] ?? null,
+    };
+  }
+
+  encodeText = toBytes;
 
   /** @param {Uint8Array} table */
   count(table) {
