@@ -3,10 +3,11 @@
 import { Cluster, fsmPath } from "./cluster.js";
 import { findSettings, type Options } from "./context.js";
 import { BadCall, CoracleError } from "./errors.js";
-import { type Response, text } from "./exchange.js";
+import { text } from "./exchange.js";
 import { createFsm, type CreateFsmOptions, type FsmInfo, listFsms, removeFsm } from "./fsms.js";
 import { fromJson, toJson } from "./json.js";
-import { type Applied, Lane } from "./lane.js";
+import { type Applied, applied, Lane } from "./lane.js";
+import { Queries } from "./queries.js";
 import { Waiter } from "./waiter.js";
 import { Watch, type WatchOptions } from "./watch.js";
 
@@ -45,7 +46,7 @@ export async function connect(options: Options = {}): Promise<Client> {
   return new Client(options);
 }
 
-/** A cluster. Share one client: commands that are called at the same time are gathered. */
+/** A cluster. Share one client: concurrent commands and queries are batched. */
 export class Client {
   readonly #cluster: Cluster;
   readonly #fsms = new Map<string, Fsm>();
@@ -89,6 +90,7 @@ export class Fsm {
   readonly #cluster: Cluster;
   readonly #lane: Lane;
   readonly #waitingLane: Lane;
+  readonly #queries: Queries;
 
   /** Use `Client.fsm`. */
   constructor(cluster: Cluster, name: string) {
@@ -96,6 +98,7 @@ export class Fsm {
     this.#cluster = cluster;
     this.#lane = new Lane(cluster, name, false);
     this.#waitingLane = new Lane(cluster, name, true);
+    this.#queries = new Queries(cluster, name);
   }
 
   /** Calls a command exactly once. */
@@ -117,15 +120,9 @@ export class Fsm {
   /** Like `query`, with the log index that it has seen. */
   async queryAt<T = unknown>(method: string, args?: object, options: QueryOptions = {}): Promise<Result<T>> {
     const { consistency = "linearizable", minIndex, waitMs, signal } = options;
-    const body = new TextEncoder().encode(encoded(method, args));
-    // The route takes commands too, but none with a consistency.
-    const headers: Record<string, string> = { "content-type": "application/json", "coracle-consistency": consistency };
-    if (minIndex !== undefined) headers["coracle-min-index"] = `${minIndex}`;
-    const path = `${fsmPath(this.name)}/call/${method}`;
-    // A stale query must not depend on a leader.
-    const fsm = consistency === "stale" ? undefined : this.name;
-    const read = (deadline: number) => this.#cluster.repeat({ path, fsm, body, headers, signal, deadline });
-    const answer = applied(await new Waiter(this.#cluster, this.name, waitMs || 0).tries(read, signal));
+    const query = { method, args: encoded(method, args), consistency, minIndex, signal };
+    const read = (deadline: number) => this.#queries.ask({ ...query, deadline });
+    const answer = await new Waiter(this.#cluster, this.name, waitMs || 0).tries(read, signal);
     return { value: this.#value(answer), index: answer.index };
   }
 
@@ -183,10 +180,6 @@ export class Fsm {
       throw new CoracleError(message, "bad-reply", index);
     }
   }
-}
-
-function applied({ body, header }: Response): Applied {
-  return { reply: body, index: Number(header("coracle-index") ?? 0) };
 }
 
 function encoded(method: string, args: object | undefined): string {

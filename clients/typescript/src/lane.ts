@@ -8,7 +8,7 @@ import { onAbort } from "./signals.js";
 
 /** What a node applies in one step. It would forget the first answers of a larger batch before they have arrived. */
 const MAX_BATCH = 256;
-const MAX_BATCH_BYTES = 250 << 10;
+export const MAX_BATCH_BYTES = 250 << 10;
 const MAX_QUEUED = 1 << 20;
 /** Milliseconds after which an unused session is given up, since the fsm may have ended it. */
 const SESSION_IDLE = 60_000;
@@ -22,6 +22,14 @@ const [OK, REFUSED, FAILED, FORGOTTEN, REPLAYED] = [0, 1, 2, 3, 4];
 export interface Applied {
   reply: Uint8Array;
   index: number;
+}
+
+export function applied({ body, header }: Response): Applied {
+  return { reply: body, index: Number(header("coracle-index") ?? 0) };
+}
+
+export function nextTurn(): Promise<void> | undefined {
+  return typeof setImmediate === "function" ? new Promise((resolve) => setImmediate(resolve)) : undefined;
 }
 
 interface Job {
@@ -100,7 +108,7 @@ export class Lane {
     this.#isRunning = true;
     while (this.#queued > 0) {
       // Callers of this turn, and those that were just answered, can join the batch.
-      await (typeof setImmediate === "function" ? new Promise((resolve) => setImmediate(resolve)) : undefined);
+      await nextTurn();
       const jobs = this.#batches.shift() ?? [];
       this.#queued -= jobs.length;
       if (performance.now() - this.#used > SESSION_IDLE) this.#session = undefined;

@@ -8,7 +8,7 @@ import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect, promisify } from "node:util";
 
-import { BadCall, Client } from "coracle-client";
+import { BadCall, Client, NotYet } from "coracle-client";
 
 const [token, node] = process.argv.slice(2);
 const options = { timeoutMs: 60_000, bigInts: true };
@@ -163,6 +163,78 @@ test("many calls share a signal, and leave no listener on it", async () => {
   for (const outcome of await Promise.allSettled(waiting)) {
     assert.deepEqual(outcome, { status: "rejected", reason: "enough" });
   }
+});
+
+/** The fsm as a client sees it whose batches of queries go to `batch`, and the paths that the client has requested. */
+function observed(batch: typeof fetch) {
+  const paths: string[] = [];
+  const observer: typeof fetch = (url, request) => {
+    paths.push(String(url));
+    return (String(url).endsWith("/queries") ? batch : fetch)(url, request);
+  };
+  const own = new Client({ ...options, endpoints: [node], token, fetch: observer });
+  after(() => own.close());
+  return { fsm: own.fsm("probe"), count: (route: string) => paths.filter((path) => path.includes(route)).length };
+}
+
+const fifty = <T>(call: (at: number) => Promise<T>) => Promise.all(Array.from({ length: 50 }, (_, at) => call(at)));
+
+test("concurrent queries get their own fresh outcomes, whether or not the node takes batches", async () => {
+  for (const takesBatches of [true, false]) {
+    const { fsm, count } = observed(takesBatches ? fetch : async () => new Response("", { status: 404 }));
+    await fifty(async (at) => {
+      const [key, value] = [`batched ${at}`, `${at}\n"ö" ${takesBatches}`];
+      const written = await fsm.commandAt("put", { key, value });
+      const read = await fsm.queryAt("get", { key });
+      assert.equal(read.value, value);
+      assert.ok(read.index >= written.index);
+      await assert.rejects(fsm.query("reached", { total: 2 ** 30 }), NotYet);
+      await assert.rejects(fsm.query("add", { n: 1 }), BadCall);
+      await assert.rejects(fsm.query("absent"), BadCall);
+    });
+    assert.ok(count("/queries") > 0);
+  }
+});
+
+test("the rest of a batch is batched again, unless the node answers too few queries", async () => {
+  for (const [most, lone] of [[16, 2], [6, 2], [4, 34]]) {
+    const { fsm, count } = observed(async (url, request) => {
+      const received = new Request(url, request);
+      const calls = (await received.text()).trim().split("\n").slice(0, most);
+      const lines = calls.map((call, at) => {
+        const reply = JSON.stringify(`${received.headers.get("coracle-consistency")} ${call}`);
+        return `${JSON.stringify({ line: at + 1, index: 1, reply })}\n`;
+      });
+      return new Response(`${lines.join("")}{"answered":${calls.length}}\n`);
+    });
+    const wereBatched = await fifty(async (at) => {
+      const consistency = at % 2 ? "stale" : "leader";
+      return (await fsm.query("get", { key: `${at}` }, { consistency })) === `${consistency} get {"key":"${at}"}`;
+    });
+    assert.deepEqual([count("/call/"), wereBatched.filter(Boolean).length], [lone, 50 - lone]);
+    await fifty(() => fsm.query("get", { key: "" }, { minIndex: 1 }));
+    assert.equal(count("/call/"), lone + 50);
+  }
+});
+
+test("a batch that hangs does not block the next batch, and ends when its callers have given up", async () => {
+  const requests: AbortSignal[] = [];
+  const { fsm } = observed(async (_, request) => {
+    assert.ok(request?.signal);
+    requests.push(request.signal);
+    await once(request.signal, "abort");
+    throw new Error("aborted");
+  });
+  const controller = new AbortController();
+  const calls = [];
+  for (const batches of [3, 6]) {
+    calls.push(fifty(() => fsm.query("get", { key: "" }, { signal: controller.signal })));
+    while (requests.length < batches) await sleep(1);
+  }
+  assert.ok(requests.every(({ aborted }) => !aborted));
+  controller.abort("enough");
+  await Promise.all(calls.map((call) => assert.rejects(call, (reason) => reason === "enough")));
+  assert.ok(requests.every(({ aborted }) => aborted));
 });
 
 test("what is logged has no token", () => {
