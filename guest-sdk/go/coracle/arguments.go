@@ -35,6 +35,8 @@ type arguments struct {
 	parameters, sorted []*parameter
 	// trial reads the arguments of a new timer. It is nil if all parameters are plain.
 	trial *arguments
+	// reader is reused, like the variables.
+	reader reader
 }
 
 type parameter struct {
@@ -141,10 +143,11 @@ func (a *arguments) read(text []byte, isOpen bool) *fault {
 	for _, p := range a.parameters {
 		p.isSeen = false
 	}
-	r := reader{scanner: scanner{text: text, limit: maxCommandDepth}, strict: true}
+	r := &a.reader
+	*r = reader{scanner: scanner{text: text, limit: maxCommandDepth}, strict: true}
 	if r.peek(); r.pos < len(text) {
 		r.checkIfLong()
-		a.readGiven(&r, isOpen)
+		a.readGiven(r, isOpen)
 		r.endCommand()
 	}
 	for _, p := range a.parameters {
@@ -156,6 +159,7 @@ func (a *arguments) read(text []byte, isOpen bool) *fault {
 			r.fail("the argument `%s` is missing", p.wireName)
 		}
 	}
+	r.text = nil
 	return r.err
 }
 

@@ -59,6 +59,8 @@ type layout struct {
 	// fields are in the order in which they are written, and all has also those behind embedded pointers.
 	fields, all []*field
 	byName      map[string]*field
+	// ordered has the first of the fields, for the fast paths.
+	ordered []orderedField
 	// byLowerName has nil where two fields differ only in case.
 	byLowerName map[string]*field
 	// heir is the embedded field that encoding/json takes for the whole struct.
@@ -97,7 +99,7 @@ func (p *plan) layOut() {
 		p.byName[f.name] = f
 		f.label = string(appendQuoted(nil, f.name)) + ":"
 	}
-	p.narrowest = excluded
+	p.ordered, p.narrowest = orderedFields(p.fields), excluded
 	for _, f := range p.fields {
 		if p.promoted && p.heir == nil && f.embedded && !f.flat && f.role != excluded && marshals(f.plan.typ) {
 			p.heir = f

@@ -22,6 +22,8 @@ type reader struct {
 	strict bool
 	// isAnswer: another machine's result is read, which may have more fields, and names in snake case.
 	isAnswer bool
+	// borrows: strings may share memory with the text, because neither outlives the call.
+	borrows bool
 	// within is the word of the innermost tag, and note the name in a `~#as` around the value.
 	within, note string
 	*loader
@@ -164,7 +166,7 @@ func (r *reader) bare(p *plan, at unsafe.Pointer) {
 	default:
 		r.fail("a %v is no data", p.typ)
 	}
-	if p.isReference() && r.state != nil && r.state.isRow {
+	if p.isReference() && r.state != nil && r.state.isRow && !r.borrows {
 		r.state.parts = append(r.state.parts, referenceAt(p, at))
 	}
 }
@@ -269,6 +271,9 @@ func (r *reader) items(elem *plan, first unsafe.Pointer, room int) {
 // nextTag returns the word of the tag that comes next, or "".
 func (r *reader) nextTag() string {
 	if !r.marked || r.peek() != '{' {
+		return ""
+	}
+	if rest := r.text[r.pos:]; len(rest) > 2 && rest[1] == '"' && rest[2] != tagPrefix[0] {
 		return ""
 	}
 	ahead := r.scanner

@@ -18,6 +18,8 @@ const (
 	sketchDepth = 4
 	// pageBytes is how much memory one page of claims stands for.
 	pageBytes = 1 << 14
+	// maxListedClaims is the number of claims up to which a list is faster than pages.
+	maxListedClaims = 8
 )
 
 // graph is what a writer knows about the objects of a state.
@@ -113,6 +115,8 @@ func (ref reference) size() uintptr {
 
 // claims has a bit for each byte of memory that was met.
 type claims struct {
+	// few has the first pieces while they are disjoint, so that a row needs no page.
+	few      [][2]uintptr
 	pages    map[uintptr]*[pageBytes / 64]uint64
 	last     *[pageBytes / 64]uint64
 	lastPage uintptr
@@ -120,11 +124,18 @@ type claims struct {
 
 // claim takes a piece of memory, and tells whether some of it was taken, and some of it was free.
 func (c *claims) claim(begin, end uintptr) (taken, free bool) {
+	if c.pages == nil {
+		if len(c.few) < maxListedClaims && !c.touches(begin, end) {
+			c.few = append(c.few, [2]uintptr{begin, end})
+			return false, begin < end
+		}
+		c.pages = map[uintptr]*[pageBytes / 64]uint64{}
+		for _, piece := range c.few {
+			c.claim(piece[0], piece[1])
+		}
+	}
 	for begin < end {
 		if page := begin / pageBytes; c.last == nil || page != c.lastPage {
-			if c.pages == nil {
-				c.pages = map[uintptr]*[pageBytes / 64]uint64{}
-			}
 			if c.last, c.lastPage = c.pages[page], page; c.last == nil {
 				c.last = new([pageBytes / 64]uint64)
 				c.pages[page] = c.last
@@ -141,6 +152,9 @@ func (c *claims) claim(begin, end uintptr) (taken, free bool) {
 
 // touches tells whether some of a piece of memory is taken.
 func (c *claims) touches(begin, end uintptr) bool {
+	if c.pages == nil {
+		return slices.ContainsFunc(c.few, func(piece [2]uintptr) bool { return max(begin, piece[0]) < min(end, piece[1]) })
+	}
 	for begin < end {
 		count := min(end-begin, 64-begin%64)
 		if page := c.pages[begin/pageBytes]; page != nil && page[begin%pageBytes/64]&(^uint64(0)>>(64-count)<<(begin%64)) != 0 {

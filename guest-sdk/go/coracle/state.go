@@ -69,8 +69,11 @@ func (k *keeper) firstValue(at unsafe.Pointer) unsafe.Pointer {
 }
 
 // save returns the state in pieces.
-func (k *keeper) save() ([][]byte, error) {
-	w := k.write(hidden)
+func (k *keeper) save() ([][]byte, error) { return k.saveWith(new(writer)) }
+
+// saveWith is like save, but reuses the memory of a writer.
+func (k *keeper) saveWith(w *writer) ([][]byte, error) {
+	k.writeWith(w, hidden)
 	if w.err == nil && (w.doubtful || k.plan.rereads && (w.unusual || w.marked)) && !k.comesBack(w.chunks) {
 		w = k.write(excluded)
 	}
@@ -90,18 +93,20 @@ func (k *keeper) comesBack(saved [][]byte) (same bool) {
 }
 
 // write returns a writer whose chunks have the state, with the fields up to a role.
-func (k *keeper) write(sees role) *writer {
-	next := writer{pass: hoping, sees: sees, state: k, typed: k.isRow, escapes: k.isRow}
-	for {
-		w := next
+func (k *keeper) write(sees role) *writer { return k.writeWith(new(writer), sees) }
+
+func (k *keeper) writeWith(w *writer, sees role) *writer {
+	for pass, escapes := hoping, k.isRow; ; {
+		*w = writer{pass: pass, sees: sees, state: k, typed: k.isRow, escapes: escapes}
+		w.out = make([]byte, 0, usualRowBytes)
 		w.run()
 		switch {
 		case w.tangled && w.pass == hoping:
-			next.pass = sharing
+			pass = sharing
 		case w.marked && w.lookalike && !w.escapes && w.err == nil:
-			next.escapes = true
+			escapes = true
 		default:
-			return &w
+			return w
 		}
 	}
 }
@@ -113,8 +118,8 @@ func (w *writer) run() {
 	if w.sees != excluded && !w.state.isRow {
 		beforePass()
 	}
-	state, root := w.state, w.state.reference()
-	if w.claims.claim(root.begin(), root.end()); w.pass == sharing {
+	state, root := w.state, uintptr(w.state.root)
+	if w.claims.claim(root, root+state.plan.size); w.pass == sharing {
 		w.places = survey(state, w.sees)
 	}
 	if w.sees == excluded {

@@ -67,10 +67,24 @@ func (s *keySpan) page(table string, most int) (rows []storedRow, more bool) {
 	if s.start >= s.end {
 		return nil, false
 	}
-	list := packed(hostStore.Scan(table, s.start, s.end, s.reverse, uint32(most)))
-	more = len(list) >= maxScanBytes
+	return unpackPage(hostStore.Scan(table, s.start, s.end, s.reverse, uint32(most)), most)
+}
+
+// indexPage is like page for an index. Each entry has the value of its row, which is empty if the host lacks the row.
+func (s *keySpan) indexPage(table string, x *tableIndex, most int) (rows []storedRow, more bool) {
+	if s.start >= s.end {
+		return nil, false
+	}
+	list := hostStore.ScanIndex(table, x.table, uint32(len(x.fields)), s.start, s.end, s.reverse, uint32(most))
+	return unpackPage(list, most)
+}
+
+// unpackPage returns keys and values that share memory with the list.
+func unpackPage(list packed, most int) (rows []storedRow, more bool) {
+	const headerBytes = 12
+	rows, more = make([]storedRow, 0, min(most, len(list)/headerBytes)), len(list) >= maxScanBytes
 	for len(list) > 0 {
-		rows = append(rows, storedRow{string(list.sized()), list.number(), list.sized()})
+		rows = append(rows, storedRow{view(list.sized()), list.number(), list.sized()})
 	}
 	return rows, more || len(rows) == most
 }

@@ -1,6 +1,6 @@
 package coracle
 
-// The interface `store` of the host. In unit tests, native.Store takes its place.
+// The interfaces `store` and `rows` of the host. In unit tests, native.Store takes their place.
 
 type importedStore struct{}
 
@@ -26,6 +26,11 @@ func (importedStore) Scan(table, start, end string, reverse bool, most uint32) [
 	return lent[:storeAnswer[1]]
 }
 
+func (importedStore) ScanIndex(table, index string, fields uint32, start, end string, reverse bool, n uint32) []byte {
+	rowsScanIndex(table, index, fields, start, end, reverse, n, &storeAnswer)
+	return lent[:storeAnswer[1]]
+}
+
 func (importedStore) Count(table string) uint64 { return storeCount(table) }
 
 func (importedStore) Clear(table string) { storeClear(table) }
@@ -41,6 +46,9 @@ func storeRemove(table, key string) uint32
 
 //go:wasmimport coracle:fsm/store@0.1.0 scan
 func storeScan(table, start, end string, reverse bool, most uint32, list *[2]uint32)
+
+//go:wasmimport coracle:fsm/rows@0.1.0 scan-index
+func rowsScanIndex(table, index string, fields uint32, start, end string, reverse bool, most uint32, list *[2]uint32)
 
 //go:wasmimport coracle:fsm/store@0.1.0 count
 func storeCount(table string) uint64

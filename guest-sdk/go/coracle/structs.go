@@ -89,15 +89,25 @@ func (r *reader) attempt(p *plan, at unsafe.Pointer, read func()) (why *fault) {
 }
 
 func (r *reader) object(p *plan, base unsafe.Pointer) {
+	migrates := p.migrates && r.state != nil && (!r.state.isRow || r.state.rowVersion > 0)
+	read := 0
+	if r.enter('{'); !migrates {
+		read = r.orderedMembers(p.ordered, base)
+		if read == len(p.all) && r.pos < len(r.text) && r.text[r.pos] == '}' {
+			r.pos, r.depth = r.pos+1, r.depth-1
+			return
+		}
+	}
 	var few [32]bool
 	seen := few[:]
 	if len(p.all) > len(few) {
 		seen = make([]bool, len(p.all))
 	}
 	var left []leftover
-	migrates := p.migrates && r.state != nil && (!r.state.isRow || r.state.rowVersion > 0)
-	r.enter('{')
-	for n := 0; r.more('}', n); n++ {
+	for _, f := range p.ordered[:read] {
+		seen[f.index] = true
+	}
+	for n := read; r.more('}', n); n++ {
 		name := r.name()
 		if r.marked {
 			name = unescapedName(name)
@@ -130,7 +140,7 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 			r.member(f, locate(f, base, seen))
 		}
 		if r.err != nil {
-			r.err.inField(fmt.Sprintf("%.*s", maxShown, name))
+			r.err.inMember(name)
 			return
 		}
 	}
@@ -147,6 +157,9 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 		r.migrate(&Old{r, p, slices.Clone(seen), left}, base)
 	}
 }
+
+// inMember adds a name from the input to the path of a fault.
+func (f *fault) inMember(name []byte) { f.inField(fmt.Sprintf("%.*s", maxShown, name)) }
 
 // isReadByFields tells whether a saved value goes through object, which calls Migrate.
 func (p *plan) isReadByFields() bool {

@@ -87,7 +87,11 @@ func (t *Table[K, V]) By(index string, values ...any) Range[K, V] {
 }
 
 func (t *Table[K, V]) attach(s *service, f *field) error {
-	return databaseOf(s).declare(s, f, unsafe.Pointer(t), reflect.TypeFor[K](), planFor[V]())
+	clone := func(from unsafe.Pointer) unsafe.Pointer {
+		row := *(*V)(from)
+		return unsafe.Pointer(&row)
+	}
+	return databaseOf(s).declare(s, f, &t.id, reflect.TypeFor[K](), newRowCodec(planFor[V](), clone))
 }
 
 // A Range is a part of a [Table], which is fetched while it is read. Its bounds go on where the values given to Scan or By end:
@@ -139,6 +143,13 @@ func (r Range[K, V]) All() iter.Seq2[K, *V] {
 
 // Rows returns copies of the rows, as for a result.
 func (r Range[K, V]) Rows() (rows []V) {
+	if t := r.selected.id.reading(); t.db.access == readAccess && len(t.held) == 0 {
+		r.selected.copyRows(t, func(count int) unsafe.Pointer {
+			rows = append(rows, make([]V, count)...)
+			return unsafe.Pointer(unsafe.SliceData(rows[len(rows)-count:]))
+		})
+		return rows
+	}
 	for _, row := range r.All() {
 		rows = append(rows, *row)
 	}

@@ -64,12 +64,12 @@ func databaseOf(s *service) *database {
 	return s.tables.(*database)
 }
 
-func (db *database) declare(s *service, f *field, at unsafe.Pointer, key reflect.Type, row *plan) error {
-	tag, owner := tagOf(s.owner, f.selector), planOf(s.owner)
+func (db *database) declare(s *service, f *field, id *tableID, key reflect.Type, codec rowCodec) error {
+	tag, owner, row := tagOf(s.owner, f.selector), planOf(s.owner), codec.row
 	version, err := strconv.Atoi(cmp.Or(tag.Get("version"), "1"))
 	t := &table{
-		db: db, name: f.name, field: (*tableID)(at), key: key, keys: keyTypeOf(key),
-		row: row, zero: row.fresh(), version: version,
+		db: db, name: f.name, field: id, key: key, keys: keyTypeOf(key),
+		rowCodec: codec, version: version,
 	}
 	switch {
 	case f.role != public:

@@ -5,6 +5,7 @@ package coracle
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"unsafe"
 )
 
@@ -35,7 +36,7 @@ func (x *tableIndex) entry(key string, row unsafe.Pointer) (string, *fault) {
 	if row == nil {
 		return "", nil
 	}
-	var list []byte
+	list := make([]byte, 0, usualKeyBytes)
 	for _, f := range x.fields {
 		if list = f.appendPart(list, f.plan, unsafe.Add(row, f.offset)); list == nil {
 			return "", faultf("the index `%s` cannot have `%s` of the row %s; want a string, an integer of 64 bits, a bool or null",
@@ -52,9 +53,7 @@ func (x *tableIndex) entry(key string, row unsafe.Pointer) (string, *fault) {
 func (x *tableIndex) split(entry string) (values, key string, isClaim bool) {
 	key, isClaim = entry, x.unique
 	for range x.fields {
-		var value any
-		value, key = cutPart(key)
-		isClaim = isClaim && value != nil
+		key, isClaim = skipPart(key), isClaim && key[0] != nullPart
 	}
 	return entry[:len(entry)-len(key)], key, isClaim
 }
@@ -136,6 +135,8 @@ func (t *table) watch(row *heldRow) {
 		return
 	}
 	for _, x := range t.indexes {
+		// A string needs two probes.
+		row.probes = slices.Grow(row.probes, 2*len(x.fields))
 		for _, f := range x.fields {
 			if row.probes = appendProbes(row.probes, f.plan.typ, unsafe.Add(row.at, f.offset)); row.probes == nil {
 				return

@@ -116,7 +116,7 @@ func (db *database) checkKeptParts() (parts []keptPart) {
 			if !p.table.has(p.key) {
 				continue
 			}
-			if row := p.table.byKey[p.key]; row == nil || !row.isWritten || !bytes.Contains(row.saved, now) {
+			if row := p.table.find(p.key); row == nil || !row.isWritten || !bytes.Contains(row.saved, now) {
 				panic(fmt.Sprintf("the machine has kept a %v that is part of the row %s of the table `%s`, and has "+
 					"changed it in a later command, which changes no row; Get the row again, or keep a clone",
 					p.plan.typ, showKey(p.key), p.table.name))

@@ -3,6 +3,7 @@ package coracle
 // The types that a key can have, and their conversion to the strings, integers, booleans and bytes that are stored.
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"reflect"
@@ -182,7 +183,7 @@ func (k keyType) field(key reflect.Value, at int) reflect.Value {
 }
 
 func (k keyType) encode(key reflect.Value) string {
-	var list []byte
+	list := make([]byte, 0, usualKeyBytes)
 	for at, part := range k.parts {
 		list = part.append(list, k.field(key, at))
 	}
@@ -191,6 +192,11 @@ func (k keyType) encode(key reflect.Value) string {
 
 // decode fills a variable, and tells whether the key fits it.
 func (k keyType) decode(key string, into reflect.Value) bool {
+	if into.CanInt() && len(key) == integerPartBytes && key[0] == naturalPart {
+		number := int64(binary.BigEndian.Uint64([]byte(key[1:])))
+		into.SetInt(number)
+		return number >= 0 && into.Int() == number
+	}
 	rest := key
 	for at, part := range k.parts {
 		var stored any

@@ -25,6 +25,8 @@ const (
 	beyondParts      = "\xff"
 	endOfText        = "\x00\x01"
 	integerPartBytes = 9
+	// usualKeyBytes is the first capacity of a key, which then seldom has to grow.
+	usualKeyBytes = 32
 	// yearBias is added to a negative year, so that earlier years sort first.
 	yearBias = 1_000_000_000_000
 )
@@ -76,7 +78,10 @@ func appendPart(list []byte, v reflect.Value) []byte {
 }
 
 func appendTextPart(list []byte, kind byte, text string) []byte {
-	return append(append(append(list, kind), strings.ReplaceAll(text, "\x00", "\x00\xff")...), endOfText...)
+	if strings.IndexByte(text, 0) >= 0 {
+		text = strings.ReplaceAll(text, "\x00", "\x00\xff")
+	}
+	return append(append(append(list, kind), text...), endOfText...)
 }
 
 // appendFieldPart adds the part that the JSON of a value makes in an index, or returns nil if it makes none.
@@ -84,7 +89,9 @@ func appendFieldPart(list []byte, p *plan, at unsafe.Pointer) []byte {
 	switch {
 	case p.kind == kindPointer && target(at) != nil:
 		return appendFieldPart(list, p.elem, target(at))
-	case !p.paired && (p.kind == kindBool || p.kind == kindInt || p.kind == kindUint || p.kind == kindString):
+	case !p.paired && p.kind == kindString:
+		return appendTextPart(list, stringPart, *(*string)(at))
+	case !p.paired && (p.kind == kindBool || p.kind == kindInt || p.kind == kindUint):
 		return appendPart(list, p.value(at))
 	}
 	text := appendValue(nil, p, at)
@@ -160,6 +167,17 @@ func cutPart(key string) (value any, rest string) {
 		return number, key[integerPartBytes:]
 	}
 	return nil, key[1:]
+}
+
+// skipPart returns what follows the first part of a valid key.
+func skipPart(key string) string {
+	switch key[0] {
+	case bytesPart, stringPart:
+		return key[strings.Index(key, endOfText)+len(endOfText):]
+	case negativePart, naturalPart:
+		return key[integerPartBytes:]
+	}
+	return key[1:]
 }
 
 // showKey spells parts for a message.

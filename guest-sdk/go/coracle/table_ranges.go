@@ -8,10 +8,17 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unsafe"
 )
 
 // Pages grow, so that neither a loop that ends early nor a long one pays much.
 const firstPageRows, maxPageRows = 16, 1024
+
+// The first page of an index is smaller, because the host looks up each of its rows.
+const firstIndexPageRows = 4
+
+// A loop with a limit up to maxExpectedRows will probably reach that limit, and gets one page.
+const maxExpectedRows = 128
 
 // A selection is what stands behind a Range.
 type selection struct {
@@ -29,7 +36,7 @@ func (s *selection) bound(t *table, values []any) string {
 	if s.index != nil || !isWholeKey {
 		values = slices.Concat(s.prefix, values)
 	}
-	var list []byte
+	list := make([]byte, 0, usualKeyBytes)
 	for at := 0; s.index != nil && at < len(s.index.fields) && len(values) > 0; at, values = at+1, values[1:] {
 		if text, isText := values[0].(string); isText && at >= len(s.prefix) {
 			s.index.checkTextBound(s.index.fields[at], text)
@@ -115,6 +122,9 @@ func (x *tableIndex) partFor(at int, value any) []byte {
 		return []byte{nullPart}
 	}
 	f := x.fields[at]
+	if text, isText := value.(string); isText && f.base.kind == kindString && f.order == byJSON && f.kind == "string" {
+		return appendTextPart(make([]byte, 0, usualKeyBytes), stringPart, text)
+	}
 	value = asFieldValue(f.base, value)
 	given := newVariable(reflect.TypeOf(value))
 	given.value.Set(reflect.ValueOf(value))
@@ -167,7 +177,51 @@ func (s *selection) page(t *table, span keySpan, most int) ([]storedRow, bool) {
 	if t.db.access == writeAccess {
 		t.reindexAll()
 	}
-	return span.page(s.index.table, most)
+	return span.indexPage(t.name, s.index, most)
+}
+
+func (s *selection) firstPageRows() int {
+	switch {
+	case s.limit <= maxExpectedRows:
+		return s.limit
+	case s.index != nil:
+		return firstIndexPageRows
+	}
+	return firstPageRows
+}
+
+// copyRows reads rows without holding them, for a query. grow returns the first of so many new, adjacent rows.
+func (s *selection) copyRows(t *table, grow func(count int) unsafe.Pointer) {
+	span := s.span(t)
+	for left, more := s.limit, true; left > 0 && more; {
+		var page []storedRow
+		if page, more = s.page(t, span, min(left, maxPageRows)); len(page) == 0 {
+			return
+		}
+		span.pass(page[len(page)-1].key)
+		page = slices.DeleteFunc(page, func(stored storedRow) bool { return len(stored.value) == 0 })
+		first := grow(len(page))
+		for n := range page {
+			s.copyRow(t, &page[n], t.row.item(first, n))
+		}
+		left -= len(page)
+	}
+}
+
+func (s *selection) copyRow(t *table, stored *storedRow, into unsafe.Pointer) {
+	_, wrong := t.readInto(into, stored)
+	if wrong == nil && !t.traits.hasCustomReader {
+		return
+	}
+	if s.index == nil {
+		t.mustBeReadable(stored.key, wrong)
+		return
+	}
+	_, key, _ := s.index.split(stored.key)
+	t.mustBeReadable(key, wrong)
+	if entry, _ := s.index.entry(key, into); entry != stored.key {
+		t.db.must(t.wrongEntry(s.index, key))
+	}
 }
 
 func (s *selection) each(t *table, yield func(*heldRow) bool) {
@@ -175,21 +229,27 @@ func (s *selection) each(t *table, yield func(*heldRow) bool) {
 	// A loop that moves its rows ahead in an index would meet them for ever.
 	yielded := map[*heldRow]bool{}
 	var page []storedRow
-	for left, size, more := s.limit, firstPageRows, true; left > 0 && t.clears == clears && (more || len(page) > 0); {
+	for left, size, more := s.limit, s.firstPageRows(), true; left > 0 && t.clears == clears && (more || len(page) > 0); {
 		if len(page) == 0 {
 			page, more = s.page(t, span, min(size, left))
 			size = min(2*size, maxPageRows)
 			continue
 		}
 		next := page[0]
-		page = page[1:]
+		// The state may keep the key, which must not keep a whole page in memory.
+		page, next.key = page[1:], strings.Clone(next.key)
 		span.pass(next.key)
 		var row *heldRow
 		if s.index == nil {
 			row = t.holdStored(next)
 		} else {
 			_, key, _ := s.index.split(next.key)
-			if row = t.fetch(key); yielded[row] {
+			if len(next.value) == 0 {
+				row = t.fetch(key)
+			} else {
+				row = t.holdStored(storedRow{key, next.layout, next.value})
+			}
+			if yielded[row] {
 				continue
 			}
 			if entry, _ := s.index.entry(key, row.at); entry != next.key {
@@ -199,7 +259,7 @@ func (s *selection) each(t *table, yield func(*heldRow) bool) {
 				}
 				// The page lacks the place to which the row has moved.
 				if row.at != nil && span.has(entry) {
-					page, more, size = nil, true, firstPageRows
+					page, more, size = nil, true, firstIndexPageRows
 				}
 				continue
 			}

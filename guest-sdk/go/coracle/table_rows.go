@@ -17,11 +17,10 @@ type table struct {
 	field   *tableID
 	key     reflect.Type
 	keys    keyType
-	row     *plan
-	zero    unsafe.Pointer
 	version int
 	indexes []*tableIndex
 	traits  rowTraits
+	rowCodec
 
 	// layout is that of the rows which this build writes, and versions has the author's version of each.
 	layout   uint32
@@ -30,10 +29,14 @@ type table struct {
 	workingSet
 }
 
+// maxListedRows is the number of rows up to which a list is faster than a map.
+const maxListedRows = 6
+
 // A workingSet lasts for one command or query.
 type workingSet struct {
+	// byKey is nil until more than maxListedRows are held.
 	byKey map[string]*heldRow
-	// held has the same rows in the order of their first use, which is that of their writes.
+	// held has the rows in the order of their first use, which is that of their writes.
 	held []*heldRow
 	// added are those whose keys the host may not have yet.
 	added []*heldRow
@@ -52,6 +55,8 @@ type heldRow struct {
 	at unsafe.Pointer
 	// saved is the JSON of the row while it is unchanged, or nil if it must be written.
 	saved []byte
+	// original is a copy of a flat row as it was read, until the row is saved or deleted.
+	original unsafe.Pointer
 	// isOwn: this build has spelled saved. Another SDK may spell the same row differently.
 	isOwn bool
 	// isWritten: this call has stored the row.
@@ -65,16 +70,35 @@ type heldRow struct {
 }
 
 func (t *table) hold(row *heldRow) *heldRow {
-	if t.byKey == nil {
-		t.byKey = map[string]*heldRow{}
+	if len(t.indexes) > 0 {
+		row.entries = make([]string, len(t.indexes))
 	}
-	row.entries = make([]string, len(t.indexes))
-	t.byKey[row.key], t.held = row, append(t.held, row)
+	if t.held = append(t.held, row); len(t.held) > maxListedRows {
+		if t.byKey == nil {
+			t.byKey = make(map[string]*heldRow, 4*maxListedRows)
+		}
+		for _, row := range t.held[len(t.byKey):] {
+			t.byKey[row.key] = row
+		}
+	}
 	return row
 }
 
+// find returns nil if the call has not used the key.
+func (w *workingSet) find(key string) *heldRow {
+	if w.byKey != nil {
+		return w.byKey[key]
+	}
+	for _, row := range w.held {
+		if row.key == key {
+			return row
+		}
+	}
+	return nil
+}
+
 func (t *table) fetch(key string) *heldRow {
-	if row := t.byKey[key]; row != nil {
+	if row := t.find(key); row != nil {
 		return row
 	}
 	if stored, found := getStored(t.name, key); found {
@@ -85,11 +109,14 @@ func (t *table) fetch(key string) *heldRow {
 
 // holdStored prefers what the call knows of the key, which may be newer.
 func (t *table) holdStored(stored storedRow) *heldRow {
-	if row := t.byKey[stored.key]; row != nil {
+	if row := t.find(stored.key); row != nil {
 		return row
 	}
 	at, parts := t.decode(stored)
 	row := t.hold(&heldRow{key: stored.key, at: at, saved: stored.value, parts: parts})
+	if t.isFlat {
+		row.original = t.clone(at)
+	}
 	if stored.layout != t.layout {
 		row.saved, row.isOwn = t.encode(row.key, at), true
 	}
@@ -101,7 +128,7 @@ func (t *table) holdStored(stored storedRow) *heldRow {
 }
 
 func (t *table) has(key string) bool {
-	if row := t.byKey[key]; row != nil {
+	if row := t.find(key); row != nil {
 		return row.at != nil
 	}
 	_, found := getStored(t.name, key)
@@ -110,7 +137,7 @@ func (t *table) has(key string) bool {
 
 // replacing reads the former row only if an index needs its fields.
 func (t *table) replacing(key string) *heldRow {
-	if t.byKey[key] != nil || len(t.indexes) > 0 {
+	if t.find(key) != nil || len(t.indexes) > 0 {
 		return t.fetch(key)
 	}
 	return t.hold(&heldRow{key: key})
@@ -125,7 +152,7 @@ type replacedValue struct {
 
 // heldValue returns the pointer that the call already has for a key, or nil.
 func (t *table) heldValue(key string) unsafe.Pointer {
-	if row := t.byKey[key]; row != nil {
+	if row := t.find(key); row != nil {
 		return row.at
 	}
 	return nil
@@ -134,8 +161,8 @@ func (t *table) heldValue(key string) unsafe.Pointer {
 // detach gives a row new memory, so that earlier pointers keep their value.
 func (t *table) detach(key string) {
 	if at := t.heldValue(key); at != nil {
-		t.replaced = append(t.replaced, replacedValue{key, at, t.row.clone(at)})
-		t.byKey[key].at, t.byKey[key].probes = t.row.fresh(), nil
+		t.replaced = append(t.replaced, replacedValue{key, at, t.clone(at)})
+		t.find(key).at, t.find(key).probes = t.clone(t.zero), nil
 	}
 }
 
@@ -158,6 +185,10 @@ func (t *table) insert(key string) *heldRow {
 		t.db.must(faultf("the key %s of the table `%s` has %d bytes; want at most %d", showKey(key), t.name, len(key), maxKeyBytes))
 	}
 	for rest := key; rest != ""; {
+		if rest[0] != stringPart {
+			rest = skipPart(rest)
+			continue
+		}
 		var part any
 		part, rest = cutPart(rest)
 		if text, _ := part.(string); !utf8.ValidString(text) {
@@ -166,7 +197,7 @@ func (t *table) insert(key string) *heldRow {
 	}
 	row := t.replacing(key)
 	if row.at == nil {
-		row.at, t.added = t.row.fresh(), append(t.added, row)
+		row.at, t.added = t.clone(t.zero), append(t.added, row)
 	}
 	return row
 }
@@ -177,7 +208,7 @@ func (t *table) remove(key string) bool {
 	}
 	row := t.replacing(key)
 	wasHeld := row.at != nil
-	row.at, row.saved, row.probes = nil, nil, nil
+	row.at, row.saved, row.original, row.probes = nil, nil, nil, nil
 	t.reindex(row, nil)
 	return t.db.remove(t.name, key) || wasHeld
 }
@@ -204,6 +235,9 @@ func (t *table) saveAdded() {
 }
 
 func (t *table) commit() {
+	if len(t.held) == 0 {
+		return
+	}
 	t.checkReplaced()
 	for _, row := range t.held {
 		t.save(row)
@@ -223,12 +257,16 @@ func (t *table) commit() {
 
 // save writes a row if it has changed.
 func (t *table) save(row *heldRow) {
-	if row.at == nil {
+	before := row.original
+	if row.at == nil || before != nil && t.haveSameMemory(row.at, before) {
 		return
 	}
+	row.original = nil
 	text := t.encode(row.key, row.at)
-	if row.saved != nil && !row.isOwn && !bytes.Equal(text, row.saved) {
-		before, _ := t.decode(storedRow{row.key, t.layout, row.saved})
+	// If a command has changed the memory of a flat row, a different text is not merely another spelling.
+	isChanged := before != nil && t.db.access == writeAccess
+	if row.saved != nil && !row.isOwn && !isChanged && !bytes.Equal(text, row.saved) {
+		before, _ = t.decode(storedRow{row.key, t.layout, row.saved})
 		row.saved = t.encode(row.key, before)
 	}
 	if row.isOwn = true; bytes.Equal(text, row.saved) {
@@ -245,45 +283,6 @@ func (t *table) checkSize(key string, value []byte) {
 		t.db.must(faultf("the row %s of the table `%s` has %d bytes; want at most %d",
 			showKey(key), t.name, len(value), maxRowBytes))
 	}
-}
-
-func (t *table) keeperOf(row unsafe.Pointer) *keeper {
-	return &keeper{plan: t.row, root: row, first: t.zero, isRow: true}
-}
-
-func (t *table) encode(key string, at unsafe.Pointer) []byte {
-	chunks, err := t.keeperOf(at).save()
-	if err != nil {
-		t.db.must(faultf("the row %s of the table `%s` cannot be saved: %v", showKey(key), t.name, err))
-	}
-	return bytes.Join(chunks, nil)
-}
-
-func (t *table) decode(stored storedRow) (row unsafe.Pointer, parts []reference) {
-	k, wrong := t.readRow(stored.value, t.versions[stored.layout], 0, nil)
-	t.mustBeReadable(stored.key, wrong)
-	return k.root, k.parts
-}
-
-func (t *table) mustBeReadable(key string, wrong *fault) {
-	if wrong != nil {
-		t.db.must(faultf("the row %s of the table `%s` cannot be read: %v", showKey(key), t.name, wrong))
-	}
-}
-
-// readRow migrates a value of an earlier version. The flags and orders are those of a conversion.
-func (t *table) readRow(value []byte, version int, flags byte, orders mapOrders) (*keeper, *fault) {
-	k := t.keeperOf(t.row.fresh())
-	k.dropsUnknown, k.orders = flags&dropUnknownFields != 0, orders
-	if version < t.version {
-		// Other rows may or may not have been converted yet, so a migration must not depend on tables.
-		defer func(before access) { t.db.access = before }(t.db.access)
-		k.rowVersion, t.db.access = version, noAccess
-	}
-	if err := k.read(value); err != nil {
-		return nil, faultf("%v; correct %s or its Migrate", err, t.row.name)
-	}
-	return k, nil
 }
 
 func (t *table) readKey(keys keyType, key string, into reflect.Value) *fault {

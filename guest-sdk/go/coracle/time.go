@@ -13,6 +13,12 @@ const zoneNote = "zone "
 
 // time writes a time, with its tag if no type says what it is.
 func (w *writer) time(t time.Time, tagged bool) {
+	if t.Location() == time.UTC && !tagged {
+		begin := len(w.out)
+		w.out = append(t.AppendFormat(append(w.out, '"'), time.RFC3339Nano), '"')
+		w.unusual = w.unusual || w.out[begin+len(`"2006`)] != '-'
+		return
+	}
 	text, fixedZone := w.spellTime(t)
 	write := func() { w.text(text) }
 	if tagged {
@@ -65,6 +71,13 @@ func spellOffset(offset int) string {
 
 // parseTime is the reverse of spellTime.
 func (r *reader) parseTime(whole string) (time.Time, *fault) {
+	// With this length and a two-digit hour, a text has at most nine decimals.
+	const longest, colon = len("2006-01-02T15:04:05.999999999Z"), len("2006-01-02T15")
+	if colon < len(whole) && len(whole) <= longest && whole[colon] == ':' && r.note == "" {
+		if t, err := time.Parse(time.RFC3339, whole); err == nil {
+			return t, nil
+		}
+	}
 	text, zone, hasZone := strings.Cut(whole, "[")
 	_, fraction, _ := strings.Cut(strings.Replace(text, ",", ".", 1), ".")
 	if digits := fraction[:afterDigits([]byte(fraction), 0)]; len(strings.TrimRight(digits, "0")) > 9 {

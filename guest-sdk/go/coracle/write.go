@@ -16,7 +16,8 @@ const (
 	// maxDepth is how many brackets may be open in what is written. It is the limit of encoding/json.
 	maxDepth = 10_000
 	// chunkBytes is the size of the pieces in which a state is kept until it is whole. One list would be copied whenever it grows.
-	chunkBytes = 64 << 10
+	chunkBytes     = 64 << 10
+	fullChunkBytes = chunkBytes * 15 / 16
 	// tagPrefix begins the name of each tag, and keyPrefix each escaped key. See docs/state-form.md.
 	tagPrefix = "~#"
 	keyPrefix = "~#:"
@@ -107,7 +108,7 @@ func (w *writer) separate(written int) {
 	if written > 0 {
 		w.out = append(w.out, ',')
 	}
-	if len(w.out) < chunkBytes*15/16 || w.pass == answering || w.pass == sketching {
+	if len(w.out) < fullChunkBytes || w.pass == answering || w.pass == sketching {
 		return
 	}
 	if w.pass == surveying {
@@ -263,7 +264,11 @@ func (w *writer) object(p *plan, at unsafe.Pointer) {
 		w.unusual = true
 	}
 	if w.open('{') {
-		if w.members(p.fields, at, 0) == 0 && w.typed && len(p.fields) > 0 && p.fields[0].role == private {
+		written := w.orderedMembers(p.ordered, at)
+		if written < len(p.fields) && w.err == nil {
+			written = w.members(p.fields[written:], at, written)
+		}
+		if written == 0 && w.typed && len(p.fields) > 0 && p.fields[0].role == private {
 			warnOnce("a " + p.typ.String() + " is written as {}; export its fields")
 		}
 		w.close('}')

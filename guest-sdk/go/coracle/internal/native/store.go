@@ -132,6 +132,35 @@ func (s *Store) Count(table string) uint64 {
 
 // Scan returns the rows from start to below end.
 func (s *Store) Scan(table, start, end string, reverse bool, most uint32) (list []byte) {
+	return s.scan(table, start, end, reverse, most, func(r row) row { return r })
+}
+
+// ScanIndex returns the entries from start to below end, each with the version and the value of its row.
+func (s *Store) ScanIndex(table, index string, fields uint32, start, end string, reverse bool, most uint32) []byte {
+	return s.scan(index, start, end, reverse, most, func(entry row) row {
+		if from, to := s.find(table, skipParts(entry.key, fields)); from < to {
+			return s.tables[table][from]
+		}
+		return row{}
+	})
+}
+
+func skipParts(key string, count uint32) string {
+	const firstIntegerTag, firstTextTag, integerBytes = 4, 6, 9
+	for range count {
+		switch {
+		case key[0] >= firstTextTag:
+			_, key, _ = strings.Cut(key, "\x00\x01")
+		case key[0] >= firstIntegerTag:
+			key = key[integerBytes:]
+		default:
+			key = key[1:]
+		}
+	}
+	return key
+}
+
+func (s *Store) scan(table, start, end string, reverse bool, most uint32, resolve func(row) row) (list []byte) {
 	s.Reads++
 	from, _ := s.find(table, start)
 	to := len(s.tables[table])
@@ -143,7 +172,8 @@ func (s *Store) Scan(table, start, end string, reverse bool, most uint32) (list 
 		if reverse {
 			next = s.tables[table][to-1-n]
 		}
-		list = appendSized(binary.LittleEndian.AppendUint32(appendSized(list, next.key), next.version), next.value)
+		found := resolve(next)
+		list = appendSized(binary.LittleEndian.AppendUint32(appendSized(list, next.key), found.version), found.value)
 	}
 	return list
 }
