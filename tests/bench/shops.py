@@ -91,17 +91,20 @@ class Shop(Coracle):
         if len(page) != ORDERS_PER_CUSTOMER:
             raise SystemExit(f"expected {ORDERS_PER_CUSTOMER} orders, got {page}")
 
-    def usage(self, node: str) -> list[float]:
+    def usage(self, node: str, load: Load) -> list[float]:
         """Returns the fuel that a node has used and the number of calls that it has served."""
         request = urllib.request.Request(f"{node}/metrics", headers={"Authorization": f"Bearer {self.token}"})
         with urllib.request.urlopen(request) as response:
             text = response.read().decode()
-        return [float(re.findall(rf"coracle_tenant_{name}_total{{.*}} (.+)", text)[0]) for name in ("fuel", "requests")]
+        # Only the tenant's counter includes queries, but for commands it also includes the host's time.
+        fuel = 'fsm_fuel_total{fsm="shop"}' if load.method == "reserve" else 'tenant_fuel_total{tenant="default"}'
+        names = fuel, 'tenant_requests_total{tenant="default"}'
+        return [float(text.split(f"coracle_{name}")[1].split()[0]) for name in names]
 
     def measure(self, load: Load, customers: int) -> tuple[float, float]:
         """Returns the calls per second and the fuel per call."""
         leader = self.leader("shop")
-        before = self.usage(leader)
+        before = self.usage(leader, load)
         output = run(
             "wrk", "-t1", "-c", CONNECTIONS, "-d", self.seconds, "--timeout", 10, "-s", HERE / "shop/load.lua",
             "-H", f"Authorization: Bearer {self.token}", "-H", "Content-Type: application/json",
@@ -113,7 +116,7 @@ class Shop(Coracle):
         # A follower that is still applying commands would slow down the next measurement.
         for node in self.urls:
             self.ask("call", "shop", "available", "item=i1", "--endpoint", node, "--timeout", "1m")
-        fuel, calls = (now - then for now, then in zip(self.usage(leader), before, strict=True))
+        fuel, calls = (now - then for now, then in zip(self.usage(leader, load), before, strict=True))
         return requests * 1e6 / microseconds, fuel / calls
 
 
