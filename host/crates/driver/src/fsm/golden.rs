@@ -225,6 +225,7 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
         |bytes| postcard::from_bytes(bytes).expect("a record"),
     );
     host_state.records().for_each(|it| restored.restore(it));
+    assert!(!host_state.take_dropped().is_empty(), "a timer has refused");
     assert_eq!(restored, host_state);
 }
 

@@ -173,7 +173,7 @@ impl Leaderships {
     async fn all(&self, deadline: Instant) -> Leaders {
         let elsewhere = self.led_elsewhere(halfway(deadline)).await;
         let directory = self.known.directory();
-        let system = std::iter::once((None, GroupId::SYSTEM));
+        let system = iter::once((None, GroupId::SYSTEM));
         let fsms = directory.fsms.iter();
         let fsms = fsms.map(|(name, fsm)| (Some(name.clone()), fsm.group));
         let groups = system.chain(fsms).map(|(fsm, group)| {

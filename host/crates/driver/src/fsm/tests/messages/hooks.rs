@@ -117,7 +117,9 @@ fn another_url_or_secret_ends_the_delay_and_keeps_the_doubt() {
     assert!(pair.requests().is_empty());
     pair.routes.hooks.insert(LINK.into(), 7);
     assert_eq!(pair.respond(&status(429)), ids);
-    assert!(pair.wait_for_retry() > Duration::ZERO);
+    // The hook's pause ends before the message's own delay.
+    let waits = [pair.wait_for_retry(), pair.wait_for_retry()];
+    assert_eq!(waits, [Duration::from_millis(500); 2]);
     assert_eq!(pair.respond(&status(400)), ids);
     pair.carry();
     assert_eq!(pair.from.counts(["unknown"]), [1]);
