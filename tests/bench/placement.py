@@ -28,8 +28,8 @@ def by_node(replicas: dict[str, int]) -> list[int]:
 def settle(cluster: Nodes, nodes: int, began: float) -> float:
     """Waits until the cluster has so many nodes, and nothing moves. Returns when that was first seen."""
     before, since, polls, used = None, began, 0, cluster.cpu_seconds()
-    while (now := cluster.ask("placement", "show")) != before or now["moves"] or len(now["replicas"]) != nodes:
-        before, since, polls = now, time.monotonic(), polls + 1
+    while (now := cluster.ask("placement", "show"))["moves"] or now["replicas"] != before or len(before or ()) != nodes:
+        before, since, polls = now["replicas"], time.monotonic(), polls + 1
         if polls % POLLS_PER_LINE == 0:
             cpu = cluster.cpu_seconds() - used
             tell(f"  after {since - began:.0f} s and {cpu:.0f} s of processor: replicas {by_node(now['replicas'])}")

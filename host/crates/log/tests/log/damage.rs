@@ -1,9 +1,11 @@
 //! Bits that turn on the disk: an error or the truth, never anything else.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use coracle_doubles::disk::MemoryDisk;
 use coracle_driver::{Log, LogError, LogReader};
+use coracle_log::{Options, Store};
 use coracle_proto::GroupId;
 
 use crate::fixture::*;
@@ -90,6 +92,33 @@ fn a_damaged_entry_is_named_at_start_and_on_read() {
     }
     drop(store);
     is_named(&open(&disk).unwrap_err());
+}
+
+#[test]
+fn verification_finds_damage_in_entries_that_are_also_in_memory() {
+    let disk = MemoryDisk::new();
+    let options = Options {
+        recent_bytes: 16 << 20,
+        ..options()
+    };
+    let (mut store, reader, _) = Store::open(Arc::new(disk.clone()), options).unwrap();
+    // More than redb's cache holds.
+    let mut written = entries(1, 1..=30, 0);
+    for entry in &mut written {
+        entry.payload = vec![b'x'; 100_000].into();
+    }
+    store
+        .commit(&[host(1, 0), append(1, written.clone())])
+        .unwrap();
+    reader.verify(G).unwrap();
+    let bytes = disk.contents(Path::new(LOG)).unwrap();
+    for (number, block) in (0..).zip(bytes.chunks(512)) {
+        if block == [b'x'; 512] {
+            disk.flip_bit(Path::new(LOG), number * 512 * 8);
+        }
+    }
+    assert!(reader.entries(G, 1, 30, usize::MAX).unwrap() == written);
+    assert!(matches!(reader.verify(G), Err(LogError::Damaged { .. })));
 }
 
 #[test]
