@@ -33,8 +33,13 @@ fn places(cluster: &Cluster) -> BTreeSet<String> {
 
 /// Runs the commands of the manual's recipe, which is written for an fsm named `shop`.
 fn erase(cluster: &mut Cluster, running_plugin: &str) {
+    run_recipe(cluster, running_plugin, MANUAL);
+    assert_eq!(places(cluster), BTreeSet::new());
+}
+
+fn run_recipe(cluster: &mut Cluster, running_plugin: &str, manual: &str) {
     fs::copy(plugin(running_plugin), cluster.folder().join("shop.wasm")).unwrap();
-    let (_, recipe) = MANUAL.split_once("## Erase deleted data").unwrap();
+    let (_, recipe) = manual.split_once("## Erase deleted data").unwrap();
     for line in recipe
         .lines()
         .filter_map(|line| line.trim().strip_prefix("$ coracle "))
@@ -62,7 +67,6 @@ fn erase(cluster: &mut Cluster, running_plugin: &str) {
             });
         }
     }
-    assert_eq!(places(cluster), BTreeSet::new());
 }
 
 #[test]
@@ -120,11 +124,12 @@ fn the_recipe_erases_events_and_remembered_answers() {
     let client = cluster.client();
     cluster.run(async {
         let mut clients = JoinSet::new();
-        for _ in 0..CLIENTS {
+        for client_id in 0..CLIENTS {
             let fsm = client.fsm("shop");
             clients.spawn(async move {
-                for _ in 0..REMEMBERED_KEYS / CLIENTS {
-                    fsm.command::<Value>("push", json!({"job": "other"}))
+                for number in 0..REMEMBERED_KEYS / CLIENTS {
+                    let key = format!("{client_id}-{number}");
+                    fsm.command_with_key::<Value>("push", json!({"job": "other"}), &key)
                         .await
                         .unwrap();
                 }
@@ -135,4 +140,38 @@ fn the_recipe_erases_events_and_remembered_answers() {
     assert!(places(&cluster).contains("snapshots"));
 
     erase(&mut cluster, "queue");
+}
+
+#[test]
+fn recreating_the_fsm_erases_the_answer_of_a_session() {
+    let mut cluster = Cluster::start(1);
+    cluster.create_fsm("shop", "queue", &[]);
+    ok(&cluster, "fsm limits shop event_bytes=1024");
+    ok(&cluster, &format!("call shop push job={SECRET}"));
+    let taken: Value = serde_json::from_str(&ok(&cluster, "call shop take")).unwrap();
+    ok(
+        &cluster,
+        &format!("call shop done ticket={}", taken["ticket"]),
+    );
+    for _ in 0..3 {
+        ok(&cluster, &format!("call shop push job={}", "x".repeat(500)));
+    }
+
+    let recreate = "fsm remove shop\n$ coracle fsm create shop --from-snapshot";
+    run_recipe(
+        &mut cluster,
+        "queue",
+        &MANUAL.replace("snapshot restore shop", recreate),
+    );
+
+    // The node would delete the upload after 20 minutes.
+    for file in files(&cluster.data(1).join("snapshots")) {
+        if file
+            .extension()
+            .is_some_and(|extension| extension == "image")
+        {
+            fs::remove_file(file).unwrap();
+        }
+    }
+    assert_eq!(places(&cluster), BTreeSet::new());
 }

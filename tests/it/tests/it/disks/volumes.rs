@@ -160,8 +160,8 @@ fn linked_fsms_can_be_removed_while_they_wait_for_space() {
     for fsm in ["a", "b"] {
         cluster.create_fsm(fsm, "teller", &[]);
     }
-    ok(&cluster, "fsm link a savings b");
-    ok(&cluster, "fsm link b savings a");
+    ok(&cluster, "fsm link a savings --to b");
+    ok(&cluster, "fsm link b savings --to a");
     fill(&cluster, ".", 3 * MIB);
     for fsm in ["a", "b"] {
         let refused = cluster.coracle(&["snapshot", "take", fsm, "--timeout", "10s"]);
