@@ -66,7 +66,8 @@ fn every_display_counts_unavailable_and_under_replicated_fsms() {
     assert_displays(&cluster, 1, ["available"; 2]);
     eventually("the totals to include the fsm that runs elsewhere", || {
         let stats = http(&cluster, 1, "GET /v1/stats?contains=solo", "").body;
-        (stats["total"]["applied"] == 1)
+        let fuel = &stats["total"]["fuel"];
+        (*fuel != 0 && *fuel == stats["fsms"][0]["fuel"])
             .then_some(())
             .ok_or(stats.to_string())
     });
