@@ -153,7 +153,8 @@ func (c *claims) claim(begin, end uintptr) (taken, free bool) {
 // touches tells whether some of a piece of memory is taken.
 func (c *claims) touches(begin, end uintptr) bool {
 	if c.pages == nil {
-		return slices.ContainsFunc(c.few, func(piece [2]uintptr) bool { return max(begin, piece[0]) < min(end, piece[1]) })
+		overlaps := func(piece [2]uintptr) bool { return max(begin, piece[0]) < min(end, piece[1]) }
+		return slices.ContainsFunc(c.few, overlaps)
 	}
 	for begin < end {
 		count := min(end-begin, 64-begin%64)

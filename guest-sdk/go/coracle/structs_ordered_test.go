@@ -25,7 +25,7 @@ func TestOrderedMembersAgreeWithTheGeneralCode(t *testing.T) {
 		return fmt.Sprintf("%#v %s", value, appendValue(nil, p, unsafe.Pointer(&value)))
 	}
 	values := strings.Split(`0|00|01|-1|1.0|1.5|1e2|128|999999999999999999|9223372036854775808|| 1|1 |null|true|false|`+
-		`truer|""|"a"|"\""|"é\u2028"|"\ud800"|"a|1,"N":2|1,"n":2|1,"X":2|1,|`+"\"\n\"|\"\x7f\xff\"", "|")
+		`truer|""|"a"|"\""|"\u00e9\u2028"|"\ud800"|"a|1,"N":2|1,"n":2|1,"X":2|1,|`+"\"\n\"|\"\x7f\xff\"", "|")
 	for position := range len(fast.fields) {
 		for _, value := range values {
 			members := []any{"12", `"text"`, "true", "3"}

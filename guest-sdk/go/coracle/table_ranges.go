@@ -229,7 +229,8 @@ func (s *selection) each(t *table, yield func(*heldRow) bool) {
 	// A loop that moves its rows ahead in an index would meet them for ever.
 	yielded := map[*heldRow]bool{}
 	var page []storedRow
-	for left, size, more := s.limit, s.firstPageRows(), true; left > 0 && t.clears == clears && (more || len(page) > 0); {
+	left, size, more := s.limit, s.firstPageRows(), true
+	for left > 0 && t.clears == clears && (more || len(page) > 0) {
 		if len(page) == 0 {
 			page, more = s.page(t, span, min(size, left))
 			size = min(2*size, maxPageRows)
