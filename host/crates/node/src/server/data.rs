@@ -7,6 +7,7 @@ pub(super) mod meter;
 pub(super) mod methods;
 mod pulses;
 pub(super) mod queries;
+mod read_rounds;
 pub(super) mod throttle;
 pub(super) mod waits;
 mod write_queue;

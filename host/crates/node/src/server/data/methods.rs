@@ -75,7 +75,8 @@ impl Methods {
         if !current && let Some(schema) = plugin.and_then(|it| self.fetched_for(group, it)) {
             return Ok(schema);
         }
-        let described = self.describe(group, deadline).await?;
+        // Boxing keeps this rare path out of the future that every call allocates and copies.
+        let described = Box::pin(self.describe(group, deadline)).await?;
         let schema = serde_json::from_str(&described.schema).map_err(|_| Why::Nonsense)?;
         let schema = Arc::new(schema);
         if !self.replicas.is_settled(group) {

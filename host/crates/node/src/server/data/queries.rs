@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::api::{ApiError, Caller, Message, Queried};
 use crate::server::data::meter::{Ending, Meter, Sent};
+use crate::server::data::read_rounds::ReadRounds;
 use crate::server::data::throttle::Throttle;
 use crate::server::fsms::{Batch, Found, Fsms};
 use crate::server::known::Known;
@@ -58,6 +59,7 @@ pub(crate) struct Queries {
     fsms: Arc<Fsms>,
     throttle: Arc<Throttle>,
     meter: Arc<Meter>,
+    rounds: ReadRounds,
 }
 
 fn is_frozen(found: &Found) -> bool {
@@ -74,6 +76,7 @@ impl Queries {
             fsms: Arc::clone(&parts.fsms),
             throttle: Arc::clone(throttle),
             meter: Arc::clone(meter),
+            rounds: ReadRounds::default(),
         })
     }
 
@@ -174,7 +177,7 @@ impl Queries {
             }
             _ => deadline,
         };
-        Ok(self.ask_leader(group, batch, options, deadline).await)
+        Ok(Box::pin(self.ask_leader(group, batch, options, deadline)).await)
     }
 
     /// Answers from this node's state. Returns none if the leader has to answer.
@@ -241,16 +244,20 @@ impl Queries {
     ) -> Result<Option<Index>, Failure> {
         let is_follower = self.replicas.check_leads(group).is_err();
         let lease = options.consistency == Consistency::Lease;
+        let confirm = |deadline| {
+            let request = move || self.router.confirm(group, lease, deadline);
+            self.rounds.read_index((group, lease), deadline, request)
+        };
         let point = match options.consistency {
             _ if self.known.quarantine(group).is_some() => return Ok(None),
             _ if !self.replicas.is_settled(group) => return Ok(None),
-            Consistency::Stale => self.stale_point(group, options, deadline).await?,
-            _ if !is_follower => self.router.confirm(group, lease, deadline).await?,
+            Consistency::Stale => Box::pin(self.stale_point(group, options, deadline)).await?,
+            _ if !is_follower => confirm(deadline).await?,
             Consistency::Leader => return Ok(None),
             _ if !self.replicas.keeps_up(group) => return Ok(None),
             _ => {
                 let soon = halfway(deadline).min(Instant::now() + FOLLOWER_TIMEOUT);
-                match self.router.confirm(group, lease, soon).await {
+                match confirm(soon).await {
                     Ok(point) => point,
                     Err(_) => return Ok(None),
                 }
