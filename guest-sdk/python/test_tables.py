@@ -19,7 +19,8 @@ from unittest.mock import patch
 import test_methods
 from coracle import Refused, Table, command, host, machine, query, table
 from coracle.definition import definitions
-from coracle.storage import keys, values
+from coracle.storage import keys
+from coracle.storage.shapes import Shape
 from coracle.testing import Harness, Trap, respond, sent, upgraded
 from coracle.testing.harness import examined
 from templates.shop import Shop
@@ -218,8 +219,8 @@ class Commands(unittest.TestCase):
             self.assertTrue(it.users.by("town", "late"))
 
         # A mock would keep the rows.
-        club, calls, encode = club_of(300), [], values.encode
-        with patch.object(values, "encode", lambda *given: calls.append(1) or encode(*given)):
+        club, calls, encode = club_of(300), [], Shape.encode
+        with patch.object(Shape, "encode", lambda *given: calls.append(1) or encode(*given)):
             run(club, loop)
         self.assertLess(len(calls), 4 * 300)
 

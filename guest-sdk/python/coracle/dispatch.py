@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Callable
-from functools import partial
 from reprlib import repr as short
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +20,8 @@ if TYPE_CHECKING:
 OK, REFUSED, NOT_YET, BAD_CALL = range(4)
 # Added to a status, it has the host put the memory back. The frame ends there.
 UNDO = 128
-# One in so many results is checked against its type. The period is prime, so that alternating calls all get a turn.
+# One in so many of the results that need the general codec is checked against its type.
+# The period is prime, so that alternating calls all get a turn.
 SAMPLE_PERIOD = 251
 MAX_SAMPLED_BYTES = 4096
 # A query has no status, so these begin its error.
@@ -78,9 +78,9 @@ class Dispatcher(Plugin):
                 if method is None:
                     raise BadCall(unknown(name, methods, "method for timers" if running.due else COMMAND))
                 if database:
-                    answer = database.run(partial(self.answer_of, method, state, data), may_write=True)
+                    answer = self.run_command(database, method, data)
                 else:
-                    result = method.function(state, **method.arguments(data))
+                    answer = self.answer_of(method, state, data)
             except BadCall as wrong:
                 status, answer = BAD_CALL, text_of(wrong)
             except Refused as refusal:
@@ -88,11 +88,6 @@ class Dispatcher(Plugin):
             except Wait as wait:
                 status, answer = NOT_YET, topic_of(wait.topic)
             else:
-                if not database:
-                    answer = b"null" if result is None or method.kind == TIMER else result_json(result)
-                    self.unchecked_results += 1
-                    if self.unchecked_results >= SAMPLE_PERIOD:
-                        self.check_result(method, result, answer)
                 parts += HEAD(OK, len(answer)), answer, LENGTH(len(effects)), *effects
                 effects.clear()
                 continue
@@ -107,6 +102,9 @@ class Dispatcher(Plugin):
         parts[0] = LENGTH(count)
         return b"".join(parts)
 
+    def run_command(self, database: "Database", method: Method, data: bytes) -> bytes:
+        return database.run(lambda: self.answer_of(method, self.state, data), may_write=True)
+
     def answer(self, state: Any, request: bytes) -> bytes:
         name, _, data = request.partition(b" ")
         method = self.queries.get(name)
@@ -114,7 +112,7 @@ class Dispatcher(Plugin):
             if method is None:
                 raise BadCall(unknown(name, self.queries, QUERY))
             if self.database:
-                return self.database.run(partial(self.answer_of, method, state, data), may_write=False)
+                return self.database.query(lambda: self.answer_of(method, state, data))
             return self.answer_of(method, state, data)
         except BadCall as wrong:
             raise Refused(BAD_QUERY + text_of(wrong).decode()) from None
@@ -124,7 +122,9 @@ class Dispatcher(Plugin):
     def answer_of(self, method: Method, state: Any, data: bytes) -> bytes:
         """The result is JSON before the tables are written, so that it refers to no row by then."""
         result = method.function(state, **method.arguments(data))
-        answer = b"null" if method.kind == TIMER else result_json(result)
+        if text := method.write_result(result):
+            return text.encode() if text.isascii() else text.encode("utf-8", "backslashreplace")
+        answer = b"null" if result is None or method.kind == TIMER else result_json(result)
         self.unchecked_results += 1
         if self.unchecked_results >= SAMPLE_PERIOD:
             self.check_result(method, result, answer)

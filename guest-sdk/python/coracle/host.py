@@ -13,6 +13,7 @@ log: Any = None
 callers: Any = None
 methods: Any = None
 store: Any = None
+rows: Any = None
 try:
     from wit_world.imports import environment, log  # type: ignore
     from wit_world.imports import caller as callers  # type: ignore
@@ -26,6 +27,10 @@ try:
     from wit_world.imports import store  # type: ignore  # noqa: F401
 except ImportError:
     pass  # The same, or a machine without tables.
+try:
+    from wit_world.imports import rows  # type: ignore  # noqa: F401
+except ImportError:
+    pass  # The same, or a build by an older `coracle`.
 
 
 class Running:

@@ -139,6 +139,8 @@ def timer_effects(time: int | None, method: object, args: tuple[Any, ...], kwarg
     if found is None:
         name = getattr(method, "__qualname__", method)
         raise TypeError(f"a timer cannot call {name!r}: give it a method of the machine that is no query, such as `self.expire`")
+    if not kwargs and (call := found.plain_timer(args)):
+        return [HEAD(CANCEL, len(call)) + call if time is None else setting(time, call)]
     running.writing = "timer"
     try:
         names = found.timer_names(found.bind(args, kwargs), to_cancel=time is None)

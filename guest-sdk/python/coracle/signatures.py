@@ -19,6 +19,7 @@ from .faults import Fault, Faults
 from .host import running
 from .messages import LIMIT, bare, check, to_json
 from .scalars import NONE
+from .specialised import result_writer
 from .text import DIGITS, SURROGATE, WHOLE, parse, with_decimals
 from .timer_names import MAX_DECIMAL_PLACES, Normaliser
 
@@ -63,6 +64,16 @@ class Method:
         self.faults: list[Fault] = []
         self.read_signature(inspect.unwrap(function))
         self.parser = DIGITS if catalog.has_decimals else WHOLE
+        self.scan: Callable[[str, int], tuple[Any, int]] = vars(self.parser)["scan_once"]
+        self.write_result = result_writer(self.result)
+        # Most calls give the first parameters, in their declared or in alphabetical order.
+        firsts = [[*self.parameters][:count] for count in range(len(self.parameters) + 1)]
+        complete = [each for each in firsts if {*each} >= {*self.required}]
+        self.usual_names = {*map(tuple, complete), *(tuple(sorted(each)) for each in complete)}
+        self.plain = [self.parameters[each].taken & PLAIN for each in self.positional]
+        # The command of a timer, with a placeholder for the JSON of each argument.
+        members = ",".join(f'"{each}":%({each})b' for each in sorted(self.parameters))
+        self.template, self.placeholders = f"{name} {{{members}}}".encode(), [*map(str.encode, self.positional)]
         # The host must know a callback as a timer, and only one with the decorator is sure to be in the schema.
         self.takes_answers = self.kind == TIMER and is_marked(function) and getattr(self.parameters.get("answer"), "cls", None) is Answer
 
@@ -115,7 +126,13 @@ class Method:
             if len(data) >= LIMIT:
                 check(data)
             text = data.decode()
-            given = parse(text, self.parser) if text else {}
+            # The scanner is faster than `parse`, which allows surrounding spaces and explains errors.
+            try:
+                given, end = self.scan(text, 0) if text else ({}, 0)
+            except StopIteration:
+                end = 0
+            if end < len(text):
+                given = parse(text, self.parser)
             # A timer may name any text of the state.
             if "\\u" in text and not (of_timer or running.due):
                 with_decimals(given).encode()  # Fails for half a character.
@@ -124,7 +141,7 @@ class Method:
         if type(given) is not dict:
             raise BadCall(f"{self.name}: the arguments are {short(given)}: want a JSON object that has them by name")
         parameters = self.parameters
-        if len(given) != len(parameters) or given.keys() != parameters.keys():
+        if tuple(given) not in self.usual_names:
             given = self.known(given)
         for name, item in given.items():
             if type(item) not in parameters[name].taken:
@@ -185,6 +202,18 @@ class Method:
             except BadCall as wrong:
                 raise TypeError(str(wrong)) from None
         return b"%b %b" % (self.name.encode(), data)
+
+    def plain_timer(self, arguments: tuple[Any, ...]) -> bytes | None:
+        """The only name of a timer whose arguments are all positional and plain. None for any other timer."""
+        if self.faults or not len(arguments) == len(self.plain) == len(self.parameters):
+            return None
+        members = {}
+        for place, item in enumerate(arguments):
+            if type(item) not in self.plain[place]:
+                return None
+            members[self.placeholders[place]] = to_json(item)
+        command = self.template % members
+        return command if len(command) < LIMIT else None
 
     def timer_names(self, given: dict[str, Any], to_cancel: bool) -> list[bytes]:
         """The name of a timer, followed by other names under which the same timer may have been set."""

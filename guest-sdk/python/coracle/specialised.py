@@ -68,10 +68,10 @@ def result_writer(form: Form) -> Callable[[Any], str | None]:
     return unsupported if is_plain else WriterSource(is_stored=False).compile(form)
 
 
-def enum_values(form: Member) -> dict[Any, str | int]:
+def enum_values(form: Member) -> list[tuple[Any, str | int]]:
     if not form.shapes <= {str, int}:
         raise UnsupportedType
-    return {member: form.bare(member) for member in form.cls}
+    return [(member, form.bare(member)) for member in form.cls]
 
 
 class Source:
@@ -168,7 +168,7 @@ class ReaderSource(Source):
             is_tag = f"type(text := {name}[{form.key!r}]) is str and len({name}) == 1"
             return f"{self.constant(form.parse)}(text)", is_tag
         if isinstance(form, Member):
-            members = {json: member for member, json in enum_values(form).items()}
+            members = {json: member for member, json in enum_values(form)}
             return f"{self.constant(members)}[{name}]", self.has_type(name, form.shapes)
         if is_list(form):
             if isinstance(form.item, Scalar):
@@ -228,7 +228,7 @@ class WriterSource(Source):
                 condition += f" and {self.constant(text_says_all)}({name})"
             return f"""'{{"{form.key}":%s}}' % ({text},)""", condition
         if isinstance(form, Member):
-            texts = {member._name_: strict(json) for member, json in enum_values(form).items()}
+            texts = {member._name_: strict(json) for member, json in enum_values(form)}
             return f"{self.constant(texts)}[{name}._name_]", condition
         if is_list(form):
             if isinstance(form.item, Scalar):

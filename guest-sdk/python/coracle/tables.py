@@ -15,6 +15,8 @@ __all__ = ["Declaration", "Selection", "Table", "databases", "table"]
 K = TypeVar("K")
 V = TypeVar("V")
 
+MISSING = object()
+
 
 class Table(TableBase, MutableMapping[K, V]):
     """A dictionary that the host keeps on disk, in the order of its keys. `table` declares one.
@@ -27,11 +29,15 @@ class Table(TableBase, MutableMapping[K, V]):
         self._rows = rows
 
     def __getitem__(self, key: K) -> V:
-        held = self._rows.get(self._rows.shape.keys.encode(key))
-        if held is None:
+        row: V = self._rows.reader().row(self._rows.shape.keys.encode(key), MISSING)
+        if row is MISSING:
             raise KeyError(key)
-        row: V = held.row
         return row
+
+    if not TYPE_CHECKING:
+        # The inherited method has the same result and types, but raises and catches an exception for a missing key.
+        def get(self, key: K, default: Any = None) -> Any:
+            return self._rows.reader().row(self._rows.shape.keys.encode(key), default)
 
     def __setitem__(self, key: K, row: V) -> None:
         self._rows.put(self._rows.shape.keys.encode(key, to_store=True), row)
@@ -71,7 +77,7 @@ class Table(TableBase, MutableMapping[K, V]):
         `after` is the last key of the page before, in either direction. `prefix` is the start of a `str` or `bytes`
         key, or the first whole parts of a tuple key. The other bounds may also be the first parts of a tuple.
         """
-        return self._rows.scan(None, self._rows.shape.span(prefix, start, end, after, reverse), limit)
+        return self._rows.reader().scan(None, self._rows.shape.span(prefix, start, end, after, reverse), limit)
 
     def by(self, index: str | tuple[str, ...], /, *values: object) -> "Selection[K, V]":
         """The rows that have these values in the first fields of an index."""
@@ -109,7 +115,7 @@ class Selection(Generic[K, V]):
 
         A row whose indexed fields change meanwhile comes at most once.
         """
-        return self._rows.scan(self._index, self._index.span(self._values, start, end, after, reverse), limit)
+        return self._rows.reader().scan(self._index, self._index.span(self._values, start, end, after, reverse), limit)
 
 
 def table(

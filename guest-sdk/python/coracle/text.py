@@ -3,6 +3,7 @@
 import json
 import re
 from binascii import b2a_base64
+from collections.abc import Callable
 from decimal import Decimal
 from reprlib import repr as short
 from typing import Any
@@ -70,6 +71,10 @@ def no_number(text: str) -> None:
 FLOATS = json.JSONDecoder(parse_constant=no_number)
 WHOLE = json.JSONDecoder(parse_constant=no_number, parse_float=every_whole_digit)
 DIGITS = json.JSONDecoder(parse_constant=no_number, parse_float=every_digit)
+
+# Reads the value at an offset, and also returns its end. Raises `StopIteration` if no value starts there.
+scan_value: Callable[[str, int], tuple[Any, int]] = vars(FLOATS)["scan_once"]
+SCAN_ERRORS = RecursionError, StopIteration, ValueError
 
 
 def parse(text: str, parser: json.JSONDecoder = DIGITS) -> Any:

@@ -14,6 +14,8 @@ from .scalars import Spelled
 from .walks import Reader, Writer
 
 TIME = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][^\[]+)(?:\[!?([^\]]+)\])?")
+# The lengths of a time in UTC as this SDK writes it, without and with microseconds.
+UTC_LENGTHS = 25, 32
 TOO_FINE = re.compile(r"[.,][0-9]{6}0*[1-9]")
 SECONDS = re.compile(r"(-?)([0-9]+)(?:\.([0-9]+))?")
 BEYOND_MICROSECONDS = re.compile(r"(?<=[.,][0-9]{6})[0-9]+")
@@ -79,6 +81,8 @@ def spell_time(time: datetime) -> str:
 
 
 def parse_time(text: str) -> datetime:
+    if len(text) in UTC_LENGTHS and text[4:17:3] == "--T::" and text.endswith("+00:00"):
+        return datetime.fromisoformat(text)
     parts = TIME.fullmatch(text)
     if not parts:
         raise ValueError(text)

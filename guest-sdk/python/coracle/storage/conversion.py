@@ -3,7 +3,6 @@
 from struct import Struct
 
 from ..plugin import Refused
-from . import values
 from .rows import Rows
 from .shapes import Shape
 from .store import NUMBER
@@ -19,7 +18,7 @@ def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown:
         shape.keys.validate(key)
         row = shape.decode(value, version, drops_unknown)
         indexed = shape.indexed(row)
-        return [values.encode(shape.form, row), *[index.entry(indexed, key) for index in shape.indexes.values()]]
+        return [shape.encode(row), *[index.entry(indexed, key) for index in shape.indexes.values()]]
     except (AttributeError, TypeError, ValueError) as wrong:
         raise Refused(str(wrong)) from wrong
 

@@ -5,6 +5,7 @@ from json import loads
 from reprlib import repr as short
 from typing import Any, NoReturn, TypeVar
 
+from .. import host
 from ..base import StateError, Unfit
 from ..host import running
 from ..methods import Wait
@@ -41,6 +42,7 @@ class Database(Transaction):
         self.tables: dict[str, Table[Any, Any]] = {name: Table(rows) for name, rows in self.rows.items()}
         self.state: object = None
         self.kept = Kept()
+        self.can_read_pages = False
 
     def declaration(self) -> Json:
         return declaration_of(self.cls, [rows.shape for rows in self.rows.values()], self.dropped)
@@ -64,9 +66,24 @@ class Database(Transaction):
             if "current" not in record:
                 raise Refused(f"the catalog has no current layout for the table {name}: use Coracle 0.4.0 or later")
             rows.use_catalog(record)
+        self.can_read_pages = host.rows is not None and not any(rows.unbuilt for rows in self.rows.values())
+        if self.can_read_pages:
+            for rows in self.rows.values():
+                rows.for_queries.prepare()
         self.run(begin, may_write=True)
         databases[id(self.state)] = self
         return self.state
+
+    def query(self, call: Callable[[], T]) -> T:
+        """Runs a query without watching its rows. A change to a row is discarded, like a change to the state."""
+        if not self.can_read_pages:
+            return self.run(call, may_write=False)
+        running.database, self.call, self.is_untracked = self, object(), True
+        try:
+            return call()
+        finally:
+            running.database, self.call, self.is_untracked = None, None, False
+            self.loaded.clear()
 
     def run(self, call: Callable[[], T], may_write: bool) -> T:
         """Carries out a command or a query, and stores what it has changed if it succeeds."""
@@ -87,7 +104,8 @@ class Database(Transaction):
             raise
         finally:
             running.database, self.call, self.may_write = None, None, False
-            self.parts.clear()
+            if self.parts.objects:
+                self.parts.clear()
             for rows in self.rows.values():
                 if rows.held:
                     rows.forget()

@@ -82,6 +82,10 @@ class Watch:
         self.rows: dict[bytes, Held] = {}
         self.most = MIN_WATCHED
 
+    def clear(self) -> None:
+        self.rows.clear()
+        self.most = MIN_WATCHED
+
     def moved(self, indexed: Callable[[Any], Indexed]) -> list[bytes]:
         rows = self.rows.values()
         return sorted(compress(self.rows, map(ne, map(indexed, map(ROW, rows)), map(INDEXED, rows))))
@@ -119,6 +123,14 @@ def contents(values: Iterable[object]) -> list[Any]:
     return [] if LEAVES.issuperset(map(type, found)) else [each for each in found if type(each) not in LEAVES]
 
 
+def is_flat(row: object) -> bool:
+    """True if a row contains no other containers or records."""
+    for part in get_referents(row):
+        if type(part) not in LEAVES:
+            return False
+    return True
+
+
 class Parts:
     """The objects within the rows of the running command, unless the machine had them before a row did."""
 
@@ -128,6 +140,8 @@ class Parts:
 
     def note(self, row: object) -> None:
         """Adds the objects that nothing holds but this row."""
+        if is_flat(row):
+            return
         level = contents([row])
         met: dict[int, int] = {}
         while level:

@@ -18,7 +18,7 @@ from ..schema import WORDS_OF_VALUES, Json
 from . import keys
 from .key_types import KeyType, instant_text, time_of_day_text
 from .row_types import type_of
-from .store import Span, Store, scanned
+from .store import MAX_KEY_BYTES, Span, Store, scanned
 
 # A row's values in all the fields that any index of its table is on.
 Indexed = tuple[Any, ...]
@@ -62,7 +62,14 @@ class Index:
     def mismatch(self, at: int, value: Any, wanted: str) -> TypeError:
         return TypeError(f"the index {self.title} cannot have {short(value)} for {self.fields[at]}: want {wanted}")
 
+    def simple_part(self, value: Any) -> bytes | None:
+        """Encodes a value of the first field, unless the value needs a conversion or a check."""
+        return keys.encode_simple(value) if type(value) in self.forms[0].same else None
+
     def entry(self, indexed: Indexed, key: bytes) -> bytes:
+        simple = len(self.places) == 1 and self.simple_part(indexed[self.places[0]])
+        if simple and len(simple) + len(key) <= MAX_KEY_BYTES:
+            return simple + key
         return keys.storable(self.title, self.parts(indexed), key)
 
     def entry_if_any(self, indexed: Indexed | None, key: bytes) -> bytes | None:
@@ -111,14 +118,18 @@ class Index:
         count = len(self.fields)
         if len(values) > count:
             raise TypeError(f"the index {self.title} cannot have the values {short(values)}: want at most {count}")
+        simple = len(values) == 1 and self.simple_part(values[0])
+        prefix = simple or keys.encode(map(self.sought, range(count), values))
 
         def bound(given: Any) -> bytes:
+            if len(values) == count and type(given) is self.key_type.plain:
+                return prefix + self.key_type.encode(given)
             parts = (*values, *(part for each in keys.parts_of(given) for part in keys.parts_of(each)))
             for at in range(len(values), min(count, len(parts))):
                 self.check_bound(at, parts[at])
             return keys.encode([*map(self.sought, range(count), parts), *self.key_type.stored(parts[count:])])
 
-        return keys.span(bound(()), [None if each is None else bound(each) for each in (start, end, after)], reverse)
+        return keys.span(prefix, [None if each is None else bound(each) for each in (start, end, after)], reverse)
 
 
 def classes_of(form: Form) -> set[type]:

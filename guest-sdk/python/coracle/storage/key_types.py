@@ -93,6 +93,8 @@ class KeyType:
         self.name = ", ".join(part.name for part in parts)
         self.classes = tuple(part.classes[0] for part in parts)
         self.is_primitive = all(part.to_stored is unchanged for part in parts)
+        # The class of a key that has one part and needs no conversion.
+        self.plain = self.classes[0] if self.is_primitive and not is_tuple else None
 
     def stored(self, values: tuple[Any, ...], whole: bool = False) -> tuple[Any, ...]:
         """Converts a key or its first parts. A value of another type would find nothing, so it raises `TypeError`."""
@@ -116,6 +118,8 @@ class KeyType:
             return None
 
     def encode(self, key: Any, to_store: bool = False) -> bytes:
+        if type(key) is self.plain and (simple := keys.encode_simple(key)):
+            return simple
         stored = self.stored(keys.parts_of(key), whole=True)
         if not to_store:
             return keys.encode(stored)

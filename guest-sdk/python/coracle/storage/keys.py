@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from reprlib import repr as short
+from struct import Struct
 from typing import Any
 
 from ..plugin import TableRefused
@@ -12,6 +13,8 @@ NULL, FALSE, TRUE, NEGATIVE, POSITIVE, BYTES, STRING = range(1, 8)
 LEAST, MOST = -(2**63), 2**64 - 1
 END = b"\0\1"
 ABOVE = b"\xff"
+MAX_SIMPLE_TEXT = MAX_KEY_BYTES - 1 - len(END)
+POSITIVE_PART = Struct(">BQ").pack
 
 
 def encode(parts: Iterable[object]) -> bytes:
@@ -33,6 +36,15 @@ def encode(parts: Iterable[object]) -> bytes:
         else:
             raise TypeError(f"{short(part)} cannot be part of a key or an index: want a str, an int, a bool or bytes")
     return key
+
+
+def encode_simple(part: object) -> bytes | None:
+    """Encodes the most common parts faster than `encode` and `storable` do. Returns None for all other parts."""
+    if type(part) is int:
+        return POSITIVE_PART(POSITIVE, part) if 0 <= part <= MOST else None
+    if type(part) is str and len(part) <= MAX_SIMPLE_TEXT and part.isascii() and "\0" not in part:
+        return f"\7{part}\0\1".encode()
+    return None
 
 
 def storable(table: str, parts: Iterable[object], rest: bytes = b"") -> bytes:
@@ -72,6 +84,8 @@ def parts_of(key: Any) -> tuple[Any, ...]:
 
 def prefix_end(prefix: bytes) -> bytes:
     """An upper bound for the keys that start with these bytes."""
+    if prefix.endswith(END):
+        return prefix[:-1] + b"\2"
     stem = prefix.rstrip(ABOVE)
     return stem[:-1] + bytes([stem[-1] + 1]) if stem else ABOVE
 

@@ -1,14 +1,16 @@
 """Reads one table in a query. A query cannot write, so rows are not watched for changes, and come in whole pages."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import repeat
+from math import ceil
 from sys import maxsize
 from typing import Any, Protocol
 
 from .. import host
-from ..text import FLOATS, SCAN_ERRORS, scanner_of
+from ..text import SCAN_ERRORS, scan_value
 from .indexes import Index
 from .shapes import Shape
-from .store import FIRST_PAGE, MAX_PAGE, Span
+from .store import MAX_PAGE, NUMBER, Span
 from .transaction import Transaction
 
 # The host separates keys with a character that Latin-1 lacks.
@@ -16,9 +18,10 @@ KEY_SEPARATOR = "\u0100"
 VALUE_SEPARATOR = ",\n"
 # A loop may end long before its limit, and the host charges for each row of a page.
 MAX_FIRST_PAGE = 64
+FIRST_PAGE_WITHOUT_LIMIT = 4
+# A longer page is parsed row by row, as far as the loop gets.
+MAX_PARSED_AT_ONCE = 32 << 10
 MISSING = object()
-
-scan_keys = scanner_of(FLOATS)
 
 
 class StoredTable(Protocol):
@@ -49,31 +52,30 @@ class QueryRows:
         data = self.database.store.get(self.shape.table, key)
         if not data:
             return default
-        row = loaded[letters] = self.rows.decoded(key, int.from_bytes(data[:4], "little"), data[4:])
+        row = loaded[letters] = self.rows.decoded(key, NUMBER.unpack_from(data)[0], data[4:])
         return row
 
     def scan(self, index: Index | None, span: Span, limit: int | None) -> Iterator[tuple[Any, Any]]:
         self.rows.check_limit(limit)
         if limit is None:
-            return self.pages(index, span, FIRST_PAGE, maxsize, self.database.call)
+            return self.pages(index, span, FIRST_PAGE_WITHOUT_LIMIT, maxsize, self.database.call)
         return self.pages(index, span, MAX_FIRST_PAGE, limit, self.database.call)
 
     def pages(self, index: Index | None, span: Span, most: int, left: int, call: object) -> Iterator[tuple[Any, Any]]:
         database, shape = self.database, self.shape
         if call is not database.call:
             raise self.rows.outlived()
-        loaded, read, scan, has_plain_keys = database.loaded[self], shape.read, shape.scan, bool(shape.keys.plain)
+        loaded, read, has_plain_keys = database.loaded[self], shape.read, bool(shape.keys.plain)
         while left > 0 and span.start < span.end:
             start, end = span.start.decode("latin-1"), span.end.decode("latin-1")
-            page = host.rows.scan_json(self.selections[index], start, end, span.reverse, min(most, left))
-            texts = page.values[1:-1].split(VALUE_SEPARATOR)
-            for key, letters, text in zip(scan_keys(page.keys, 0)[0], page.stored_keys.split(KEY_SEPARATOR), texts):
-                try:
-                    row = read(scan(text, 0)[0]) if shape.is_specialised else None
-                except SCAN_ERRORS:
-                    row = None
-                if row is None and (row = self.unusual(letters.encode("latin-1"), text)) is MISSING:
-                    continue
+            # A limit may be a float, such as `math.inf`.
+            page = host.rows.scan_json(self.selections[index], start, end, span.reverse, ceil(min(most, left)))
+            stored_keys, texts = page.stored_keys.split(KEY_SEPARATOR), None
+            for key, letters, json in zip(scan_value(page.keys, 0)[0], stored_keys, self.parse(page.values)):
+                if json is None or (row := read(json)) is None:
+                    texts = texts or dict(zip(stored_keys, page.values[1:-1].split(VALUE_SEPARATOR)))
+                    if (row := self.read_singly(letters, texts[letters])) is MISSING:
+                        continue
                 if key is None or not has_plain_keys:
                     key = shape.keys.decode(letters.encode("latin-1"))
                 left -= 1
@@ -84,6 +86,19 @@ class QueryRows:
                 return
             span, most = span.behind(page.last.encode("latin-1")), min(2 * most, MAX_PAGE)
 
-    def unusual(self, key: bytes, text: str) -> Any:
-        """Reads a row that the host has left out of a page, or that needs the general codec."""
-        return self.row(key, MISSING) if text == "null" else self.rows.decoded(key, self.rows.layout, text.encode())
+    def parse(self, values: str) -> Iterable[Any]:
+        """Returns the JSON of each row of a page, or None for each row that must be read singly."""
+        if not self.shape.is_specialised or len(values) > MAX_PARSED_AT_ONCE:
+            return repeat(None)
+        try:
+            parsed: list[Any] = scan_value(values, 0)[0]
+        except SCAN_ERRORS:
+            return repeat(None)
+        return parsed
+
+    def read_singly(self, letters: str, text: str) -> Any:
+        key = letters.encode("latin-1")
+        # The host writes `null` for a row that a page cannot hold.
+        if text == "null" or letters in self.database.loaded[self]:
+            return self.row(key, MISSING)
+        return self.rows.decoded(key, self.rows.layout, text.encode())

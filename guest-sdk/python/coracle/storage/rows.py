@@ -9,8 +9,9 @@ from ..schema import Json
 from . import keys, values
 from .held import Held, Watch
 from .indexes import Index, Indexed
+from .query_rows import QueryRows
 from .shapes import Shape, Unreadable
-from .store import FIRST_PAGE, MAX_VALUE_BYTES, Span, scanned
+from .store import FIRST_PAGE, MAX_VALUE_BYTES, NUMBER, Span, scanned
 from .transaction import Transaction
 from .unbuilt import UnbuiltIndex
 
@@ -24,7 +25,14 @@ class Rows:
         self.layout = 0
         self.versions: dict[int, int] = {}
         self.unbuilt: dict[Index, UnbuiltIndex] = {}
-        self.forget()
+        self.for_queries = QueryRows(self)
+        # None is a deleted row, which the page of a running scan may still have.
+        self.held: dict[bytes, Held | None] = {}
+        self.unwritten: dict[bytes, Held] = {}
+        self.watch = Watch()
+        # Unique values are checked only at the end, so that a command can swap two.
+        self.claims: dict[tuple[Index, Span], None] = {}
+        self.added = 0
 
     def use_catalog(self, record: Json) -> None:
         self.layout = record["current"]
@@ -33,14 +41,14 @@ class Rows:
         indexes = self.shape.indexes.values()
         self.unbuilt = {index: UnbuiltIndex(self, index) for index in indexes if index.name in filling}
 
+    def reader(self) -> "Rows | QueryRows":
+        return self.for_queries if self.database.is_untracked else self
+
     def forget(self) -> None:
-        # None is a deleted row, which the page of a running scan may still have.
-        self.held: dict[bytes, Held | None] = {}
-        self.unwritten: dict[bytes, Held] = {}
-        self.watch = Watch()
-        # Unique values are checked only at the end, so that a command can swap two.
-        self.claims: dict[tuple[Index, Span], None] = {}
-        self.added = 0
+        self.held, self.added = {}, 0
+        self.unwritten.clear()
+        self.watch.clear()
+        self.claims.clear()
 
     def title(self, key: bytes) -> str:
         return f"{self.shape.name}[{self.shape.keys.shown(key)}]"
@@ -55,13 +63,16 @@ class Rows:
             raise Unreadable(f"{self.title(key)} cannot be read ({wrong})") from wrong.__cause__
 
     def hold(self, key: bytes, layout: int, value: bytes) -> Held:
-        row = self.decoded(key, layout, value)
-        held = Held(row, value if layout == self.layout else values.encode(self.shape.form, row), self.shape.indexed(row))
-        held.is_foreign = layout == self.layout
-        if self.database.call:
-            self.held[key] = self.watch.rows[key] = held
+        shape, row = self.shape, self.decoded(key, layout, value)
         if self.database.may_write:
             self.database.parts.note(row)
+        # Changes are detected by comparing with this SDK's spelling. The general codec is slow, so `write` computes
+        # that spelling only if the stored value differs.
+        is_foreign = layout == self.layout and not shape.is_specialised
+        held = Held(row, value if is_foreign else shape.encode(row), shape.indexed(row))
+        held.is_foreign = is_foreign
+        if self.database.call:
+            self.held[key] = self.watch.rows[key] = held
         return held
 
     def get(self, key: bytes) -> Held | None:
@@ -70,7 +81,11 @@ class Rows:
                 self.watch.rows[key] = held
             return held
         data = self.store.get(self.shape.table, key)
-        return self.hold(key, int.from_bytes(data[:4], "little"), data[4:]) if data else None
+        return self.hold(key, NUMBER.unpack_from(data)[0], data[4:]) if data else None
+
+    def row(self, key: bytes, default: Any) -> Any:
+        held = self.get(key)
+        return default if held is None else held.row
 
     def has(self, key: bytes) -> bool:
         return bool(self.held[key] if key in self.held else self.store.get(self.shape.table, key))
@@ -112,6 +127,7 @@ class Rows:
             return False
         if self.unwritten.pop(key, None) is None:
             self.reindex(key, held.indexed, None)
+            self.database.has_written = True
             self.store.remove(self.shape.table, key)
         self.held[key] = None
         self.watch.rows.pop(key, None)
@@ -130,18 +146,21 @@ class Rows:
     def write(self, key: bytes, held: Held) -> None:
         """Stores a row if it has changed."""
         shape = self.shape
-        value = values.encode(shape.form, held.row)
+        value = shape.encode(held.row)
         if held.is_foreign and held.value and value != held.value:
-            held.value, held.is_foreign = values.encode(shape.form, self.decoded(key, self.layout, held.value)), False
+            held.value, held.is_foreign = shape.encode(self.decoded(key, self.layout, held.value)), False
         if value == held.value:
             return
         self.database.must_write(shape.name)
-        if values.MISTYPED in value:
+        # `in` is slow on bytes, because it first tries to read its operand as an integer.
+        if value.find(values.MISTYPED) >= 0:
             value = values.type_checked(shape.form, held.row, value, held.value, self.title(key))
         if len(value) > MAX_VALUE_BYTES:
             raise TableRefused(f"{self.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
         indexed = shape.indexed(held.row)
-        self.reindex(key, held.indexed, indexed)
+        if shape.indexes:
+            self.reindex(key, held.indexed, indexed)
+        self.database.has_written = True
         self.store.put(shape.table, key, self.layout, value)
         held.value, held.indexed = value, indexed
         self.unwritten.pop(key, None)
@@ -152,7 +171,6 @@ class Rows:
             (index, index.entry_if_any(old, key), index.entry(new, key) if new else None)
             for index in self.shape.indexes.values()
         ]
-        self.database.has_written = True
         for index, before, after in moves:
             if before and before != after:
                 self.store.remove(index.table, before)
@@ -185,9 +203,16 @@ class Rows:
         held = self.get(key)
         return (key, held) if held and index.entry_if_any(self.shape.indexed(held.row), key) == entry else None
 
-    def scan(self, index: Index | None, span: Span, limit: int | None) -> Iterator[tuple[Any, Any]]:
+    def check_limit(self, limit: int | None) -> None:
         if limit is not None and limit < 0:
             raise TableRefused(f"{self.shape.name}: the limit is {limit}: want 0 or more")
+
+    def outlived(self) -> RuntimeError:
+        remedy = "keep the last key, and go on with `after`"
+        return RuntimeError(f"a scan of {self.shape.name} has outlived its call: {remedy}")
+
+    def scan(self, index: Index | None, span: Span, limit: int | None) -> Iterator[tuple[Any, Any]]:
+        self.check_limit(limit)
         most = min(limit or FIRST_PAGE, FIRST_PAGE)
         return self.limited(self.by_index(index, span, most) if index else self.by_key(span, most), limit, self.database.call)
 
@@ -195,7 +220,7 @@ class Rows:
         began_with, added, count = self.held, self.added, 0
         while limit is None or count < limit:
             if call is not self.database.call:
-                raise RuntimeError(f"a scan of {self.shape.name} has outlived its call: keep the last key, and go on with `after`")
+                raise self.outlived()
             # `clear` replaces what is held.
             found = next(rows, None) if self.held is began_with else None
             if found is None:

@@ -11,7 +11,9 @@ from ..faults import Fault, Faults
 from ..records import Fields, Keyed
 from ..schema import Json
 from ..sequences import Row
+from ..specialised import row_reader, row_writer, unsupported
 from ..table_fields import Declaration, TableBase
+from ..text import SCAN_ERRORS, scan_value
 from . import keys, values
 from .indexes import Index, Indexed, time_class
 from .key_types import SUPPORTED, KeyType, part_type
@@ -50,6 +52,8 @@ class Shape:
             self.fault(f"its version is {self.version!r}: want an integer from 1 to {MAX_VERSION}")
         self.key_form = key
         self.classes = tuple(cls for form in getattr(self.form, "options", [self.form]) for cls in form.classes or [object])
+        self.read, self.write = row_reader(self.form), row_writer(self.form)
+        self.is_specialised = self.read is not unsupported
         self.add_indexes(declared)
         for name in self.table, *(index.table for index in self.indexes.values()):
             if len(name) > MAX_NAME_BYTES:
@@ -75,12 +79,30 @@ class Shape:
             for each in sorted(wanted)
         }
         self.indexed: Callable[[Any], Indexed] = lambda row: tuple([row.get(name) for name in names])
-        if names and not isinstance(self.form, Keyed):
+        if not names:
+            self.indexed = lambda _: ()
+        elif not isinstance(self.form, Keyed):
             # With a single name it would give no tuple.
             self.indexed = attrgetter(*names, *names[: len(names) == 1])
 
+    def encode(self, row: Any) -> bytes:
+        if text := self.write(row):
+            try:
+                return values.stored_text(text)
+            except UnicodeEncodeError:
+                pass  # Half a surrogate pair needs a tag.
+        return values.encode(self.form, row)
+
     def decode(self, value: bytes, version: int, drops_unknown: bool) -> Any:
         """Reads a row, and migrates it if it has an earlier version."""
+        if self.is_specialised and version == self.version:
+            try:
+                text = value.decode().removeprefix(values.MARKED)
+                json, end = scan_value(text, 0)
+                if end == len(text) and (row := self.read(json)) is not None:
+                    return row
+            except SCAN_ERRORS:
+                pass  # The general codec reads the row, or reports the error.
         try:
             if version < self.version and (migrate := self.migrate):
                 return values.decode(self.form, value, drops_unknown, lambda row: migrate(row, version))
@@ -93,7 +115,7 @@ class Shape:
             raise Unreadable(f"{type(wrong).__name__}: {reason}") from wrong
 
     def index(self, name: str | tuple[str, ...]) -> Index:
-        if found := self.indexes.get(fields_of(name)):
+        if found := type(name) is str and self.indexes.get((name,)) or self.indexes.get(fields_of(name)):
             return found
         raise TypeError(f"{self.name} has no index {name!r}; it has {'; '.join(each.name for each in self.indexes.values()) or 'none'}")
 

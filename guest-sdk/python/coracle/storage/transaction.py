@@ -1,5 +1,8 @@
 """The state of the running call, which all tables of a machine share."""
 
+from collections import defaultdict
+from typing import Any
+
 from .held import Parts
 from .store import Store
 
@@ -12,6 +15,9 @@ class Transaction:
         self.may_write = False
         self.has_written = False
         self.parts = Parts()
+        self.is_untracked = False
+        # The rows that an untracked query has read, by table and key, so that a key always gives the same object.
+        self.loaded: defaultdict[object, dict[str, Any]] = defaultdict(dict)
 
     def must_write(self, name: str) -> None:
         if not self.may_write:

@@ -47,7 +47,10 @@ def written(form: Form, row: Any) -> bytes:
 
 
 def stored_form(json: Any) -> bytes:
-    text = marked_text(json)
+    return stored_text(marked_text(json))
+
+
+def stored_text(text: str) -> bytes:
     return (MARKED + text if '"~#' in text else text).encode()
 
 
