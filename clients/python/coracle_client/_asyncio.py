@@ -1,6 +1,7 @@
-"""The client for asyncio. The tasks of one event loop may share it, and their commands are gathered."""
+"""The client for asyncio. The tasks of one event loop may share it, and their calls are batched."""
 
 import asyncio
+import contextlib
 import importlib
 import os
 from collections.abc import Mapping
@@ -9,11 +10,12 @@ from typing import TYPE_CHECKING, Any, Self
 from . import _calls, _fsms
 from ._base import BaseClient
 from ._calls import Arguments, Consistency, Result, Waiter
-from ._cluster import Cluster, Flow, Following, Request, Response, T
+from ._cluster import Cluster, Flow, Following, Pause, Request, Response, T
 from ._errors import CLOSED, CoracleError, Problem
 from ._events import DEFAULT_PATIENCE, Event, Events
 from ._fsms import CREATE_TIMEOUT, FsmInfo, Plugin
 from ._lane import Lane, Lanes, Outcome
+from ._queries import Batchers
 
 if TYPE_CHECKING:
     from ._aiohttp import Stream
@@ -27,6 +29,7 @@ class Sender:
 
         self.connections = Connections(cluster.settings.tls())
         self.loop = asyncio.get_running_loop()
+        self.ask = Batchers(cluster, asyncio.Event).ask
         self._cluster = cluster
         self._lanes = Lanes(cluster)
         self._following = Following(cluster)
@@ -45,6 +48,11 @@ class Sender:
             while True:
                 if isinstance(step, Request):
                     step = flow.send(await self._send(step))
+                elif isinstance(step, Pause):
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(step.seconds):
+                            await step.signal.wait()
+                    step = flow.send(Response())
                 else:
                     await asyncio.sleep(step)
                     step = flow.send(Response())
@@ -220,8 +228,9 @@ class AsyncFsm:
         wait: float = 0.0,
     ) -> Result:
         """Like `query`, with the log index that it has seen."""
-        query = _calls.query(self._client._cluster, self.name, method, arguments, consistency, min_index, wait)
-        return await self._client._sender().run(query)
+        cluster, sender = self._client._cluster, self._client._sender()
+        query = _calls.query(cluster, sender.ask, self.name, method, arguments, consistency, min_index, wait)
+        return await sender.run(query)
 
     async def apply(self, command: bytes, *, idempotency_key: str | None = None) -> bytes:
         """Sends a command to a machine without methods, exactly once."""

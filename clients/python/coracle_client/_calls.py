@@ -4,7 +4,7 @@ import functools
 import json
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Literal, NamedTuple, Protocol
 
 from ._cluster import (
@@ -20,6 +20,7 @@ from ._cluster import (
 )
 from ._errors import BadCall, CoracleError, NotYet
 from ._json import fields_of, from_json, to_json
+from ._queries import Query
 
 # Seconds for which one node is asked to wake a waiter.
 WAIT_SLICE = 20.0
@@ -80,6 +81,7 @@ def result(reply: bytes, index: int) -> Result:
 
 def query(
     cluster: Cluster,
+    ask: Callable[[Query], Flow[tuple[bytes, int]]],
     fsm: str,
     method: str,
     arguments: Arguments,
@@ -87,21 +89,15 @@ def query(
     min_index: int | None,
     wait: float,
 ) -> Flow[Result]:
-    path, body = f"{fsm_path(fsm)}/call/{method}", command(method, arguments).partition(b" ")[2]
-    # The route takes commands too, but none with a consistency.
-    headers = {"Content-Type": "application/json", "Coracle-Consistency": escaped(consistency)}
-    if min_index is not None:
-        headers["Coracle-Min-Index"] = escaped(str(min_index))
-    # A stale query must not depend on a leader.
-    waiter, led = Waiter(cluster, fsm, wait), "" if consistency == "stale" else fsm
+    call, waiter = command(method, arguments), Waiter(cluster, fsm, wait)
     while True:
         try:
-            response = yield from cluster.read(path, body, cluster.deadline(waiter.until), headers, led)
+            reply, index = yield from ask(Query(fsm, call, consistency, min_index, cluster.deadline(waiter.until)))
         except NotYet as error:
             if not (yield from waiter.woken(error)):
                 raise
         else:
-            return result(response.body, response.number("coracle-index"))
+            return result(reply, index)
 
 
 def keyed(cluster: Cluster, fsm: str, command: bytes, key: str, wait: float) -> Flow[tuple[bytes, int]]:

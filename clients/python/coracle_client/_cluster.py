@@ -10,7 +10,7 @@ import json
 import time
 from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import quote, urlsplit
 
 from ._background import start
@@ -89,8 +89,22 @@ class Response:
         return problem.unknown or (problem.retryable and ("server" in self.headers or "via" in self.headers))
 
 
+class Signal(Protocol):
+    """An `Event` of `threading` or of `asyncio`."""
+
+    def wait(self) -> Any: ...
+    def set(self) -> None: ...
+
+
+class Pause(NamedTuple):
+    """A pause that ends early when the signal is set."""
+
+    signal: Signal
+    seconds: float
+
+
 T = TypeVar("T")
-Flow = Generator[Request | float, Response, T]
+Flow = Generator[Request | Pause | float, Response, T]
 # Sends a request by a connection of its own.
 SendAlone = Callable[[Settings, Request], Response]
 
@@ -204,7 +218,7 @@ class Cluster:
         while not self.closed:
             yield from self.discover(deadline)
             request = attempt()
-            response = yield from self._ask(request)
+            response = yield from self.attempt(request)
             problem = response.problem()
             if problem is None:
                 self.learn(request, response.number("coracle-leader"))
@@ -231,7 +245,7 @@ class Cluster:
         request = self.request("/v1/members", None, now + MEMBERS_TIMEOUT)
         # The call needs time for itself.
         request.deadline = min(request.deadline, now + (deadline - now) / 2)
-        response = yield from self._ask(request)
+        response = yield from self.attempt(request)
         self._members_due = now + MEMBERS_TTL
         if problem := response.problem():
             self._members_due = now if problem.retryable else now + MEMBERS_DENIED_TTL
@@ -247,7 +261,7 @@ class Cluster:
         self._nodes = nodes
         self._endpoints = list(dict.fromkeys([*self.settings.endpoints, *nodes.values()]))
 
-    def _ask(self, request: Request) -> Flow[Response]:
+    def attempt(self, request: Request) -> Flow[Response]:
         began = time.monotonic()
         try:
             return (yield request)

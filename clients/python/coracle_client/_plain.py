@@ -120,8 +120,9 @@ class Fsm:
         wait: float = 0.0,
     ) -> Result:
         """Like `query`, with the log index that it has seen."""
-        query = _calls.query(self._client._cluster, self.name, method, arguments, consistency, min_index, wait)
-        return self._client._sender().run(query)
+        cluster, sender = self._client._cluster, self._client._sender()
+        query = _calls.query(cluster, sender.ask, self.name, method, arguments, consistency, min_index, wait)
+        return sender.run(query)
 
     def apply(self, command: bytes, *, idempotency_key: str | None = None) -> bytes:
         """Sends a command to a machine without methods, exactly once."""

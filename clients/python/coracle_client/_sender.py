@@ -8,12 +8,14 @@ import threading
 import time
 from collections import deque
 from collections.abc import Hashable
+from typing import cast
 
 from ._background import start
-from ._cluster import GRACE, Cluster, Flow, Following, Request, Response, T
+from ._cluster import GRACE, Cluster, Flow, Following, Pause, Request, Response, T
 from ._connections import Connections, Stream
 from ._errors import Problem
 from ._lane import MAX_LANES, Lane, Lanes, Outcome
+from ._queries import Batchers, Query
 
 # Seconds for which the thread that sends commands waits for more, since starting one costs as much as a call.
 LINGER = 1.0
@@ -72,6 +74,9 @@ class Sender:
         self._has_threads = not (_has_green_sockets() and threading.get_ident.__module__ == "_thread")
         # The lanes of callers that send their commands themselves.
         self._spare: deque[Lane] = deque(maxlen=MAX_LANES)
+        self._batchers = Batchers(cluster, threading.Event)
+        # The threads that are in a query. A nested query from a signal handler must not wait for their batches.
+        self._querying: set[int] = set()
 
     def run(self, flow: Flow[T]) -> T:
         try:
@@ -79,6 +84,9 @@ class Sender:
             while True:
                 if isinstance(step, Request):
                     step = flow.send(self._send(step))
+                elif isinstance(step, Pause):
+                    cast(threading.Event, step.signal).wait(min(step.seconds, threading.TIMEOUT_MAX))
+                    step = flow.send(Response())
                 else:
                     time.sleep(step)
                     step = flow.send(Response())
@@ -110,6 +118,16 @@ class Sender:
             return caller.wait(deadline)
         finally:
             caller.is_over = True
+
+    def ask(self, query: Query) -> Flow[tuple[bytes, int]]:
+        thread = threading.get_ident()
+        if not self._has_threads or thread in self._querying or sys.is_finalizing():
+            return (yield from query.send_alone(self._cluster))
+        try:
+            self._querying.add(thread)
+            return (yield from self._batchers.ask(query))
+        finally:
+            self._querying.discard(thread)
 
     def _send(self, request: Request) -> Response:
         try:

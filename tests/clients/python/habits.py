@@ -18,7 +18,15 @@ from enum import Enum
 from urllib.request import ProxyHandler, Request, build_opener
 from uuid import UUID
 
-from coracle_client import AsyncClient, BadCall, Client, NotApplied, Unknown, _calls
+from coracle_client import (
+    AsyncClient,
+    BadCall,
+    Client,
+    NotApplied,
+    NotYet,
+    Unknown,
+    _calls,
+)
 
 TOKEN, NODE = sys.argv[1:3]
 PATIENCE = 60
@@ -154,6 +162,25 @@ class Habits(unittest.TestCase):
                 self.assertEqual(answers[-1], (await probe.query("state"))["total"])
 
         asyncio.run(cancel())
+
+    def test_concurrent_queries_see_earlier_writes_and_have_their_own_errors(self):
+        async def ask(probe, key):
+            value = f'{key}\n"\xf6\u2028'
+            written = await probe.command_at("put", {"key": key, "value": value})
+            read = await probe.query_at("get", {"key": key})
+            self.assertEqual((read.value, read.index >= written.index), (value, True))
+            with self.assertRaises(NotYet) as raised:
+                await probe.query("reached", {"total": 1 << 30})
+            self.assertEqual((raised.exception.topic, raised.exception.index >= written.index), ("total", True))
+            for method in "add", "absent":
+                with self.assertRaises(BadCall):
+                    await probe.query(method, {"n": 1})
+
+        async def ask_all():
+            async with AsyncClient(timeout=PATIENCE) as client:
+                await asyncio.gather(*(ask(client.fsm("probe"), f"batched {n}") for n in range(40)))
+
+        asyncio.run(ask_all())
 
     def test_callers_with_less_time_than_an_attempt_leave_a_silent_node(self):
         async def ask(silent):

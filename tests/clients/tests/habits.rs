@@ -22,6 +22,13 @@ fn python() {
 }
 
 #[test]
+fn python_batches_queries() {
+    if Language::Python.is_here() {
+        succeed(&mut Language::Python.program("batches"));
+    }
+}
+
+#[test]
 fn python_however_it_is_run() {
     passes_in(Language::Python, "programs");
 }
