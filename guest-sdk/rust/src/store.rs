@@ -47,6 +47,14 @@ impl Row {
     }
 }
 
+/// The rows that an index refers to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct IndexTarget {
+    pub(crate) table: &'static str,
+    /// The number of parts that precede a row's key in an entry.
+    pub(crate) fields: usize,
+}
+
 /// The row with this key.
 pub fn get(table: &str, key: &[u8]) -> Option<Row> {
     Store::current().get(table, key)

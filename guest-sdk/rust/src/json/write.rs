@@ -15,6 +15,9 @@ use crate::state::CHUNK_BYTES;
 /// The one `f32` whose fewest digits give its neighbour if they are read as an `f64` first, as in a buffer of serde.
 const ROUNDED_TWICE: f32 = 7.038531e-26;
 
+/// The first capacity for a state or a row.
+const USUAL_ROW_BYTES: usize = 192;
+
 pub(crate) struct Writer<'s> {
     out: Vec<u8>,
     /// Where a state goes. An answer stays in `out`, and has no tags.
@@ -64,7 +67,7 @@ impl<'s> Writer<'s> {
 
     /// Writes a state without its mark, and answers what it has met.
     pub(crate) fn state<T: Serialize>(state: &T, sink: &'s mut dyn Write) -> Result<Self> {
-        let mut writer = Self::new(Vec::new(), Some(sink));
+        let mut writer = Self::new(Vec::with_capacity(USUAL_ROW_BYTES), Some(sink));
         writer.value(state)?;
         writer.flush().map(|()| writer)
     }
@@ -516,6 +519,13 @@ impl Parts<'_, '_> {
             }
             self.hashes |= bit;
             self.writer.fields.push(name);
+        }
+        // The usual name needs no escapes, and cannot be taken for a tag.
+        if name.bytes().all(|byte| matches!(byte, b'_'..=b'z')) {
+            self.writer.out.push(b'"');
+            self.writer.put(name);
+            self.writer.put("\":");
+            return Ok(());
         }
         self.writer.key(name).map(drop)
     }

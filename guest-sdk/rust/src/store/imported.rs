@@ -1,9 +1,9 @@
-//! The tables of a node. Only this uses the interface `store`, so that a plugin without tables does not import it.
+//! The tables of a node. Only this uses `store` and `rows`, so that a plugin without tables imports neither.
 
 use std::collections::BTreeMap;
 
-use super::Row;
-use crate::guest::bindings::coracle::fsm::store;
+use super::{IndexTarget, Row};
+use crate::guest::bindings::coracle::fsm::{rows, store};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Store;
@@ -41,15 +41,30 @@ impl Store {
         reverse: bool,
         most: u32,
     ) -> Vec<Row> {
-        let rest = &mut &store::scan(table.as_bytes(), start, end, reverse, most)[..];
-        let row = || {
-            Some(Row {
-                key: sized(rest)?,
-                version: number(rest)?,
-                value: sized(rest)?,
-            })
+        unpack(&store::scan(table.as_bytes(), start, end, reverse, most))
+    }
+
+    /// Returns the entries of an index, each with the version and the value of its row.
+    pub(crate) fn scan_index(
+        &self,
+        index: &str,
+        target: IndexTarget,
+        (start, end): (&[u8], &[u8]),
+        reverse: bool,
+        most: u32,
+    ) -> Vec<Row> {
+        let index = rows::Index {
+            table: index.to_owned(),
+            fields: target.fields as u32,
         };
-        std::iter::from_fn(row).collect()
+        unpack(&rows::scan_index(
+            target.table,
+            &index,
+            start,
+            end,
+            reverse,
+            most,
+        ))
     }
 
     pub(crate) fn count(&self, table: &str) -> u64 {
@@ -70,6 +85,18 @@ impl Store {
         };
         std::iter::from_fn(table).collect()
     }
+}
+
+fn unpack(mut page: &[u8]) -> Vec<Row> {
+    let rest = &mut page;
+    let row = || {
+        Some(Row {
+            key: sized(rest)?,
+            version: number(rest)?,
+            value: sized(rest)?,
+        })
+    };
+    std::iter::from_fn(row).collect()
 }
 
 fn array<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{MAX_KEY_BYTES, MAX_SCAN_BYTES, MAX_VALUE_BYTES, Row};
+use super::{IndexTarget, MAX_KEY_BYTES, MAX_SCAN_BYTES, MAX_VALUE_BYTES, Row};
+use crate::table::key::skip_parts;
 
 const MAX_NAME_BYTES: usize = 128;
 const MAX_TABLES: usize = 256;
@@ -169,6 +170,28 @@ impl Store {
             let Some((_, row)) = next else { break };
             bytes += row.bytes();
             rows.push(row.clone());
+        }
+        rows
+    }
+
+    pub(crate) fn scan_index(
+        &self,
+        index: &str,
+        target: IndexTarget,
+        (start, end): (&[u8], &[u8]),
+        reverse: bool,
+        most: u32,
+    ) -> Vec<Row> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for mut entry in self.scan(index, start, end, reverse, most) {
+            if let Some(row) = self.get(target.table, skip_parts(&entry.key, target.fields)) {
+                (entry.version, entry.value) = (row.version, row.value);
+            }
+            bytes += entry.bytes();
+            rows.push(entry);
+            if bytes >= MAX_SCAN_BYTES {
+                break;
+            }
         }
         rows
     }

@@ -2,6 +2,7 @@
 
 use super::instant;
 use super::key::{self, Wanted};
+use crate::json::Scanner;
 use crate::methods::Shape;
 use crate::methods::shape::{OPAQUE, choices, member};
 use crate::{Value, state, store};
@@ -39,6 +40,33 @@ pub(crate) struct IndexEntry {
 
 pub(super) fn parsed(json: &[u8]) -> Result<Value, String> {
     state::read_row(json, false).map_err(|error| error.to_string())
+}
+
+/// Like [`parsed`], but may leave out the members that no index has.
+pub(super) fn indexed_members(json: &[u8], indexes: &[Index]) -> Result<Value, String> {
+    plain_members(json, indexes).map_or_else(|| parsed(json), Ok)
+}
+
+/// Returns `None` unless the row is an object that has all indexed fields before any tag or escaped name.
+fn plain_members(json: &[u8], indexes: &[Index]) -> Option<Value> {
+    let fields = || indexes.iter().flat_map(|index| &index.fields);
+    let mut scanner = Scanner::new(str::from_utf8(json).ok()?, 0);
+    let (mut members, mut separator) = (Vec::new(), b'{');
+    while scanner.take(separator) {
+        let name = scanner.value().ok()?.strip_prefix('"')?.strip_suffix('"')?;
+        if name.starts_with('~') || name.contains('\\') || !scanner.take(b':') {
+            return None;
+        }
+        let value = scanner.value().ok()?;
+        if fields().any(|field| field.name == name) {
+            members.push((name.to_owned(), parsed(value.as_bytes()).ok()?));
+            if fields().all(|field| members.iter().any(|(name, _)| name == field.name)) {
+                return Some(Value::Object(members));
+            }
+        }
+        separator = b',';
+    }
+    None
 }
 
 impl IndexedField {
@@ -127,14 +155,6 @@ impl Index {
             key: key::limited([&values, key].concat()).map_err(named)?,
             claim: (self.is_unique && !parts.contains(&Value::Null)).then_some(values),
         })
-    }
-
-    /// The key of the row that an entry stands for.
-    pub(super) fn row_key<'e>(&self, mut entry: &'e [u8]) -> &'e [u8] {
-        for _ in &self.fields {
-            key::take(&mut entry);
-        }
-        entry
     }
 
     pub(crate) fn check_unique(&self, table: &str, values: &[u8]) -> Result<(), String> {

@@ -19,6 +19,8 @@ const BYTES: u8 = 6;
 const STRING: u8 = 7;
 /// Ends a string or bytes.
 const END: [u8; 2] = [0, 1];
+/// The first capacity of a key, which then seldom has to grow.
+const USUAL_KEY_BYTES: usize = 48;
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -225,7 +227,7 @@ pub(super) fn limited(key: Vec<u8>) -> Result<Vec<u8>, String> {
 }
 
 pub(super) fn json(value: &impl Serialize) -> String {
-    let mut json = Vec::new();
+    let mut json = Vec::with_capacity(USUAL_KEY_BYTES);
     Writer::answer(value, &mut json).expect("a key's Serialize does not fail");
     String::from_utf8(json).expect("the SDK writes UTF-8")
 }
@@ -275,7 +277,7 @@ pub(super) fn parts(bound: &Value, kinds: &[Wanted]) -> Result<Vec<Value>, Strin
 }
 
 pub(super) fn encode(parts: &[Value]) -> Result<Vec<u8>, String> {
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(USUAL_KEY_BYTES);
     for part in parts {
         push(part, &mut out).ok_or_else(|| unfit(part))?;
     }
@@ -330,8 +332,20 @@ fn unescape(rest: &mut &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// Returns what follows the first `count` parts of a key.
+pub(crate) fn skip_parts(key: &[u8], count: usize) -> &[u8] {
+    let rest = (0..count).try_fold(key, |rest, _| match *rest.first()? {
+        NEGATIVE | NATURAL => rest.get(1 + size_of::<u64>()..),
+        BYTES | STRING => {
+            rest.get(rest.windows(END.len()).position(|pair| pair == END)? + END.len()..)
+        }
+        _ => rest.get(1..),
+    });
+    rest.unwrap_or_default()
+}
+
 /// Takes the first part off a key.
-pub(super) fn take(rest: &mut &[u8]) -> Option<Value> {
+fn take(rest: &mut &[u8]) -> Option<Value> {
     let eight = |rest: &mut &[u8]| rest.split_off(..8)?.try_into().ok();
     Some(match *rest.split_off_first()? {
         NULL => Value::Null,

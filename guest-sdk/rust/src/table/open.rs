@@ -7,7 +7,7 @@ use std::fmt::Display;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::declared::Declared;
-use super::index::parsed;
+use super::index::indexed_members;
 use super::key;
 use crate::store::{self, MAX_VALUE_BYTES, Row, Store};
 
@@ -119,6 +119,7 @@ impl Open {
         before: Option<&Before>,
         after: Option<&[u8]>,
     ) -> Result<(), String> {
+        let parsed = |json| indexed_members(json, &self.declared.indexes);
         let before = before.into_iter().flat_map(Before::encodings).map(parsed);
         let before: Vec<_> = before.collect::<Result<_, _>>()?;
         let after = after.map(parsed).transpose()?;

@@ -12,9 +12,13 @@ use super::open::Open;
 use super::{Ref, Table, sure, time_text};
 use crate::Value;
 use crate::environment::warn;
-use crate::store::{MAX_SCAN_BYTES, Row, Store};
+use crate::store::{IndexTarget, MAX_SCAN_BYTES, Row, Store};
 
 const FIRST_PAGE_ROWS: usize = 8;
+/// The first page of an index is smaller, because the host looks up each of its rows.
+const FIRST_INDEX_PAGE_ROWS: usize = 4;
+/// A scan with a limit of at most so many rows will probably reach that limit, and gets one page.
+const MAX_EXPECTED_ROWS: usize = 128;
 const MAX_PAGE_ROWS: usize = 1024;
 const ONE_LOOKUP: &str =
     "a scan can use one index and one `by`: declare an index on all the fields, or use `filter`";
@@ -35,8 +39,6 @@ pub struct Scan<T> {
 struct Cursor {
     range: Range,
     pages: Option<Pages>,
-    /// The position of the index in the declaration.
-    index: Option<usize>,
     yielded: usize,
 }
 
@@ -152,7 +154,10 @@ impl<'a, K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Itera
 impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&Table<K, V>> {
     /// Copies of the rows, whose changes do not reach the table.
     pub fn to_vec(self) -> Vec<V> {
-        self.map(|(_, row)| row.into_owned()).collect()
+        let (open, mut cursor) = (self.table.flushed(), self.cursor);
+        let rows = std::iter::from_fn(|| cursor.next(open, &mut |_| true));
+        rows.map(|stored| sure(self.table.decode(&stored)))
+            .collect()
     }
 }
 
@@ -181,20 +186,20 @@ impl Cursor {
     fn next(&mut self, open: &Open, is_new: &mut dyn FnMut(&[u8]) -> bool) -> Option<Row> {
         if self.pages.is_none() {
             let name = self.range.index.as_ref();
-            self.index = name.map(|name| find_index(open, name));
-            let index = self.index.map(|position| &open.declared.indexes[position]);
+            let index = name.map(|name| &open.declared.indexes[find_index(open, name)]);
             self.pages = open.or_refuse(self.range.pages(open, index));
         }
         let wanted = self.range.limit.map_or(usize::MAX, |it| it - self.yielded);
+        let pages = self.pages.as_mut()?;
         let row = loop {
-            let found = self.pages.as_mut()?.next(&open.store, wanted)?;
-            let Some(position) = self.index else {
-                break found;
+            let mut row = pages.next(&open.store, wanted)?;
+            let Some(target) = pages.target else {
+                break row;
             };
-            let key = open.declared.indexes[position].row_key(&found.key);
-            if is_new(key)
-                && let Some(row) = open.get(key)
-            {
+            let key_bytes = key::skip_parts(&row.key, target.fields).len();
+            row.key.drain(..row.key.len() - key_bytes);
+            // An entry without a row has an empty value.
+            if is_new(&row.key) && !row.value.is_empty() {
                 break row;
             }
         };
@@ -328,7 +333,18 @@ impl Range {
         Ok(Pages {
             start,
             end,
-            ..Pages::all(&table, self.is_reversed)
+            table,
+            target: index.map(|index| IndexTarget {
+                table: open.declared.name,
+                fields: index.fields.len(),
+            }),
+            is_reversed: self.is_reversed,
+            page: Vec::new().into_iter(),
+            page_rows: match (self.limit, index) {
+                (Some(limit @ ..=MAX_EXPECTED_ROWS), _) => limit,
+                (_, Some(_)) => FIRST_INDEX_PAGE_ROWS,
+                (_, None) => FIRST_PAGE_ROWS,
+            },
         })
     }
 }
@@ -336,6 +352,8 @@ impl Range {
 /// The host's rows from `start` to below `end`.
 pub(crate) struct Pages {
     table: String,
+    /// Set if `table` is an index whose entries come with the values of their rows.
+    target: Option<IndexTarget>,
     start: Vec<u8>,
     end: Vec<u8>,
     is_reversed: bool,
@@ -347,6 +365,7 @@ impl Pages {
     pub(crate) fn all(table: &str, is_reversed: bool) -> Self {
         Self {
             table: table.to_owned(),
+            target: None,
             start: Vec::new(),
             end: key::above(&[]),
             is_reversed,
@@ -359,13 +378,14 @@ impl Pages {
     pub(crate) fn next(&mut self, store: &Store, wanted: usize) -> Option<Row> {
         if self.page.len() == 0 && self.start < self.end && wanted > 0 {
             let most = self.page_rows.min(wanted);
-            let rows = store.scan(
-                &self.table,
-                &self.start,
-                &self.end,
-                self.is_reversed,
-                most as u32,
-            );
+            let (table, start, end, count) =
+                (&self.table, &self.start[..], &self.end[..], most as u32);
+            let rows = match self.target {
+                Some(target) => {
+                    store.scan_index(table, target, (start, end), self.is_reversed, count)
+                }
+                None => store.scan(table, start, end, self.is_reversed, count),
+            };
             let is_full =
                 rows.len() == most || rows.iter().map(Row::bytes).sum::<usize>() >= MAX_SCAN_BYTES;
             match rows.last().filter(|_| is_full) {
