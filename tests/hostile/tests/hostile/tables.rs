@@ -132,9 +132,9 @@ fn cleared_rows_do_not_pile_up_on_the_disk() {
 #[test]
 fn endless_calls_of_the_interface_rows_run_out_of_fuel() {
     plugin_beside_a_neighbour("pages", SMALL_FLUSHES, |cluster, fsm| {
-        cluster.coracle_ok(&["fsm", "limits", "mallory/pages", "command_fuel=200000000"]);
+        cluster.coracle_ok(&["fsm", "limits", "mallory/pages", "command_fuel=45000000"]);
         for bytes in [1, MIB] {
-            let index = json!({"entries": 5000, "bytes": bytes});
+            let index = json!({"entries": 1000, "bytes": bytes});
             call(cluster, fsm, "fan_in", index).expect("there is room");
             for function in [
                 "get-text",

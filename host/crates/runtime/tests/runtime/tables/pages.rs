@@ -215,7 +215,10 @@ fn many_entries_of_one_large_row_do_not_make_a_large_page() {
         let page = query(&mut live, "page", &everything(Some(1))).unwrap();
         assert!(page[1] == "[true,true,true]" && page[5].is_string());
         let packed = query(&mut live, "entries", &everything(Some(1))).unwrap();
-        assert_eq!(packed.as_str().unwrap().len(), 3 * (12 + 10 + 400_000));
+        assert_eq!(
+            packed.as_str().unwrap().chars().count(),
+            3 * (12 + 10 + 400_000)
+        );
 
         let page = query(&mut live, "page", &everything(Some(u32::MAX))).unwrap();
         assert_eq!(page[0], format!("[{}]", ["null"; 100].join(",\n")));
