@@ -77,6 +77,12 @@ impl Subject {
     }
 
     async fn send(&mut self, fsm: &Fsm, receiver: &Fsm) -> [Observation; 2] {
+        // Reading first counts only the messages of earlier samples, which have had time to arrive.
+        let (received, spent) = join(
+            counter(receiver, "books", "received"),
+            counter(fsm, "books", "spent"),
+        )
+        .await;
         call(
             fsm,
             "transfer",
@@ -87,11 +93,6 @@ impl Subject {
             fsm,
             "charge",
             json!({"link": HOOK, "source": "ann", "amount": 1}),
-        )
-        .await;
-        let (received, spent) = join(
-            counter(receiver, "books", "received"),
-            counter(fsm, "books", "spent"),
         )
         .await;
         [

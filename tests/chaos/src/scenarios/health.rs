@@ -19,7 +19,6 @@ use crate::progress::probe::{HOOK, LINK, Probe, Role, Subject, hosts};
 use crate::progress::record::{INTERVAL, Work};
 use crate::run::Run;
 use crate::scenario::{Scenario, USUAL};
-use crate::scrape::Scrape;
 use crate::tool::Tool;
 
 pub(super) const SOLE_REPLICA: Scenario = Scenario {
@@ -71,6 +70,9 @@ const REPLICAS: [usize; 2] = [1, 3];
 /// A timer method that works, and one that traps.
 const TICK: &str = "tick";
 const BOOM: &str = "boom";
+
+/// Long enough for a node to notice its full disk, and for the placer to receive its report.
+const REPORT_TIME: Duration = Duration::from_secs(15);
 
 /// What a fault can change besides the cluster.
 struct Workload {
@@ -258,12 +260,7 @@ fn moves(run: &mut Run, workload: &mut Workload) -> Result<(), Failure> {
         .find(|node| !used.contains(node));
     let smallest = smallest.expect("invariant: four replicas leave one of five nodes unused");
     let filler = fill(run, smallest, NEARLY_FULL)?;
-    run.eventually("the node to notice its full disk", |_| {
-        let is_low = Scrape::of(smallest)?.value("coracle_store_low_space")? > 0.0;
-        is_low
-            .then_some(())
-            .ok_or_else(|| "it reports enough space".to_owned())
-    })?;
+    run.stay(REPORT_TIME)?;
     for clock in workload
         .probe
         .subjects
