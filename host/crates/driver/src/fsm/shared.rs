@@ -194,6 +194,20 @@ impl Published {
 
     /// Its links, which may be none. Nothing unless it runs, because a diverged replica must not send.
     pub fn links(&self) -> Option<Arc<LinkView>> {
+        self.links_if(|state| *state == WorkerState::Running)
+    }
+
+    /// Like [`links`](Self::links), but also while the fsm waits for space, so that a removal can check the backlogs.
+    pub fn links_for_inspection(&self) -> Option<Arc<LinkView>> {
+        self.links_if(|state| {
+            matches!(
+                state,
+                WorkerState::Running | WorkerState::WaitingForRoom { .. }
+            )
+        })
+    }
+
+    fn links_if(&self, is_readable: fn(&WorkerState) -> bool) -> Option<Arc<LinkView>> {
         self.with(|shared| {
             let none = || {
                 Arc::new(LinkView {
@@ -201,8 +215,7 @@ impl Published {
                     ..LinkView::default()
                 })
             };
-            (shared.state == WorkerState::Running)
-                .then(|| shared.links.clone().unwrap_or_else(none))
+            is_readable(&shared.state).then(|| shared.links.clone().unwrap_or_else(none))
         })
     }
 

@@ -204,6 +204,11 @@ impl Fsms {
         self.hosted().get(&group)?.published.links()
     }
 
+    /// The links of the fsm of a group, if it runs here or only waits for space.
+    pub(super) fn links_for_inspection(&self, group: GroupId) -> Option<Arc<LinkView>> {
+        self.hosted().get(&group)?.published.links_for_inspection()
+    }
+
     /// Whether it has any, or answers that are pending.
     pub(super) fn has_links(&self, group: GroupId) -> bool {
         let hosted = self.hosted();

@@ -239,7 +239,10 @@ impl LinkReader {
     ) -> Result<Observed, Failure> {
         self.replicas.confirm_lead(group, deadline).await?;
         self.replicas.check_serving(group)?;
-        let view = self.fsms.links(group).ok_or(Why::NotHosted)?;
+        let view = self
+            .fsms
+            .links_for_inspection(group)
+            .ok_or(Why::NotHosted)?;
         let ends = Ends {
             ended: window_of.as_deref().map(|link| EndedLinks {
                 outgoing: view.links.ended_outgoing(link),
