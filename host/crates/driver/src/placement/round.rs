@@ -22,8 +22,8 @@ use crate::directory::{
 /// Two nodes are even while they differ by at most one of so many parts of the higher load.
 const BALANCE_PARTS: u64 = 100;
 
-/// A move that shows no progress for so long gets another destination. After so long for each unit of its load, any move
-/// stops keeping others from its nodes.
+/// A move that shows no progress for so long gets another destination. After so long for each unit of its load, any
+/// move stops keeping others from its nodes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A replica goes, or comes, or both.

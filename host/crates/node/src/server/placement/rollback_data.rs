@@ -244,7 +244,7 @@ pub(in crate::server) fn give_state(
     )))
 }
 
-/// Serves [`Bulk::RollbackEntries`] with applied entries only, because later ones may be overwritten. Blocks on the disk.
+/// Serves [`Bulk::RollbackEntries`] with applied entries only, because later ones may be overwritten. Blocks.
 pub(in crate::server) fn give_entries(
     parts: &Parts,
     group: GroupId,
