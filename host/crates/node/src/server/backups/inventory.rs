@@ -12,7 +12,7 @@ use coracle_driver::directory::{
     AccessToken, DEFAULT_TENANT, DirectoryState, Fsm, NodeRole, Placement, ReplicaRule, Role, Scope,
 };
 use coracle_driver::features::Feature;
-use coracle_driver::links::Receiver;
+use coracle_driver::links::{Receiver, Routes};
 use coracle_driver::operations::OperationPhase;
 use coracle_proto::GroupId;
 use tokio::time::Instant;
@@ -125,11 +125,8 @@ impl Inventories {
                 .features
                 .extend(used.map(|feature| feature.name().to_owned()));
         }
-        // The states of these fsms have delivery settings, which older programs cannot read.
         let mut routes = fsms.iter().map(|(_, fsm)| directory.routes(fsm.group));
-        if routes.any(|routes| {
-            routes.has_progress && !(routes.hooks.is_empty() && routes.deferring.is_empty())
-        }) {
+        if routes.any(|routes| needs_progress(&routes)) {
             inventory
                 .features
                 .insert(Feature::Progress.name().to_owned());
@@ -175,6 +172,16 @@ fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
     let detail =
         format!("a backup of {of} takes the role {role} there, and the token has only {access}");
     Err(ApiError::new(Code::Forbidden, detail).with_hint("name a tenant or an fsm that is yours"))
+}
+
+/// Whether the state of an fsm may have delivery settings, which older programs cannot read.
+fn needs_progress(routes: &Routes) -> bool {
+    // `routes.hooks` omits a restored hook, which has no address but keeps its settings.
+    let has_hook = routes
+        .outgoing
+        .values()
+        .any(|route| route.receiver.is_hook());
+    routes.has_progress && (has_hook || !routes.deferring.is_empty())
 }
 
 fn record(fsm: &Fsm) -> FsmRecord {
@@ -318,4 +325,33 @@ fn tokens(directory: &DirectoryState) -> BTreeMap<Hash, TokenRecord> {
         (Hash(digest.0), record)
     });
     records.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_driver::links::{Resumption, Route};
+
+    use super::*;
+
+    #[test]
+    fn a_restored_hook_without_an_address_needs_the_feature_progress() {
+        let needs = |receiver, has_progress| {
+            let route = Route {
+                generation: 1,
+                receiver,
+                queue_bytes: 1024,
+                resumption: Resumption::Exact,
+                seen: 0,
+            };
+            needs_progress(&Routes {
+                outgoing: BTreeMap::from([("mail".to_owned(), route)]),
+                has_progress,
+                ..Routes::default()
+            })
+        };
+        let hook = Receiver::Hook { is_ordered: false };
+        assert!(needs(hook, true));
+        assert!(!needs(hook, false));
+        assert!(!needs(Receiver::Fsm(GroupId(7)), true));
+    }
 }
