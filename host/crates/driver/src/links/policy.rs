@@ -66,10 +66,11 @@ impl DeliveryPolicy {
         *self == Self::default()
     }
 
-    /// Resets everything that couriers have set, and keeps the operator's setting.
+    /// Resets the window. Incoming messages keep waiting for the queue, which fills up while its link is held.
     pub(super) fn reset(&mut self) {
         *self = Self {
             retry_not_found_ms: self.retry_not_found_ms,
+            defers_incoming: self.defers_incoming,
             ..Self::default()
         };
     }

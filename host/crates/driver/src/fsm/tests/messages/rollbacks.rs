@@ -144,3 +144,17 @@ fn a_message_waits_for_the_full_queue_of_its_receiver_and_a_replay_applies_it_on
     replay(&mut pair.to);
     assert_eq!(pair.paid(), (6, 6));
 }
+
+#[test]
+fn incoming_messages_keep_waiting_for_a_queue_that_a_restore_holds() {
+    with_link(|rig| {
+        rig.change(LinkEntry::SetPolicy {
+            link: LINK.into(),
+            generation: 1,
+            change: PolicyChange::DeferIncoming(true),
+        });
+        let saved = rig.export();
+        rig.restore(&saved);
+        assert!(rig.queue().policy.defers_incoming);
+    });
+}
