@@ -71,7 +71,7 @@ impl Subject {
         match self.role {
             _ if !is_applied => {}
             Role::Sender { receiver } => seen.extend(self.send(&fsm, &client.fsm(receiver)).await),
-            Role::Clock { method } => seen.push(self.set_timer(&fsm, method).await),
+            Role::Clock { method } => seen.extend(self.set_timer(&fsm, method).await),
         }
         seen
     }
@@ -101,7 +101,9 @@ impl Subject {
         ]
     }
 
-    async fn set_timer(&mut self, fsm: &Fsm, method: &str) -> Observation {
+    /// Observes nothing if no timer was pending, as after the scenario has cancelled it.
+    async fn set_timer(&mut self, fsm: &Fsm, method: &str) -> Option<Observation> {
+        let had_timer = self.has_timer;
         let fired = counter(fsm, "state", "fired").await;
         let seen = self.count(Work::Timers, fired);
         if seen.has_advanced || !self.has_timer {
@@ -112,7 +114,7 @@ impl Subject {
             )
             .await;
         }
-        seen
+        had_timer.then_some(seen)
     }
 
     /// Observes a move that adds replicas, by the number of nodes on which the fsm has run at once.
