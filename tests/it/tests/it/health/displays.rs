@@ -59,6 +59,9 @@ fn assert_displays(cluster: &Cluster, node: u64, expected: [&str; 2]) {
 #[test]
 fn every_display_counts_unavailable_and_under_replicated_fsms() {
     let mut cluster = Cluster::start(3);
+    // A cluster that has never run a plugin with methods knows that no fsm has timers, without asking a replica.
+    cluster.create_fsm("probe", "probe", &[]);
+    ok(&cluster, "fsm remove probe");
     for fsm in ["solo", "wide"] {
         cluster.create_fsm(fsm, "kv", &[]);
     }
