@@ -233,7 +233,7 @@ heartbeat_ms = 50
                 continue;
             }
             let (default, hot) = rows.get(key.as_str()).unwrap_or_else(|| panic!("{key}"));
-            assert_eq!(*hot, is_hot(key), "{key}");
+            assert_eq!(*hot, is_hot(&key), "{key}");
             let shown = match &value {
                 Value::String(text) => format!("`{text}`"),
                 value => value.to_string(),

@@ -244,7 +244,7 @@ fn the_directory_is_told_of_an_upgrade() {
     rig.apply(10, report(9, 0, &[1, 2, 3]));
     rig.group(9, &[1, 2, 3]);
     rig.lead(9);
-    let Wish::Tell(crate::Event::Host { create, .. }) = host(9) else {
+    let Wish::Tell(Event::Host { create, .. }) = host(9) else {
         unreachable!("it hosts");
     };
     let plugin = Digest([4; 32]);
