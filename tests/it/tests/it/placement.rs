@@ -1,6 +1,7 @@
 //! Fsms with a number of replicas, on nodes that come and go.
 
 mod disks;
+mod successors;
 
 use std::time::Duration;
 

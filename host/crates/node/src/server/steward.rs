@@ -6,6 +6,7 @@ mod own_copy;
 pub(super) mod reclaimer;
 mod rollback_guard;
 pub(super) mod scrubber;
+mod successor_guard;
 pub(super) mod wishes;
 
 use std::collections::{HashMap, VecDeque};

@@ -10,13 +10,14 @@ use coracle_driver::features::Feature;
 use coracle_driver::payload::Body;
 use coracle_driver::steward::{Errand, Fetch, Stop};
 use coracle_driver::task::Task;
-use coracle_proto::{ConfigurationChange, GroupId, Index, NodeId, ReadMode};
+use coracle_proto::{Change, ConfigurationChange, GroupId, Index, NodeId, ReadMode};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
 use super::operations::Participants;
 use super::own_copy::OwnCopies;
 use super::rollback_guard::RollbackGuard;
+use super::successor_guard::SuccessorGuard;
 use crate::server::consensus::Inbox;
 use crate::server::couriers::{Couriers, FULL_DRAIN};
 use crate::server::deploy::restores::Restores;
@@ -59,6 +60,7 @@ pub(crate) struct Executor {
     couriers: Arc<Couriers>,
     own_copies: OwnCopies,
     rollback_guard: RollbackGuard,
+    successor_guard: SuccessorGuard,
     participants: Participants,
 }
 
@@ -84,6 +86,7 @@ impl Executor {
             couriers: Arc::clone(couriers),
             own_copies: OwnCopies::new(parts),
             rollback_guard: RollbackGuard::new(parts),
+            successor_guard: SuccessorGuard::new(parts),
             participants: Participants::new(parts, restores),
         })
     }
@@ -94,6 +97,11 @@ impl Executor {
         let deadline = Instant::now() + STEP_TIMEOUT;
         match errand {
             Errand::ChangeMembers { group, change } => {
+                for step in &change.changes {
+                    if let Change::Voter(node) = step {
+                        self.successor_guard.check(group, *node).await?;
+                    }
+                }
                 self.rollback_guard.check(group, &change.changes).await?;
                 let copies = &self.own_copies;
                 if copies.verify_before(group, &change.changes).await? {
@@ -105,6 +113,7 @@ impl Executor {
             }
             Errand::HandOver { group, to } => {
                 let to = self.successor(group, to).await?;
+                self.successor_guard.check(group, to).await?;
                 info!(%group, %to, "handing over: this node is to lose its vote");
                 let _guard = self
                     .couriers
