@@ -98,6 +98,26 @@ async fn add_availability(views: &mut [View], global: &Global) -> Result<(), Fai
     Ok(())
 }
 
+/// Only replicas report links, so the table of links lacks every fsm whose nodes did not answer.
+fn fsms_with_unknown_links(views: &[View]) -> BTreeSet<&str> {
+    let mut features = fullest(views)
+        .into_iter()
+        .flat_map(|releases| &releases.features);
+    if !features.any(|feature| feature.in_use && feature.name == "messages") {
+        return BTreeSet::new();
+    }
+    let names = |is_elsewhere: bool| -> BTreeSet<&str> {
+        let fsms = views
+            .iter()
+            .flat_map(|view| &view.status)
+            .flat_map(|report| &report.fsms);
+        fsms.filter(|fsm| (fsm.state == FsmState::Elsewhere) == is_elsewhere)
+            .map(|fsm| fsm.name.as_str())
+            .collect()
+    };
+    &names(true) - &names(false)
+}
+
 fn availability_in(views: &[View]) -> Option<&Fetched> {
     views.iter().find_map(|view| view.availability.as_ref())
 }
@@ -248,6 +268,9 @@ pub(super) fn text(views: &[View]) -> String {
     }
     if let Some(links) = links::listing::of_cluster(reports()) {
         text = format!("{text}\n\n{links}");
+    }
+    for fsm in fsms_with_unknown_links(views) {
+        text = format!("{text}\nlinks of {fsm}: unknown, because no replica answered");
     }
     for report in reports() {
         for it in &report.unfit {

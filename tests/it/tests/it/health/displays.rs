@@ -62,6 +62,15 @@ fn every_display_counts_unavailable_and_under_replicated_fsms() {
     // A cluster that has never run a plugin with methods knows that no fsm has timers, without asking a replica.
     cluster.create_fsm("probe", "probe", &[]);
     ok(&cluster, "fsm remove probe");
+    // Likewise, links can be unknown only in a cluster that has used messages.
+    for fsm in ["payer", "payee"] {
+        cluster.create_fsm(fsm, "teller", &[]);
+    }
+    ok(&cluster, "fsm link payer peer --to payee");
+    ok(&cluster, "fsm unlink payer peer");
+    for fsm in ["payer", "payee"] {
+        ok(&cluster, &format!("fsm remove {fsm}"));
+    }
     for fsm in ["solo", "wide"] {
         cluster.create_fsm(fsm, "kv", &[]);
     }
@@ -82,7 +91,12 @@ fn every_display_counts_unavailable_and_under_replicated_fsms() {
     let counts = "fsms: 0 available, 1 under-replicated, 1 unavailable";
     wait_for_health(&cluster, 7, &[counts]);
     let status = Vec::from_iter(ok(&cluster, "status").split_whitespace()).join(" ");
-    for part in [counts, "solo n3 unknown", "wide n3 unknown"] {
+    for part in [
+        counts,
+        "solo n3 unknown",
+        "wide n3 unknown",
+        "links of solo: unknown",
+    ] {
         has(&status, part);
     }
     has(&ok(&cluster, "fsm list"), "unavailable");
