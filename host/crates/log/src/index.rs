@@ -42,7 +42,7 @@ pub(crate) struct Replica {
     /// Bytes of the records of its entries.
     entry_bytes: u64,
     /// What the entries name.
-    attachments: BTreeMap<Index, Attachment>,
+    pub(crate) attachments: BTreeMap<Index, Attachment>,
 }
 
 /// A replica that was removed here.

@@ -58,6 +58,15 @@ impl Reader {
         self.0.index().attachments()
     }
 
+    /// Returns the plugins and images that a group's entries refer to, by index.
+    pub fn attachments_of(&self, group: GroupId) -> BTreeMap<Index, Attachment> {
+        let index = self.0.index();
+        let replica = index.replicas.get(&group);
+        replica
+            .map(|replica| replica.attachments.clone())
+            .unwrap_or_default()
+    }
+
     /// Verifies the stored records of all entries of a group, including those whose payloads are also in memory.
     pub fn verify(&self, group: GroupId) -> Result<(), LogError> {
         let (mut after, mut through) = (0, Index::MAX);

@@ -43,3 +43,27 @@ fn a_successor_gets_no_vote_until_it_has_applied_the_log() {
     until_placed(&cluster, &[0, 1]);
     ok(&cluster, "call probe grow mib=1");
 }
+
+#[test]
+fn new_voters_survive_the_loss_of_the_replica_that_has_replayed() {
+    let mut cluster = Cluster::start(3);
+    for command in [
+        "fsm create depot @depot --replicas 1",
+        "fsm place depot --node n1",
+        "call depot add count=1500",
+        "upgrade depot @depot-v2",
+        "fsm rollback depot --replay --yes",
+        "fsm place depot --replicas 3",
+    ] {
+        ok(&cluster, command);
+    }
+    cluster.kill(1);
+    eventually("the survivors to apply a command", || {
+        let output = cluster.coracle(&["call", "depot", "add", "count=1"]);
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{output:?}"))
+    });
+}

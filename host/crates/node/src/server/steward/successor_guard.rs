@@ -1,4 +1,4 @@
-//! Delays a planned move until the successor has applied the log.
+//! Withholds the vote and the leadership from a new replica until it has applied enough of the log.
 //!
 //! Consensus knows only what a replica has stored. A new replica stores a short log long before it has compiled the
 //! plugins and applied the entries. The successor waits as a learner, so that a drain cannot make it the leader either.
@@ -10,6 +10,7 @@ use std::time::Duration;
 use coracle_client::Code;
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
+use coracle_driver::payload::Attachment;
 use coracle_driver::placement::NodeReport;
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::time::{Instant, sleep};
@@ -17,6 +18,7 @@ use tracing::warn;
 
 use crate::server::consensus::fitness::Fitness;
 use crate::server::known::Known;
+use crate::server::library::Library;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::placement::mover::ask_for_report;
@@ -43,6 +45,7 @@ const WAIT_EXPIRY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct SuccessorGuard {
     known: Arc<Known>,
+    library: Arc<Library>,
     peers: Arc<Peers>,
     fitness: Arc<Fitness>,
     waits: Mutex<BTreeMap<(GroupId, NodeId), Wait>>,
@@ -60,10 +63,46 @@ impl SuccessorGuard {
     pub(super) fn new(parts: &Parts) -> Self {
         Self {
             known: Arc::clone(&parts.known),
+            library: Arc::clone(&parts.library),
             peers: Arc::clone(&parts.peers),
             fitness: Arc::clone(&parts.fitness),
             waits: Mutex::default(),
         }
+    }
+
+    /// Fails while the learner on `node` could not rebuild the state without the present replicas.
+    ///
+    /// A restore or replay refers to a file outside the log, as does an entry whose plugin has been deleted. A majority
+    /// of replicas that have only stored such an entry would stop for good if the other replicas were lost.
+    pub(super) async fn check_self_sufficient(
+        &self,
+        group: GroupId,
+        node: NodeId,
+    ) -> Result<(), Failure> {
+        let Some(own) = self.known.worker(group) else {
+            return Ok(());
+        };
+        // A replica that is not running may be unable to supply the file or a snapshot.
+        if own.state != WorkerState::Running
+            || node == self.known.node
+            || self.is_older_release(node)
+        {
+            return Ok(());
+        }
+        let attachments = self.library.log.attachments_of(group);
+        let last = attachments
+            .range(..=own.applied)
+            .rfind(|(_, attachment)| match attachment {
+                Attachment::Image(_) => true,
+                Attachment::Plugin(plugin) => !self.known.directory().wants_plugin(plugin),
+            });
+        if let Some((&index, _)) = last
+            && self.poll_applied(group, node, index).await < index
+        {
+            let words = format!("{node} gets a vote once it has applied entry {index}");
+            return Err(Failure::not_applied(Code::Unavailable, words));
+        }
+        Ok(())
     }
 
     /// Fails while the replica on `node` is not ready to take a vote or the leadership from a working replica.

@@ -99,6 +99,9 @@ impl Executor {
             Errand::ChangeMembers { group, change } => {
                 for step in &change.changes {
                     if let Change::Voter(node) = step {
+                        self.successor_guard
+                            .check_self_sufficient(group, *node)
+                            .await?;
                         self.successor_guard.check(group, *node).await?;
                     }
                 }
