@@ -13,7 +13,8 @@
 
 use crate::{Change, ChangeRefusal, Configuration, Index};
 
-/// Witnesses are born at the multiples of this. It is large so that other replicas, which are common, seldom need a no-op.
+/// Witnesses are added only at multiples of this index. The stride is large so that other replicas, which are more
+/// common, seldom need a no-op.
 const WITNESS_STRIDE: Index = 16;
 
 /// Returns the first index from `next` on at which an entry may make these changes to `now`.

@@ -1,26 +1,26 @@
-//! What can be changed in a configuration, and why a change is refused (thesis §4).
+//! Configuration changes, and the reasons for refusing them (thesis §4).
 
 use std::fmt;
 
 use crate::{Index, NodeId};
 
-/// One step of a change. A node is named without `born`: the replica it gets, if it is new, is
-/// born at the entry that adds it.
+/// One step of a configuration change. It names only the node, because a new replica takes its `born` index from the
+/// entry that adds it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Change {
-    /// A voter: added, or promoted from learner.
+    /// Adds a voter, or promotes a learner.
     Voter(NodeId),
-    /// A learner: added, or demoted from voter.
+    /// Adds a learner, or demotes a voter.
     Learner(NodeId),
     /// A witness: a voter without state machine and payloads. A member of another kind has to be
     /// removed first.
     Witness(NodeId),
-    /// No member any more. Nothing if it is none.
+    /// Removes a member. Has no effect if the node is not a member.
     Remove(NodeId),
 }
 
 impl Change {
-    /// The node it is about.
+    /// Returns the node that the change affects.
     pub fn node(&self) -> NodeId {
         match self {
             Self::Voter(node) | Self::Learner(node) | Self::Witness(node) | Self::Remove(node) => {
@@ -45,9 +45,9 @@ pub enum Transition {
 /// A change of the configuration; one entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ConfigurationChange {
-    /// Only if this is still the index of the configuration in force.
+    /// If set, the change is refused unless the current configuration has this index.
     pub expect: Option<Index>,
-    /// The steps, all in one; empty: leave the joint configuration.
+    /// The steps, applied atomically. An empty list leaves the joint configuration.
     pub changes: Vec<Change>,
     pub transition: Transition,
 }
@@ -55,14 +55,14 @@ pub struct ConfigurationChange {
 /// Why a configuration is not changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ChangeRefusal {
-    /// The last one is not committed yet: one at a time (thesis §4.1).
+    /// The previous change is not committed yet. Only one may be in progress (thesis §4.1).
     InProgress {
         /// Index of the uncommitted configuration.
         index: Index,
     },
     /// The leader has not committed an entry of its own term yet.
     NotReady,
-    /// The configuration is another than the caller expects.
+    /// The current configuration is not the one that the caller expected.
     Changed {
         expected: Index,
         /// The index of the configuration in force.
@@ -82,7 +82,7 @@ pub enum ChangeRefusal {
     Witness { node: NodeId },
     /// More than [`MAX_MEMBERS`](crate::MAX_MEMBERS).
     TooMany,
-    /// The voters would stand in fewer [`Zones`](crate::Zones) than a commit waits for.
+    /// The voters would span fewer [`Zones`](crate::Zones) than a commit requires.
     Zones { needed: usize },
     /// One change would add both a witness and another kind of replica.
     MixedKinds,

@@ -10,30 +10,30 @@ use crate::{Config, DEFAULT_PRIORITY, Instant, TimeView};
 /// that differ in time only, and has finitely many to visit.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
-    /// Time of the step under way.
+    /// The time of the current step.
     pub(crate) now: Instant,
-    /// When the election timer (check-quorum on a leader) runs out.
+    /// The election deadline, or the next quorum check on a leader.
     pub(crate) election: Instant,
-    /// When a leader owes heartbeats.
+    /// The deadline for the leader's next heartbeat.
     pub(crate) heartbeat: Instant,
-    /// When a transfer of leadership has taken too long.
+    /// The deadline of a leadership transfer.
     pub(crate) transfer: Instant,
-    /// When the leader has taken too long to answer a question.
+    /// The deadline for the leader's reply to a read index request.
     pub(crate) read: Instant,
-    /// What is known of the own lease; of a leader.
+    /// The lease state, used only on a leader.
     pub(crate) lease: Lease,
     /// When the leader of the term was last heard.
     heard: Instant,
-    /// Until then this replica votes for nobody, because a leader may be reading by its lease.
+    /// The time until which this replica withholds its vote, because a leader may be serving lease reads.
     promised: Option<Instant>,
-    /// The least wait: T, and another T for each step that the priority is below the default.
+    /// The minimum election timeout: the base timeout T, plus T for each priority level below the default.
     least: Duration,
-    /// What was drawn on top of it last, below T.
+    /// The random jitter added to `least`, less than the base timeout.
     extra: Duration,
 }
 
 impl Clock {
-    /// `bound`: a promise may have been given before the start and forgotten.
+    /// Creates the clock. `bound` means that the replica may have made a lease promise before it restarted.
     pub(crate) fn new(config: &Config, now: Instant, jitter: u64, bound: bool) -> Self {
         let mut clock = Self {
             now,
@@ -52,14 +52,14 @@ impl Clock {
         clock
     }
 
-    /// Draws the next wait from [T, 2T), or later for a replica of low priority.
+    /// Draws the next election timeout from [T, 2T), or from a later range for a low-priority replica.
     pub(crate) fn draw(&mut self, config: &Config, jitter: u64) {
         let base = u64::try_from(config.election_timeout.as_nanos()).unwrap_or(u64::MAX);
         self.extra = Duration::from_nanos(jitter.checked_rem(base).unwrap_or(0));
         self.tune(config);
     }
 
-    /// Settings changed; in force from the next time the timer is restarted.
+    /// Applies new settings, which take effect when the election timer next restarts.
     pub(crate) fn tune(&mut self, config: &Config) {
         let steps = u32::from(DEFAULT_PRIORITY.saturating_sub(config.priority));
         self.least = config.election_timeout.saturating_mul(1 + steps);
@@ -78,8 +78,8 @@ impl Clock {
         self.election = self.now + config.election_timeout;
     }
 
-    /// At the next multiple of the interval, so that the heartbeats of all groups of a node fall
-    /// together and can share their packets.
+    /// Schedules the heartbeat at the next multiple of the interval, so that the heartbeats of all groups on a node
+    /// coincide and can share packets.
     pub(crate) fn restart_heartbeat(&mut self, config: &Config) {
         let interval = u64::try_from(config.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX);
         let since = self.now.0.checked_rem(interval).unwrap_or(0);
@@ -90,7 +90,7 @@ impl Clock {
         self.read = self.now + config.election_timeout;
     }
 
-    /// Helps to elect nobody for so long.
+    /// Records a promise not to vote for `hold`. An existing promise is never shortened.
     pub(crate) fn promise(&mut self, hold: Duration) {
         self.promised = Some(self.now + hold).max(self.promised);
     }
@@ -107,7 +107,7 @@ impl Clock {
         self.transfer = self.now + config.election_timeout;
     }
 
-    /// The leader spoke: wait anew before doubting it.
+    /// Records contact with the leader and restarts the election timer.
     pub(crate) fn heard_leader(&mut self) {
         self.heard = self.now;
         self.restart_election();

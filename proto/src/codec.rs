@@ -16,22 +16,22 @@ const VERSION: u8 = 1;
 const AUTO_LEAVE: u8 = 1;
 const WITNESSES: u8 = 2;
 
-/// Members in one set of a configuration, at most.
+/// The maximum number of members in one set of a configuration.
 pub const MAX_MEMBERS: usize = 256;
 
-/// Why bytes are not a configuration.
+/// An error from decoding a configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ConfigurationError {
-    /// The bytes end in the middle of it.
+    /// The input ends before the configuration is complete.
     Truncated,
-    /// Bytes are left over after it.
+    /// The input continues after the configuration.
     Trailing {
-        /// How many.
+        /// The number of trailing bytes.
         bytes: usize,
     },
-    /// Written by a version this one does not know.
+    /// The format version is unknown.
     Version { found: u8 },
-    /// A flag this version does not know.
+    /// The flags are unknown or invalid.
     Flags { found: u8 },
     /// A set has more than [`MAX_MEMBERS`] members.
     TooMany { found: usize },
@@ -76,8 +76,8 @@ impl Configuration {
         out.extend(self.index.to_le_bytes());
         out.push(flags);
         for set in sets {
-            // The count is kept below MAX_MEMBERS by those who make configurations; a larger one
-            // is cut here and refused by every reader as trailing bytes.
+            // Configuration changes enforce `MAX_MEMBERS`. A count that overflows is clamped here, and decoding rejects
+            // the result.
             let count = u16::try_from(set.len()).unwrap_or(u16::MAX);
             out.extend(count.to_le_bytes());
             for id in set {
@@ -128,7 +128,7 @@ impl Reader<'_> {
         Ok(*head)
     }
 
-    /// An empty set has no encoded form: its flag would be a second one.
+    /// Reads the witnesses. Rejects an empty set whose flag is set, to keep the encoding canonical.
     fn witnesses(&mut self, flags: u8) -> Result<BTreeSet<ReplicaId>, ConfigurationError> {
         if flags & WITNESSES == 0 {
             return Ok(BTreeSet::new());

@@ -1,4 +1,4 @@
-//! Commitment: a leader counts replicas, a follower believes its leader.
+//! Advances the commit index: a leader counts replicas, and a follower adopts the leader's index.
 
 use crate::core::Core;
 use crate::leader::Leader;
@@ -41,7 +41,7 @@ impl Leader {
         true
     }
 
-    /// Whether an entry of the own term is committed: until then a leader does not know what is
+    /// Returns whether an entry of the current term is committed. Until then, the leader's commit index may be stale
     /// (thesis §6.4).
     pub(crate) fn has_committed_in_term(&self, core: &Core) -> bool {
         core.commit >= self.first
@@ -49,8 +49,8 @@ impl Leader {
 }
 
 impl Core {
-    /// The leader says that everything up to `index` is committed. This log is known to agree with
-    /// the leader's up to `matched` only: what is above may be of another leader, and be overwritten.
+    /// Adopts the leader's commit `index`, but only up to `matched`. Later local entries may come from another leader
+    /// and may still be overwritten.
     pub(crate) fn follow_commit(&mut self, index: Index, matched: Index) {
         self.commit = self.commit.max(index.min(matched));
     }

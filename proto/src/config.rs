@@ -1,4 +1,4 @@
-//! What a replica is started with.
+//! The settings and initial state of a replica.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use crate::{Configuration, GroupId, HardState, Index, LogId, ReplicaId, Snapshot
 /// Settings of one replica. Sizes in bytes count entry payloads.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// The group.
+    /// The group that the replica belongs to.
     pub group: GroupId,
-    /// This replica.
+    /// The id of this replica.
     pub id: ReplicaId,
     /// Base election timeout T; each wait is drawn from [T, 2T).
     pub election_timeout: Duration,
@@ -19,28 +19,28 @@ pub struct Config {
     pub pre_vote: bool,
     /// A leader that hears no quorum for T steps down (thesis §6.2).
     pub check_quorum: bool,
-    /// Entries per `Append`, in bytes; at least one entry is always sent.
+    /// The maximum payload bytes per `Append`. At least one entry is always sent.
     pub max_append_bytes: usize,
-    /// Entries per `Append`, in number.
+    /// The maximum number of entries per `Append`.
     pub max_append_entries: usize,
-    /// Unanswered `Append`s per peer.
+    /// The maximum number of `Append` messages in flight per peer.
     pub max_inflight_appends: usize,
-    /// Unanswered bytes per peer.
+    /// The maximum payload bytes in flight per peer.
     pub max_inflight_bytes: usize,
-    /// Uncommitted bytes in a leader's log, above which proposals are refused.
+    /// The maximum uncommitted bytes in a leader's log. Further proposals are refused.
     pub max_uncommitted_bytes: usize,
-    /// Bytes of entries kept in memory; older ones are asked for with `ReadLog`.
+    /// The size of the entry cache. Older entries are requested with `ReadLog`.
     pub cache_bytes: usize,
-    /// Reads waiting for their round, above which they are refused as busy.
+    /// The maximum number of pending reads. Further reads are refused as busy.
     pub max_pending_reads: usize,
-    /// Election priority, see [`DEFAULT_PRIORITY`]. A replica of lower priority than the default
-    /// waits one election timeout longer per step before it campaigns; one of higher priority is
-    /// preferred by a transfer to the best. Safety and who may vote do not depend on it.
+    /// The election priority, see [`DEFAULT_PRIORITY`]. For each level below the default, a replica waits one more
+    /// election timeout before it campaigns. A leadership transfer without a target prefers higher priorities. Priority
+    /// affects neither safety nor who may vote.
     pub priority: u8,
-    /// How far clocks may drift apart within an election timeout; a lease is shorter by this.
+    /// The maximum clock drift within one election timeout. Leases are shortened by this amount.
     pub clock_drift: Duration,
-    /// Heartbeats without anything to do after which a leader lets the group fall silent;
-    /// 0: never. Needs pre-vote and check-quorum.
+    /// The number of idle heartbeats after which the leader quiesces the group, or 0 for never. Requires pre-vote and
+    /// check-quorum.
     pub quiesce_after: u32,
     /// Add witnesses at other indexes than all other replicas, behind no-ops where needed. A group that may ever have a
     /// witness needs it: otherwise an addition that is overwritten can leave a replica of the wrong kind.
@@ -72,15 +72,15 @@ impl Config {
     }
 }
 
-/// Priority of a replica that was given none.
+/// The default election priority.
 pub const DEFAULT_PRIORITY: u8 = 4;
 
-/// What the log held when the node started.
+/// The durable state that a replica starts from.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Initial {
     /// Last durable term and vote.
     pub hard_state: HardState,
-    /// Entries up to here are gone from the log.
+    /// The last entry removed by log compaction.
     pub floor: LogId,
     /// Newest snapshot, at or above the floor; none in a group that never had one.
     pub snapshot: Option<SnapshotMeta>,

@@ -1,4 +1,4 @@
-//! Cluster configuration: who votes, who learns.
+//! The configuration of a group: its voters, learners and witnesses.
 
 mod change;
 
@@ -16,14 +16,14 @@ pub struct Configuration {
     pub voters: BTreeSet<ReplicaId>,
     /// In a joint configuration the outgoing voters (thesis §4.3); empty otherwise.
     pub outgoing: BTreeSet<ReplicaId>,
-    /// Receive the log, do not vote.
+    /// The members that receive the log but do not vote.
     pub learners: BTreeSet<ReplicaId>,
     /// Voters that become learners when the joint configuration is left.
     pub learners_next: BTreeSet<ReplicaId>,
     /// Those among the voters (and outgoing voters) that are witnesses: they vote and keep the log
     /// without the payloads of normal entries, and never campaign.
     pub witnesses: BTreeSet<ReplicaId>,
-    /// Leave the joint configuration without being asked.
+    /// Whether the leader leaves the joint configuration automatically.
     pub auto_leave: bool,
 }
 
@@ -40,17 +40,17 @@ impl Configuration {
         }
     }
 
-    /// Whether `id` has a vote, in either half.
+    /// Returns whether `id` is an incoming or outgoing voter.
     pub fn is_voter(&self, id: ReplicaId) -> bool {
         self.voters.contains(&id) || self.outgoing.contains(&id)
     }
 
-    /// Everybody who has a vote, ascending.
+    /// Returns the incoming and outgoing voters.
     pub fn all_voters(&self) -> BTreeSet<ReplicaId> {
         self.voters.union(&self.outgoing).copied().collect()
     }
 
-    /// Everybody who receives the log, ascending.
+    /// Returns all voters and learners.
     pub fn members(&self) -> BTreeSet<ReplicaId> {
         let mut members = self.all_voters();
         members.extend(&self.learners);

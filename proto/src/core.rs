@@ -1,4 +1,4 @@
-//! What every role shares: hard state, log, commit index, writes under way, and the outbox.
+//! State shared by all roles: hard state, log, commit index, pending writes and outbox.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::{
     NodeId, PersistId, ReplicaId, SnapshotMeta, Term, Zones,
 };
 
-/// What one step wants done; empty between steps.
+/// The output of the current step. Empty between steps.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Outbox {
     /// Term or vote changed.
@@ -20,12 +20,12 @@ pub(crate) struct Outbox {
     pub(crate) install: Option<SnapshotMeta>,
     /// Messages, each with the index up to which the log has to be durable first.
     sends: Vec<(Index, Envelope)>,
-    /// Effects that wait for nothing.
+    /// Effects that do not wait for a write.
     pub(crate) events: Effects,
 }
 
 impl Outbox {
-    /// Only the answers to proposals, reads and transfers: they are given even if the core stops.
+    /// Returns only the results of proposals, reads and transfers, which are reported even if the core halts.
     pub(crate) fn into_terminal(self) -> impl Iterator<Item = Effect> {
         self.events.into_iter().filter(|effect| {
             matches!(
@@ -40,24 +40,24 @@ impl Outbox {
     }
 }
 
-/// What every role shares.
+/// The state shared by all roles.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Core {
     pub(crate) config: Config,
     pub(crate) hard_state: HardState,
     pub(crate) log: Log,
     pub(crate) commit: Index,
-    /// The last index told in [`Effect::Commit`], or covered by the snapshot.
+    /// The last index reported in [`Effect::Commit`], or covered by the snapshot.
     pub(crate) announced: Index,
-    /// The highest term of a log that was seen to have this replica as a member, or a later term.
-    /// Only used while the own log does not have it as a member, see `incarnation`.
+    /// An upper bound on the highest term of a log known to include this replica as a member. Used only while the local
+    /// log does not include it, see `incarnation`.
     pub(crate) known_in: Term,
     /// The driver has stored `known_in`, so a higher value must invalidate that record before any reply is sent.
     pub(crate) is_known_in_stored: bool,
-    /// Index of the last configuration told in [`Effect::ConfigurationCommitted`].
+    /// The index of the last configuration reported in [`Effect::ConfigurationCommitted`].
     pub(crate) configuration_told: Index,
     pub(crate) writes: Writes,
-    /// Questions about read points asked of leaders so far, from a random number on.
+    /// The id of the latest read index request. The counter starts at a random value.
     pub(crate) questions: u64,
     /// Nodes that the transport reported down and that were not heard since.
     pub(crate) down: BTreeSet<NodeId>,
@@ -102,7 +102,7 @@ impl Core {
         self.send_in(to, self.term(), message, index);
     }
 
-    /// Sends a pre-vote message, which names a term that nobody is in yet.
+    /// Sends a message with an explicit term. Pre-votes use a term that has not started yet.
     pub(crate) fn send_as_of(&mut self, to: ReplicaId, term: Term, message: Message) {
         self.send_in(to, term, message, 0);
     }
@@ -132,12 +132,12 @@ impl Core {
         self.writes.truncate(from);
     }
 
-    /// This write and all before it are durable: sends the messages that waited for them.
+    /// Marks all writes up to `id` as durable, and sends the messages that waited for them.
     pub(crate) fn on_persisted(&mut self, id: PersistId) -> Result<(), Impossible> {
         for write in self.writes.complete(id)? {
             self.log.persisted(write.durable);
             for envelope in write.sends {
-                // Whatever was claimed in an older term is of no use to anybody.
+                // Messages from an earlier term are stale.
                 if envelope.term >= self.hard_state.term {
                     self.out.events.push(Effect::Send(envelope));
                 }
@@ -146,7 +146,7 @@ impl Core {
         Ok(())
     }
 
-    /// Entries up to `floor` are gone from the log, covered by a snapshot.
+    /// Records that the entries up to `floor` were compacted into `snapshot`.
     pub(crate) fn on_compacted(
         &mut self,
         floor: LogId,
@@ -165,7 +165,7 @@ impl Core {
         Ok(())
     }
 
-    /// Announces what is committed and durable here.
+    /// Reports the highest index that is both committed and locally durable, if it has advanced.
     pub(crate) fn announce_commit(&mut self) {
         let index = self.commit.min(self.log.durable());
         if index > self.announced {
@@ -174,7 +174,7 @@ impl Core {
         }
     }
 
-    /// Turns the outbox into effects: the write, what may be said beside it, and the rest.
+    /// Converts the outbox into effects: the write, then the messages that need not wait for it, then other events.
     pub(crate) fn flush(&mut self, effects: &mut Effects) {
         let out = std::mem::take(&mut self.out);
         let hard_state = out.hard_state.then_some(self.hard_state);

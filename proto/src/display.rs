@@ -1,4 +1,4 @@
-//! One line for each thing that happens, for traces and scripts.
+//! Single-line formatting of inputs, messages and effects, for traces and scripts.
 
 use std::fmt::{Display, Formatter, Result};
 

@@ -1,4 +1,4 @@
-//! Everything the core can ask for.
+//! The effects that the core asks its driver to perform.
 
 use bytes::Bytes;
 
@@ -7,34 +7,34 @@ use crate::{
     Term, TransferId,
 };
 
-/// Term and vote: one record, one write (thesis §3.8).
+/// The current term and vote, which must be written atomically (thesis §3.8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct HardState {
     pub term: Term,
-    /// Who got this replica's vote in `term`.
+    /// The candidate that this replica voted for in `term`.
     pub vote: Option<ReplicaId>,
 }
 
-/// Name of a write. Strictly increasing, and unequal across terms, so that the completion of an
-/// overwritten append is never taken for that of the one that overwrote it.
+/// Identifies a write. Ids increase strictly and differ across terms, so the completion of an overwritten append cannot
+/// be mistaken for that of its replacement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct PersistId {
-    /// Term in which it was emitted.
+    /// The term in which the write was requested.
     pub term: Term,
     /// Sequence number, increasing over the life of this core.
     pub sequence: u64,
 }
 
-/// What a snapshot covers.
+/// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SnapshotMeta {
-    /// The last entry it includes.
+    /// The last entry included in the snapshot.
     pub last: LogId,
-    /// The configuration as of that entry.
+    /// The configuration as of `last`.
     pub configuration: Configuration,
 }
 
-/// Why a proposal or read was refused: it has not happened and will not.
+/// The reason for refusing a proposal or read. A refused request never takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RefuseReason {
     /// Another replica leads, or none is known.
@@ -42,48 +42,46 @@ pub enum RefuseReason {
         /// The leader, if known.
         leader: Option<ReplicaId>,
     },
-    /// Too many writes or reads are under way.
+    /// Too many writes or reads are pending.
     Busy,
     /// The leader's log has too many uncommitted bytes or entries
     /// ([`Config::max_uncommitted_bytes`](crate::Config::max_uncommitted_bytes)).
     Uncommitted,
-    /// The leader is handing over.
+    /// A leadership transfer is in progress.
     Transferring,
-    /// The configuration cannot be changed like this, or not now.
+    /// The configuration change is invalid, or is not possible yet.
     Change(ChangeRefusal),
 }
 
 /// How a transfer of leadership ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TransferOutcome {
-    /// Another replica leads a later term: the one named, or one that was faster. Or this replica
-    /// was named itself, which it leads on and calls off any transfer under way.
+    /// Another replica, not necessarily the target, leads a later term. Also reported if the target is the current
+    /// leader, which cancels any transfer in progress.
     Done { leader: ReplicaId },
     /// This replica does not lead.
     NotLeader {
         /// The leader, if known.
         leader: Option<ReplicaId>,
     },
-    /// The addressee is no voter of the configuration, a witness, or there is nobody to hand over
-    /// to; or it ceased to be one.
+    /// There is no eligible target: the target must be, and remain, a voter that is not a witness.
     NoTarget,
-    /// Another transfer is under way, or took the place of this one.
+    /// Another transfer is in progress, or replaced this one.
     Busy,
-    /// The addressee did not catch up or did not win in time; this replica leads on.
+    /// The target did not catch up or win in time. This replica remains the leader.
     TimedOut,
     /// Leadership was lost and no successor was seen in time.
     Unknown,
 }
 
-/// Where effects are collected, in the order in which they are to be done.
+/// A list of effects, in execution order.
 pub type Effects = Vec<Effect>;
 
-/// Something that is safe to do now.
+/// An action for the driver, which is safe to perform immediately.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// Make this durable, then say [`Input::Persisted`](crate::Input::Persisted). Writes of one
-    /// group become durable in the order of their ids. An entry at an index that exists
-    /// replaces it and everything after it.
+    /// Write durably, then report [`Input::Persisted`](crate::Input::Persisted). A group's writes must become durable
+    /// in id order. An entry at an existing index replaces that entry and all later ones.
     Persist {
         id: PersistId,
         /// The new term and vote, when they changed.
@@ -91,7 +89,7 @@ pub enum Effect {
         /// Consecutive entries.
         entries: Vec<Entry>,
     },
-    /// Send this. (`Envelope::group` is the group given to the core at its creation.)
+    /// Send a message to another replica of this group.
     Send(Envelope),
     /// Entries for a peer are no longer in the core's cache: read them and answer with
     /// [`Input::LogRead`](crate::Input::LogRead).
@@ -99,11 +97,11 @@ pub enum Effect {
         to: ReplicaId,
         from: Index,
         through: Index,
-        /// At most so many bytes of payload (but at least one entry).
+        /// The maximum payload bytes to read. At least one entry must be read.
         max_bytes: usize,
     },
-    /// The entries a peer needs are gone: send the newest snapshot over the bulk connection, then
-    /// say [`Input::SnapshotSent`](crate::Input::SnapshotSent).
+    /// A peer needs compacted entries: send the newest snapshot over the bulk connection, then report
+    /// [`Input::SnapshotSent`](crate::Input::SnapshotSent).
     SendSnapshot { to: ReplicaId },
     /// Replace the log by this snapshot, whose file is durable already: floor row first, then the
     /// state machine. Completed by [`Input::Persisted`](crate::Input::Persisted).
@@ -113,9 +111,9 @@ pub enum Effect {
         hard_state: Option<HardState>,
         meta: SnapshotMeta,
     },
-    /// Everything up to here is committed and durable here: it may be applied.
+    /// The entries up to `index` are committed and locally durable, and may be applied.
     Commit { index: Index },
-    /// The proposal was appended at this position; what becomes of it shows at apply.
+    /// The proposal was appended at `position`. Its outcome is known once that index is applied.
     Accepted { id: ProposalId, position: LogId },
     /// The proposal was not appended and never will be.
     Refused {
@@ -141,9 +139,9 @@ pub enum Effect {
         /// The leader of that term, if known.
         leader: Option<ReplicaId>,
     },
-    /// The core found its own state or a peer's claim impossible: stop this group.
+    /// The core's state or a peer's message violates an invariant. The driver must stop this group.
     Fatal {
-        /// What was found, with the values.
+        /// A description of the violation, with the values involved.
         reason: String,
     },
 }

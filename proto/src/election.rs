@@ -7,8 +7,8 @@ use crate::role::{Candidate, PreCandidate, State, Votes};
 use crate::{HardState, LogId, Message, Raft, ReplicaId, Term, VoteKind};
 
 impl Raft {
-    /// The election timer ran out, or somebody wants an election now. As long as a promise binds
-    /// this replica, its own vote does not count.
+    /// Starts an election, after a timeout or on request. The replica's own vote does not count while it is bound by a
+    /// lease promise.
     pub(crate) fn campaign(&mut self, jitter: u64) -> Result<(), Impossible> {
         self.core.clock.draw(&self.core.config, jitter);
         self.core.clock.restart_election();
@@ -36,7 +36,7 @@ impl Raft {
         if granted {
             self.core.send_as_of(from, term, reply);
         } else {
-            // In the own term, so that a candidate that is behind learns it.
+            // Reply with the local term, so that a stale candidate learns it.
             self.core.send(from, reply);
         }
     }
@@ -98,7 +98,7 @@ impl Raft {
         }
     }
 
-    /// The own vote counts once it is durable.
+    /// Counts the candidate's vote for itself, once that vote is durable.
     pub(crate) fn on_vote_durable(&mut self) -> Result<(), Impossible> {
         let own = self.core.id();
         match &mut self.state {
@@ -112,8 +112,8 @@ impl Raft {
         }
     }
 
-    /// Whether a leader was heard within the last election timeout. Then a candidate is a replica
-    /// that has lost touch, and to elect it would depose a leader that works.
+    /// Returns whether a leader was heard from within the last election timeout. If so, electing a candidate would
+    /// depose a healthy leader.
     fn trusts_leader(&self) -> bool {
         let core = &self.core;
         core.config.check_quorum
@@ -126,8 +126,8 @@ impl Raft {
             }
     }
 
-    /// Whether candidates are held off: by trust in a leader, or by a promise to one, which holds
-    /// even when that leader is forgotten.
+    /// Returns whether candidates are rejected because of a live leader or a lease promise. A promise holds even after
+    /// the leader is forgotten.
     pub(crate) fn refuses_candidates(&self) -> bool {
         self.trusts_leader() || self.core.clock.is_promised()
     }
@@ -150,7 +150,7 @@ impl Raft {
         self.tally()
     }
 
-    /// A new term, in which this replica has its own vote once that is durable.
+    /// Starts a new term as a candidate and requests votes.
     pub(crate) fn ask_votes(&mut self, kind: VoteKind) {
         let term = self.core.term() + 1;
         let vote = Some(self.core.id());

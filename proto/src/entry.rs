@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use crate::{Index, LogId, Term};
 
-/// What the payload of an entry is to the core.
+/// The type of an entry's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
     /// A leader's first entry of its term (thesis §6.4), or one before a change of members; empty payload.
     Noop = 0,
-    /// Opaque to the core; the driver's framing says what is inside.
+    /// Application data, which is opaque to the core.
     Normal = 1,
     /// A [`Configuration`](crate::Configuration) in its encoded form.
     Configuration = 2,
@@ -22,14 +22,14 @@ pub struct Entry {
     /// Term in which a leader appended it.
     pub term: Term,
     pub index: Index,
-    /// What the payload is.
+    /// The type of the payload.
     pub kind: EntryKind,
     /// The payload, immutable and shared between core, log, wire and apply.
     pub payload: Bytes,
 }
 
 impl Entry {
-    /// Identity of this entry.
+    /// Returns the term and index of this entry.
     pub fn id(&self) -> LogId {
         LogId {
             term: self.term,

@@ -1,4 +1,4 @@
-//! Answering a leader: appends and heartbeats.
+//! The follower's handling of appends and heartbeats.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::impossible::{Impossible, impossible};
 use crate::{AppendOutcome, Entry, Index, LogId, Message, ReplicaId, Term};
 
 impl Core {
-    /// AppendEntries (thesis §3.5). What is acknowledged is durable first.
+    /// Handles AppendEntries (thesis §3.5). Entries are acknowledged only once they are durable.
     pub(crate) fn on_append(
         &mut self,
         from: ReplicaId,
@@ -21,7 +21,7 @@ impl Core {
         let matched = entries.last().map_or(prev.index, |entry| entry.index);
         let floor = self.log.floor();
         if matched < floor.index {
-            // All of it is covered by the snapshot, thus committed, thus in the leader's log.
+            // The snapshot covers all these entries, so they are committed and match the leader's log.
             self.answer_matched(from, floor.index);
             return Ok(());
         }
@@ -67,7 +67,7 @@ impl Core {
         Ok(())
     }
 
-    /// An echo without a promise.
+    /// Builds a heartbeat reply without a lease promise.
     pub(crate) fn heartbeat_reply(&self, round: u64) -> Message {
         Message::HeartbeatReply {
             round,

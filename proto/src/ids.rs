@@ -1,4 +1,4 @@
-//! Names of things: nodes, groups, replicas, positions in the log.
+//! Identifiers of nodes, groups, replicas and log positions.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ pub type Term = u64;
 /// A position in the log, 1-based; zero means "before the first entry".
 pub type Index = u64;
 
-/// A process of the cluster. Never reused, never zero.
+/// Identifies a node of the cluster. Never reused and never zero.
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
@@ -24,14 +24,12 @@ impl GroupId {
     pub const SYSTEM: Self = Self(0);
 }
 
-/// A member of a group: the node, and the index of the configuration entry that added it (0 for
-/// the members of the initial configuration).
+/// Identifies a group member by its node and the index of the configuration entry that added it (0 for initial
+/// members).
 ///
-/// The node alone would not do. Say that node 3 acknowledged entries 1 to 20, was removed, lost its
-/// disk and is added again by entry 30. It has an empty log now. If an answer of its earlier life
-/// still arrived, "matched up to 20", the leader would count a copy that does not exist. As n3.0
-/// and n3.30 are different replicas, the answer of the first counts for nothing, and neither does a
-/// vote that it gave.
+/// The node id alone is not enough. Suppose that node 3 acknowledges entries 1 to 20, is removed, loses its disk and is
+/// added again by entry 30. A delayed "matched up to 20" would make the leader count a copy that no longer exists.
+/// Because n3.0 and n3.30 are different replicas, the replies and votes of n3.0 are ignored.
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
@@ -46,21 +44,21 @@ pub struct ReplicaId {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LogId {
-    /// Term of the entry. First, so that the order is that of "at least as up to date".
+    /// The term of the entry. Declared first, so that the derived order is Raft's "at least as up to date".
     pub term: Term,
     /// Index of the entry.
     pub index: Index,
 }
 
-/// The caller's name of a proposal; returned in exactly one terminal effect.
+/// A caller-chosen proposal id, returned in exactly one terminal effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProposalId(pub u64);
 
-/// The caller's name of a read; returned in exactly one terminal effect.
+/// A caller-chosen read id, returned in exactly one terminal effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// The caller's name of a leadership transfer; returned in exactly one terminal effect.
+/// A caller-chosen leadership transfer id, returned in exactly one terminal effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TransferId(pub u64);
 

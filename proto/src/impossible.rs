@@ -1,7 +1,7 @@
-//! Contradictions that only a replica that lost acknowledged data, or runs other code, can cause.
+//! Invariant violations, which occur only if a replica lost acknowledged data or runs different code.
 
-/// A claim that contradicts what is committed or durable; becomes
-/// [`Effect::Fatal`](crate::Effect::Fatal). Messages that merely make no sense are dropped.
+/// A contradiction of committed or durable state, reported as [`Effect::Fatal`](crate::Effect::Fatal). Messages that
+/// are merely malformed are dropped instead.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Impossible(pub(crate) String);
 

@@ -34,10 +34,10 @@ impl Raft {
         evidence(envelope.term, &envelope.message).is_some_and(|term| (term, to.born) > known)
     }
 
-    /// Tells a replica that has just begun which message made the former one give way.
+    /// Gives a new replica the message that proved its predecessor obsolete.
     ///
-    /// Without it, this one would go by the term that it has taken over. The former may have raised that by
-    /// campaigning in vain, beyond the term of every log that could name a successor.
+    /// Otherwise the replica would rely on the term that it inherited. Failed campaigns may have raised that term above
+    /// the term of every log that could name a successor.
     pub fn note_succession(&mut self, proof: &Envelope) {
         debug_assert_eq!(proof.to, self.core.id());
         self.core.known_in = evidence(proof.term, &proof.message).unwrap_or(self.core.known_in);
@@ -71,15 +71,15 @@ impl Envelope {
 }
 
 impl Core {
-    /// The term of the entry that added this replica, or, if that is compacted away, a later one;
-    /// none if the log has no such entry. Then nothing that was acknowledged has counted.
+    /// Returns the term of the entry that added this replica, or the floor's term if that entry was compacted. Returns
+    /// `None` if the log has no such entry, in which case no acknowledgement from this replica has counted.
     fn added_in(&self) -> Option<Term> {
         let at = self.id().born.max(self.log.floor().index);
         let adds = self.log.configuration_at(at)?.is_member(self.id());
         adds.then(|| self.log.term_at(at)).flatten()
     }
 
-    /// A message is addressed to this replica.
+    /// Updates `known_in` from a message addressed to this replica.
     pub(crate) fn note_incarnation(&mut self, term: Term, message: &Message) {
         if let Some(term) = evidence(term, message)
             && self.added_in().is_none()
@@ -92,8 +92,8 @@ impl Core {
     }
 }
 
-/// The term of the leader in whose log the addressee is (or, in this term, was) in force. A
-/// candidate's log is the beginning of that of the leader that wrote its last entry.
+/// Returns the term of a leader whose log has, or had in that term, the recipient as a member. A candidate's log is a
+/// prefix of the log of the leader that wrote its last entry.
 fn evidence(term: Term, message: &Message) -> Option<Term> {
     match message {
         Message::Append { .. }

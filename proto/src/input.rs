@@ -1,4 +1,4 @@
-//! Everything that can happen to the core.
+//! The inputs of the core.
 
 use bytes::Bytes;
 
@@ -7,27 +7,27 @@ use crate::{
     ReplicaId, SnapshotMeta, TransferId, Zones,
 };
 
-/// Which timer ran out.
+/// Identifies the timer that expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TimeoutKind {
-    /// A follower or candidate has waited long enough; on a leader: check-quorum (thesis §6.2).
+    /// The election timeout elapsed. On a leader, this triggers check-quorum (thesis §6.2).
     Election,
-    /// A leader owes its followers a heartbeat.
+    /// The leader's next heartbeat is due.
     Heartbeat,
-    /// A transfer of leadership has taken too long.
+    /// A leadership transfer timed out.
     Transfer,
-    /// The leader has taken too long to answer a follower's question about a read point.
+    /// A follower's read index request timed out.
     Read,
 }
 
-/// How a leader makes sure that it still leads before it grants a read.
+/// How a leader confirms its leadership before granting a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum ReadMode {
-    /// By a round of heartbeats that begins after the read (ReadIndex, thesis §6.4).
+    /// Uses a heartbeat round that starts after the read arrives (ReadIndex, thesis §6.4).
     #[default]
     Index,
-    /// By its lease if it has one, else as `Index`. Needs check-quorum and clocks whose drift is
-    /// within [`Config::clock_drift`](crate::Config::clock_drift).
+    /// Uses the leader's lease if it is valid, and otherwise falls back to `Index`. Requires check-quorum, and clock
+    /// drift within [`Config::clock_drift`](crate::Config::clock_drift).
     Lease,
 }
 
@@ -64,39 +64,36 @@ pub enum Input {
     /// The time of the step must not be earlier than the arrival of the read.
     Read {
         id: ReadId,
-        /// How the leader makes sure that it still leads.
+        /// How the leader confirms its leadership.
         mode: ReadMode,
     },
-    /// Hand leadership over (thesis §3.10). Ends in one
-    /// [`Effect::TransferEnded`](crate::Effect::TransferEnded): at the latest an election timeout
-    /// later, or another one after leadership was lost. Writes are refused meanwhile.
+    /// Transfer leadership (thesis §3.10). Produces one [`Effect::TransferEnded`](crate::Effect::TransferEnded) within
+    /// an election timeout, or within another timeout after leadership is lost. Writes are refused meanwhile.
     Transfer {
         id: TransferId,
-        /// To whom; `None`: to the voter that is best placed.
+        /// The target, or `None` to choose the most suitable voter.
         to: Option<NodeId>,
     },
-    /// Follow nobody from now on, in the same term: another failure detector says that the leader is
-    /// dead. Candidates then get this replica's vote at once, unless it has promised the leader to
-    /// wait (see `lease`). A leader ignores this.
+    /// Forget the leader without changing the term, because an external failure detector reports it dead. The replica
+    /// may then vote immediately, unless it is bound by a promise (see `lease`). A leader ignores this input.
     ForgetLeader,
     /// The election priority of this replica, see [`Config::priority`](crate::Config::priority).
     SetPriority(u8),
     /// Answer to [`Effect::ReadLog`](crate::Effect::ReadLog).
     LogRead {
-        /// For whom it was asked.
+        /// The peer that the entries were read for.
         to: ReplicaId,
-        /// The entries from the index that was asked for; none if they are gone. Every
-        /// `ReadLog` has to be answered: until then nothing else is read for that peer.
+        /// The entries from the requested index, or none if they were compacted. Every `ReadLog` must be answered,
+        /// because it blocks further reads for that peer.
         entries: Vec<Entry>,
     },
     /// A snapshot transfer asked for by [`Effect::SendSnapshot`](crate::Effect::SendSnapshot) ended.
     SnapshotSent {
         to: ReplicaId,
-        /// Whether the whole file arrived; for the trace, the peer's next answer counts.
+        /// Whether the whole file arrived. Used only for tracing: the peer's next reply determines its progress.
         delivered: bool,
     },
-    /// The driver made the log's floor durable at this entry; everything up to it is gone from the
-    /// log and covered by a snapshot.
+    /// The driver durably compacted the log up to `floor`. A snapshot covers the removed entries.
     Compacted {
         floor: LogId,
         /// What the newest snapshot covers (at or above the floor).
@@ -105,10 +102,9 @@ pub enum Input {
     /// The transport lost its connection to this node: probe before pipelining again. A core that
     /// is started while a node is down has to be told as well.
     PeerDown(NodeId),
-    /// The transport has a connection to this node again: what it lacks is sent, and a group that
-    /// has fallen silent wakes.
+    /// The transport reconnected to this node. Replication resumes, and a quiescent group wakes.
     PeerUp(NodeId),
-    /// New settings, in force from now on. Group and id stay.
+    /// Replace the settings, except for the group and the replica id.
     Configure(Config),
     /// Start an election now, as if the timer had run out. While the leader may be reading by a
     /// lease that this replica supported, its own vote does not count.

@@ -1,4 +1,4 @@
-//! Time as an argument.
+//! Monotonic timestamps, supplied by the caller.
 
 use std::ops::Add;
 use std::time::Duration;

@@ -16,31 +16,31 @@ use crate::{
     RefuseReason, ReplicaId,
 };
 
-/// Uncommitted entries of a leader's own term, whatever their size, above which proposals are
-/// refused: payloads may be empty.
+/// The maximum number of uncommitted entries in the leader's term. The byte limit alone is not enough, because payloads
+/// may be empty.
 const MAX_UNCOMMITTED_ENTRIES: usize = 1 << 16;
 
-/// What only a leader knows. Replication is in `replication`, commitment in `commit`.
+/// The state of a leader. See `replication` and `commit` for most of its logic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Leader {
-    /// Everybody in the configuration but this replica, and those whom it removed and who do not
-    /// know it yet. Nobody else: see [`Raft::gives_way_to`](crate::Raft::gives_way_to).
+    /// The progress of the other members, and of removed members that have not yet learned of their removal. Must
+    /// contain no other replicas, see [`Raft::gives_way_to`](crate::Raft::gives_way_to).
     pub(crate) peers: BTreeMap<ReplicaId, Progress>,
-    /// Some of them are not in the configuration in force.
+    /// Whether `peers` includes replicas outside the current configuration.
     pub(crate) departing: bool,
     /// Index of the no-op that opened the term.
     pub(crate) first: Index,
     pub(crate) uncommitted: Uncommitted,
     pub(crate) reads: Reads,
     pub(crate) transfer: Option<Transfer>,
-    /// Heartbeats in a row that found nothing to do.
+    /// The number of consecutive idle heartbeats.
     pub(crate) idle: u32,
-    /// The group has fallen silent; no timer runs.
+    /// Whether the group is quiescent, with its timers stopped.
     pub(crate) quiet: bool,
-    /// Somebody was told to campaign in this term.
+    /// Whether `TimeoutNow` was sent in this term, which invalidates the lease.
     pub(crate) let_go: bool,
-    /// The oldest write under way at the last quorum check: if it still is at the next, the disk
-    /// hangs.
+    /// The oldest pending write at the last quorum check. If it is still pending at the next check, the disk has
+    /// stalled.
     stalled: Option<PersistId>,
 }
 
@@ -64,8 +64,8 @@ impl Leader {
         }
     }
 
-    /// Opens the term with an entry of it: what is before can only be committed through it
-    /// (thesis §3.6.2), and reads wait for it (§6.4).
+    /// Appends the term's initial no-op. Earlier entries can be committed only through this entry (thesis §3.6.2), and
+    /// reads wait for it (§6.4).
     pub(crate) fn open_term(&mut self, core: &mut Core) -> Result<(), Impossible> {
         self.append(core, EntryKind::Noop, Bytes::new())?;
         core.clock.restart_heartbeat(&core.config);
@@ -107,7 +107,7 @@ impl Leader {
         }
     }
 
-    /// The heartbeat timer ran out.
+    /// Sends heartbeats, or quiesces the group if it has been idle for long enough.
     pub(crate) fn on_heartbeat_timeout(&mut self, core: &mut Core) {
         if self.fall_silent(core) {
             return;
@@ -137,8 +137,8 @@ impl Leader {
         }
     }
 
-    /// Whether to go on leading: a quorum was heard since the last check, and the own disk has
-    /// finished something (thesis §6.2; a hung disk must not be hidden by heartbeats).
+    /// Returns whether to remain leader: since the last check, a quorum must have responded (thesis §6.2) and the local
+    /// disk must not have stalled. Heartbeats would otherwise mask a hung disk.
     pub(crate) fn check_quorum(&mut self, core: &mut Core) -> bool {
         core.clock.restart_quorum_check(&core.config);
         self.forget_the_removed(core);
@@ -155,14 +155,14 @@ impl Leader {
         !core.config.check_quorum || (heard && !hangs)
     }
 
-    /// The connection is gone, and with it whatever was on its way.
+    /// Treats all messages in flight to `node` as lost.
     pub(crate) fn on_peer_down(&mut self, node: NodeId) {
         for (_, peer) in self.peers.iter_mut().filter(|(id, _)| id.node == node) {
             peer.on_connection_lost();
         }
     }
 
-    /// Refuses every read that waits: the next leader has to be asked.
+    /// Refuses all pending reads, which must be retried on the next leader.
     pub(crate) fn resign(mut self, core: &mut Core, leader: Option<ReplicaId>) {
         let reason = RefuseReason::NotLeader { leader };
         for reader in self.reads.drain() {
@@ -183,7 +183,7 @@ impl Leader {
         self.peers.iter().map(status).collect()
     }
 
-    /// Appends to the own log and sends it on at once, in parallel with the own disk.
+    /// Appends an entry, and replicates it in parallel with the local write.
     pub(crate) fn append(
         &mut self,
         core: &mut Core,
@@ -203,7 +203,7 @@ impl Leader {
     }
 }
 
-/// Sizes of the entries of the own term that are not committed.
+/// The sizes of the uncommitted entries of the current term.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Uncommitted {
     entries: VecDeque<(Index, usize)>,
@@ -211,7 +211,7 @@ pub(crate) struct Uncommitted {
 }
 
 impl Uncommitted {
-    /// One entry is always admitted, however large.
+    /// Returns whether another entry fits the limits. If no bytes are uncommitted, an entry of any size fits.
     fn admits(&self, bytes: usize, core: &Core) -> bool {
         let total = self.bytes.saturating_add(bytes);
         let fits = self.bytes == 0 || total <= core.config.max_uncommitted_bytes;

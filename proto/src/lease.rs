@@ -23,15 +23,15 @@ use crate::leader::Leader;
 use crate::quorum::committed_index;
 use crate::{Config, Configuration, Instant, LeaseView, ReplicaId};
 
-/// Rounds whose beginning is remembered. The answer to an older one promises nothing that counts.
+/// The maximum number of rounds whose start time is kept. Replies to older rounds do not extend the lease.
 const MAX_ROUNDS: usize = 64;
 
-/// What a leader knows of its lease. All of it is time, and part of the clock.
+/// The lease state of a leader. It is entirely time-dependent, and therefore part of `Clock`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lease {
     /// The rounds that asked for promises and when they began, oldest first.
     rounds: VecDeque<(u64, Instant)>,
-    /// Until when, at least, each peer keeps its promise.
+    /// The earliest time at which each peer's promise may expire.
     promises: BTreeMap<ReplicaId, Instant>,
 }
 
@@ -55,7 +55,7 @@ impl Lease {
         *known = until.max(*known);
     }
 
-    /// What still can count at `now`: a round that is older than any promise made in it is over.
+    /// Returns the rounds and promises that have not expired at `now`.
     pub(crate) fn view(&self, config: &Config, now: Instant) -> LeaseView {
         let ages = self.rounds.iter();
         let ages = ages.map(|(round, began)| (*round, now.since(*began)));
@@ -69,7 +69,7 @@ impl Lease {
         }
     }
 
-    /// Until when a quorum, `own` included, keeps its promises.
+    /// Returns the time until which a quorum, counting `own`, is bound by promises.
     fn until(&self, configuration: &Configuration, own: ReplicaId) -> Instant {
         let until = |id: &ReplicaId| match *id == own {
             true => Some(u64::MAX),
@@ -80,7 +80,7 @@ impl Lease {
 }
 
 impl Leader {
-    /// Whether it is certain that nobody else has been elected by now.
+    /// Returns whether the lease is valid, which guarantees that no other leader has been elected.
     pub(crate) fn has_lease(&self, core: &Core) -> bool {
         let clock = &core.clock;
         let let_go = self.is_transferring() || self.let_go;
@@ -91,7 +91,7 @@ impl Leader {
                 > clock.now + core.config.clock_drift
     }
 
-    /// A round begins now; what it asks for is counted from here.
+    /// Records the start time of `round`, from which its promises are measured.
     pub(crate) fn ask_for_promises(&self, core: &mut Core, round: u64) {
         let (now, lease) = (core.clock.now, &mut core.clock.lease);
         lease.promises.retain(|id, _| self.peers.contains_key(id));

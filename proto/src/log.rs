@@ -1,4 +1,4 @@
-//! What the core knows of its log: terms of all of it, configurations, and a tail of entries.
+//! The in-memory view of the log: all terms, the configurations, and a cache of recent entries.
 
 mod cache;
 mod terms;
@@ -17,7 +17,7 @@ pub(crate) struct Log {
     configurations: Vec<Configuration>,
     cache: Cache,
     cache_bytes: usize,
-    /// Entries up to here are durable.
+    /// The index of the last durable entry.
     durable: Index,
     /// Last entry of the newest snapshot.
     snapshot: LogId,
@@ -56,7 +56,7 @@ impl Log {
         })
     }
 
-    /// An empty log, for a replica whose own could not be understood and which has halted.
+    /// Returns an empty placeholder for a replica that halts because its stored log is inconsistent.
     pub(crate) fn empty() -> Self {
         let floor = LogId::default();
         Self {
@@ -153,8 +153,8 @@ impl Log {
         self.configurations.truncate(keep.max(first));
     }
 
-    /// The log is this snapshot and nothing else. Until its write is done no more than what was
-    /// `committed` before counts as durable.
+    /// Replaces the whole log with a snapshot. Until that write completes, at most the entries up to `committed` count
+    /// as durable.
     pub(crate) fn install(&mut self, meta: &SnapshotMeta, committed: Index) {
         self.durable = self.durable.min(committed);
         self.terms = Terms::new(meta.last, Vec::new(), meta.last.index)
@@ -164,7 +164,7 @@ impl Log {
         self.snapshot = meta.last;
     }
 
-    /// Entries up to `floor`, which is in the log, are gone.
+    /// Discards the entries up to `floor`, which must be in the log.
     pub(crate) fn compact(&mut self, floor: LogId) {
         self.terms.compact(floor);
         self.cache.compact(floor.index);

@@ -34,8 +34,7 @@ impl Raft {
         Ok(())
     }
 
-    /// What follows from the configurations that are committed now; at the end of every step, so
-    /// that whatever could not be done is tried again, and by whoever leads then.
+    /// Acts on the committed configuration. Runs after every step, so that the current leader retries deferred work.
     pub(crate) fn settle_membership(&mut self) -> Result<(), Impossible> {
         let State::Leader(leader) = &mut self.state else {
             return Ok(());
@@ -131,7 +130,7 @@ impl Leader {
         Ok(next)
     }
 
-    /// In force at once: its new members are fed from here on, and its voters are counted.
+    /// Appends a configuration. It takes effect immediately, for both replication and quorums.
     pub(crate) fn append_configuration(
         &mut self,
         core: &mut Core,
@@ -146,23 +145,23 @@ impl Leader {
         for id in next.members() {
             if id != core.id() && !self.peers.contains_key(&id) {
                 let mut peer = Progress::new(last, next.is_witness(id));
-                // The quorum check must not come before its first chance to answer.
+                // Give the new peer time to reply before it can fail a quorum check.
                 peer.active = true;
                 self.peers.insert(id, peer);
             }
         }
         self.departing = !self.peers.keys().all(|id| next.is_member(*id));
         self.append(core, EntryKind::Configuration, next.encode())?;
-        // With fewer voters a round may be confirmed that nobody answers any more.
+        // With fewer voters, a pending round may already have a quorum and receive no further replies.
         self.finish_rounds(core);
         Ok(())
     }
 
-    /// Leaves a committed joint configuration that says so, whoever entered it.
+    /// Leaves a committed joint configuration that has `auto_leave` set, even if another leader entered it.
     fn leave_joint(&mut self, core: &mut Core) -> Result<(), Impossible> {
         let now = core.log.configuration();
         let due = now.is_joint() && now.auto_leave && now.index <= core.commit;
-        // Another entry would have to reach the target of a transfer first.
+        // A new entry would delay a transfer, because the target has to receive it first.
         let later = self.is_transferring() || core.writes.is_full();
         if !due || later || !self.has_committed_in_term(core) {
             return Ok(());
@@ -173,8 +172,8 @@ impl Leader {
         }
     }
 
-    /// A removed member is fed until it has been told of its removal's commitment, or until the
-    /// next quorum check ([`forget_the_removed`](Self::forget_the_removed)).
+    /// Stops replicating to removed members that were told that their removal is committed. The others are dropped at
+    /// the next quorum check ([`forget_the_removed`](Self::forget_the_removed)).
     fn forget_the_told(&mut self, core: &Core) {
         if !self.departing {
             return;
@@ -193,14 +192,14 @@ impl Leader {
         }
     }
 
-    /// Whether it is committed that this leader is no voter, in neither half of a joint
-    /// configuration.
+    /// Returns whether the current configuration is committed and has this leader as neither an incoming nor an
+    /// outgoing voter.
     fn is_removed(&self, core: &Core) -> bool {
         let now = core.log.configuration();
         !now.is_voter(core.id()) && now.index <= core.commit
     }
 
-    /// Spares the group an election timeout: the voter that has most of the log campaigns at once.
+    /// Tells the most suitable voter to campaign immediately, which saves an election timeout.
     fn hand_over(&mut self, core: &mut Core) {
         if let Some(to) = self.best(core) {
             self.tell_to_campaign(core, to);
@@ -220,8 +219,8 @@ impl Core {
         self.log.configuration().is_member(id) || self.configuration_committed().is_member(id)
     }
 
-    /// Whether `id` is known to be no member, for good: the entry that would have added it is
-    /// committed, the committed configuration lacks it, and no replica comes back.
+    /// Returns whether `id` is permanently removed: the index that would have added it is committed, and the committed
+    /// configuration excludes it. A removed replica id never returns.
     pub(crate) fn is_removed(&self, id: ReplicaId) -> bool {
         let committed = self.configuration_committed();
         let settled = 0 < id.born && id.born <= self.commit || id.born < committed.index;

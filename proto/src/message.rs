@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use crate::{Entry, GroupId, Index, LogId, ReadMode, ReplicaId, SnapshotMeta, Term};
 
-/// A message with its sender and its addressee. A replica answers only what is addressed to itself,
-/// and not what was meant for an earlier replica of its node.
+/// A message with its sender and recipient. A replica ignores messages addressed to other replicas of its node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Envelope {
     pub group: GroupId,
@@ -16,19 +15,19 @@ pub struct Envelope {
     pub message: Message,
 }
 
-/// Which ballot a vote belongs to.
+/// The kind of a vote request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum VoteKind {
-    /// Pre-vote (thesis §9.6): would you vote for me? Changes nothing at the voter.
+    /// A pre-vote (thesis §9.6), which does not change the voter's state.
     Pre = 0,
     /// The real vote.
     Real = 1,
-    /// A real vote asked for by the leader itself in a transfer: not held off by stickiness.
+    /// A real vote during a leadership transfer, which bypasses leader stickiness.
     Transfer = 2,
 }
 
-/// What one replica says to another.
+/// A Raft protocol message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Message {
     /// RequestVote (thesis §3.4).
@@ -48,24 +47,23 @@ pub enum Message {
         /// The leader's commit index.
         commit: Index,
     },
-    /// Answer to `Append` and to `Snapshot`; sent once what it claims is durable.
+    /// The reply to `Append` or `Snapshot`, sent once the acknowledged data is durable.
     AppendReply(AppendOutcome),
     /// Keeps leadership and carries a ReadIndex round (thesis §6.4).
     Heartbeat {
-        /// The leader's commit index, at most what is known to match at the addressee.
+        /// The leader's commit index, capped at the recipient's match index.
         commit: Index,
-        /// The leader's own counter of rounds, echoed by the addressee.
+        /// The leader's round number, which the recipient echoes.
         round: u64,
-        /// The leader would count the echo towards its lease: whoever answers with `hold` votes
-        /// for nobody else so long.
+        /// Whether the leader requests a lease promise, which the recipient gives in `hold`.
         lease: bool,
     },
     /// Answer to `Heartbeat`.
     HeartbeatReply {
         /// The round that is answered.
         round: u64,
-        /// For how long from the receipt on the sender helps to elect nobody, unless the leader
-        /// hands over; zero if it promises nothing. In whole microseconds.
+        /// How long after receiving the heartbeat the sender withholds its vote, except in a leadership transfer. Zero
+        /// means no promise. The resolution is one microsecond.
         hold: Duration,
         /// The sender's election priority.
         priority: u8,
@@ -73,42 +71,42 @@ pub enum Message {
     /// InstallSnapshot (thesis §5.3). The data goes over the bulk connection first; the driver
     /// hands this to the core once the file is complete and durable.
     Snapshot {
-        /// What the file covers.
+        /// The metadata of the snapshot.
         meta: SnapshotMeta,
     },
-    /// The leader may fall silent; its addressees stop their timers. Sent only when every member
-    /// matches or is reported down.
+    /// Tells the recipient to stop its timers, because the group is idle. Sent only when every member is up to date or
+    /// reported down.
     Quiesce {
-        /// The leader's last entry, which must be the addressee's.
+        /// The leader's last entry, which must also be the recipient's last entry.
         last: LogId,
         /// The leader's commit index.
         commit: Index,
     },
-    /// The leader hands over: campaign at once, without a pre-vote and past stickiness (thesis
-    /// §3.10). The addressee's log reached the leader's before this was sent.
+    /// Tells the target of a leadership transfer to campaign immediately, bypassing pre-vote and stickiness (thesis
+    /// §3.10).
     TimeoutNow,
     /// A follower or learner asks its leader for a read point (thesis §6.4).
     ReadIndex {
-        /// The asker's own counter, echoed in the answer.
+        /// The request id, echoed in the reply.
         round: u64,
-        /// How the leader may make sure that it still leads.
+        /// How the leader may confirm its leadership.
         mode: ReadMode,
     },
     /// Answer to `ReadIndex`, once a round of heartbeats that began after it was confirmed.
     ReadIndexReply {
-        /// The asker's counter.
+        /// The id of the request.
         round: u64,
-        /// The read point; `None`: refused, the asker may try again.
+        /// The read index, or `None` if the request was refused and may be retried.
         index: Option<Index>,
     },
-    /// A follower that had fallen silent was disturbed, and asks its leader to show that it lives.
+    /// Requests a heartbeat from the leader. Sent by a follower that leaves quiescence.
     Wake,
 }
 
-/// What became of an `Append` or a `Snapshot`.
+/// The result of an `Append` or a `Snapshot`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AppendOutcome {
-    /// Everything up to here is durable at the sender and equal to the leader's log.
+    /// The sender's log is durable and matches the leader's up to `index`.
     Matched {
         /// Last index that is known to match.
         index: Index,

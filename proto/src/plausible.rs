@@ -1,12 +1,12 @@
-//! Numbers that no honest replica can have reached.
+//! Range checks for the numbers in incoming messages.
 
 use crate::{AppendOutcome, Entry, LogId, Message, SnapshotMeta, Term};
 
-/// No replica can have reached a term, index or round from here on: at a million a second that takes
-/// 290 000 years. Sums with smaller numbers do not overflow.
+/// The exclusive upper bound for terms, indexes and rounds. Reaching it takes 290,000 years at a million per second.
+/// The sum of two smaller values cannot overflow.
 const LIMIT: u64 = 1 << 63;
 
-/// Whether a message can be one that a replica of this code sent; others make no sense.
+/// Returns whether all terms, indexes and rounds in the message are in range.
 pub(crate) fn is_plausible(term: Term, message: &Message) -> bool {
     term < LIMIT && numbers(message)
 }
@@ -30,7 +30,7 @@ fn numbers(message: &Message) -> bool {
         Message::Quiesce { last, commit } => id(*last) && number(*commit),
         Message::HeartbeatReply { round, .. } => number(*round),
         Message::ReadIndexReply { index, .. } => index.is_none_or(number),
-        // Questions begin at any number and are only compared.
+        // Request ids start at a random value and are only compared for equality.
         Message::ReadIndex { .. } => true,
         Message::VoteReply { .. } | Message::TimeoutNow | Message::Wake => true,
     }

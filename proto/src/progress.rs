@@ -4,53 +4,52 @@ use std::collections::VecDeque;
 
 use crate::{Config, DEFAULT_PRIORITY, Index, LogId, ProgressState};
 
-/// How a peer is being fed.
+/// The replication mode of a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Feed {
-    /// It is not known where the logs meet. One message at a time; `paused` while one is out.
+    /// The match index is unknown, so the leader sends one message at a time.
     Probe {
-        /// Wait for an answer or for a heartbeat's before sending again.
+        /// Whether sending is paused until an append reply or heartbeat reply arrives.
         paused: bool,
     },
-    /// The logs meet at `next - 1`: send ahead of the answers.
+    /// The logs match, so appends are pipelined.
     Replicate(Inflight),
-    /// It needs entries that are gone.
+    /// The peer needs compacted entries and is being sent a snapshot.
     Snapshot {
-        /// What the snapshot under way covers at least.
+        /// A lower bound on the last index of the snapshot in flight.
         last: Index,
     },
 }
 
-/// A leader's view of one peer.
+/// The replication progress of one peer.
 ///
-/// `matched` is what the peer has confirmed; entries are committed by it. `next` is a guess, which
-/// may be wrong and costs a message then. A new leader begins with `matched` 0 and `next` after its
-/// own last entry, and `matched < next` always.
+/// `matched` is confirmed by the peer and counts towards commits. `next` is a guess, which costs a message if it is
+/// wrong. A new leader starts with `matched` at 0 and `next` after its last entry. `matched < next` always holds.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Progress {
-    /// Highest index known to be durable there and equal to the leader's log.
+    /// The highest index known to be durable on the peer and to match the leader's log.
     pub(crate) matched: Index,
     /// Next index to send.
     pub(crate) next: Index,
     pub(crate) feed: Feed,
-    /// The range asked of the log for this peer starts here.
+    /// The first index of the pending `ReadLog` for this peer.
     pub(crate) reading: Option<Index>,
-    /// Heard from since the last quorum check.
+    /// Whether the peer has responded since the last quorum check.
     pub(crate) active: bool,
-    /// Heard from between the two checks before.
+    /// The value of `active` at the last quorum check.
     was_active: bool,
-    /// Highest ReadIndex round it has echoed.
+    /// The highest ReadIndex round that the peer has echoed.
     pub(crate) round: u64,
-    /// Its election priority, as it said last.
+    /// The election priority that the peer last reported.
     pub(crate) priority: u8,
-    /// The highest commit index it was told.
+    /// The highest commit index sent to the peer.
     pub(crate) told_commit: Index,
-    /// It is a witness: payloads and snapshot files are spared it.
+    /// Whether the peer is a witness, which receives no payloads or snapshot files.
     pub(crate) witness: bool,
 }
 
 impl Progress {
-    /// A peer of which nothing is known; the leader's last entry is where it starts to look.
+    /// Creates the progress of a new peer. Probing starts at `last`, the leader's last index.
     pub(crate) fn new(last: Index, witness: bool) -> Self {
         Self {
             matched: 0,
@@ -66,23 +65,23 @@ impl Progress {
         }
     }
 
-    /// A quorum check counted this peer: from here on it has to be heard anew.
+    /// Starts a new quorum check period, in which the peer must respond again.
     pub(crate) fn begin_period(&mut self) {
         self.was_active = std::mem::take(&mut self.active);
     }
 
-    /// Heard from within the last election timeout, or a little longer ago.
+    /// Returns whether the peer responded in the current or previous quorum check period.
     pub(crate) fn is_active(&self) -> bool {
         self.active || self.was_active
     }
 
-    /// Looks for the place where the logs meet, from the proven match on.
+    /// Switches to probing, starting after the confirmed match index.
     pub(crate) fn probe(&mut self, paused: bool) {
         self.next = self.matched + 1;
         self.feed = Feed::Probe { paused };
     }
 
-    /// The peer answered that everything up to `index` matches. Says whether that is new.
+    /// Records that the peer matches up to `index`. Returns whether the match index advanced.
     pub(crate) fn on_matched(&mut self, index: Index, floor: Index) -> bool {
         let news = index > self.matched;
         self.matched = self.matched.max(index);
@@ -96,8 +95,8 @@ impl Progress {
         news
     }
 
-    /// The peer does not have the leader's entry at `rejected`. `agree` is the highest entry at which
-    /// the logs may still agree (see `Terms::at_most`). False if this answers an older question.
+    /// Records that the peer lacks the leader's entry at `rejected`. `agree` is the highest entry at which the logs may
+    /// still match (see `Terms::at_most`). Returns `false` for a stale rejection.
     pub(crate) fn on_rejected(&mut self, rejected: Index, agree: LogId) -> bool {
         if rejected <= self.matched {
             return false;
@@ -117,7 +116,7 @@ impl Progress {
         }
     }
 
-    /// Entries up to `last` were sent.
+    /// Records that the entries up to `last` were sent.
     pub(crate) fn on_sent(&mut self, last: Index, bytes: usize) {
         match &mut self.feed {
             Feed::Probe { paused } => *paused = true,
@@ -131,7 +130,7 @@ impl Progress {
         }
     }
 
-    /// Whatever was on its way is lost. A snapshot has a connection of its own and reports itself.
+    /// Treats the appends in flight as lost. A snapshot uses its own connection, and its result is reported separately.
     pub(crate) fn on_connection_lost(&mut self) {
         match &mut self.feed {
             // `next` stays. If it is too high, that costs one rejection. If it began at 1 again, a
@@ -152,7 +151,7 @@ impl Progress {
         }
     }
 
-    /// Unanswered appends and the bytes in them.
+    /// Returns the number of appends in flight and their payload bytes.
     pub(crate) fn inflight(&self) -> (usize, usize) {
         match &self.feed {
             Feed::Replicate(inflight) => (inflight.appends.len(), inflight.bytes),
@@ -192,7 +191,7 @@ impl Inflight {
         self.bytes += bytes;
     }
 
-    /// Everything up to `index` was answered.
+    /// Releases the appends acknowledged up to `index`.
     fn release(&mut self, index: Index) {
         while let Some((_, bytes)) = self.appends.pop_front_if(|(last, _)| *last <= index) {
             self.bytes -= bytes;

@@ -1,10 +1,9 @@
-//! A group in which nothing happens falls silent: no timer runs, and nobody sends anything.
+//! Quiescence: an idle group stops its timers and sends no messages.
 //!
-//! The leader announces it once every member has the whole log or is reported down. From then on a
-//! follower does not take silence for the death of the leader. Any proposal, read or message wakes
-//! the replica that gets it, and a follower that wakes asks its leader for a heartbeat. A replica that
-//! missed the announcement will campaign: the others wake, trust their leader, and refuse their
-//! pre-votes. That needs pre-vote and check-quorum, so a group without them never falls silent.
+//! The leader announces quiescence once every member has the whole log or is reported down. Followers then stop
+//! treating silence as a leader failure. A proposal, read or message wakes the replica that receives it, and a woken
+//! follower asks its leader for a heartbeat. If a replica misses the announcement and campaigns, the others wake and
+//! refuse their pre-votes. Quiescence therefore requires pre-vote and check-quorum.
 
 use crate::core::Core;
 use crate::leader::Leader;
@@ -14,13 +13,13 @@ use crate::role::{Follower, State};
 use crate::{AppendOutcome, Index, LogId, MAX_MEMBERS, Message, NodeId, Raft, ReplicaId};
 
 impl Raft {
-    /// Something happened in a group that may have fallen silent.
+    /// Leaves quiescence, if the replica is quiescent.
     pub(crate) fn wake(&mut self) {
         match &mut self.state {
             State::Leader(leader) => leader.wake(&mut self.core),
             State::Follower(follower) if follower.quiet => {
                 follower.quiet = false;
-                // It did not have to speak up to now, so it is trusted as of now.
+                // The leader's silence was expected, so give it a full election timeout.
                 self.core.clock.heard_leader();
                 if let Some(leader) = follower.leader {
                     self.core.send(leader, Message::Wake);
@@ -30,7 +29,7 @@ impl Raft {
         }
     }
 
-    /// A message arrived, which wakes a silent group unless it belongs to falling silent.
+    /// Leaves quiescence on receiving a message, except for `Quiesce` and late acknowledgements.
     pub(crate) fn wake_for(&mut self, from: ReplicaId, message: &Message) {
         self.core.down.remove(&from.node);
         let late = matches!(
@@ -64,7 +63,7 @@ impl Raft {
                 quiet,
                 ..
             }) if leader.node == node && *quiet => {
-                // There is nobody to ask; whoever times out first is to be elected.
+                // The leader is unreachable, so restart the election timer without sending `Wake`.
                 *quiet = false;
                 self.core.clock.restart_election();
             }
@@ -72,7 +71,8 @@ impl Raft {
         }
     }
 
-    /// A node that was down may lack entries, or have restarted and be waiting for a leader.
+    /// Wakes the group when a peer reconnects, since the peer may lack entries or be waiting for a leader after a
+    /// restart.
     pub(crate) fn on_peer_up(&mut self, node: NodeId) {
         self.core.down.remove(&node);
         let concerned = match &self.state {
@@ -84,7 +84,7 @@ impl Raft {
         }
     }
 
-    /// The leader falls silent; if this log is not its log, it has to speak again first.
+    /// Handles `Quiesce`, which is ignored unless the local log matches the leader's.
     pub(crate) fn on_quiesce(&mut self, last: LogId, commit: Index) {
         if last != self.core.log.last() || commit > last.index {
             return;
@@ -97,7 +97,7 @@ impl Raft {
 }
 
 impl Leader {
-    /// Speaks again, and gives everybody an election timeout to answer.
+    /// Resumes heartbeats, and gives the peers an election timeout to respond.
     pub(crate) fn wake(&mut self, core: &mut Core) {
         self.idle = 0;
         if !std::mem::take(&mut self.quiet) {
@@ -109,7 +109,7 @@ impl Leader {
         self.broadcast_heartbeat(core);
     }
 
-    /// In place of a heartbeat: true if the group falls silent now.
+    /// Quiesces the group after enough idle heartbeats. Returns `true` if it did, so that no heartbeat is needed.
     pub(crate) fn fall_silent(&mut self, core: &mut Core) -> bool {
         if !self.is_idle(core) {
             self.idle = 0;
@@ -129,7 +129,7 @@ impl Leader {
         true
     }
 
-    /// Whether there is nothing to do, and nobody who lacks anything but those who are down.
+    /// Returns whether no work is pending and every peer is either up to date or down.
     fn is_idle(&self, core: &Core) -> bool {
         let (config, log) = (&core.config, &core.log);
         let defended = config.pre_vote && config.check_quorum;
@@ -148,7 +148,7 @@ impl Leader {
             })
     }
 
-    /// Whether those who are not reported down could elect and commit.
+    /// Returns whether the voters that are not reported down form a quorum.
     fn has_quorum(&self, core: &Core) -> bool {
         let up = |id: &ReplicaId| Some(!core.down.contains(&id.node));
         vote_result(core.log.configuration(), up) == VoteResult::Won
@@ -156,7 +156,7 @@ impl Leader {
 }
 
 impl Progress {
-    /// Whether it has the whole log, and knows that all of it is committed.
+    /// Returns whether the peer has the whole log and was sent the current commit index.
     fn has_all(&self, core: &Core) -> bool {
         let last = core.log.last().index;
         self.matched == last && self.told_commit >= core.commit.min(last)
@@ -164,7 +164,7 @@ impl Progress {
 }
 
 impl Core {
-    /// Remembers it in every role, because the next leader needs to know.
+    /// Records that `node` is down. Every role tracks this, because the replica may become leader.
     fn note_down(&mut self, node: NodeId) {
         if self.down.len() >= MAX_MEMBERS {
             let members = self.log.configuration().members();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{Configuration, Index, ReplicaId};
 
-/// Voters whose acknowledgements fit on the stack; larger sets are collected on the heap.
+/// The maximum number of voters whose acknowledgements are sorted on the stack. Larger sets use the heap.
 const STACK_VOTERS: usize = 9;
 
 /// Outcome of counting votes.
@@ -12,9 +12,9 @@ const STACK_VOTERS: usize = 9;
 pub enum VoteResult {
     /// Both outcomes are still possible.
     Pending,
-    /// A quorum said yes.
+    /// A quorum granted the vote.
     Won,
-    /// No quorum can say yes any more.
+    /// A quorum can no longer be reached.
     Lost,
 }
 
@@ -109,7 +109,7 @@ pub fn vote_result(
     joint_vote(&configuration.voters, &configuration.outgoing, vote)
 }
 
-/// How many of so many voters are a majority.
+/// Returns the size of the smallest majority of `voters`.
 pub fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }

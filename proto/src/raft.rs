@@ -29,16 +29,16 @@ use crate::{
 pub struct Raft {
     pub(crate) core: Core,
     pub(crate) state: State,
-    /// A transfer of leadership that began here, while who leads now is not known.
+    /// A leadership transfer that this replica started before stepping down, kept until the new leader is known.
     pub(crate) handover: Option<Transfer>,
-    /// A contradiction found at start, reported at the first step.
+    /// An inconsistency in the initial state, reported by the first step.
     broken: Option<Impossible>,
     pub(crate) halted: bool,
 }
 
 impl Raft {
-    /// A follower with what the log held. `jitter` is a fresh random number. If that cannot be
-    /// the log of a replica, the first step says [`Effect::Fatal`].
+    /// Creates a follower from its durable state. `jitter` is a fresh random number. If `initial` is inconsistent, the
+    /// first step emits [`Effect::Fatal`].
     pub fn new(config: Config, initial: Initial, now: Instant, jitter: u64) -> Self {
         let hard_state = initial.hard_state;
         let snapshot = initial.snapshot.as_ref().map(|meta| meta.last);
@@ -51,7 +51,7 @@ impl Raft {
             Ok(log) => (log, None),
             Err(impossible) => (Log::empty(), Some(impossible)),
         };
-        // A restart forgets the promises that were given to leaders, so one is assumed.
+        // Lease promises are not persisted, so assume that one was made before the restart.
         let bound = config.check_quorum && hard_state.term > 0;
         let clock = Clock::new(&config, now, jitter, bound);
         Self {
@@ -78,14 +78,14 @@ impl Raft {
         }
     }
 
-    /// The same replica, whose commits wait for zones from its first step on.
+    /// Sets the zones that commits wait for, starting with the first step.
     #[must_use]
     pub fn in_zones(mut self, zones: Zones) -> Self {
         self.core.zones = zones;
         self
     }
 
-    /// Feeds one event; what is to be done is appended to `effects`, in order.
+    /// Processes one input and appends the resulting effects to `effects`, in order.
     pub fn step(&mut self, now: Instant, input: Input, effects: &mut Effects) {
         if self.halted {
             refuse(input, None, effects);
@@ -115,7 +115,7 @@ impl Raft {
         }
     }
 
-    /// The state, for people and tests.
+    /// Returns the replica's status, for diagnostics and tests.
     pub fn status(&self) -> Status {
         let leader = match &self.state {
             State::Leader(leader) => Some(leader),
@@ -143,7 +143,7 @@ impl Raft {
         }
     }
 
-    /// What this replica is in its term; cheaper than [`status`](Self::status).
+    /// Returns the current role. Cheaper than [`status`](Self::status).
     pub fn role(&self) -> Role {
         self.state.role()
     }
@@ -163,7 +163,7 @@ impl Raft {
         self.core.log.configuration()
     }
 
-    /// What later steps depend on of time, as seen from `now`.
+    /// Returns the time-dependent state, relative to `now`.
     pub fn time_view(&self, now: Instant) -> TimeView {
         self.core.clock.view(&self.core.config, now)
     }
@@ -193,13 +193,13 @@ impl Raft {
         self.core.log.configuration_at(index)
     }
 
-    /// Whether a snapshot with this end would be of use; asked before its data is received.
+    /// Returns whether a snapshot ending at `last` would be installed. Call this before receiving its data.
     pub fn wants_snapshot(&self, term: Term, last: LogId) -> bool {
         !self.halted && self.core.wants_snapshot(term, last)
     }
 
-    /// Nodes this replica would like to talk to: the members as of the last configuration and of
-    /// the committed one, and the leader.
+    /// Returns the nodes that this replica needs to reach: the leader, and the members of the current and committed
+    /// configurations.
     pub fn contacts(&self) -> Vec<NodeId> {
         let log = &self.core.log;
         let mut members = log.configuration().members();
@@ -214,7 +214,7 @@ impl Raft {
         nodes
     }
 
-    /// Follows `leader`, or nobody, in the term as it is now.
+    /// Becomes a follower in the current term.
     pub(crate) fn become_follower(&mut self, leader: Option<ReplicaId>) {
         let led = matches!(self.state, State::Leader(_));
         self.enter(State::follower(leader), leader);
@@ -223,7 +223,7 @@ impl Raft {
         }
     }
 
-    /// Changes the role. Reads that wait on the old one are refused, and name `leader` as the one to ask.
+    /// Changes the role. Pending reads are refused, with `leader` as a hint.
     pub(crate) fn enter(&mut self, state: State, leader: Option<ReplicaId>) {
         match std::mem::replace(&mut self.state, state) {
             State::Leader(mut old) => {
@@ -335,7 +335,7 @@ impl Raft {
         refuse(Input::Read { id, mode }, leader, &mut self.core.out.events);
     }
 
-    /// Deadlines that are set stay; the next ones are set by the new settings.
+    /// Applies new settings. Existing deadlines are kept, except for a leader's next heartbeat.
     fn configure(&mut self, config: Config) {
         self.wake();
         let core = &mut self.core;
@@ -351,8 +351,8 @@ impl Raft {
         }
     }
 
-    /// Another failure detector says that the leader is gone. A promise to it is kept all the same:
-    /// it may live, and read by its lease.
+    /// Forgets a leader that an external failure detector reports dead. Any lease promise is kept, because the leader
+    /// may still be serving reads.
     fn forget_leader(&mut self) {
         if let State::Follower(Follower {
             leader: Some(_), ..
@@ -363,8 +363,7 @@ impl Raft {
         }
     }
 
-    /// Stops the core for good. Nothing else that this step wanted is done, since it rests on a
-    /// contradiction.
+    /// Stops the core permanently. Discards the step's writes and messages, which are based on inconsistent state.
     fn halt(&mut self, reason: String, effects: &mut Effects) {
         self.become_follower(None);
         self.give_up_handover();
@@ -374,7 +373,7 @@ impl Raft {
     }
 }
 
-/// Every proposal and read ends in one effect, also where nobody leads.
+/// Refuses a request with `NotLeader`, so that it still gets exactly one terminal effect. Ignores other inputs.
 pub(crate) fn refuse(input: Input, leader: Option<ReplicaId>, effects: &mut Effects) {
     let reason = RefuseReason::NotLeader { leader };
     match input {

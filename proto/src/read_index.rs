@@ -24,12 +24,12 @@ use crate::quorum::committed_index;
 use crate::role::State;
 use crate::{Effect, Index, Message, Raft, ReadId, ReadMode, RefuseReason, ReplicaId};
 
-/// Who reads.
+/// The origin of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Reader {
     /// A caller of this replica.
     Local(ReadId),
-    /// A follower or learner, in its own round.
+    /// A follower or learner, with its request id.
     Peer(ReplicaId, u64),
 }
 
@@ -47,20 +47,20 @@ struct Batch {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Reads {
     round: u64,
-    /// For the next round; until the first commit of the term none begins.
+    /// The reads queued for the next round. No round starts before the term's first commit.
     waiting: Vec<Reader>,
     batches: VecDeque<Batch>,
-    /// Somebody read by lease since the last heartbeat: the next rounds ask for promises.
+    /// Whether a lease read arrived since the last heartbeat. If so, the next rounds request promises.
     pub(crate) by_lease: bool,
 }
 
 impl Reads {
-    /// The round under way or finished last.
+    /// Returns the number of the latest round.
     pub(crate) fn round(&self) -> u64 {
         self.round
     }
 
-    /// Ends all reads.
+    /// Removes and returns all pending reads.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Reader> + use<> {
         let batches = std::mem::take(&mut self.batches);
         let waiting = std::mem::take(&mut self.waiting);
@@ -73,14 +73,14 @@ impl Reads {
         batched + self.waiting.len()
     }
 
-    /// Whether this is a question that a peer asked before and that is not answered yet.
+    /// Returns whether `reader` duplicates a peer's pending request.
     fn knows(&self, reader: Reader) -> bool {
         let mut batched = self.batches.iter().flat_map(|batch| &batch.reads);
         matches!(reader, Reader::Peer(..))
             && (self.waiting.contains(&reader) || batched.any(|known| *known == reader))
     }
 
-    /// Whether nothing waits, and nobody read by lease lately.
+    /// Returns whether there are no pending reads and no recent lease reads.
     pub(crate) fn is_idle(&self) -> bool {
         self.len() == 0 && !self.by_lease
     }
@@ -93,7 +93,7 @@ impl Reads {
         });
     }
 
-    /// A quorum has echoed `round`.
+    /// Completes the batches up to `round`, which a quorum has confirmed.
     fn finish(&mut self, round: u64, mut ready: impl FnMut(Reader, Index)) {
         while let Some(batch) = self.batches.pop_front_if(|batch| batch.round <= round) {
             batch
@@ -124,15 +124,14 @@ impl Leader {
         self.start_waiting_round(core);
     }
 
-    /// Begins a round unless one is under way: what comes in the meantime shares the next.
+    /// Starts a round unless one is in flight. Reads that arrive meanwhile share the next round.
     pub(crate) fn start_waiting_round(&mut self, core: &mut Core) {
         if self.reads.batches.is_empty() {
             self.start_round(core);
         }
     }
 
-    /// Begins a round for the reads that wait; false if there is none to begin. A round that
-    /// began later also confirms those before it.
+    /// Starts a round for the queued reads, and returns whether it did. A later round also confirms all earlier ones.
     pub(crate) fn start_round(&mut self, core: &mut Core) -> bool {
         if self.reads.waiting.is_empty() || !self.has_committed_in_term(core) {
             return false;
@@ -144,8 +143,8 @@ impl Leader {
         true
     }
 
-    /// Every round that asks for promises has a number of its own, so that an echo tells when it
-    /// was sent.
+    /// Advances the round number. Each request for promises needs its own number, so that a reply identifies when the
+    /// request was sent.
     fn count_round(&mut self, core: &mut Core) {
         self.reads.round += 1;
         if self.reads.by_lease {
@@ -153,7 +152,7 @@ impl Leader {
         }
     }
 
-    /// Before a heartbeat that no read asks for: a lease that is in use is renewed.
+    /// Makes the next periodic heartbeat renew the lease, if the lease is in use.
     pub(crate) fn renew_lease(&mut self, core: &mut Core) {
         if self.reads.by_lease {
             self.count_round(core);
@@ -200,7 +199,7 @@ impl Core {
 }
 
 impl Raft {
-    /// A peer asks for a read point; only a leader answers, and only its peers.
+    /// Handles a read index request. Refuses it unless this replica is the leader and `from` is one of its peers.
     pub(crate) fn on_read_index(&mut self, from: ReplicaId, round: u64, mode: ReadMode) {
         let reader = Reader::Peer(from, round);
         match &mut self.state {

@@ -1,4 +1,4 @@
-//! Messages: to whom they are addressed, what their term means, who handles them.
+//! Checks the recipient and term of incoming messages, and dispatches them.
 
 use crate::impossible::{Impossible, impossible};
 use crate::plausible::is_plausible;
@@ -30,7 +30,7 @@ impl Raft {
             return Ok(());
         }
         self.wake_for(from, &message);
-        // Pre-votes speak of a term that nobody is in yet.
+        // Pre-votes carry a future term, which must not be adopted.
         match message {
             Message::Vote {
                 kind: VoteKind::Pre,
@@ -67,7 +67,7 @@ impl Raft {
                     ..
                 }
             ) {
-                // Whoever leads gave up its lease before anybody could ask this.
+                // The leader gave up its lease before it told this candidate to campaign.
                 self.core.clock.release_promise();
             }
             self.adopt(term);
@@ -75,10 +75,9 @@ impl Raft {
         self.on_message(from, message)
     }
 
-    /// Handles a message of a replica that was removed from the group. It may not know of its
-    /// removal and campaign in higher and higher terms: it gets no vote, and its term is ignored.
-    /// But it may still be the leader, and what it says as the leader counts. True if nothing
-    /// more is to be done.
+    /// Handles a message from a removed replica, and returns `true` if it needs no further processing. The sender may
+    /// be unaware of its removal and keep campaigning, so it gets no vote and its term is ignored. It may also still be
+    /// the leader, so leader messages are processed normally.
     fn answer_removed(&mut self, from: ReplicaId, term: Term, message: &Message) -> bool {
         match message {
             Message::Vote { kind, .. } => {
@@ -94,7 +93,7 @@ impl Raft {
         }
     }
 
-    /// A message of the current term.
+    /// Dispatches a message of the current term.
     fn on_message(&mut self, from: ReplicaId, message: Message) -> Result<(), Impossible> {
         match message {
             Message::Vote { kind, last } => {
@@ -152,12 +151,12 @@ impl Raft {
                 self.on_read_reply(from, round, index);
                 Ok(())
             }
-            // A group that had fallen silent woke when the message arrived (`wake_for`).
+            // `wake_for` has already ended quiescence.
             Message::Wake => Ok(()),
         }
     }
 
-    /// The sender leads the current term.
+    /// Accepts `leader` as the leader of the current term.
     pub(crate) fn follow(&mut self, leader: ReplicaId) -> Result<(), Impossible> {
         let term = self.core.term();
         match self.leader() {
@@ -171,7 +170,7 @@ impl Raft {
         Ok(())
     }
 
-    /// A higher term was seen: whatever this replica was, it is a follower in that term.
+    /// Adopts a higher term and becomes a follower.
     fn adopt(&mut self, term: Term) {
         self.core.set_hard_state(HardState { term, vote: None });
         self.become_follower(None);

@@ -19,13 +19,13 @@ use crate::core::Core;
 use crate::role::{Follower, State};
 use crate::{Effect, Index, Message, Raft, ReadId, ReadMode, RefuseReason, ReplicaId};
 
-/// What a follower asked its leader, and what it will ask next.
+/// A follower's in-flight and queued read index requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Asked {
-    /// The reads of the question that is out.
+    /// The reads covered by the request in flight.
     out: Vec<ReadId>,
     mode: ReadMode,
-    /// A heartbeat came since: if another one comes before the answer, the question was lost.
+    /// Whether a heartbeat has arrived since the request was sent. A second heartbeat triggers a retry.
     overdue: bool,
     waiting: Vec<(ReadId, ReadMode)>,
 }
@@ -93,7 +93,7 @@ impl Asked {
 }
 
 impl Raft {
-    /// Asks the leader, if there is one; false if none is known.
+    /// Requests a read index from the leader. Returns `false` if no leader is known.
     pub(crate) fn read_remotely(&mut self, id: ReadId, mode: ReadMode) -> bool {
         match &mut self.state {
             State::Follower(Follower {
@@ -117,7 +117,7 @@ impl Raft {
         }
     }
 
-    /// The leader lives: a question that it has not answered by the second heartbeat was lost.
+    /// Resends a read index request that is still unanswered at the second heartbeat.
     pub(crate) fn repeat_question(&mut self) {
         if let State::Follower(Follower {
             leader: Some(leader),

@@ -1,4 +1,4 @@
-//! A leader feeding its peers: probing, pipelining, rejections, reading back from the log.
+//! Log replication on the leader: probing, pipelining, rejections and reads of uncached entries.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::{
     AppendOutcome, Effect, Entry, EntryKind, Index, LogId, Message, ReplicaId, SnapshotMeta,
 };
 
-/// What a peer should get next.
+/// The next replication action for a peer.
 enum Plan {
     Nothing,
     Append(Vec<Entry>),
@@ -19,8 +19,7 @@ enum Plan {
 }
 
 impl Leader {
-    /// Feeds every peer. `even_empty`: also those that have everything, to tell them the commit
-    /// index.
+    /// Replicates to every peer. With `even_empty`, up-to-date peers get an empty append with the commit index.
     pub(crate) fn replicate_all(&mut self, core: &mut Core, even_empty: bool) {
         let limit = self.witness_limit(core);
         for (to, peer) in &mut self.peers {
@@ -29,7 +28,7 @@ impl Leader {
         }
     }
 
-    /// A full voter has more on its disk than before.
+    /// Replicates to the witnesses after the durable index of a full voter has advanced.
     pub(crate) fn feed_witnesses(&mut self, core: &mut Core) {
         if !self.has_witnesses() {
             return;
@@ -39,18 +38,17 @@ impl Leader {
         witnesses.for_each(|(to, peer)| feed(core, *to, peer, limit, false));
     }
 
-    /// Whether a witness is fed. One that is being removed counts: its vote is needed again if that is undone.
+    /// Returns whether any peer is a witness. A departing witness counts, because its removal may be rolled back.
     fn has_witnesses(&self) -> bool {
         self.peers.values().any(|peer| peer.witness)
     }
 
-    /// How much of the log witnesses may have: what a full voter has on its disk, in both halves of
-    /// a joint configuration. Say that a leader sent an entry to the witness only, and lost it in a
-    /// crash. The witness cannot lead, and refuses its vote to everybody who lacks the entry: nobody
-    /// could be elected any more.
+    /// Returns the highest index that witnesses may receive: it must be durable on a full voter in each half of the
+    /// configuration. If only a witness had an entry after the leader crashed, no leader could be elected: the witness
+    /// cannot lead, and refuses to vote for candidates that lack the entry.
     ///
-    /// That voter must also have the configuration which makes it one. Otherwise it may take itself for
-    /// a learner, and never campaign. Nothing above that entry can be committed before then anyway.
+    /// The full voter must also have the configuration that makes it a voter. Otherwise it may consider itself a
+    /// learner and never campaign. No later entry can be committed before then anyway.
     fn witness_limit(&self, core: &Core) -> Index {
         if !self.has_witnesses() {
             return Index::MAX;
@@ -107,8 +105,8 @@ impl Leader {
         Ok(())
     }
 
-    /// The peer is alive. It may be probed again. If it lacks something, it is asked where it stands
-    /// even if its window is full: the answers that would open the window may be lost.
+    /// Marks the peer as active and resumes probing. A lagging peer gets an append even if its window is full, because
+    /// the replies that would free the window may have been lost.
     pub(crate) fn on_heartbeat_reply(
         &mut self,
         core: &mut Core,
@@ -133,7 +131,7 @@ impl Leader {
         self.finish_rounds(core);
     }
 
-    /// The entries asked for by [`Effect::ReadLog`].
+    /// Handles the entries requested by [`Effect::ReadLog`].
     pub(crate) fn on_log_read(&mut self, core: &mut Core, to: ReplicaId, entries: Vec<Entry>) {
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
@@ -146,7 +144,7 @@ impl Leader {
             let ours = (from..).zip(&entries);
             let ours = ours.filter(|(index, e)| e.index == *index && core.log.holds(e.id()));
             if entries.is_empty() || ours.count() != entries.len() {
-                // Gone, or of another history: look again, at the pace of heartbeats.
+                // The entries were compacted or overwritten. Probe again after the next heartbeat.
                 peer.probe(true);
             } else if from > core.log.floor().index {
                 send_append(core, to, peer, entries);
@@ -195,8 +193,8 @@ fn feed(core: &mut Core, to: ReplicaId, peer: &mut Progress, limit: Index, mut e
     }
 }
 
-/// Asks the driver to send the newest snapshot. A witness has no state machine and needs no file: it
-/// is told what the snapshot covers. Whether that arrived shows in its answer to the next probe.
+/// Asks the driver to send the newest snapshot. A witness has no state machine, so it gets only the metadata, and the
+/// next probe confirms the delivery.
 fn offer_snapshot(core: &mut Core, to: ReplicaId, peer: &mut Progress) {
     let last = core.log.snapshot();
     peer.feed = Feed::Snapshot { last: last.index };
@@ -239,7 +237,7 @@ fn plan(core: &Core, peer: &Progress, limit: Index, even_empty: bool) -> Plan {
         return Plan::Append(entries);
     }
     if probing {
-        // Where the logs meet is not worth a read; ask without entries.
+        // A probe does not justify a disk read, so send it without entries.
         return Plan::Append(Vec::new());
     }
     let most = u64::try_from(max_entries).unwrap_or(u64::MAX);
@@ -271,13 +269,13 @@ fn send_append(core: &mut Core, to: ReplicaId, peer: &mut Progress, mut entries:
     core.send(to, message);
 }
 
-/// What a witness keeps: everything but the payloads of commands.
+/// Removes the command payloads, which witnesses do not store.
 fn strip(entries: &mut [Entry]) {
     let commands = entries.iter_mut().filter(|e| e.kind == EntryKind::Normal);
     commands.for_each(|entry| entry.payload = Bytes::new());
 }
 
-/// Whether an empty append would tell a pipelined peer of commitment that it has not been told.
+/// Returns whether an empty append would advance the commit index of a pipelined peer.
 fn tells_commit(peer: &Progress, core: &Core) -> bool {
     match &peer.feed {
         Feed::Replicate(inflight) => {

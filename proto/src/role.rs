@@ -1,4 +1,4 @@
-//! A struct per role, consumed on transition: what only a leader knows exists only in a leader.
+//! The state of each role, which is discarded when the role changes.
 
 use std::collections::BTreeMap;
 
@@ -19,23 +19,23 @@ pub(crate) enum State {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<ReplicaId>,
-    /// The leader said that it falls silent; no timer runs.
+    /// Whether the group is quiescent, with the election timer stopped.
     pub(crate) quiet: bool,
-    /// What it asked that leader.
+    /// The reads that wait for a read index from the leader.
     pub(crate) reads: Asked,
 }
 
-/// Asks whether it would be elected (thesis §9.6).
+/// The state of a replica that is collecting pre-votes (thesis §9.6).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct PreCandidate {
     pub(crate) votes: Votes,
 }
 
-/// Asks to be elected. Its own vote is among `votes` once it is durable.
+/// The state of a replica that is collecting votes. Its own vote is added once it is durable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Candidate {
     pub(crate) votes: Votes,
-    /// Its own vote is not counted: it promised another leader to help nobody for a while.
+    /// Whether the candidate's own vote is excluded because of a lease promise.
     pub(crate) abstains: bool,
 }
 

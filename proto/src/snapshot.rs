@@ -5,8 +5,8 @@ use crate::impossible::Impossible;
 use crate::{LogId, ReplicaId, SnapshotMeta, Term};
 
 impl Core {
-    /// Replaces the log, unless this replica needs nothing of the snapshot: then the answer says
-    /// how far it matches, and the log stays as it is.
+    /// Replaces the log with a snapshot. If the replica already has the snapshot's entries, only replies with its match
+    /// index.
     pub(crate) fn on_snapshot(
         &mut self,
         from: ReplicaId,

@@ -1,10 +1,10 @@
-//! What can be seen of the core.
+//! Read-only views of the core's state.
 
 use std::time::Duration;
 
 use crate::{Configuration, HardState, Index, LogId, ReplicaId};
 
-/// What this replica is in its term.
+/// The role of a replica in its current term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Role {
     /// Follows a leader, or waits for one.
@@ -13,18 +13,18 @@ pub enum Role {
     PreCandidate,
     /// Asks for votes.
     Candidate,
-    /// Leads.
+    /// Accepts proposals and replicates the log.
     Leader,
 }
 
-/// How a leader stands with one peer.
+/// The replication mode of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ProgressState {
     /// One message at a time until a match is found.
     Probe,
-    /// Pipelined.
+    /// Appends are pipelined.
     Replicate,
-    /// A snapshot is on its way.
+    /// A snapshot is being sent.
     Snapshot,
 }
 
@@ -36,17 +36,17 @@ pub struct PeerStatus {
     pub matched: Index,
     /// Next index to send.
     pub next: Index,
-    /// How it is being fed.
+    /// The replication mode.
     pub state: ProgressState,
-    /// Whether it was heard from within the last election timeout.
+    /// Whether the peer responded in the current or previous quorum check period.
     pub active: bool,
-    /// Unanswered appends.
+    /// The number of appends in flight.
     pub inflight_appends: usize,
-    /// Bytes in them.
+    /// The payload bytes in flight.
     pub inflight_bytes: usize,
 }
 
-/// The state of the core, for people and tests.
+/// The state of the core, for diagnostics and tests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Status {
     pub id: ReplicaId,
@@ -56,40 +56,40 @@ pub struct Status {
     pub leader: Option<ReplicaId>,
     pub commit: Index,
     pub last: LogId,
-    /// The log's floor.
+    /// The last entry removed by log compaction.
     pub floor: LogId,
     /// The configuration in force (the last in the log, committed or not).
     pub configuration: Configuration,
-    /// Whether that configuration is committed.
+    /// Whether `configuration` is committed.
     pub configuration_committed: bool,
-    /// On a leader: to whom it is handing over.
+    /// On a leader: the target of the leadership transfer in progress.
     pub transferee: Option<ReplicaId>,
     /// On a leader: bytes of its log that are not committed.
     pub uncommitted_bytes: usize,
-    /// Whether the group has fallen silent here (quiescence).
+    /// Whether this replica is quiescent.
     pub quiet: bool,
     /// On a leader: the peers, ascending by id.
     pub peers: Vec<PeerStatus>,
 }
 
-/// Everything about time that later steps depend on, relative to some moment. Deadlines are no part
-/// of what makes two cores equal; a model checker that lets time pass tells them apart by this.
+/// The time-dependent state of a core, relative to a given instant. Equality of cores ignores deadlines, so a model
+/// checker that advances time uses this view to distinguish them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TimeView {
-    /// Since the leader was last heard; the election timeout if that is longer ago.
+    /// The time since the last contact with the leader, capped at the election timeout.
     pub since_heard: Duration,
-    /// How long this replica still helps to elect nobody.
+    /// The remaining time of this replica's promise not to vote.
     pub promise_left: Duration,
     /// How long the election timer still runs; zero once it is due.
     pub election_left: Duration,
-    /// What a leader knows of its lease.
+    /// The lease state, on a leader.
     pub lease: LeaseView,
 }
 
-/// What a leader knows of its lease, relative to some moment.
+/// The lease state of a leader, relative to a given instant.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LeaseView {
-    /// Rounds in which promises may still be made that count, and how long ago they began.
+    /// The number and age of each round whose replies can still extend the lease.
     pub rounds: Vec<(u64, Duration)>,
     /// How long each peer's promise still lasts.
     pub promises: Vec<(ReplicaId, Duration)>,

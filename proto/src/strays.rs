@@ -13,10 +13,11 @@ use crate::{
     ReplicaId, Term, Transition,
 };
 
-/// No-ops that one inquiry may append. The stray repeats its inquiry.
+/// The maximum number of no-ops appended per inquiry. The stray repeats its inquiry if more are needed.
 const MAX_PADDING: Index = 1024;
 
-/// An index that is further ahead of the log does not come from an uncommitted tail, and is ignored.
+/// The maximum distance of a stray's index beyond the log. A larger gap cannot come from an uncommitted tail, so the
+/// inquiry is ignored.
 const MAX_GAP: Index = 1 << 20;
 
 impl Envelope {

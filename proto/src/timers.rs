@@ -1,11 +1,11 @@
-//! Which timers run, and what they mean when they run out.
+//! Deadlines and timeout handling.
 
 use crate::impossible::Impossible;
 use crate::role::State;
 use crate::{Instant, Raft, TimeoutKind};
 
 impl Raft {
-    /// When to call `step` with which `Timeout` at the latest; `None`: no timer runs.
+    /// Returns the next deadline and the timeout to pass to `step` then, or `None` if no timer is running.
     pub fn deadline(&self) -> Option<(Instant, TimeoutKind)> {
         let clock = &self.core.clock;
         let (heartbeat, election) = match &self.state {
@@ -30,7 +30,7 @@ impl Raft {
 
     pub(crate) fn on_timeout(&mut self, kind: TimeoutKind, jitter: u64) -> Result<(), Impossible> {
         match (&mut self.state, kind) {
-            // The group has fallen silent; this timer ran out before it was stopped.
+            // Ignore a timer that fired just before the group quiesced.
             (State::Leader(leader), TimeoutKind::Heartbeat | TimeoutKind::Election)
                 if leader.quiet => {}
             (State::Follower(follower), TimeoutKind::Election) if follower.quiet => {}
@@ -47,7 +47,7 @@ impl Raft {
             (_, TimeoutKind::Heartbeat) => {}
             (_, TimeoutKind::Read) => self.on_read_timeout(),
             (_, TimeoutKind::Election) => {
-                // The timer never runs out before a promise.
+                // The election timer never fires before the lease promise expires.
                 self.core.clock.release_promise();
                 return self.campaign(jitter);
             }

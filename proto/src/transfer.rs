@@ -11,14 +11,14 @@ use crate::progress::Progress;
 use crate::role::State;
 use crate::{Effect, NodeId, Raft, ReplicaId, Term, TransferId, TransferOutcome, VoteKind};
 
-/// A transfer under way; of a replica that leads no more, until it is known who does.
+/// A leadership transfer in progress. A former leader keeps it until the new leader is known.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
     id: TransferId,
-    /// The term in which it began, which this replica led.
+    /// The term in which this replica started the transfer.
     term: Term,
     pub(crate) to: ReplicaId,
-    /// The target was told to campaign, and no heartbeat has been due since.
+    /// Whether `TimeoutNow` has been sent since the last heartbeat.
     told: bool,
 }
 
@@ -34,7 +34,7 @@ impl Raft {
         }
     }
 
-    /// The leader hands over to this replica.
+    /// Handles `TimeoutNow`, by which the leader transfers leadership to this replica.
     pub(crate) fn on_timeout_now(&mut self, from: ReplicaId) -> Result<(), Impossible> {
         if self.leader().is_some_and(|leader| leader != from) {
             return Ok(());
@@ -73,7 +73,7 @@ impl Raft {
         self.give_up_handover();
     }
 
-    /// Nobody was seen to lead.
+    /// Ends a former leader's transfer as `Unknown`, because no successor was seen.
     pub(crate) fn give_up_handover(&mut self) {
         if let Some(handover) = self.handover.take() {
             self.core.end(handover.id, TransferOutcome::Unknown);
@@ -82,13 +82,13 @@ impl Raft {
 }
 
 impl Leader {
-    /// Whether writes are stopped.
+    /// Returns whether a transfer is in progress, during which writes are refused.
     pub(crate) fn is_transferring(&self) -> bool {
         self.transfer.is_some()
     }
 
-    /// A transfer to another target takes the place of one under way, one to this replica calls it
-    /// off, and a repeated one neither begins anew nor lasts longer.
+    /// Starts a transfer. If one is already in progress, a different target replaces it and this replica as the target
+    /// cancels it. A repeated request neither restarts nor extends it.
     fn transfer(&mut self, core: &mut Core, id: TransferId, to: Option<NodeId>) {
         if to == Some(core.id().node) {
             self.end_transfer(core, TransferOutcome::Busy);
@@ -122,7 +122,7 @@ impl Leader {
         core.clock.restart_transfer(&core.config);
     }
 
-    /// The voter that is best placed: heard from, with most of the log, of the highest priority.
+    /// Returns the best transfer target, ranked by recent activity, then match index, then priority.
     pub(crate) fn best(&self, core: &Core) -> Option<ReplicaId> {
         let rank = |(id, peer): &(ReplicaId, &Progress)| {
             let active = peer.is_active();
@@ -131,7 +131,7 @@ impl Leader {
         self.electable(core).max_by_key(rank).map(|(id, _)| id)
     }
 
-    /// Voters that stay voters, and no witnesses.
+    /// Returns the peers that can lead: the incoming voters, except for witnesses.
     fn electable<'a>(
         &'a self,
         core: &'a Core,
@@ -160,14 +160,14 @@ impl Leader {
         }
     }
 
-    /// The message may take any time to arrive, and be obeyed then: from here on, no lease of this
-    /// term can be relied on (etcd-io/raft#99).
+    /// Sends `TimeoutNow`. The message may be delayed arbitrarily and still take effect, so the lease is invalid for
+    /// the rest of the term (etcd-io/raft#99).
     pub(crate) fn tell_to_campaign(&mut self, core: &mut Core, to: ReplicaId) {
         self.let_go = true;
         core.send(to, crate::Message::TimeoutNow);
     }
 
-    /// What was said may be lost: say it again with the next heartbeat.
+    /// Schedules `TimeoutNow` to be resent, in case it was lost.
     pub(crate) fn repeat_transfer(&mut self) {
         if let Some(transfer) = &mut self.transfer {
             transfer.told = false;

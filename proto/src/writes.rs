@@ -1,25 +1,25 @@
-//! Writes on their way to the disk, and the messages that wait for them.
+//! Pending disk writes, and the messages that wait for them.
 
 use std::collections::VecDeque;
 
 use crate::impossible::{Impossible, impossible};
 use crate::{Envelope, Index, PersistId, Term};
 
-/// Writes on their way, above which appends from a leader are dropped (it sends them again) and
-/// proposals are refused as busy.
+/// The maximum number of pending writes. At the limit, appends are dropped (the leader resends them) and proposals are
+/// refused as busy.
 pub(crate) const MAX_PENDING_WRITES: usize = 4096;
 
-/// One write on its way.
+/// A write that is not yet durable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct PendingWrite {
     pub(crate) id: PersistId,
-    /// The log is durable up to here once it is done, unless truncated since.
+    /// The last index that this write makes durable. Truncating the log lowers it.
     pub(crate) durable: Index,
-    /// Messages that may be sent once it is done.
+    /// The messages to send when the write completes.
     pub(crate) sends: Vec<Envelope>,
 }
 
-/// All writes on their way, oldest first.
+/// The queue of pending writes, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Writes {
     sequence: u64,
@@ -29,7 +29,7 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
-    /// A new write. `durable`: the last index of the log as of this write, 0 if it carries none.
+    /// Registers a write and returns its id. `durable` is the last log index as of this write.
     pub(crate) fn issue(&mut self, term: Term, durable: Index, hard_state: bool) -> PersistId {
         self.sequence += 1;
         let id = PersistId {
@@ -47,7 +47,7 @@ impl Writes {
         id
     }
 
-    /// This write and all before it are durable. The same completion may be reported twice.
+    /// Removes and returns all writes up to `id`. Duplicate completions are harmless.
     pub(crate) fn complete(&mut self, id: PersistId) -> Result<Vec<PendingWrite>, Impossible> {
         if id.sequence > self.sequence {
             return impossible!("write {id} was completed but never asked for");
@@ -59,15 +59,15 @@ impl Writes {
         Ok(self.queue.drain(..done).collect())
     }
 
-    /// Entries from here on are overwritten: writes on their way no longer make them durable.
+    /// Records that the entries starting at `from` are overwritten, so pending writes no longer make them durable.
     pub(crate) fn truncate(&mut self, from: Index) {
         for write in &mut self.queue {
             write.durable = write.durable.min(from.saturating_sub(1));
         }
     }
 
-    /// Sends `envelope` once the newest hard state and, if `index` is not yet, the log up to
-    /// there are durable; gives it back if nothing needs to be waited for.
+    /// Holds `envelope` until the newest hard state and the log up to `index` are durable. Returns the envelope if they
+    /// already are.
     pub(crate) fn hold(
         &mut self,
         envelope: Envelope,
@@ -82,8 +82,7 @@ impl Writes {
         let fits = |write: &PendingWrite| {
             hard_state.is_none_or(|id| write.id >= id) && (!log_waits || write.durable >= index)
         };
-        // If no write does that, the entries were overwritten and the message would be false: it is
-        // dropped.
+        // If no write qualifies, the entries were overwritten. The message is then no longer true, so drop it.
         if let Some(write) = self.queue.iter_mut().find(|write| fits(write)) {
             write.sends.push(envelope);
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::{Configuration, Index, NodeId, ReplicaId};
 
-/// Where nodes stand, and in how many zones an entry must be durable before it is committed. Cheap to clone.
+/// The zone of each node, and the number of zones in which an entry must be durable to commit. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Zones {
     needed: usize,
@@ -17,20 +17,20 @@ pub struct Zones {
 }
 
 impl Zones {
-    /// With fewer than two zones needed, a majority commits wherever it is.
+    /// Creates the rule. If `needed` is less than two, any majority can commit.
     pub fn new(needed: usize, of: impl IntoIterator<Item = (NodeId, String)>) -> Self {
         let of = Arc::new(of.into_iter().collect());
         Self { needed, of }
     }
 
-    /// The same nodes under another rule.
+    /// Returns a copy that requires `needed` zones.
     #[must_use]
     pub fn needing(&self, needed: usize) -> Self {
         let of = Arc::clone(&self.of);
         Self { needed, of }
     }
 
-    /// The same with one node in another zone, or in none that is known.
+    /// Returns a copy with the zone of `node` set or cleared.
     #[must_use]
     pub fn with(&self, node: NodeId, zone: Option<String>) -> Self {
         let others = self.of.iter().filter(|(other, _)| **other != node);
@@ -53,7 +53,7 @@ impl Zones {
         self.of.get(&node).map(String::as_str)
     }
 
-    /// Whether the voters of a configuration for which `counts` holds stand in enough zones.
+    /// Returns whether the voters selected by `counts` span enough zones.
     pub fn are_spanned(
         &self,
         configuration: &Configuration,
@@ -77,7 +77,8 @@ impl Zones {
         reached.min().unwrap_or(Index::MAX)
     }
 
-    /// A witness has no payloads, so nothing could be recovered from its zone.
+    /// Returns the highest index that `voters` have acknowledged in enough zones. Witnesses do not count, because no
+    /// payloads could be recovered from them.
     fn reached_by(
         &self,
         voters: &BTreeSet<ReplicaId>,

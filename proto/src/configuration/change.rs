@@ -12,8 +12,8 @@ use crate::{
 };
 
 impl Configuration {
-    /// The configuration after these changes in one step, to be set by the entry at `index`. More
-    /// than one voter may not change.
+    /// Returns the configuration for the entry at `index`, with `changes` applied in a single step. At most one voter
+    /// may change.
     pub fn simple(&self, index: Index, changes: &[Change]) -> Result<Self, ChangeRefusal> {
         if self.is_joint() {
             return Err(ChangeRefusal::Joint);
@@ -25,8 +25,8 @@ impl Configuration {
         }
     }
 
-    /// The joint configuration of the voters now and those after these changes, to be set by the
-    /// entry at `index`. `auto_leave`: the leader leaves it without being asked.
+    /// Returns the joint configuration of the current voters and the voters after `changes`, for the entry at `index`.
+    /// With `auto_leave`, the leader leaves it automatically.
     pub fn enter_joint(
         &self,
         index: Index,
@@ -61,7 +61,7 @@ impl Configuration {
         Ok(next)
     }
 
-    /// What a change asks for: one of the three above.
+    /// Returns the configuration after `changes`, using `transition`. An empty list leaves the joint configuration.
     pub fn change(
         &self,
         index: Index,
@@ -81,7 +81,7 @@ impl Configuration {
         }
     }
 
-    /// Whether two majorities are needed.
+    /// Returns whether the configuration is joint, and so requires two majorities.
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
@@ -112,8 +112,7 @@ impl Configuration {
         let mut next = self.clone();
         next.index = index;
         for change in changes.iter().filter(|change| change.node() != NodeId(0)) {
-            // A node that is a member keeps its replica, also if it is removed and added in one
-            // change; one that is not gets a new one.
+            // A member keeps its replica id, even if one change removes and re-adds it. Any other node gets a new id.
             let node = change.node();
             let new = ReplicaId { node, born: index };
             let id = self.replica_of(node).unwrap_or(new);
@@ -133,7 +132,7 @@ impl Configuration {
         Ok(next)
     }
 
-    /// A replica is a witness all its life or never: a witness' log lacks the payloads.
+    /// Refuses to convert a replica to or from a witness, because a witness's log has no payloads.
     fn check_kind(&self, next: &Self, id: ReplicaId, change: &Change) -> Result<(), ChangeRefusal> {
         let wanted = match change {
             Change::Remove(_) => return Ok(()),
@@ -184,7 +183,7 @@ impl Configuration {
         if self.voters.is_empty() {
             return Err(ChangeRefusal::NoVoters);
         }
-        // Otherwise what they commit may be nowhere with its payload.
+        // A majority of witnesses could commit an entry whose payload is stored nowhere.
         let witnesses = self.voters.intersection(&self.witnesses).count();
         if 2 * witnesses > self.voters.len() {
             return Err(ChangeRefusal::OnlyWitnesses);

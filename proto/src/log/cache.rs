@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use crate::{Entry, Index};
 
-/// Entries kept in memory, whatever their size: payloads may be empty.
+/// The maximum number of cached entries. The byte limit alone is not enough, because payloads may be empty.
 const MAX_CACHED_ENTRIES: usize = 1 << 16;
 
-/// Consecutive entries that end with the last of the log.
+/// A contiguous suffix of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Cache {
     entries: VecDeque<Entry>,
@@ -37,7 +37,8 @@ impl Cache {
         self.pop_front_while(|_, entry| entry.index <= through);
     }
 
-    /// Keeps to the limits, but never drops what the log cannot be asked for yet.
+    /// Evicts the oldest entries to meet the limits. Keeps entries that are not durable, since they cannot be read
+    /// back.
     pub(crate) fn shrink(&mut self, max_bytes: usize, durable: Index) {
         self.pop_front_while(|cache, entry| {
             let full = cache.bytes > max_bytes || cache.entries.len() > MAX_CACHED_ENTRIES;

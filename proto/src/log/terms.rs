@@ -1,4 +1,4 @@
-//! The terms of the whole log as runs: what the core keeps of entries that it no longer holds.
+//! A run-length encoding of the terms of all log entries, cached or not.
 
 use crate::{Index, LogId, Term};
 
@@ -83,7 +83,7 @@ impl Terms {
         }
     }
 
-    /// The caller has checked that `id` comes right after the last entry.
+    /// Appends `id`, which must directly follow the last entry.
     pub(crate) fn push(&mut self, id: LogId) {
         if self.runs.last().is_none_or(|run| run.term != id.term) {
             self.runs.push(id);
