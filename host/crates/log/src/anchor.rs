@@ -32,24 +32,24 @@ use crate::identity::Identity;
 /// Number of slots in the file.
 const SLOTS: u64 = 3;
 
-/// Bytes of a slot: as many as a page, so that no two slots share one.
+/// The size of a slot. It equals the page size, so that no two slots share a page.
 const SLOT_BYTES: usize = 4096;
 
-/// Where the second copy of a slot's record begins.
+/// The offset of the second copy of a slot's record.
 const COPY_BYTES: usize = SLOT_BYTES / 2;
 
-/// Length of the file, always.
+/// The fixed length of the anchor file.
 const FILE_BYTES: u64 = SLOTS * SLOT_BYTES as u64;
 
 /// Length of an encoded identity.
 const IDENTITY_BYTES: usize = 4 + 16 + 8 + 4;
 
-/// What is higher is no number of a format.
+/// The highest plausible format number.
 const MAX_FORMAT: u32 = 0xffff;
 
 const RECORD_BYTES: usize = 8 + IDENTITY_BYTES + 8 + 32 + 4;
 
-/// The commit that is known to be durable.
+/// Identifies a durable commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Synced {
     /// The commit's first key; 0 before the first commit.
@@ -57,16 +57,16 @@ pub(crate) struct Synced {
     pub(crate) digest: Digest,
 }
 
-/// What the anchor says the log must hold.
+/// The commits that the log must contain, according to the anchor.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim {
     /// The log must hold this commit.
     pub(crate) synced: Synced,
-    /// The log must also hold a later one, because a slot is unreadable.
+    /// Whether the log must also contain a later commit, because a slot is unreadable.
     pub(crate) later: bool,
 }
 
-/// The anchor's file, open.
+/// An open anchor file.
 #[derive(Debug)]
 pub(crate) struct Anchor {
     file: Box<dyn File>,
@@ -74,7 +74,7 @@ pub(crate) struct Anchor {
     counter: u64,
     /// The slot written last.
     latest: u64,
-    /// The slot that is known to be durable: never written before another one is.
+    /// The last synced slot. It is never overwritten until another slot has been synced.
     durable: u64,
     synced: Synced,
     found: Found,
@@ -83,16 +83,16 @@ pub(crate) struct Anchor {
 /// Damage that was found when the file was opened.
 #[derive(Debug, Default, Clone, Copy)]
 struct Found {
-    /// Some record does not match its checksum.
+    /// Whether any record fails its checksum.
     damage: bool,
-    /// Some slot has no record that does.
+    /// Whether both records of any slot fail their checksums.
     lost_slot: bool,
 }
 
-/// What a slot holds, twice: a commit that was durable when it was written.
+/// A reference to a durable commit. Each slot stores two copies.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Record {
-    /// One more than in the record before; the highest counts.
+    /// The sequence number. The record with the highest number is current.
     pub(crate) counter: u64,
     pub(crate) identity: Identity,
     pub(crate) synced: Synced,
@@ -106,14 +106,14 @@ impl Synced {
         }
     }
 
-    /// What the anchor names before the first commit.
+    /// Returns the anchor's value for an empty log.
     pub(crate) fn nothing() -> Self {
         Self::of(0, &[])
     }
 }
 
 impl Anchor {
-    /// Creates the file, complete or not at all.
+    /// Creates the anchor file atomically.
     pub(crate) fn create(
         disk: &dyn Disk,
         path: &Path,
@@ -136,7 +136,7 @@ impl Anchor {
         disk.rename(temporary, path).map_err(io_error(context))
     }
 
-    /// Reads the newest record of all slots.
+    /// Opens the anchor and reads its newest valid record.
     pub(crate) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, LogError> {
         let context = "opening the anchor";
         let file = disk.open(path, false).map_err(io_error(context))?;
@@ -165,7 +165,7 @@ impl Anchor {
         }
         let (slot, record) =
             newest.ok_or_else(|| damaged("no slot of the anchor matches its checksum"))?;
-        // What a killed process only noted may not be on the disk yet.
+        // A killed process may have left unsynced writes in the page cache.
         file.sync().map_err(io_error(context))?;
         Ok(Self {
             file,
@@ -193,8 +193,8 @@ impl Anchor {
         }
     }
 
-    /// Moves the anchor to what a start has found in the log. Done even if it stands there already:
-    /// after a failed sync what was read may be in memory only. Damage is written over.
+    /// Moves the anchor to the last commit found at startup, and overwrites damaged slots. Writes even if the commit is
+    /// unchanged, because after a failed sync the record may exist only in the page cache.
     pub(crate) fn renew(&mut self, last: Synced) -> Result<(), LogError> {
         match std::mem::take(&mut self.found).damage {
             true => self.fill(last),
@@ -206,7 +206,7 @@ impl Anchor {
         (0..SLOTS).try_for_each(|_| self.write(synced))
     }
 
-    /// Moves the anchor to a commit that is durable; the anchor is durable when this returns.
+    /// Records a durable commit and syncs the anchor.
     pub(crate) fn write(&mut self, synced: Synced) -> Result<(), LogError> {
         self.note(synced)?;
         self.file.sync().map_err(io_error("writing the anchor"))?;
@@ -215,8 +215,8 @@ impl Anchor {
         Ok(())
     }
 
-    /// Names a commit that is durable, without a sync: a killed process leaves it behind, a power
-    /// cut perhaps not. The slot that is known to be durable stays as it is.
+    /// Records a durable commit without syncing. The record survives a process crash, but may not survive a power
+    /// failure. The last synced slot is left untouched.
     pub(crate) fn note(&mut self, latest: Synced) -> Result<(), LogError> {
         let counter = self
             .counter
@@ -241,7 +241,7 @@ impl Anchor {
     }
 }
 
-/// The highest format that the file names, whichever that is; none if it is damaged beyond that.
+/// Returns the highest format number in the file, known or not, or `None` if the file is too corrupt to tell.
 pub(crate) fn format_of(file: &dyn File) -> std::io::Result<Option<u32>> {
     let mut bytes = vec![0; file.len()?.min(FILE_BYTES) as usize];
     file.read_at(0, &mut bytes)?;
@@ -250,13 +250,13 @@ pub(crate) fn format_of(file: &dyn File) -> std::io::Result<Option<u32>> {
     if let Some(format) = sound.map(|record| record.identity.format).max() {
         return Ok(Some(format));
     }
-    // The records of a later format may look different. No accident writes the same small number into all of them.
+    // A later format may use another record layout. Corruption would not put the same small number in every record.
     let mut numbers = copies().filter_map(|copy| Fields(copy.get(8..)?).u32().ok());
     let first = numbers.next().filter(|it| (1..=MAX_FORMAT).contains(it));
     Ok(first.filter(|first| numbers.all(|it| it == *first)))
 }
 
-/// Where a slot begins.
+/// Returns the file offset of a slot.
 fn place(slot: u64) -> u64 {
     slot * SLOT_BYTES as u64
 }
@@ -271,7 +271,7 @@ impl Record {
         out
     }
 
-    /// The record at the beginning of a slot or of its second half, if it is sound.
+    /// Decodes one copy of a slot's record. Returns `None` if it is corrupt.
     pub(crate) fn decode(copy: &[u8]) -> Option<Self> {
         let (covered, checksum) = copy.get(..RECORD_BYTES)?.split_at(RECORD_BYTES - 4);
         if checksum != crc32c::crc32c(covered).to_le_bytes() {

@@ -6,8 +6,7 @@ use std::sync::{Arc, OnceLock};
 use coracle_driver::{File, LogError};
 use redb::StorageBackend;
 
-/// The first error that the disk gave. redb reports it only once, and afterwards only that there
-/// was one.
+/// The first I/O error from the disk. redb reports the cause only once, and a generic error afterwards.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DiskFailure(Arc<OnceLock<(io::ErrorKind, String)>>);
 
@@ -21,7 +20,7 @@ impl DiskFailure {
         result
     }
 
-    /// The disk's error if it had one, otherwise `other`.
+    /// Returns the recorded I/O error, or `other()` if there is none.
     pub(crate) fn or(&self, context: &str, other: impl FnOnce() -> LogError) -> LogError {
         match self.0.get() {
             Some((kind, message)) => LogError::Io {
@@ -33,7 +32,7 @@ impl DiskFailure {
     }
 }
 
-/// The adapter.
+/// A redb storage backend that records the first I/O error.
 #[derive(Debug)]
 pub(crate) struct Backend {
     file: Arc<dyn File>,

@@ -1,4 +1,4 @@
-//! A batch: the writes of one commit, checked against what is live and encoded as records.
+//! Validates the writes of one commit against the index, and encodes them as records.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::record::{Cause, Record, ReplicaState};
 use crate::row::Location;
 use crate::store::Replacement;
 
-/// A commit's stream must be addressed with 32 bits; this is far below, and far above any batch.
+/// The maximum size of a commit. It fits 32-bit offsets and is far larger than any real batch.
 const MAX_COMMIT_BYTES: usize = 1024 * 1024 * 1024;
 
-/// A commit being put together.
+/// A commit under construction.
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {
     index: &'a LogIndex,
@@ -28,15 +28,15 @@ pub(crate) struct Batch<'a> {
 /// A commit ready to be written.
 #[derive(Debug)]
 pub(crate) struct Commit {
-    /// Its records, encoded one after the other.
+    /// The encoded records, concatenated.
     pub(crate) stream: Vec<u8>,
-    /// The same records and where they stand, for the index.
+    /// The records and their locations, for updating the index.
     pub(crate) records: Vec<(Record, Location)>,
-    /// Whether the anchor must be synced: it holds a term or vote, or begins or ends a replica.
+    /// Whether the anchor must be synced, because the commit stores a term or vote, or creates or removes a replica.
     pub(crate) vital: bool,
 }
 
-/// A group as it will be after the writes so far.
+/// The state of a group after the writes staged so far.
 #[derive(Debug, Clone, Copy)]
 enum Staged {
     Absent { removed: Option<Index> },
@@ -74,10 +74,10 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Writes a group's whole live set anew. Must come before any other write to that group.
+    /// Rewrites all live records of a group. Must precede any other write to that group.
     pub(crate) fn rebase(&mut self, group: GroupId, entries: Vec<Entry>) -> Result<(), LogError> {
         if let Some(tombstone) = self.index.tombstones.get(&group) {
-            // First: it ends whatever came before it.
+            // The tombstone goes first, because it cancels all earlier records of the group.
             let born = tombstone.born;
             self.add(Record::Removed { group, born })?;
         }
@@ -97,7 +97,7 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Adds a write. An error means a mistake of the caller; nothing is written then.
+    /// Adds a write. An error indicates a bug in the caller, and nothing is written.
     pub(crate) fn push(&mut self, write: &Write) -> Result<(), LogError> {
         let group = write.group;
         match &write.kind {
@@ -108,7 +108,7 @@ impl<'a> Batch<'a> {
             } => self.append(group, *hard_state, entries),
             WriteKind::Compact { floor } => self.compact(group, floor),
             WriteKind::Install { hard_state, floor } => self.install(group, *hard_state, floor),
-            // Among the hints already, which come first.
+            // Already staged with the hints, which precede the writes.
             WriteKind::Applied { .. } => Ok(()),
             WriteKind::Remove => self.remove(group),
             WriteKind::KnownIn { term } => {
@@ -136,7 +136,7 @@ impl<'a> Batch<'a> {
                 let reason = format!("the replica born at {born} was removed here");
                 return Err(mistake(group, reason));
             }
-            // Another replica of this node takes its place, and votes no second time.
+            // The new replica inherits the term and vote, so that the node cannot vote twice.
             Staged::Hosted(hosted) => hosted.hard_state,
             Staged::Absent {
                 removed: Some(removed),
@@ -195,7 +195,7 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Raises the floor. One that comes late, say after a snapshot was installed, is ignored.
+    /// Raises the floor. Ignores a stale request, such as one overtaken by a snapshot installation.
     fn compact(&mut self, group: GroupId, floor: &Floor) -> Result<(), LogError> {
         let hosted = self.hosted(group)?;
         let index = floor.last.index;
@@ -227,7 +227,7 @@ impl<'a> Batch<'a> {
         self.set_state(group, hosted, Cause::Install, floor)
     }
 
-    /// Adds the index that a state machine has applied. Ignored for a group that is gone.
+    /// Records the applied index of a state machine. Ignored if the group was removed.
     pub(crate) fn applied(&mut self, group: GroupId, index: Index) -> Result<(), LogError> {
         // A worker may report once more after its replica was removed.
         if let Staged::Hosted(mut hosted) = self.staged(group)
@@ -240,7 +240,7 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Ends a replica, if there is one.
+    /// Removes the group's replica, if there is one.
     fn remove(&mut self, group: GroupId) -> Result<(), LogError> {
         if let Staged::Hosted(hosted) = self.staged(group) {
             let born = hosted.born;
@@ -252,7 +252,7 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Puts a replica without entries in the place of whatever is here.
+    /// Replaces the group's state with a replica that has no entries.
     pub(crate) fn replace(
         &mut self,
         group: GroupId,

@@ -1,11 +1,10 @@
-//! The collector decides which old rows are deleted.
+//! Garbage collection of old log rows.
 //!
-//! Rows are only deleted from the beginning of the table, up to the oldest commit that holds
-//! anything live. A group that is rarely written can pin old rows: when too much is dead behind it,
-//! its live set is written anew, at the end.
+//! Rows are deleted only from the start of the table, up to the oldest commit with live records. A rarely written group
+//! can therefore pin old rows. When it pins too much garbage, its live records are rewritten at the end of the table.
 //!
-//! All groups wait while rows are deleted, and one snapshot can make gigabytes dead. So they go in
-//! slices, with other commits between them.
+//! Deletion blocks all groups, and one snapshot can turn gigabytes into garbage. Rows are therefore deleted in slices,
+//! with other commits in between.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,43 +13,43 @@ use coracle_proto::GroupId;
 use crate::index::LogIndex;
 use crate::row::row_count;
 
-/// Bytes that a row takes beside its share of the stream.
+/// The storage overhead of each row.
 const ROW_OVERHEAD_BYTES: u64 = 64;
 
-/// Live bytes that are written anew in one commit, unless the first group alone has more.
+/// The maximum live bytes rewritten per commit. The first group is rewritten even if it is larger.
 const MAX_REBASE_BYTES: u64 = 1024 * 1024;
 
-/// Dead bytes, as a multiple of what is put up with, from which groups are written anew.
+/// The multiple of `garbage_bytes` above which groups that pin old rows are rewritten.
 const REBASE_FACTOR: u64 = 4;
 
-/// Dead bytes, as a multiple of what is put up with, by which a slice is larger than what was stored
-/// since the last one. So deleting catches up, however large the commits are.
+/// The multiple of `garbage_bytes` by which a slice exceeds the bytes stored since the previous slice. This lets
+/// deletion catch up, however large the commits are.
 const SLICE_FACTOR: u64 = 2;
 
-/// While slices are due, one of so many commits deletes one.
+/// The number of commits from one slice to the next.
 const SLICE_COMMITS: usize = 16;
 
-/// Keeps account of the commits in the table.
+/// Tracks the sizes of the stored commits and plans their deletion.
 #[derive(Debug)]
 pub(crate) struct Collector {
     /// First key and bytes of every commit in the table.
     commits: VecDeque<(u64, u64)>,
     stored_bytes: u64,
-    /// The most that was stored since the file was last compacted: so much it takes of the disk.
+    /// The peak of `stored_bytes` since the file was last compacted, which approximates its disk usage.
     peak_bytes: u64,
     garbage_bytes: u64,
-    /// All groups are looked at once so many bytes are stored.
+    /// The value of `stored_bytes` at which the groups are next checked for garbage.
     next_check: u64,
-    /// Commits that are to be stored before the next slice.
+    /// The number of commits remaining before the next slice.
     rest: usize,
 }
 
-/// What the next commit does beside its writes.
+/// The garbage collection work for the next commit.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// Rows with lower keys hold nothing that is live.
+    /// The key below which all rows are garbage and are deleted.
     pub(crate) delete_below: Option<u64>,
-    /// Groups to write anew.
+    /// The groups whose live records are rewritten.
     pub(crate) rebase: Vec<GroupId>,
 }
 
@@ -67,7 +66,7 @@ impl Collector {
         }
     }
 
-    /// For a file that has this length.
+    /// Sets the peak size from the length of the existing file.
     pub(crate) fn in_file(self, peak_bytes: u64) -> Self {
         Self { peak_bytes, ..self }
     }
@@ -76,13 +75,13 @@ impl Collector {
         self.stored_bytes
     }
 
-    /// The file has no gaps any more.
+    /// Records that the file was compacted.
     pub(crate) fn compacted(&mut self) {
         self.peak_bytes = self.stored_bytes;
     }
 
-    /// The groups to write anew, with at most `room` bytes, so that the file can shrink most. None if it would shrink by
-    /// less than `least`, or by less than a slice.
+    /// Selects the groups whose rewrite, within `room` bytes, shrinks the file most. Returns `None` if the gain is less
+    /// than `least` or less than a slice.
     pub(crate) fn salvage(&self, index: &LogIndex, room: u64, least: u64) -> Option<Vec<GroupId>> {
         let mut oldest: Vec<_> = index.oldest_commits().collect();
         oldest.sort_unstable();
@@ -96,7 +95,7 @@ impl Collector {
             while let Some((_, bytes)) = commits.next_if(is_below) {
                 below += bytes;
             }
-            // More groups only if they bring at least half of what they cost.
+            // Include more groups only if the gain is at least half of the bytes rewritten.
             let gain = below.saturating_sub(cost);
             if gain > best.0 && gain >= cost / 2 {
                 best = (gain, count);
@@ -111,7 +110,7 @@ impl Collector {
         (gain >= least.max(SLICE_FACTOR * self.garbage_bytes)).then(|| groups.collect())
     }
 
-    /// A commit is in the table.
+    /// Records a newly stored commit.
     pub(crate) fn stored(&mut self, commit: u64, stream_bytes: usize) {
         let bytes = stream_bytes as u64 + row_count(stream_bytes) as u64 * ROW_OVERHEAD_BYTES;
         self.commits.push_back((commit, bytes));
@@ -120,7 +119,7 @@ impl Collector {
         self.rest = self.rest.saturating_sub(1);
     }
 
-    /// Rows below `cut` are gone.
+    /// Records that the rows below `cut` were deleted.
     pub(crate) fn deleted_below(&mut self, cut: u64) {
         while self
             .commits
@@ -138,11 +137,12 @@ impl Collector {
         self.commits.front().map(|(commit, _)| *commit)
     }
 
-    /// Plans the next commit. Rows are deleted one commit or more after what was live in them was
-    /// written anew, so that a reader who has looked into the index still finds the rows that it
-    /// names. The anchored commit stays as well: the next start compares it with the anchor.
+    /// Plans the next commit. Rows are deleted at least one commit after their live records were rewritten, so that a
+    /// concurrent reader still finds the rows that the index refers to. The anchored commit is kept for the check at
+    /// startup.
     ///
-    /// Where room `is_short`, proposals are refused, and no commits would come for further slices.
+    /// If `is_short` reports low disk space, deletion is not sliced: proposals are refused then, so no further commits
+    /// would arrive.
     pub(crate) fn plan(
         &mut self,
         index: &LogIndex,
@@ -168,8 +168,8 @@ impl Collector {
             self.rest = slice.map_or(0, |_| SLICE_COMMITS);
             plan.delete_below = Some(slice.unwrap_or(cut));
         }
-        // Rows that only wait for their slice are no reason to write a group anew. Where room is short, a group may not
-        // fit a second time: that is left to `salvage`.
+        // Garbage that only awaits its slice does not justify a rewrite. With low disk space, a second copy of a group
+        // may not fit, so leave that case to `salvage`.
         if self.rest == 0 && garbage > live.max(REBASE_FACTOR * self.garbage_bytes) && !is_short() {
             plan.rebase = self.pinning(index, &oldest, anchored);
         }
@@ -195,7 +195,7 @@ impl Collector {
         groups
     }
 
-    /// The first commit behind the oldest slice.
+    /// Returns the first commit after the oldest slice.
     fn slice(&self) -> Option<u64> {
         let newest = self.commits.iter().rev().take(SLICE_COMMITS);
         let most = SLICE_FACTOR * self.garbage_bytes + newest.map(|(_, own)| own).sum::<u64>();
@@ -213,7 +213,7 @@ impl Collector {
         below.map(|(_, bytes)| bytes).sum()
     }
 
-    /// The commit at which half of the bytes are older.
+    /// Returns the commit at the midpoint of the stored bytes.
     fn middle(&self) -> u64 {
         let mut bytes = 0;
         let middle = self.commits.iter().find(|(_, own)| {

@@ -13,7 +13,7 @@ pub(crate) fn io_error(context: impl Into<String>) -> impl FnOnce(io::Error) -> 
     }
 }
 
-/// Damage that belongs to no group.
+/// Creates a corruption error that is not specific to a group.
 pub(crate) fn damaged(reason: impl Into<String>) -> LogError {
     LogError::Damaged {
         group: 0,
@@ -36,12 +36,12 @@ pub(crate) fn refused(context: &str, reason: impl Into<String>) -> LogError {
 }
 
 thread_local! {
-    /// Panics while something is [`contained`]; `None` outside.
+    /// The number of panics inside the current [`contained`] call, or `None` outside such a call.
     static PANICS: Cell<Option<u32>> = const { Cell::new(None) };
 }
 
-/// Says whether redb panics again while it unwinds from a panic on a damaged log. Rust ends the
-/// process then, and the panic hook is the last that can tell why. It must ask once per panic.
+/// Returns whether redb panicked again while unwinding from a panic on a corrupt log. The process then aborts, so only
+/// the panic hook can report the cause. The hook must call this once per panic.
 pub fn engine_cannot_unwind() -> bool {
     PANICS.with(|panics| {
         let now = panics.get().map(|before| before + 1);
@@ -50,8 +50,8 @@ pub fn engine_cannot_unwind() -> bool {
     })
 }
 
-/// Runs work of redb and turns a panic into an error: redb panics on some damaged files (measured:
-/// 87 of 200 seeds with a lying disk).
+/// Runs a redb operation and converts a panic into an error. redb panics on some corrupt files (measured: 87 of 200
+/// seeds on a disk that ignores syncs).
 pub(crate) fn contained<T>(
     context: &str,
     work: impl FnOnce() -> Result<T, LogError>,
@@ -71,7 +71,7 @@ pub(crate) fn contained<T>(
     })
 }
 
-/// The error with which a store answers after `error` has stopped it.
+/// Returns the error that a store reports for all calls after `error` has stopped it.
 pub(crate) fn again(error: &LogError) -> LogError {
     match error {
         LogError::Io { context, source } => LogError::Io {

@@ -1,14 +1,14 @@
-//! Little-endian fields, written and read one after the other.
+//! Sequential encoding and decoding of little-endian fields.
 
 use coracle_contract::Digest;
 use coracle_driver::{Floor, SnapshotRef};
 use coracle_proto::{Configuration, HardState, LogId, NodeId, ReplicaId};
 
-/// Why bytes are not what was written.
+/// A decoding error, with its reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Malformed(pub(crate) &'static str);
 
-/// A cursor: the bytes that are left to read.
+/// A cursor over the unread bytes.
 #[derive(Debug)]
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
@@ -43,7 +43,7 @@ impl<'a> Fields<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// A byte that is 0 or 1.
+    /// Reads a boolean, encoded as 0 or 1.
     pub(crate) fn flag(&mut self) -> Result<bool, Malformed> {
         match self.u8()? {
             0 => Ok(false),

@@ -1,7 +1,7 @@
-//! Which formats the files of a folder have, found out without changing them.
+//! Detects the format versions of a data directory's files without modifying them.
 //!
-//! Every format, also a later one, has its number in the same place: at the beginning of the log's identity, at byte 8 of each
-//! record of the anchor, and behind the magic of a snapshot file.
+//! All formats, including future ones, store their number in the same places: at the start of the log's identity, at
+//! byte 8 of each anchor record, and after the magic of a snapshot file.
 
 use std::fmt;
 use std::io;
@@ -18,9 +18,9 @@ use crate::snapshot_format::{HEADER_START_BYTES, Head, LINKED_FORMAT, MAGIC};
 use crate::store::{ANCHOR, LOG};
 use crate::table::Table;
 
-/// The format of the log that is written: of the table, rows, records, the journal and the anchor.
+/// The current log format, which covers the table, rows, records, journal and anchor.
 ///
-/// Number 2 is taken, by the release 461fb13, which came before this format. The next one is 3.
+/// The earlier release 461fb13 used number 2, so the next format must be 3.
 pub const LOG_FORMAT: u32 = 1;
 
 /// Another format of the log, which differs only in the records of a replica's state.
@@ -30,10 +30,10 @@ pub struct OtherFormat {
     pub state: TranslateState,
 }
 
-/// Gives cause and body of a state record as [`LOG_FORMAT`] has them; none if it is malformed.
+/// Converts the cause and body of a state record to [`LOG_FORMAT`]. Returns `None` for a malformed record.
 pub type TranslateState = fn(u8, &[u8]) -> Option<(u8, Vec<u8>)>;
 
-/// The formats that the files of a log name. One that is missing or damaged names none.
+/// The format numbers of a log's files, with `None` for a missing or corrupt file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogFormats {
     pub table: Option<u32>,
@@ -41,7 +41,7 @@ pub struct LogFormats {
 }
 
 impl LogFormats {
-    /// Looks at the log of a data folder.
+    /// Reads the format numbers of the log in a data directory.
     pub fn of(disk: &Arc<dyn Disk>) -> io::Result<Self> {
         // redb writes to a file that it opens.
         let overlay = Overlay::new(Arc::clone(disk));
@@ -64,7 +64,7 @@ impl LogFormats {
     }
 }
 
-/// A part of a snapshot file is of a format that came after this build.
+/// Describes a part of a snapshot file whose format is newer than this build supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewerSnapshot {
     part: &'static str,
@@ -73,7 +73,7 @@ pub struct NewerSnapshot {
 }
 
 impl NewerSnapshot {
-    /// Looks at the head of a file. A number that differs because a bit has turned is damage, and not found here.
+    /// Checks the head of a file for a newer format. A corrupt format number does not count as newer.
     pub fn of(file: &dyn File) -> Option<Self> {
         let mut start = [0; HEADER_START_BYTES];
         file.read_at(0, &mut start).ok()?;
@@ -109,7 +109,7 @@ impl fmt::Display for NewerSnapshot {
     }
 }
 
-/// The head, if it matches its checksum when it is taken to be of this format.
+/// Returns the head if its checksum matches when the format number is replaced by `format`.
 fn head_as(file: &dyn File, mut start: [u8; HEADER_START_BYTES], format: u32) -> Option<Head> {
     start[MAGIC.len()..][..4].copy_from_slice(&format.to_le_bytes());
     let len = Head::encoded_len(&start).ok()?;

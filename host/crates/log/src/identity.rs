@@ -4,7 +4,7 @@ use coracle_proto::NodeId;
 
 use crate::fields::{Fields, Malformed};
 
-/// The first thing that is written into a store.
+/// The identity of a store, written when the store is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// See [`LOG_FORMAT`](crate::LOG_FORMAT).
@@ -22,7 +22,8 @@ impl Identity {
         out
     }
 
-    /// The format of a sound identity. In every format it begins with that and ends with its checksum.
+    /// Returns the format number if the checksum matches. In every format, the number comes first and the checksum
+    /// last.
     pub(crate) fn format_of(bytes: &[u8]) -> Option<u32> {
         let (covered, checksum) = bytes.split_last_chunk()?;
         let is_sound = *checksum == crc32c::crc32c(covered).to_le_bytes();

@@ -1,5 +1,4 @@
-//! Images: snapshot files that users bring to restore from. Also reads the header of any snapshot
-//! file.
+//! Images (snapshot files that users upload for a restore), and inspection of snapshot files.
 
 use std::fs;
 use std::io;
@@ -16,36 +15,36 @@ use crate::snapshot_files::{EXTENSION, IMAGE_EXTENSION, SnapshotFiles, TEMPORARY
 use crate::snapshot_format::{HEADER_START_BYTES, Head, io_error};
 use crate::snapshot_layers::FileReader;
 
-/// What a snapshot file says of itself.
+/// The metadata of a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotInfo {
     pub group: GroupId,
-    /// The last entry it includes.
+    /// The last entry included in the snapshot.
     pub last: LogId,
-    /// Digest in its trailer.
+    /// The digest in the file's trailer.
     pub digest: Digest,
     /// Length of the file.
     pub bytes: u64,
-    /// The caller's header, as it was given.
+    /// The header supplied by the writer, unchanged.
     pub header: Vec<u8>,
 }
 
-/// What is in a snapshot file that was read in full and is sound.
+/// A summary of a fully verified snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Inspected {
-    /// What it says of itself.
+    /// The file's metadata.
     pub info: SnapshotInfo,
-    /// Whose state it is; files of earlier releases do not say.
+    /// Identifies the source of the state. Absent in files from earlier releases.
     pub label: Option<Label>,
     /// Bytes of remembered commands, sessions and the label.
     pub session_bytes: u64,
-    /// Bytes of the logical form.
+    /// The size of the serialized state.
     pub state_bytes: u64,
-    /// Bytes of the pages of an image, compressed.
+    /// The compressed size of the memory pages.
     pub page_bytes: u64,
 }
 
-/// A file outside the data folder, which is only read.
+/// A read-only file outside the data directory.
 #[derive(Debug)]
 struct ReadOnly(fs::File);
 
@@ -71,7 +70,7 @@ impl File for ReadOnly {
     }
 }
 
-/// Reads a snapshot file anywhere, in full: every checksum, and the digest of everything.
+/// Reads the whole snapshot file at `path`, verifying all checksums and the digest.
 pub fn inspect_snapshot(path: &Path) -> Result<Inspected, SnapshotError> {
     let name = path.display().to_string();
     let file = fs::File::open(path).map_err(io_error("opening", &name))?;
@@ -98,7 +97,7 @@ pub fn inspect_snapshot(path: &Path) -> Result<Inspected, SnapshotError> {
     })
 }
 
-/// Like [`SnapshotFiles::layers`], for a whole file anywhere. `name` is what errors call it.
+/// Like [`SnapshotFiles::layers`], but for any self-contained file. `name` identifies it in errors.
 pub fn layers_of_file(
     file: fs::File,
     name: String,
@@ -129,7 +128,7 @@ fn info(reader: &FileReader, digest: Digest) -> SnapshotInfo {
 }
 
 impl SnapshotFiles {
-    /// The snapshots of a group that are here, oldest first. Damaged ones are left out.
+    /// Lists the local snapshots of a group, oldest first. Skips corrupt files.
     pub fn list(&self, group: GroupId) -> Result<Vec<SnapshotInfo>, SnapshotError> {
         let mut found = Vec::new();
         for file in self.0.files_of(group, EXTENSION)? {
@@ -138,7 +137,7 @@ impl SnapshotFiles {
                     found.push(info(&reader, digest));
                 }
                 Err(error @ SnapshotError::Io { .. }) => return Err(error),
-                // It went away meanwhile, or whoever restores from it names the damage.
+                // The file was just removed, or is corrupt. A restore from it reports the corruption.
                 _ => {}
             }
         }
@@ -163,13 +162,13 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Whether an image is here, complete.
+    /// Returns whether the complete image is stored locally.
     pub fn has_image(&self, digest: &Digest) -> bool {
         let path = self.0.image(digest, IMAGE_EXTENSION);
         FileReader::open(&*self.0.disk, &path).is_ok_and(|(_, found)| found == *digest)
     }
 
-    /// Begins an image that this node makes itself. It gets its name when it is finished.
+    /// Starts writing a locally created image. The file gets its final name when the writer finishes.
     pub fn create_image(
         &self,
         group: GroupId,
@@ -181,9 +180,9 @@ impl SnapshotFiles {
         ))
     }
 
-    /// Adds bytes to an image that is being received, at `offset`. Answers how many are here then; if there
-    /// are fewer than `offset`, nothing was added. Several may bring the same image at the same time: all of
-    /// them write the same bytes to the same places, and nobody adds to one that is complete.
+    /// Writes part of an incoming image at `offset`, and returns the length received so far. If that is less than
+    /// `offset`, nothing was written. Concurrent uploads of an image are safe: they write identical bytes, and a
+    /// complete image is never modified.
     pub fn add_to_image(
         &self,
         digest: &Digest,
@@ -206,7 +205,7 @@ impl SnapshotFiles {
         Ok(end)
     }
 
-    /// The header of an image, complete or not, if that much of it is here.
+    /// Returns the header of a complete or partial image, if it has been received.
     pub fn image_header(&self, digest: &Digest) -> Option<Vec<u8>> {
         let paths = [TEMPORARY_EXTENSION, IMAGE_EXTENSION].map(|it| self.0.image(digest, it));
         let file = paths
@@ -219,11 +218,10 @@ impl SnapshotFiles {
         Some(Head::decode(&head).ok()?.header)
     }
 
-    /// Verifies an image that was received in full, and gives it its name, durably. One that is
-    /// not what it should be is removed.
+    /// Verifies a fully received image and durably renames it. Removes an invalid image.
     pub fn finish_image(&self, digest: &Digest) -> Result<SnapshotInfo, SnapshotError> {
         match self.finish_image_from(digest, digest, || Ok(())) {
-            // Somebody else has finished it meanwhile.
+            // A concurrent upload finished the image first.
             Err(_) if self.has_image(digest) => self.image(digest),
             finished => finished,
         }
@@ -244,7 +242,7 @@ impl SnapshotFiles {
             Ok(found)
         });
         if finished.is_err() {
-            // What cannot be removed now is removed at the next start.
+            // If the removal fails, the next startup retries it.
             let _ = self.0.disk.remove(&temporary);
         }
         finished
@@ -278,14 +276,14 @@ impl SnapshotFiles {
         Ok(layers.iter().map(|it| it.header().to_vec()).collect())
     }
 
-    /// What an image says of itself.
+    /// Returns the metadata of an image.
     pub fn image(&self, digest: &Digest) -> Result<SnapshotInfo, SnapshotError> {
         let path = self.0.image(digest, IMAGE_EXTENSION);
         let (reader, found) = FileReader::open(&*self.0.disk, &path)?;
         Ok(info(&reader, found))
     }
 
-    /// The images that an earlier run has left, complete ones only. Files that are none are removed.
+    /// Lists the complete images left by an earlier run, and removes invalid image files.
     pub fn images(&self) -> Result<Vec<Digest>, SnapshotError> {
         let mut images = Vec::new();
         for file in self.0.files(IMAGE_EXTENSION)? {
@@ -304,7 +302,7 @@ impl SnapshotFiles {
         Ok(images)
     }
 
-    /// Removes an image, complete or not. Answers how many bytes it had.
+    /// Removes a complete or partial image, and returns its size in bytes.
     pub fn remove_image(&self, digest: &Digest) -> Result<u64, SnapshotError> {
         let mut bytes = 0;
         for extension in [IMAGE_EXTENSION, TEMPORARY_EXTENSION] {

@@ -1,5 +1,4 @@
-//! The index: what is live in the log, and where it stands. It is in memory only, and built from
-//! the rows at every start.
+//! The in-memory index of live records and their locations, rebuilt from the rows at every startup.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,7 +16,7 @@ use crate::row::Location;
 pub(crate) struct Slot {
     pub(crate) location: Location,
     pub(crate) kind: EntryKind,
-    /// The payload, while it is among the recent ones.
+    /// The payload, if it is still cached.
     pub(crate) recent: Option<Bytes>,
 }
 
@@ -25,8 +24,7 @@ pub(crate) struct Slot {
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) state: ReplicaState,
-    /// Whether a record with its state was read. While rows are replayed, one may still be missing;
-    /// `state` is a guess then.
+    /// Whether a state record has been read. Until the replay reaches one, `state` is a placeholder.
     pub(crate) known: bool,
     /// See [`Record::KnownIn`]. That record follows the hard state, so its row is kept at least as long.
     pub(crate) known_in: Option<Term>,
@@ -35,13 +33,13 @@ pub(crate) struct Replica {
     first: Index,
     /// First entry of each run of equal terms.
     terms: VecDeque<LogId>,
-    /// Commits that hold the state, the hard state, the applied hint.
+    /// The locations of the latest state, hard state and applied index records.
     state_at: Location,
     hard_state_at: Location,
     applied_at: Location,
-    /// Bytes of the records of its entries.
+    /// The total size of the entry records.
     entry_bytes: u64,
-    /// What the entries name.
+    /// The plugins and images that the entries refer to.
     pub(crate) attachments: BTreeMap<Index, Attachment>,
 }
 
@@ -52,7 +50,7 @@ pub(crate) struct Tombstone {
     at: Location,
 }
 
-/// A record does not follow from those before it.
+/// The error for a record that contradicts earlier records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Inconsistent {
     pub(crate) group: GroupId,
@@ -68,7 +66,7 @@ pub(crate) struct LogIndex {
     recent: RecentEntries,
 }
 
-/// Which payloads are in memory, oldest first.
+/// The eviction queue of cached payloads, oldest first.
 #[derive(Debug)]
 struct RecentEntries {
     order: VecDeque<(GroupId, Index, u64, usize)>,
@@ -90,8 +88,8 @@ impl LogIndex {
         }
     }
 
-    /// Takes over a record that is durable. A `fresh` one was written just now; its payload is kept
-    /// in memory for a while, because a state machine is about to apply it.
+    /// Applies a durable record. The payload of a `fresh` (just written) entry is cached, because a state machine is
+    /// about to apply it.
     pub(crate) fn apply(
         &mut self,
         record: Record,
@@ -104,7 +102,7 @@ impl LogIndex {
                 cause,
                 state,
             } => {
-                // That of a replica born before stands as long as the group has anything here.
+                // Keep the tombstone of an earlier replica as long as the group has data on this node.
                 let obsolete = |tombstone: &Tombstone| tombstone.born >= state.born;
                 if self.tombstones.get(&group).is_some_and(obsolete) {
                     self.tombstones.remove(&group);
@@ -174,7 +172,7 @@ impl LogIndex {
         }
     }
 
-    /// For each group the oldest commit that still holds something live of it.
+    /// Returns each group's oldest commit that contains a live record.
     pub(crate) fn oldest_commits(&self) -> impl Iterator<Item = (u64, GroupId)> {
         let replicas = self
             .replicas
@@ -187,7 +185,7 @@ impl LogIndex {
         replicas.chain(tombstones)
     }
 
-    /// What all groups name, and whether a restart needs it.
+    /// Returns the attachments of all groups, and whether each is needed after a restart.
     pub(crate) fn attachments(&self) -> BTreeMap<Attachment, bool> {
         let mut all = BTreeMap::new();
         for (attachment, needed) in self.replicas.values().flat_map(|it| it.attachments()) {
@@ -259,8 +257,8 @@ impl Replica {
         if self.known && index <= self.state.floor.last.index {
             return Err(refuse("an entry below the floor".to_owned()));
         }
-        // When replaying, the entries between floor and here may be gone with their rows: if so,
-        // a later record cuts them off or lifts the floor over them, and the last check says so.
+        // During replay, the rows of earlier entries may have been deleted. A later record then truncates the log or
+        // raises the floor past the gap, which the final check verifies.
         if self.slots.is_empty() || index < self.first {
             self.truncate(self.first);
             self.first = index;
@@ -323,8 +321,8 @@ impl Replica {
         }
     }
 
-    /// What is named here, and whether a restart needs it: it begins with the snapshot, and applies the
-    /// entries above that. Who needs an entry below it can take the snapshot instead.
+    /// Returns the replica's attachments, and whether each is needed after a restart. A restart needs only the snapshot
+    /// and the later entries. A peer that lacks earlier entries can use the snapshot instead.
     fn attachments(&self) -> impl Iterator<Item = (Attachment, bool)> {
         let snapshot = self.state.floor.snapshot.as_ref();
         let last = snapshot.map_or(0, |snapshot| snapshot.last.index);

@@ -24,12 +24,12 @@ use crate::row::row_count;
 
 const BLOCK_BYTES: usize = 4096;
 const HEAD_BYTES: usize = 8 + 8 + 4 + 32;
-/// No journal is longer, whatever the options or the file say.
+/// The maximum journal size, regardless of the options or the file's length.
 const MAX_BYTES: usize = 8 << 20;
-/// A commit of which fewer would fit is not worth being written twice.
+/// The minimum number of frames that must fit. Larger commits bypass the journal, to avoid writing them twice.
 const FEWEST_FRAMES: usize = 8;
 
-/// One commit.
+/// One commit, as stored in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Frame<'a> {
     pub(crate) synced: Synced,
@@ -38,18 +38,18 @@ pub(crate) struct Frame<'a> {
     pub(crate) stream: &'a [u8],
 }
 
-/// The journal's file, open.
+/// An open journal file.
 #[derive(Debug)]
 pub(crate) struct Journal {
     file: Box<dyn File>,
     store: [u8; 16],
     bytes: usize,
-    /// Where the next frame goes.
+    /// The offset of the next frame.
     at: usize,
 }
 
 impl Journal {
-    /// Opens the file or creates it. It takes nothing before [`wipe`](Self::wipe).
+    /// Opens or creates the file. The journal accepts no frames until [`wipe`](Self::wipe) is called.
     pub(crate) fn open(disk: &dyn Disk, path: &Path, store: [u8; 16]) -> Result<Self, LogError> {
         let context = "opening the journal";
         let file = disk.open(path, true).map_err(io_error(context))?;
@@ -63,8 +63,8 @@ impl Journal {
         })
     }
 
-    /// Gives `take` the commits that follow the table, whose next key is `next`. Describes what is missing, if a
-    /// later one stands behind a gap: that was written only after those in the gap were durable.
+    /// Passes the consecutive commits starting at key `next` to `take`. Returns a description of the loss if a commit
+    /// follows a gap, since that proves that the missing commits were once durable.
     pub(crate) fn replay(
         &self,
         mut next: u64,
@@ -94,14 +94,15 @@ impl Journal {
         Ok(None)
     }
 
-    /// Fills the file with so many zeros. A sync of blocks that are there need not wait for the file system's own journal.
+    /// Preallocates the file with `bytes` zeros, so that later syncs need not wait for the file system's journal.
     pub(crate) fn wipe(&mut self, bytes: usize) -> Result<(), LogError> {
         let context = "preparing the journal";
         (self.bytes, self.at) = (bytes.min(MAX_BYTES) / BLOCK_BYTES * BLOCK_BYTES, 0);
         self.file
             .set_len(self.bytes as u64)
             .map_err(io_error(context))?;
-        // After one large write the kernel would keep large pages, and go through all of one for each frame.
+        // Write block by block. After one large write, the kernel would cache large pages and process a whole one per
+        // frame.
         for at in (0..self.bytes as u64).step_by(BLOCK_BYTES) {
             self.file
                 .write_at(at, &[0; BLOCK_BYTES])
@@ -114,7 +115,7 @@ impl Journal {
         frame.bytes() <= (self.bytes - self.at).min(self.bytes / FEWEST_FRAMES)
     }
 
-    /// Adds a frame for which there is room. It is durable when this returns.
+    /// Appends a frame and syncs it. The caller must check that it fits.
     pub(crate) fn append(&mut self, frame: Frame<'_>) -> Result<(), LogError> {
         let context = "writing the log's journal";
         let mut blocks = frame.encode(&self.store);
@@ -127,7 +128,7 @@ impl Journal {
         Ok(())
     }
 
-    /// All frames are durable in redb, so they may be written over.
+    /// Restarts at the beginning of the file. All frames must already be durable in redb.
     pub(crate) fn rewind(&mut self) {
         self.at = 0;
     }
@@ -160,7 +161,7 @@ impl<'a> Frame<'a> {
         out
     }
 
-    /// The frame at the beginning of these bytes, if there is a sound one.
+    /// Decodes the frame at the start of `bytes`, if it is valid.
     pub(crate) fn decode(bytes: &'a [u8], store: &[u8; 16]) -> Option<Self> {
         let mut fields = Fields(bytes);
         let (commit, first) = (fields.u64().ok()?, fields.u64().ok()?);

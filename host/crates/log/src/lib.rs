@@ -1,12 +1,11 @@
-//! The durable log of a node on redb, and its snapshot files.
+//! A node's durable log, stored in redb, and its snapshot files.
 //!
-//! All groups of a node share one file, so that one fsync serves them all. What is written together
-//! is a *commit*: a stream of checksummed records, cut into rows of a redb table. Small
-//! commits wait in a journal until there are enough for one transaction. An index in
-//! memory knows what is live and where; every start builds it by reading every row, so that nothing
-//! damaged or missing goes unnoticed. An anchor beside redb tells when the disk has forgotten what
-//! it promised to keep. Begin with `store.rs`, which shows how these hang together;
-//! the crate's `README.md` has the bytes.
+//! All groups of a node share one file, so that one fsync serves them all. A *commit* is an atomically written stream
+//! of checksummed records, split into rows of a redb table. Small commits collect in a journal until they are merged in
+//! one transaction. An in-memory index locates the live records. Startup rebuilds it from all rows, which also detects
+//! corrupt or missing data. A separate anchor file detects the loss of synced writes.
+//!
+//! Start with `store.rs`, which combines these parts. The crate's `README.md` describes the file formats.
 
 mod anchor;
 mod backend;

@@ -9,29 +9,29 @@ const MIB: usize = 1024 * 1024;
 pub struct Options {
     /// The node the store belongs to. Zero, the default, is refused.
     pub node: NodeId,
-    /// Random bytes that name a store which is created; ignored when there is one.
+    /// The random id of a new store. Ignored if the store exists.
     pub store: [u8; 16],
-    /// Memory for redb's pages, in bytes.
+    /// The size of redb's page cache, in bytes.
     pub cache_bytes: usize,
-    /// Memory for payloads of recent entries, so that readers need not ask redb, in bytes.
+    /// The size of the cache for recent entry payloads, in bytes.
     pub recent_bytes: usize,
     /// Length of the journal, in bytes. With zero, each commit is a transaction of redb.
     pub journal_bytes: usize,
-    /// Two fsyncs per transaction: for tenants who might choose payloads that collide in redb's
-    /// checksums. The default is one.
+    /// Whether to use two fsyncs per transaction instead of one. This protects against tenants who craft payloads that
+    /// collide in redb's checksums.
     pub two_phase: bool,
-    /// Bytes in a file that is given up when the disk is full, so that votes still find room.
-    /// Zero: none.
+    /// The size of the ballast file, which is released when the disk is full so that votes can still be written. Zero
+    /// disables it.
     pub ballast_bytes: u64,
     /// Free bytes below which [`Reader::low_on_space`](crate::Reader::low_on_space) is true.
     pub low_water_bytes: u64,
-    /// Commits after which the anchor is written although no hard state changed.
+    /// The maximum number of commits between syncs of the anchor.
     pub anchor_commits: u64,
-    /// Dead bytes that stay in the table before old rows are deleted. When there are several times
-    /// as many, idle groups are written anew.
+    /// The bytes of garbage tolerated before old rows are deleted. At several times this amount, idle groups are
+    /// rewritten.
     pub garbage_bytes: u64,
-    /// Open a log although the anchor proves that what was acknowledged is missing from it. Only
-    /// for looking at it and for giving up what is lost, by `coracle recover`.
+    /// Whether to open a log even if it has lost acknowledged data. Only for inspection and repair by `coracle
+    /// recover`.
     pub accept_loss: bool,
 }
 

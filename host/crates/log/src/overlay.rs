@@ -1,5 +1,4 @@
-//! An overlay: a disk on which everything can be opened and changed, while the changes stay in
-//! memory.
+//! A copy-on-write disk that keeps all changes in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_driver::{Disk, File};
 
-/// Changes are kept in pieces of this size.
+/// The granularity of copy-on-write.
 const PAGE_BYTES: usize = 4096;
 
-/// A disk over another one, which is never changed. With it the log of a crashed node can be looked
-/// at: opening a log repairs it, and a look must not.
+/// A copy-on-write view of another disk. Opening a log repairs it, so the log of a crashed node is inspected through an
+/// overlay.
 #[derive(Debug, Clone)]
 pub struct Overlay(Arc<Shared>);
 
@@ -24,13 +23,13 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Names {
-    /// Files that were opened for writing or created here.
+    /// The files opened or created through the overlay.
     files: BTreeMap<PathBuf, Arc<Layer>>,
-    /// Files below that were removed or renamed here.
+    /// The underlying files that were removed or renamed in the overlay.
     gone: BTreeSet<PathBuf>,
 }
 
-/// One file: what is below, and the pages over it.
+/// An underlying file and its modified pages.
 #[derive(Debug)]
 struct Layer {
     below: Option<Box<dyn File>>,
@@ -40,7 +39,7 @@ struct Layer {
 #[derive(Debug)]
 struct Content {
     len: u64,
-    /// Up to here the content of the file below counts.
+    /// The length of the underlying file's prefix that is still visible.
     below_len: u64,
     pages: BTreeMap<u64, Box<[u8; PAGE_BYTES]>>,
 }
@@ -134,7 +133,8 @@ impl Disk for Overlay {
         Ok(None)
     }
 
-    /// So that the files of tables can be read. Links do not go through a disk, so make and remove none above an overlay.
+    /// Exposes the underlying path, so that table files can be read. Hard links bypass the overlay, so callers must not
+    /// create or remove any.
     fn real_path(&self, path: &Path) -> Option<PathBuf> {
         self.0.below.real_path(path)
     }
@@ -148,7 +148,7 @@ impl OverlayFile {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fills `out` with what stands at `offset`; zeros beyond the end.
+    /// Reads the underlying file at `offset`, padding with zeros past its visible end.
     fn look(&self, content: &Content, offset: u64, out: &mut [u8]) -> io::Result<()> {
         out.fill(0);
         let from_below = content.below_len.saturating_sub(offset);
@@ -216,7 +216,7 @@ impl File for OverlayFile {
     }
 }
 
-/// The pages that a range touches: which, where in it, and which part of the range that is.
+/// Splits a byte range by page. Yields the page number, the offset in the page and the range in the buffer.
 fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {

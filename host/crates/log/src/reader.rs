@@ -1,7 +1,7 @@
-//! Reading entries, from any thread and beside the [`Store`](crate::Store) that writes.
+//! Reads entries from any thread, concurrently with the [`Store`](crate::Store) that writes them.
 //!
-//! The index says in which rows the wanted entries stand. A view of the table is taken while the
-//! index is locked, so that it holds every row that the index names.
+//! The index maps entries to rows. The table view is taken while the index is locked, so it contains every row that the
+//! index refers to.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -18,10 +18,10 @@ use crate::row::{Location, ROW_BODY_BYTES, parse};
 use crate::space::{LowWaterMark, Space};
 use crate::table::{Table, View};
 
-/// Bytes of entries that are verified at once.
+/// The payload bytes verified per batch.
 const VERIFIED_BYTES: usize = 1 << 20;
 
-/// What the store and its readers share.
+/// The state shared by the store and its readers.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) table: Table,
@@ -34,26 +34,26 @@ pub(crate) struct Shared {
 pub struct Reader(pub(crate) Arc<Shared>);
 
 impl Reader {
-    /// The mark with which the log compares the free space.
+    /// Returns a shared handle to the threshold for low disk space.
     pub fn low_water_mark(&self) -> LowWaterMark {
         self.0.space.mark.clone()
     }
 
-    /// Whether free room is below the low-water mark: new proposals should be refused, votes not.
+    /// Returns whether free disk space is below the low-water mark. Proposals should then be refused, but votes should
+    /// not.
     pub fn low_on_space(&self) -> bool {
         self.0.space.low()
     }
 
-    /// The group's floor as it is on the disk. The snapshot file that it names must stay; those of
-    /// lower floors may go.
+    /// Returns the group's durable floor. Its snapshot file must be kept, while those of lower floors may be deleted.
     pub fn floor(&self, group: GroupId) -> Option<Floor> {
         let index = self.0.index();
         let replica = index.replicas.get(&group)?;
         Some(replica.state.floor.clone())
     }
 
-    /// The plugins and images that the log names, committed or not, and whether this node needs them if
-    /// it starts again now.
+    /// Returns the plugins and images that the log refers to, committed or not, and whether each is needed after a
+    /// restart.
     pub fn attachments(&self) -> BTreeMap<Attachment, bool> {
         self.0.index().attachments()
     }
@@ -89,7 +89,7 @@ impl Reader {
         }
     }
 
-    /// All floors as they are on the disk.
+    /// Returns the durable floors of all groups.
     pub fn floors(&self) -> BTreeMap<GroupId, Floor> {
         let index = self.0.index();
         let floors = index
@@ -118,7 +118,7 @@ impl LogReader for Reader {
             if wanted.is_empty() {
                 return Err(LogError::Compacted { group, index: from });
             }
-            // Taken while the index cannot change: it holds every row the index names.
+            // Take the view under the index lock, so that it contains every indexed row.
             let stored = wanted.iter().any(|entry| entry.recent.is_none());
             let view = stored.then(|| self.0.table.view()).transpose()?;
             (wanted, view)
@@ -133,7 +133,7 @@ impl Shared {
     }
 }
 
-/// An entry to be read, and where it stands.
+/// The identity and location of an entry to read.
 #[derive(Debug)]
 pub(crate) struct Wanted {
     group: GroupId,
@@ -144,7 +144,7 @@ pub(crate) struct Wanted {
     recent: Option<Bytes>,
 }
 
-/// The entries `from..=through`, as far as there are, up to `max_bytes` but at least one.
+/// Locates the existing entries in `from..=through`, up to `max_bytes`. The first entry may exceed that limit.
 pub(crate) fn wanted(
     replica: &Replica,
     group: GroupId,
@@ -174,7 +174,7 @@ pub(crate) fn wanted(
     wanted
 }
 
-/// Reads entries, verifying each record's checksum and that it is the one that was wanted.
+/// Reads entries, verifying each record's checksum and identity.
 pub(crate) fn read(view: Option<&View<'_>>, wanted: Vec<Wanted>) -> Result<Vec<Entry>, LogError> {
     let mut stream = view.map(Stream::new);
     wanted
@@ -202,7 +202,7 @@ impl Wanted {
     }
 }
 
-/// Reads records out of rows; keeps the last row, since the next record is mostly in it.
+/// Reads records from rows. Caches the last row, which usually contains the next record too.
 struct Stream<'a> {
     view: &'a View<'a>,
     key: Option<u64>,

@@ -1,4 +1,4 @@
-//! The operating system's disk.
+//! The `Disk` implementation for the real file system.
 
 use std::fs::{self, TryLockError};
 use std::io;
@@ -10,14 +10,14 @@ use coracle_driver::{Disk, File};
 
 use crate::volumes::Volumes;
 
-/// Held locked while anything in the folder is in use.
+/// The lock file, held while any file in the directory is in use.
 const LOCK: &str = "lock";
 
-/// The modes of what it creates: all data of all fsms is in there.
+/// Permissions are owner-only, because the directory holds the data of all fsms.
 const FOLDER_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 
-/// A data folder. One process, and one `RealDisk` in it, at a time.
+/// A data directory, locked for exclusive use by one `RealDisk`.
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
@@ -146,7 +146,7 @@ impl File for RealFile {
         self.file.set_len(len)
     }
 
-    /// `fdatasync`: data, and the length that it takes to read it.
+    /// Calls `fdatasync`, which persists the data and the file length.
     fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }

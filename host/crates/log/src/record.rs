@@ -1,8 +1,8 @@
-//! Records: each says one thing that happened to one group. A commit is made of them.
+//! The records of a commit, each of which describes one change to one group.
 //!
-//! A record is, little-endian: `u32` CRC-32C of the rest, `u32` length of the body, `u8` kind,
-//! `u8` detail, `u64` group, `u64` index, `u64` term, body. What index, term, detail and body
-//! mean depends on the kind; see [`Record::encode`].
+//! The little-endian layout is: `u32` CRC-32C of the rest, `u32` length of the body, `u8` kind, `u8` detail, `u64`
+//! group, `u64` index, `u64` term, body. The meaning of index, term, detail and body depends on the kind; see
+//! [`Record::encode`].
 
 use bytes::Bytes;
 use coracle_driver::Floor;
@@ -21,7 +21,7 @@ const APPLIED: u8 = 4;
 const REMOVED: u8 = 5;
 const KNOWN_IN: u8 = 6;
 
-/// Everything that the log knows of a replica except its entries.
+/// The durable state of a replica, excluding its entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ReplicaState {
     pub(crate) born: Index,
@@ -30,22 +30,22 @@ pub(crate) struct ReplicaState {
     pub(crate) floor: Floor,
 }
 
-/// Why a replica's state is written, which says what becomes of the entries before it.
+/// The reason for a state record, which determines what happens to existing entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Cause {
     /// A new replica: it has no entries.
     Host = 1,
-    /// Entries up to the floor go.
+    /// Compaction, which discards the entries up to the floor.
     Compact = 2,
-    /// A snapshot in place of the log: all entries go.
+    /// Snapshot installation, which discards all entries.
     Install = 3,
-    /// The live set is written anew so that older rows can go: this record replaces all that is
-    /// known, and the entries follow it in the same commit.
+    /// A rewrite that lets older rows be deleted. The record replaces all earlier state, and the live entries follow in
+    /// the same commit.
     Rebase = 4,
 }
 
-/// One thing that happened to one group.
+/// One change to one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Record {
     State {
@@ -65,7 +65,7 @@ pub(crate) enum Record {
         group: GroupId,
         index: Index,
     },
-    /// The replica is gone; no replica of this group born at or before `born` may be here again.
+    /// A tombstone. This node may never again host a replica of the group born at or before `born`.
     Removed {
         group: GroupId,
         born: Index,
@@ -96,7 +96,7 @@ impl Record {
         len
     }
 
-    /// Kind, detail, group, index, term.
+    /// Returns the header fields: kind, detail, group, index and term.
     fn header(&self) -> (u8, u8, GroupId, u64, u64) {
         match self {
             Self::State {
@@ -189,8 +189,7 @@ impl Record {
         Ok((record, len))
     }
 
-    /// Group and index of the first record in a damaged commit that does not match its checksum,
-    /// as far as its header can be believed.
+    /// Returns the group and index of the first corrupt record in a commit. The values may themselves be corrupt.
     pub(crate) fn locate_damage(mut commit: &[u8]) -> Option<(u64, Index)> {
         while !commit.is_empty() {
             match Self::decode(commit) {

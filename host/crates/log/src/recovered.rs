@@ -1,4 +1,4 @@
-//! Turns the index after a replay into what the driver starts its replicas from.
+//! Builds the initial state of the driver's replicas from the replayed index.
 
 use coracle_driver::{LogError, Recovered, RecoveredGroup};
 use coracle_proto::{Configuration, EntryKind, GroupId, Initial, SnapshotMeta};
@@ -49,7 +49,7 @@ fn recovered_group(
     })
 }
 
-/// The configuration at the floor and those that entries above it set.
+/// Returns the configuration at the floor, followed by those in later entries.
 fn configurations(
     view: &View<'_>,
     group: GroupId,

@@ -21,26 +21,26 @@ pub(crate) struct Replayed {
     pub(crate) last: Synced,
     /// Key of the next row.
     pub(crate) next: u64,
-    /// What is missing, if that was accepted.
+    /// A description of the lost data, if `accept_loss` allowed the replay to continue.
     pub(crate) loss: Option<String>,
 }
 
-/// A replay under way.
+/// The state of a replay in progress.
 #[derive(Debug)]
 struct Replay {
     index: LogIndex,
     collector: Collector,
-    /// The commit that is being put together from its rows, and how many of them are still to come.
+    /// The first key of the commit being reassembled. `lacking` counts its remaining rows.
     commit: u64,
     stream: Vec<u8>,
     lacking: u32,
     count: u32,
     /// Key of the next row; `None` before the first.
     next: Option<u64>,
-    /// Lowest key there must be.
+    /// The expected lowest key of the table, according to the latest row.
     first: u64,
     anchored: u64,
-    /// The commit that the anchor names, as found.
+    /// The anchored commit as found in the table.
     witness: Option<Synced>,
     other: Option<OtherFormat>,
 }

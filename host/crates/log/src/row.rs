@@ -1,14 +1,14 @@
-//! Rows: how a commit is cut into values of the table.
+//! Splits commits into table rows.
 //!
-//! A commit is a stream of records. It is stored as one or more consecutive rows, because redb
-//! gives each value a page of a power of two: a value of 268 KiB takes and writes 512 KiB, rows
-//! of just under 32 KiB take and write what they hold. A row is, little-endian: `u32` CRC-32C of
-//! the rest, `u64` its own key, `u64` the lowest key in the table once this commit is in it,
-//! `u32` its position in the commit, `u32` the number of rows of the commit, bytes of the stream.
+//! A commit is a stream of records, stored in one or more consecutive rows. redb rounds each value up to a power of
+//! two, so a 268 KiB value would occupy and write 512 KiB. Rows of just under 32 KiB avoid this waste.
+//!
+//! The little-endian layout is: `u32` CRC-32C of the rest, `u64` the row's key, `u64` the lowest key in the table after
+//! this commit, `u32` the row's position in the commit, `u32` the commit's row count, bytes of the stream.
 
 use crate::fields::{Fields, Malformed};
 
-/// Bytes before a row's share of the stream.
+/// The size of a row's header.
 const ROW_HEADER_BYTES: usize = 4 + 8 + 8 + 4 + 4;
 
 /// Largest value in the table: a little below 32 KiB, so that it fits a page with redb's header.
@@ -17,7 +17,7 @@ pub(crate) const MAX_ROW_BYTES: usize = 32 * 1024 - 64;
 /// Bytes of the stream in each row but the last.
 pub(crate) const ROW_BODY_BYTES: usize = MAX_ROW_BYTES - ROW_HEADER_BYTES;
 
-/// Where a record is: in the commit whose first key is `commit`.
+/// The position of a record within the commit whose first key is `commit`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Location {
     pub(crate) commit: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Location {
     pub(crate) len: u32,
 }
 
-/// A row, checked.
+/// A parsed row.
 #[derive(Debug)]
 pub(crate) struct Row<'a> {
     pub(crate) first: u64,
@@ -60,8 +60,8 @@ pub(crate) fn rows(commit: u64, first: u64, stream: &[u8]) -> impl Iterator<Item
     })
 }
 
-/// Reads a row's header. The checksum is compared only if `verify`: whoever reads single records
-/// verifies theirs.
+/// Parses a row. Checks its checksum only if `verify` is set, because readers of single records check the record
+/// checksums instead.
 pub(crate) fn parse(key: u64, value: &[u8], verify: bool) -> Result<Row<'_>, Malformed> {
     let mut fields = Fields(value);
     let checksum = fields.u32()?;

@@ -1,7 +1,7 @@
-//! The files of tables at the beginning of a transfer, written where they will stay.
+//! Writes the table files at the start of a snapshot transfer directly into separate files.
 //!
-//! The receiver needs their lengths, which the snapshot's head tells only at the end. Unless the sender announces them, the
-//! whole transfer goes into one file and is copied apart, which writes each byte twice.
+//! This requires their lengths, but the snapshot's head arrives after them. If the sender does not announce the
+//! lengths, the transfer is stored in one file and split afterwards, which writes each byte twice.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -11,19 +11,19 @@ use std::path::PathBuf;
 use crate::snapshot_links::file;
 use crate::snapshot_writer::SYNC_BYTES;
 
-/// Files that are filled one after the other. They stay when this is dropped, so that a broken transfer can go on.
+/// Table files that are received in sequence. They are kept on drop, so that an interrupted transfer can resume.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     folder: PathBuf,
     lengths: Vec<u64>,
     /// The number of files that are complete.
     complete: usize,
-    /// The bytes of the next file that are here.
+    /// The bytes received of the first incomplete file.
     filled: u64,
 }
 
 impl Arrivals {
-    /// Goes on behind what an earlier attempt has left in the folder.
+    /// Resumes after the data that an earlier attempt left in `folder`.
     pub(crate) fn resume(folder: PathBuf, lengths: &[u64]) -> Self {
         let found = |at| fs::metadata(file(&folder, at)).map(|it| it.len()).ok();
         let is_complete = |(at, length): &(usize, &u64)| found(*at) == Some(**length);
@@ -46,7 +46,7 @@ impl Arrivals {
         complete.fold(self.filled, u64::saturating_add)
     }
 
-    /// Writes the first of these bytes, as far as they belong to the files, and returns the others.
+    /// Writes the prefix of `bytes` that belongs to the table files, and returns the rest.
     pub(crate) fn write<'a>(&mut self, mut bytes: &'a [u8]) -> io::Result<&'a [u8]> {
         while let Some(&length) = self
             .lengths

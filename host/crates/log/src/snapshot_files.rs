@@ -27,10 +27,10 @@ const PARTIAL_EXTENSION: &str = "partial";
 /// Marks a partial file that lacks its linked files. Earlier releases would resume it at a wrong offset.
 const PARTIAL_REST_EXTENSION: &str = "rest.partial";
 
-/// Files that are kept although they did not arrive whole, over all groups; one per group.
+/// The maximum number of partially received files kept across all groups. Each group keeps at most one.
 pub const MAX_PARTIAL_FILES: usize = 8;
 
-/// Bytes of the digest that a file's name has in hex.
+/// The number of digest bytes in a file name, where they appear in hex.
 const NAME_DIGEST_BYTES: usize = 8;
 
 /// Snapshot files in one folder of a disk. Clones share it.
@@ -45,7 +45,7 @@ pub(crate) struct Folder {
     next: AtomicU64,
     /// Partial files that a receiver writes to.
     pub(crate) partial: Mutex<BTreeSet<PathBuf>>,
-    /// Held while files are removed, and while a layer gets its name: what is below that must not go meanwhile.
+    /// Held while removing files or publishing a layer, so that a new layer's base cannot be removed concurrently.
     layers: Mutex<()>,
     pub(crate) links: Arc<Links>,
 }
@@ -74,7 +74,7 @@ impl SnapshotFiles {
         })))
     }
 
-    /// Reads the whole file: whether it is there and every byte of it is what was written.
+    /// Reads the whole snapshot and verifies its checksums and digest.
     pub fn verify(
         &self,
         group: GroupId,
@@ -84,12 +84,13 @@ impl SnapshotFiles {
         self.named(group, last, digest)?.verify()
     }
 
-    /// Where a file is on the disk. One without layers and links is a snapshot of any folder in which it has this name.
+    /// Returns the path of a snapshot file. A file without layers or links can be copied to another snapshot directory
+    /// under the same name.
     pub fn path(&self, group: GroupId, last: LogId, digest: &Digest) -> PathBuf {
         self.0.named(group, last, digest)
     }
 
-    /// Opens a snapshot with a reader for each layer, the lowest first. Their bytes stay if the files are removed.
+    /// Opens a reader for each layer, lowest first. The readers keep working if the files are removed.
     pub fn layers(
         &self,
         group: GroupId,
@@ -175,7 +176,7 @@ impl SnapshotFiles {
         FileWriter::create(self.0.clone(), temporary, head, files)
     }
 
-    /// Opens the file of this name, which must hold what its name says.
+    /// Opens a snapshot and checks that its group, position and digest match its name.
     fn named(
         &self,
         group: GroupId,
@@ -284,7 +285,7 @@ impl SnapshotStore for SnapshotFiles {
     ) -> Result<Option<(LogId, Digest)>, SnapshotError> {
         for path in self.0.files_of(group, EXTENSION)?.iter().rev() {
             let (reader, digest) = match FileReader::within(&self.0, path) {
-                // It has just gone, or a layer below it was lost.
+                // The file was just removed, or a lower layer is missing.
                 Err(SnapshotError::Missing { .. }) => continue,
                 opened => opened?,
             };
@@ -302,20 +303,21 @@ impl SnapshotStore for SnapshotFiles {
         older: usize,
     ) -> Result<(), SnapshotError> {
         let named = |it: &SnapshotRef| self.0.named(group, it.last, &it.digest);
-        // The lowest name of each entry: a peer's file of the same entry may have arrived since `keep` was drawn up.
+        // Use the lowest possible name for each entry: a peer's snapshot of that entry may have arrived since `keep`
+        // was computed.
         let lowest = |it: &SnapshotRef| self.0.named(group, it.last, &Digest([0; 32]));
         let newest = keep.iter().map(lowest).max();
         let keep: Vec<_> = keep.iter().map(named).collect();
         let name = self.0.path.display().to_string();
         let failed = || io_error("clearing the folder", &name);
-        // A newer file was just finished and is about to be named, or is on its way in.
+        // Keep newer files, which are still being received or are about to be recorded in the log.
         let superseded = |file: &PathBuf| newest.as_ref().is_none_or(|newest| file < newest);
         let _no_new_layer = self.0.layers();
         let all = self.0.files_of(group, EXTENSION)?;
         let mut files = all.clone();
         files.retain(|file| superseded(file) && !keep.contains(file));
         files.truncate(files.len().saturating_sub(older));
-        // Also of those that stay as layers: only their pages are needed.
+        // Files that remain as lower layers lose their links too, because only their pages are needed.
         files.iter().for_each(|it| self.0.links.remove(it));
         for file in all.iter().rev() {
             if files.is_empty() || files.contains(file) {
@@ -323,7 +325,7 @@ impl SnapshotStore for SnapshotFiles {
             }
             match FileReader::within(&self.0, file) {
                 Ok((reader, _)) => files.retain(|it| !reader.needs.contains(it)),
-                // The next read may be sound again, so nothing goes that it might need.
+                // The error may be transient, so keep every file that this snapshot might need.
                 Err(_) if keep.contains(file) => files.clear(),
                 Err(_) => {}
             }
@@ -387,8 +389,8 @@ impl Folder {
         self.partial.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes partial files for one more to be begun: those of the same group, which it
-    /// supersedes, and others if there are too many. None that is being written to.
+    /// Removes the group's other partial files, and those of other groups above the limit, before a new transfer
+    /// starts. Skips files that are being written.
     fn make_room(&self, group: GroupId, wanted: &Path) -> Result<(), SnapshotError> {
         let name = self.path.display().to_string();
         let own = self.files_of(group, PARTIAL_EXTENSION)?;
@@ -406,7 +408,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Sorted by name, a group's files are in the order of their indexes.
+    /// Returns the path of a snapshot. A group's file names sort by index.
     pub(crate) fn named(&self, group: GroupId, last: LogId, digest: &Digest) -> PathBuf {
         let (index, term) = (last.index, last.term);
         let digest = digest.to_string();
@@ -415,13 +417,13 @@ impl Folder {
             .join(format!("{group}-{index:020}-{term}-{digest}.{EXTENSION}"))
     }
 
-    /// An image, complete or being received.
+    /// Returns the path of a complete or partial image.
     pub(crate) fn image(&self, digest: &Digest, extension: &str) -> PathBuf {
         self.path
             .join(format!("{IMAGE_PREFIX}{digest}.{extension}"))
     }
 
-    /// Gives a complete and synced file its name, durably.
+    /// Durably renames a complete, synced file to its final name.
     pub(crate) fn publish(&self, temporary: &Path, path: &Path) -> Result<(), SnapshotError> {
         let name = path.display().to_string();
         let renamed = self.disk.rename(temporary, path);

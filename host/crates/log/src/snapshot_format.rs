@@ -25,35 +25,35 @@ const FORMAT: u32 = 1;
 const LAYER_FORMAT: u32 = 2;
 pub(crate) const LINKED_FORMAT: u32 = 3;
 
-/// Bytes before the caller's header.
+/// The size of the fixed part of the head.
 pub(crate) const HEADER_START_BYTES: usize = 8 + 4 + 8 + 16 + 4;
 
-/// The caller's header, at most.
+/// The maximum size of the caller's header.
 pub(crate) const MAX_HEADER_BYTES: usize = 16 * 1024 * 1024;
 
-/// Bytes before a chunk's own.
+/// The size of a chunk header.
 pub(crate) const CHUNK_HEADER_BYTES: usize = 1 + 4 + 4;
 
-/// Bytes in a chunk, at most; what a reader of one holds in memory.
+/// The maximum size of a chunk, which bounds a reader's buffer.
 pub(crate) const MAX_CHUNK_BYTES: usize = 64 * 1024;
 
 pub(crate) const TRAILER_BYTES: usize = 1 + 8 + 32 + 4;
 
 const TRAILER_TAG: u8 = 0;
 
-/// The start of a file.
+/// The metadata at the start of a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) group: GroupId,
     pub(crate) last: LogId,
-    /// The last entry and the digest of the file on which this one is a layer.
+    /// The last entry and digest of the layer below this file.
     pub(crate) below: Option<(LogId, Digest)>,
-    /// The length and the checksum of each file that it links.
+    /// The length and checksum of each linked file.
     pub(crate) links: Vec<(u64, u128)>,
     pub(crate) header: Vec<u8>,
 }
 
-/// A chunk's own header.
+/// The header of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ChunkHead {
     pub(crate) section: Section,
@@ -89,7 +89,7 @@ impl Head {
         out
     }
 
-    /// The bytes of all files that it links.
+    /// Returns the total size of the linked files.
     pub(crate) fn linked_bytes(&self) -> u64 {
         self.links
             .iter()
@@ -97,7 +97,7 @@ impl Head {
             .fold(0, u64::saturating_add)
     }
 
-    /// From the first [`HEADER_START_BYTES`]: how long the whole header is, checksum included.
+    /// Returns the length of the whole head, including its checksum, given the first [`HEADER_START_BYTES`].
     pub(crate) fn encoded_len(start: &[u8; HEADER_START_BYTES]) -> Result<usize, Malformed> {
         let mut fields = Fields(start);
         if fields.array()? != MAGIC {
@@ -196,7 +196,7 @@ fn chunk_checksum(section: Section, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(len, bytes)
 }
 
-/// The trailer of a file that has `len` bytes with it.
+/// Encodes the trailer. `len` is the file length including the trailer.
 pub(crate) fn encode_trailer(len: u64, digest: &Digest) -> Vec<u8> {
     let mut out = vec![TRAILER_TAG];
     out.extend_from_slice(&len.to_le_bytes());
@@ -218,7 +218,7 @@ pub(crate) fn decode_trailer(bytes: &[u8; TRAILER_BYTES]) -> Result<(u64, Digest
     Ok((fields.u64()?, Digest(fields.array()?)))
 }
 
-/// Damage in a file of this name.
+/// Returns a function that converts a decoding error into a corruption error for `file`.
 pub(crate) fn damaged(file: &str) -> impl Fn(Malformed) -> SnapshotError {
     move |Malformed(reason)| SnapshotError::Damaged {
         file: file.to_owned(),

@@ -23,27 +23,27 @@ use crate::snapshot_format::{Head, io_error};
 use crate::snapshot_links::{Linked, read_at};
 use crate::snapshot_reader::Layer;
 
-/// A snapshot whose layers are all there, with sound heads and trailers.
+/// Reads a snapshot whose layers are all present and have valid heads and trailers.
 #[derive(Debug)]
 pub(crate) struct FileReader {
     top: Layer,
-    /// The lowest one first.
+    /// The layers below `top`, lowest first.
     below: Vec<Layer>,
-    /// How many of them have given all their pages.
+    /// The number of lower layers whose pages have been fully read.
     read: usize,
-    /// The other files that it needs.
+    /// The other files that contain lower layers.
     pub(crate) needs: Vec<PathBuf>,
-    /// Only the links of the top layer count.
+    /// The table files linked by the top layer. The links of lower layers are ignored.
     linked: Option<Linked>,
 }
 
 impl FileReader {
-    /// Opens a file that needs no other one; also returns the digest in its last trailer.
+    /// Opens a self-contained file, and returns the reader and the top layer's digest.
     pub(crate) fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Digest), SnapshotError> {
         Self::whole(top(disk, path)?)
     }
 
-    /// Reads an open file that needs no other one; also returns its digest.
+    /// Creates a reader for an open, self-contained file, and returns it with the digest.
     pub(crate) fn new(file: Box<dyn File>, name: String) -> Result<(Self, Digest), SnapshotError> {
         Self::whole(last_layer(file, name)?)
     }
@@ -57,7 +57,8 @@ impl FileReader {
         Ok((reader, digest))
     }
 
-    /// Opens a snapshot that must have no links: users bring such files, and no node parses a tree that a user has made.
+    /// Opens a snapshot, rejecting linked files. Users upload such snapshots, and a node must never parse a
+    /// user-supplied LSM tree.
     fn whole(top: Layer) -> Result<(Self, Digest), SnapshotError> {
         match top.head.links.is_empty() {
             true => Self::above(top, None),
@@ -67,7 +68,7 @@ impl FileReader {
         }
     }
 
-    /// A layer with those below it, and without the files that it links.
+    /// Opens the layers below `top`, but not its linked files.
     pub(crate) fn above(
         top: Layer,
         folder: Option<&Folder>,
@@ -112,7 +113,7 @@ impl FileReader {
         self.top.head.last
     }
 
-    /// A reader for each layer alone, the lowest first. Each checks its digest at its end.
+    /// Returns a separate reader for each layer, lowest first. Each verifies its digest when it reaches the end.
     pub(crate) fn into_layers(self) -> Vec<Box<dyn SnapshotReader>> {
         let alone = |(mut top, linked): (Layer, _)| -> Box<dyn SnapshotReader> {
             top.check_digest();
@@ -137,7 +138,7 @@ impl FileReader {
         self.top.head
     }
 
-    /// Reads all of it: every checksum, and the digest of each layer, which the layer above names.
+    /// Verifies the checksums and digests of all layers and linked files.
     pub(crate) fn verify(&mut self) -> Result<(), SnapshotError> {
         self.below.iter_mut().try_for_each(Layer::verify)?;
         self.linked.iter().try_for_each(Linked::verify)?;
@@ -176,7 +177,7 @@ impl SnapshotReader for FileReader {
     }
 
     fn read_raw(&mut self, mut offset: u64, mut buffer: &mut [u8]) -> Result<(), SnapshotError> {
-        // The part of the buffer that the next so many bytes fill, and where in them it begins.
+        // For the next segment of `len` bytes, returns the offset to read from and the part of the buffer to fill.
         let mut share = |len: u64| {
             let (at, here) = (
                 offset,

@@ -23,13 +23,13 @@ use crate::snapshot_format::{Head, damaged, io_error};
 
 const FOLDER: &str = "rows";
 
-/// Bytes that are copied at once.
+/// The size of the copy buffer.
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// The links of all snapshots of one folder.
 #[derive(Debug)]
 pub(crate) struct Links {
-    /// The operating system's path of the folder of snapshots. None on a disk that has no links.
+    /// The real path of the snapshot directory, or `None` if the disk does not support links.
     parent: Option<PathBuf>,
     /// The readers of each folder that is being read.
     readers: Mutex<BTreeMap<PathBuf, Readers>>,
@@ -38,11 +38,11 @@ pub(crate) struct Links {
 #[derive(Debug, Default)]
 struct Readers {
     count: usize,
-    /// The last reader is to remove the folder.
+    /// Whether the last reader must remove the directory.
     is_unwanted: bool,
 }
 
-/// The files of one snapshot, which stay while this does: a transfer may outlast many checkpoints.
+/// Pins the linked files of a snapshot until dropped, because a transfer may outlast many checkpoints.
 #[derive(Debug)]
 pub(crate) struct Linked {
     links: Arc<Links>,
@@ -50,12 +50,12 @@ pub(crate) struct Linked {
     pub(crate) files: Vec<TreeFile>,
 }
 
-/// Files for a snapshot that has no name yet. They are removed when this is dropped.
+/// The linked files of an unpublished snapshot, which are removed on drop.
 #[derive(Debug)]
 pub(crate) struct Draft(PathBuf);
 
 impl Links {
-    /// Removes what a crash has left: folders without a snapshot.
+    /// Opens the links, and removes the directories that a crash left without a snapshot.
     pub(crate) fn open(parent: Option<PathBuf>) -> io::Result<Arc<Self>> {
         if let Some(parent) = parent.as_ref().filter(|it| it.join(FOLDER).exists()) {
             for folder in fs::read_dir(parent.join(FOLDER))? {
@@ -87,7 +87,7 @@ impl Links {
         Ok(folder)
     }
 
-    /// Gives the files of a draft to a snapshot, durably. If it has some already, they may be the damaged ones.
+    /// Durably moves a draft's files to a snapshot. Replaces existing files, because they may be corrupt.
     pub(crate) fn publish(&self, draft: &Draft, snapshot: &Path) -> io::Result<()> {
         let (folder, mut readers) = (self.folder_of(snapshot)?, self.readers());
         readers
@@ -151,7 +151,7 @@ impl Links {
 }
 
 impl Linked {
-    /// Reads every byte.
+    /// Verifies the length and checksum of every file.
     pub(crate) fn verify(&self) -> Result<(), SnapshotError> {
         self.files.iter().try_for_each(verify)
     }
@@ -173,7 +173,8 @@ impl Drop for Linked {
 }
 
 impl Draft {
-    /// Files from another file system are copied through `disk`, which protects the space that the log needs.
+    /// Hard-links `files` into the draft. Files on another file system are copied through `disk`, which protects the
+    /// space that the log needs.
     pub(crate) fn link(&self, files: &[TreeFile], disk: &dyn Disk) -> io::Result<()> {
         for (at, file) in files.iter().enumerate() {
             let target = self::file(&self.0, at);
@@ -193,8 +194,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Takes the files that a head names from the beginning of a transfer. That is cut short meanwhile, so the disk needs
-    /// room for them only once.
+    /// Extracts the linked files from the start of `transfer`. Works backwards and truncates `transfer` after each
+    /// file, to avoid needing twice the disk space.
     pub(crate) fn extract(&self, transfer: &dyn File, head: &Head) -> Result<(), SnapshotError> {
         let mut start = head.linked_bytes();
         for TreeFile { path, bytes, .. } in files_in(&self.0, head).rev() {
@@ -212,7 +213,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Checks that the draft has the files that a head names, and makes them durable: a crash may have come before a sync.
+    /// Verifies the files listed in `head` and syncs them, since an earlier attempt may have crashed before syncing.
     pub(crate) fn verify(&self, head: &Head) -> Result<(), SnapshotError> {
         files_in(&self.0, head).try_for_each(|file| {
             verify(&file)?;
@@ -224,7 +225,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // What cannot be removed now is removed at the next start.
+        // If the removal fails, the next startup retries it.
         let _kept = fs::remove_dir_all(&self.0);
     }
 }
@@ -239,7 +240,7 @@ pub(crate) fn read_at(
     read.map_err(|error| unreadable(&file.path, error))
 }
 
-/// Offsets and buffers that cover so many bytes.
+/// Yields offsets and buffers that cover `bytes` bytes.
 pub(crate) fn pieces(bytes: u64) -> impl Iterator<Item = (u64, Vec<u8>)> {
     let offsets = (0..bytes).step_by(PIECE_BYTES as usize);
     offsets.map(move |at| (at, vec![0; PIECE_BYTES.min(bytes - at) as usize]))

@@ -14,7 +14,7 @@ use crate::snapshot_format::{
     decode_trailer, io_error,
 };
 
-/// One layer whose head and trailer are sound. Most snapshots have only one.
+/// A snapshot layer with a valid head and trailer. Most snapshots have a single layer.
 #[derive(Debug)]
 pub(crate) struct Layer {
     pub(crate) file: Arc<dyn File>,
@@ -22,21 +22,21 @@ pub(crate) struct Layer {
     pub(crate) head: Head,
     /// The digest in the layer's trailer.
     pub(crate) digest: Digest,
-    /// Where it stands in the file.
+    /// The byte range of the layer within the file.
     pub(crate) bytes: Range<u64>,
-    /// Where the next chunk begins, and where the trailer does.
+    /// The offset of the next chunk. `end` is the offset of the trailer.
     at: u64,
     end: u64,
-    /// The chunk being read, and how much of it was.
+    /// The section of the current chunk, of which `taken` bytes have been consumed.
     section: Section,
     chunk: Vec<u8>,
     taken: usize,
-    /// The hash of all that was read, if the digest is to be checked at the end.
+    /// The running hash, if digest verification is enabled.
     hasher: Option<Hasher>,
 }
 
 impl Layer {
-    /// The layer of a file that ends here.
+    /// Opens the layer that ends at offset `end`.
     pub(crate) fn ending(
         file: Arc<dyn File>,
         name: String,
@@ -68,7 +68,7 @@ impl Layer {
         (layer.bytes.start, layer.digest) = (start, digest);
         layer.read_head()?;
         match layer.head.below {
-            // While it is received, the files that it links stand before it.
+            // A base layer may be preceded only by its linked files, as it is during a transfer.
             None if start > 0 && start != layer.head.linked_bytes() => Err(layer.misfit()),
             _ => Ok(layer),
         }
@@ -92,14 +92,14 @@ impl Layer {
         Ok(())
     }
 
-    /// Has whoever reads it to its end get an error there if its digest does not match. Nothing may have been read yet.
+    /// Enables digest verification at the end of the layer. Must be called before the first read.
     pub(crate) fn check_digest(&mut self) {
         let mut hasher = Hasher::default();
         hasher.update(self.head.encode());
         self.hasher = Some(hasher);
     }
 
-    /// Reads all of it: every chunk's checksum, and the digest of everything.
+    /// Reads the whole layer, verifying the chunk checksums, section order and digest.
     pub(crate) fn verify(&mut self) -> Result<(), SnapshotError> {
         self.check_digest();
         let mut section = Section::Sessions;
@@ -146,7 +146,7 @@ impl Layer {
         Ok(Some(chunk))
     }
 
-    /// An end of file where the trailer promised bytes is damage, not an error of the disk.
+    /// Fills `buffer` from `offset`. Reports an unexpected end of file as corruption, not as an I/O error.
     pub(crate) fn fill(&self, offset: u64, buffer: &mut [u8]) -> Result<(), SnapshotError> {
         match self.file.read_at(offset, buffer) {
             Ok(()) => Ok(()),

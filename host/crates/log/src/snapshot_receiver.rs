@@ -13,13 +13,13 @@ use crate::snapshot_format::io_error;
 use crate::snapshot_layers::{FileReader, top};
 use crate::snapshot_writer::Temporary;
 
-/// A file on its way in, under a temporary name.
+/// Receives a snapshot into a temporary file.
 #[derive(Debug)]
 pub(crate) struct FileReceiver {
     temporary: Temporary,
     group: GroupId,
     len: u64,
-    /// The files that it links, if their lengths were announced. `temporary` then has only what follows them.
+    /// The linked files, if their lengths were announced. `temporary` then holds only the bytes after them.
     arrivals: Option<Arrivals>,
 }
 
@@ -37,7 +37,7 @@ impl FileReceiver {
         })
     }
 
-    /// Goes on with a transfer that broke off; also returns how many bytes are there.
+    /// Resumes an interrupted transfer. Also returns the number of bytes already received.
     pub(crate) fn resume(
         folder: Arc<Folder>,
         path: PathBuf,
@@ -65,7 +65,7 @@ impl FileReceiver {
         Ok((receiver, had))
     }
 
-    /// Gives the files that the snapshot links a place of their own, and goes on with the rest.
+    /// Moves the linked files out of the received file, leaving only the snapshot itself.
     fn extract_links(&mut self) -> Result<(), SnapshotError> {
         let folder = &self.temporary.folder;
         let top = top(&*folder.disk, &self.temporary.path)?;
@@ -103,7 +103,7 @@ impl SnapshotReceiver for FileReceiver {
         mut self: Box<Self>,
         offered: Option<(LogId, Digest)>,
     ) -> Result<(Digest, Vec<u8>), SnapshotError> {
-        // Either it is what it should be, or to go on with it would lead to the same end.
+        // If verification fails, resuming this file would fail again, so do not keep it.
         self.temporary.discard();
         match self.arrivals {
             Some(_) => self.temporary.begin_draft().map(drop)?,

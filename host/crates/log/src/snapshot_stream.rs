@@ -1,4 +1,4 @@
-//! A snapshot file that is made on its way somewhere, and never lies on this disk.
+//! Encodes a snapshot file as a stream, without writing it to the local disk.
 
 use coracle_contract::Digest;
 use coracle_driver::{Hasher, Section};
@@ -6,7 +6,7 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::snapshot_format::{ChunkHead, Head, MAX_CHUNK_BYTES, TRAILER_BYTES, encode_trailer};
 
-/// Turns sections into the bytes of a file. The same calls give the same bytes.
+/// A deterministic streaming encoder of snapshot files.
 #[derive(Debug)]
 pub struct SnapshotStream {
     length: u64,
@@ -41,7 +41,7 @@ impl SnapshotStream {
         }
     }
 
-    /// Appends the trailer, and answers the digest in it.
+    /// Appends the trailer and returns the digest.
     pub fn finish(self, out: &mut Vec<u8>) -> Digest {
         let digest = self.hasher.finish();
         out.extend(encode_trailer(self.length + TRAILER_BYTES as u64, &digest));

@@ -14,7 +14,7 @@ use crate::snapshot_format::{
 use crate::snapshot_layers::{FileReader, top};
 use crate::snapshot_links::{Draft, pieces};
 
-/// Bytes after which a file is synced while it is written. The log's own syncs would wait behind one large sync.
+/// The number of bytes written between syncs. One large sync would delay the syncs of the log.
 pub(crate) const SYNC_BYTES: u64 = 4 << 20;
 
 /// A file being written under a temporary name.
@@ -35,11 +35,11 @@ pub(crate) struct Temporary {
     pub(crate) folder: Arc<Folder>,
     pub(crate) path: PathBuf,
     pub(crate) file: Box<dyn File>,
-    /// The path as errors show it.
+    /// The path, formatted for error messages.
     pub(crate) name: String,
     fate: Fate,
     is_image: bool,
-    /// The files that it is to link.
+    /// The linked files to publish with the snapshot.
     pub(crate) draft: Option<Draft>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Temporary {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Removed,
-    /// The file stays, so that a broken transfer can go on.
+    /// The file is kept, so that an interrupted transfer can resume.
     Kept,
     Published,
 }
@@ -70,15 +70,14 @@ impl Temporary {
         })
     }
 
-    /// Opens a file that stays when it is dropped. The caller has registered its path with the
-    /// folder, so that nobody else writes to it.
+    /// Opens a file that is kept on drop. The caller must have registered the path with `folder` for exclusive access.
     pub(crate) fn resume(folder: Arc<Folder>, path: PathBuf) -> Result<Self, SnapshotError> {
         let mut temporary = Self::create(folder, path)?;
         temporary.fate = Fate::Kept;
         Ok(temporary)
     }
 
-    /// Has the file removed when it is dropped.
+    /// Marks the file for removal on drop.
     pub(crate) fn discard(&mut self) {
         self.fate = Fate::Removed;
     }
@@ -89,7 +88,7 @@ impl Temporary {
             .map_err(io_error("writing", &self.name))
     }
 
-    /// Fills the file with so many bytes, which `read` gives by their offsets.
+    /// Copies `bytes` bytes into the file, calling `read` with each offset.
     pub(crate) fn copy(
         &self,
         bytes: u64,
@@ -100,7 +99,7 @@ impl Temporary {
         })
     }
 
-    /// Takes over the folder for the files that it links, which goes with it from now on.
+    /// Takes ownership of the directory of linked files, which is then published or removed with this file.
     pub(crate) fn begin_draft(&mut self) -> Result<&Draft, SnapshotError> {
         let draft = self.folder.links.draft(&self.path);
         let draft = draft.map_err(io_error("linking the rows of", &self.name))?;
@@ -144,11 +143,11 @@ impl Temporary {
 impl Drop for Temporary {
     fn drop(&mut self) {
         if self.fate == Fate::Removed {
-            // What cannot be removed now is removed at the next start.
+            // If the removal fails, the next startup retries it.
             let _ = self.folder.disk.remove(&self.path);
         }
         self.draft = None;
-        // Not before: who comes next must not meet what is being removed.
+        // Release the path last, so that the next receiver cannot see half-removed files.
         self.folder.partials().remove(&self.path);
     }
 }
@@ -174,7 +173,7 @@ impl FileWriter {
         Ok(writer)
     }
 
-    /// Has the file named as an image, not as a snapshot of its group.
+    /// Makes the writer publish the file as an image instead of a group's snapshot.
     pub(crate) fn of_image(mut self) -> Self {
         self.temporary.is_image = true;
         self

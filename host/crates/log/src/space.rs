@@ -1,4 +1,4 @@
-//! Free space: a low-water mark, and a ballast file that is given up when the disk is full.
+//! Disk space monitoring: a low-water mark, and a ballast file that is released when the disk is full.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,24 +13,24 @@ use crate::options::Options;
 /// The ballast is written in blocks of this size.
 const BLOCK_BYTES: u64 = 1024 * 1024;
 
-/// With less than this, or than half of the low-water mark, only what is on its way already still fits.
+/// The free space below which only writes already in flight still fit. Capped at half of the low-water mark.
 const LAST_BYTES: u64 = 32 << 20;
 
-/// This part of the ballast is kept for starts.
+/// The divisor for the fraction of the ballast that is reserved for startup.
 const REST: u64 = 8;
 
-/// With less, a start may not get as far as serving.
+/// The minimum free space that a node needs to start serving.
 const START_BYTES: u64 = 256 << 10;
 
-/// How much room a disk has, from much to none.
+/// The level of free disk space, ordered from most to least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     Ample,
     /// Less than twice the low-water mark.
     Tight,
-    /// Less than the mark: no commands should be proposed.
+    /// Less than the low-water mark. No commands should be proposed.
     Low,
-    /// Next to none: not even the commands of other leaders should be taken.
+    /// Almost no space. Even entries from other leaders should be refused.
     Exhausted,
 }
 
@@ -77,7 +77,7 @@ impl Space {
         }
     }
 
-    /// Not being able to tell counts as low.
+    /// Returns the current level, or `Low` if free space cannot be measured.
     pub(crate) fn level(&self) -> Level {
         let mark = self.mark.get();
         match self.disk.free_bytes() {
@@ -94,15 +94,15 @@ impl Space {
         self.level() >= Level::Low
     }
 
-    /// Free bytes; none if the disk fails to tell.
+    /// Returns the free bytes, or 0 if the measurement fails.
     pub(crate) fn free(&self) -> u64 {
         self.disk
             .free_bytes()
             .map_or(0, |free| free.unwrap_or(u64::MAX))
     }
 
-    /// Writes the ballast if there is room for it beside the low-water mark. Its bytes look random: zeros keep no room on
-    /// a file system that compresses, nor do equal blocks on one that deduplicates.
+    /// Writes the ballast if it fits above the low-water mark. The content is pseudorandom, so that it also reserves
+    /// space on file systems that compress or deduplicate.
     pub(crate) fn take_ballast(&self) -> Result<(), LogError> {
         let wanted = self.low_water_bytes.saturating_add(self.ballast_bytes);
         if self.ballast_bytes == 0 || self.free() < wanted {
@@ -138,13 +138,13 @@ impl Space {
         file.sync()
     }
 
-    /// Gives the ballast up if hardly anything else is left, but for a rest: somebody else may take the room, and a start
-    /// needs some.
+    /// Releases most of the ballast if the disk is almost full. Keeps a reserve for startup, because another process
+    /// may use up the freed space.
     pub(crate) fn drop_ballast(&self) -> Result<(), LogError> {
         self.cut_ballast(|len, _| len.min(self.ballast_bytes / REST))
     }
 
-    /// Frees ballast for a start, which takes half of the rest if that is all there is.
+    /// Releases ballast at startup. Uses half of the reserve if no other space is left.
     pub(crate) fn drop_ballast_to_start(&self) -> Result<(), LogError> {
         self.cut_ballast(|len, free| match len.min(self.ballast_bytes / REST) {
             rest if free + len - rest >= rest => rest,
@@ -153,7 +153,7 @@ impl Space {
         })
     }
 
-    /// `keep` is given the length of the ballast and the free bytes.
+    /// Shrinks the ballast if the disk is almost full. `keep` maps its length and the free bytes to the new length.
     fn cut_ballast(&self, keep: impl FnOnce(u64, u64) -> u64) -> Result<(), LogError> {
         let free = self.disk.free_bytes();
         let free = free.map_err(io_error("asking for room"))?;

@@ -65,8 +65,7 @@ pub(crate) const ANCHOR: &str = "log/anchor";
 const ANCHOR_TEMPORARY: &str = "log/anchor.tmp";
 const BALLAST: &str = "log/ballast";
 
-/// The durable log of a node, with all its groups. It has one owner on one thread; any number of
-/// [`Reader`]s read beside it.
+/// The durable log of all groups on a node. There is one writer, and any number of concurrent [`Reader`]s.
 #[derive(Debug)]
 pub struct Store {
     shared: Arc<Shared>,
@@ -75,27 +74,27 @@ pub struct Store {
     collector: Collector,
     /// Key of the next row.
     next: u64,
-    /// The last commit, if the anchor was not synced since, and how many such commits there were.
+    /// The last commit, if the anchor has not been synced since.
     unanchored: Option<Synced>,
     unanchored_commits: u64,
     anchor_commits: u64,
     /// Applied indexes that wait for the next commit, at most one per group. They are hints: losing
     /// one makes the next start apply a few entries again.
     hints: BTreeMap<GroupId, Index>,
-    /// The error after which nothing may be written any more.
+    /// The first error, after which all writes are refused.
     stopped: Option<LogError>,
     loss: Option<String>,
 }
 
-/// A replica that takes the place of the one in the log; its entries are appended afterwards. Only
-/// `coracle recover` does that: a running node never gives up what it has acknowledged.
+/// A replica that replaces the stored one, and whose entries are appended afterwards. Used only by `coracle recover`,
+/// because a running node never discards acknowledged data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replacement {
-    /// The replica: index of the configuration entry that added it.
+    /// The index of the configuration entry that added the replica.
     pub born: Index,
-    /// Its term and vote.
+    /// The replica's term and vote.
     pub hard_state: HardState,
-    /// Where its log begins; the snapshot it names must be here already.
+    /// The start of the replica's log. Its snapshot must already be stored locally.
     pub floor: Floor,
 }
 
@@ -108,7 +107,7 @@ impl Store {
         Self::open_as(disk, options, None)
     }
 
-    /// Opens a log of another format, to read it. Nothing reaches the disk.
+    /// Opens a log of another format without modifying the disk.
     pub fn read_as(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -148,8 +147,8 @@ impl Store {
         let replayed = replay(&table.view()?, claim, index, collector, accept, other)?;
         table.merge()?;
         journal.wipe(options.journal_bytes)?;
-        // If the last run ended in an error of the disk, what was read just now may be in memory
-        // only. Should it get lost after all, this makes it known.
+        // After an I/O error in the previous run, the replayed data may exist only in the page cache. Anchoring it
+        // makes a later loss detectable.
         anchor.renew(replayed.last)?;
         space.take_ballast()?;
         let recovered = recovered(&table.view()?, &replayed.index)?;
@@ -174,7 +173,7 @@ impl Store {
         Ok((store, Reader(shared), recovered))
     }
 
-    /// Whether a log was created in this folder, sound or not.
+    /// Returns whether any log file exists, even a corrupt one.
     pub fn has_state(disk: &dyn Disk) -> io::Result<bool> {
         let files = disk.list(Path::new(FOLDER))?;
         Ok([LOG, JOURNAL, ANCHOR]
@@ -209,17 +208,18 @@ impl Store {
         })
     }
 
-    /// Whether free room is below the low-water mark: new proposals should be refused, votes not.
+    /// Returns whether free disk space is below the low-water mark. Proposals should then be refused, but votes should
+    /// not.
     pub fn low_on_space(&self) -> bool {
         self.shared.space.low()
     }
 
-    /// How much room there is.
+    /// Returns the level of free disk space.
     pub fn room(&self) -> Level {
         self.shared.space.level()
     }
 
-    /// Runs `work` unless something failed before. After its error nothing is written any more.
+    /// Runs `work` unless the store has stopped. Any error stops the store permanently.
     fn guarded<T>(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<T, LogError>,
@@ -258,8 +258,7 @@ impl Store {
             .plan(&self.shared.index(), anchored, || space.low())
     }
 
-    /// Keeps the hints among the writes for the next commit. Returns whether there was nothing
-    /// else.
+    /// Buffers the applied index hints for the next commit. Returns whether `writes` contains only hints.
     fn only_hints(&mut self, writes: &[Write]) -> bool {
         let mut only = true;
         for write in writes {
@@ -273,8 +272,7 @@ impl Store {
         only
     }
 
-    /// Turns writes into records, together with the hints that wait and the groups that must be
-    /// written anew so that old rows can go.
+    /// Encodes the planned group rewrites, the buffered hints and `writes` as one commit.
     fn stage(&self, writes: &[Write], plan: &Plan) -> Result<Commit, LogError> {
         let index = self.shared.index();
         let mut batch = Batch::new(&index, self.next);
@@ -328,7 +326,7 @@ impl Store {
         Ok(synced)
     }
 
-    /// Steps 2 and 3: the rows are durable, so the anchor may name them, and readers may see them.
+    /// Steps 2 and 3: records a durable commit in the anchor, then makes it visible to readers.
     fn take_over(&mut self, commit: Commit, synced: Synced) -> Result<(), LogError> {
         self.hints.clear();
         self.unanchored_commits += 1;
@@ -361,7 +359,7 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the hints that still wait, and leaves the file so that it opens fast.
+    /// Flushes the buffered hints and closes the file cleanly, so that it reopens quickly.
     fn finish(&mut self) -> Result<(), LogError> {
         if !self.hints.is_empty() {
             let plan = self.plan();
@@ -380,7 +378,7 @@ impl Store {
 }
 
 impl Drop for Store {
-    /// Whoever still holds a reader must not keep the file open while another store opens it.
+    /// Closes the file even if readers remain, so that another store can open it.
     fn drop(&mut self) {
         let _ = self.shared.table.close();
     }
@@ -396,7 +394,7 @@ impl Log for Store {
     }
 }
 
-/// Removes what a killed process left behind and creates what is missing.
+/// Removes leftover temporary files, and creates the log if it does not exist.
 fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
     let context = "preparing the log's folder";
     if options.node.0 == 0 {
@@ -429,8 +427,8 @@ fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
     }
 }
 
-/// Opens the journal, and gives the table the rows that stand there only. Also describes what is missing between
-/// them, if [`Options::accept_loss`] is set.
+/// Opens the journal and adds its unmerged rows to the table. With [`Options::accept_loss`], describes a gap instead of
+/// failing.
 fn open_journal(
     disk: &dyn Disk,
     table: &Table,
@@ -446,8 +444,8 @@ fn open_journal(
     }
 }
 
-/// Opens the anchor; creates it if a crash came between the creation of the log and of the anchor.
-/// Also describes what is wrong with it, if [`Options::accept_loss`] is set.
+/// Opens the anchor, or creates it if the log is still empty. With [`Options::accept_loss`], replaces a missing or
+/// invalid anchor and describes the problem instead of failing.
 fn open_anchor(
     disk: &dyn Disk,
     table: &Table,

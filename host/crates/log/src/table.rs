@@ -18,7 +18,7 @@ const ROWS: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("rows");
 const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 const IDENTITY: &str = "identity";
 
-/// Rows in the order of their keys. Views share them until there is another one.
+/// Rows in key order, shared copy-on-write with views.
 type Unmerged = Arc<Vec<(u64, Bytes)>>;
 
 /// The open database.
@@ -26,21 +26,21 @@ type Unmerged = Arc<Vec<(u64, Bytes)>>;
 pub(crate) struct Table {
     /// `None` once closed.
     database: RwLock<Option<Database>>,
-    /// The newest rows, which are durable in the journal only. Its length is their limit.
+    /// The newest rows, which are durable only in the journal. The journal's size bounds them.
     unmerged: Mutex<Unmerged>,
     file: Weak<dyn File>,
     failure: DiskFailure,
     two_phase: bool,
 }
 
-/// What one transaction does.
+/// The changes made by one transaction.
 #[derive(Debug)]
 pub(crate) struct Change<I> {
     /// Rows to add.
     pub(crate) rows: I,
-    /// Rows with lower keys go.
+    /// The key below which rows are deleted.
     pub(crate) delete_below: Option<u64>,
-    /// Two syncs instead of one, but the next start need not walk the whole file.
+    /// Whether to spend a second sync so that the next startup need not scan the whole file.
     pub(crate) quick_repair: bool,
 }
 
@@ -71,7 +71,7 @@ impl Table {
         disk.rename(temporary, path).map_err(io_error(context))
     }
 
-    /// Writes all rows into a new file, durably. Nobody may write meanwhile.
+    /// Durably copies all rows into a new file. Must not run concurrently with writes.
     pub(crate) fn copy_to(&self, disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
         let context = "copying the log";
         let file: Arc<dyn File> = Arc::from(disk.open(path, true).map_err(io_error(context))?);
@@ -170,7 +170,7 @@ impl Table {
         })
     }
 
-    /// Adds rows that are durable in the journal. The next transaction takes them along.
+    /// Buffers rows that are durable in the journal. The next transaction merges them into redb.
     pub(crate) fn hold(&self, rows: impl Iterator<Item = (u64, Vec<u8>)>) {
         Arc::make_mut(&mut self.unmerged()).extend(rows.map(|(key, row)| (key, row.into())));
     }
@@ -187,7 +187,7 @@ impl Table {
         })
     }
 
-    /// One transaction, durable when this returns.
+    /// Applies `change` and merges the buffered rows in one durable transaction.
     pub(crate) fn write(
         &self,
         change: Change<impl Iterator<Item = (u64, Vec<u8>)>>,
@@ -245,9 +245,9 @@ impl Table {
         .map_err(|error| self.failure.or(context, || error))
     }
 
-    /// The table as of the last commit. Short-lived: it keeps pages from being reused.
+    /// Returns a view as of the last commit. Drop it promptly, because it prevents page reuse.
     pub(crate) fn view(&self) -> Result<View<'_>, LogError> {
-        // First, so that rows which are merged meanwhile are in both places and not in neither.
+        // Clone these first, so that a concurrent merge can duplicate rows but cannot hide them.
         let unmerged = self.unmerged().clone();
         let context = "reading the log";
         contained(context, || {
@@ -273,7 +273,7 @@ impl Table {
         len.map_err(io_error("measuring the log"))
     }
 
-    /// Gives free pages back to the file system; readers wait meanwhile. False: one had a view, and nothing was done.
+    /// Returns free pages to the file system, blocking readers. Returns `false` if an open view prevented compaction.
     pub(crate) fn compact(&self) -> Result<bool, LogError> {
         let context = "compacting the log";
         let mut database = self
@@ -288,7 +288,7 @@ impl Table {
         .map_err(|error| self.failure.or(context, || error))
     }
 
-    /// Lets go of the file; nothing can be read or written any more.
+    /// Closes the file. Later reads and writes fail.
     pub(crate) fn close(&self) -> Result<(), LogError> {
         let context = "closing the log";
         let database = {
@@ -323,14 +323,14 @@ impl Table {
 }
 
 impl Drop for Table {
-    /// redb writes when it lets go of a file, and on a damaged one it may panic.
+    /// Closes the database under the panic guard: redb writes on close, and may panic if the file is corrupt.
     fn drop(&mut self) {
         let _ = self.close();
     }
 }
 
 impl Drop for View<'_> {
-    /// As for a table: what redb does at the end of a transaction must not reach the caller.
+    /// Ends the read transaction, catching any panic in redb.
     fn drop(&mut self) {
         let rows = self.rows.take();
         let _ = contained("ending a look at the log", || {
@@ -361,7 +361,7 @@ impl View<'_> {
         })
     }
 
-    /// Gives a row's value to `work`; `None` if there is no such row.
+    /// Calls `work` with a row's value. Returns `None` if the row does not exist.
     pub(crate) fn row<T>(
         &self,
         key: u64,
@@ -380,7 +380,7 @@ impl View<'_> {
         })
     }
 
-    /// Gives every row to `work`, in the order of their keys. Nobody may write meanwhile.
+    /// Calls `work` for each row in key order. Must not run concurrently with writes.
     pub(crate) fn each(
         &self,
         mut work: impl FnMut(u64, &[u8]) -> Result<(), LogError>,
@@ -402,10 +402,10 @@ impl View<'_> {
     }
 }
 
-/// Least that redb is given to work with.
+/// The minimum size of redb's cache.
 const MIN_CACHE_BYTES: usize = 1024 * 1024;
 
-/// The disk's own error if there was one; otherwise what redb could not make sense of is damage.
+/// Converts a redb error. A recorded I/O error takes precedence, and most other errors mean corruption.
 fn classify(failure: &DiskFailure, context: &str, error: impl Into<redb::Error>) -> LogError {
     let error = error.into();
     failure.or(context, || match error {

@@ -64,10 +64,10 @@ impl Volumes {
     }
 }
 
-/// Bytes that are free where `path` is.
+/// Returns the free bytes on the file system that contains `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let stat = rustix::fs::statvfs(path)?;
-    // Bytes are of no use to a snapshot that gets no inode. Some file systems count none.
+    // Free bytes are useless without free inodes. Some file systems report no inode count.
     let has_inodes = stat.f_files == 0 || stat.f_favail >= LEAST_INODES;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize) * u64::from(has_inodes))
 }

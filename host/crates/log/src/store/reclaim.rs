@@ -1,8 +1,8 @@
-//! Gives the room of dead rows back to the file system.
+//! Returns the disk space of deleted rows to the file system.
 //!
-//! redb uses the pages of deleted rows again, but keeps them in its file. Compacting moves the last pages into those
-//! gaps and cuts the file, by ordinary transactions, so a crash leaves what it leaves at any commit. Nothing can be
-//! read or written meanwhile. So it is done at a start, and else only where room is short.
+//! redb reuses freed pages but keeps them in its file. Compaction moves the last pages into the gaps and truncates the
+//! file. It uses ordinary transactions, so it is crash-safe. It blocks all reads and writes, so it runs only at startup
+//! or when disk space is low.
 
 use coracle_driver::{LogError, Write, WriteKind};
 
@@ -10,17 +10,17 @@ use super::Store;
 use crate::collector::Plan;
 use crate::space::Level;
 
-/// Live bytes that are written anew at once: they are all in memory.
+/// The maximum live bytes rewritten at once, all of which are held in memory.
 pub(super) const MAX_REWRITTEN_BYTES: u64 = 64 << 20;
 
-/// Rounds at a start. Each may make the room that the next one needs.
+/// The maximum number of rounds at startup. Each round may free the space that the next one needs.
 const ROUNDS: usize = 4;
 
-/// A start leaves the file as it is unless it shrinks by this part of what it holds.
+/// The divisor for the fraction of stored bytes that must be reclaimable to compact at startup.
 const PART_AT_START: u64 = 8;
 
 impl Store {
-    /// Gives back what is dead, unless that is little. For a start, while nobody reads.
+    /// Reclaims disk space if the gain is significant. Call this at startup, before any reads.
     pub fn shrink(&mut self) -> Result<(), LogError> {
         self.guarded(|store| {
             for _ in 0..ROUNDS {
@@ -32,29 +32,29 @@ impl Store {
         })
     }
 
-    /// Gives back what is dead if room is short, and takes the ballast again once there is room. For every second or so.
+    /// Reclaims disk space if it is low, and restores the ballast when possible. Call this about once per second.
     pub fn tend(&mut self) -> Result<(), LogError> {
         self.guarded(|store| {
             match store.shared.space.level() {
                 Level::Ample => false,
-                // Commands are served, and would wait. They do not wait long where most is dead.
+                // Commands are still being served, so block them only if much is garbage and compaction is quick.
                 Level::Tight => store.give_back(store.collector.stored_bytes() / 2)?,
                 Level::Low | Level::Exhausted => store.give_back(0)?,
             };
-            // Somebody else may have taken the room meanwhile. That harms no row, and is tried again.
+            // Another process may have used the space. The failure is harmless, and the next call retries.
             let _ = store.shared.space.take_ballast();
             Ok(())
         })
     }
 
-    /// Whether there were so many bytes to give back.
+    /// Reclaims disk space if at least `least` bytes can be freed, and returns whether that was the case.
     fn give_back(&mut self, least: u64) -> Result<bool, LogError> {
         let room = (self.shared.space.free() / 2).min(MAX_REWRITTEN_BYTES);
         let Some(rebase) = self.collector.salvage(&self.shared.index(), room, least) else {
             return Ok(false);
         };
         self.shared.space.drop_ballast()?;
-        // First, so that what is written anew finds pages.
+        // Delete first, so that the rewritten records can reuse the freed pages.
         self.delete_dead_rows()?;
         let plan = Plan {
             delete_below: None,
@@ -73,7 +73,7 @@ impl Store {
         let index = self.shared.index();
         let pins = index.oldest_commits().map(|(commit, _)| commit);
         let cut = pins.fold(self.anchor.synced().commit, u64::min);
-        // A row has to say where the table begins now. One that repeats a vote changes nothing else.
+        // A new row must record the table's new lowest key. Repeating a hard state has no other effect.
         let repeated = index.replicas.iter().next().map(|(group, replica)| Write {
             group: *group,
             id: None,
