@@ -1,4 +1,5 @@
-//! Sees each row of a merge: drops those of cleared tables, and ends a merge that has no room or no use.
+//! The compaction filter, which drops the rows of cleared tables and aborts merges that lack disk space or are no
+//! longer needed.
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -11,13 +12,13 @@ use lsm_tree::compaction::{CompactionFilter, Factory, ItemAccessor, Verdict};
 use crate::tree::Slot;
 use crate::{Room, locked};
 
-/// Bytes that are written for each question whether there is room.
+/// The number of bytes written between disk space checks.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// The newest tree of a folder, unless that is dropped.
+/// A weak reference to the newest tree of a folder.
 pub(crate) type Newest = Arc<Mutex<Weak<Slot>>>;
 
-/// Asks for room in steps.
+/// A write budget that checks for disk space once per `STEP_BYTES`.
 pub(crate) struct Allowance {
     room: Room,
     left: u64,

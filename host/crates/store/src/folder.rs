@@ -1,4 +1,4 @@
-//! One folder of the library: a line of trees, of which each comes from the one before by a flush.
+//! One `lsm-tree` directory, holding a sequence of trees in which each flush produces the next tree.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -23,22 +23,24 @@ use crate::{Shared, failed, locked};
 /// The number of unmerged flushes at which the next flush merges first, because each slows every read.
 const MAX_UNMERGED: usize = 20;
 
-/// The most unmerged flushes while merges have no room. The flushes in between may bring the deletions that make some.
+/// The maximum number of unmerged flushes while merges lack disk space. The extra flushes may contain deletions that
+/// free space.
 const MAX_UNMERGED_WITHOUT_ROOM: usize = 128;
 
-/// However few its rows are, an fsm with too many dead bytes may flush so often before it merges for itself.
+/// The minimum number of flushes that an fsm with too much garbage may make before it must merge synchronously.
 const MIN_WASTEFUL_FLUSHES: u64 = 8;
 
-/// The files of a merge have the size of so many flushes.
+/// The minimum target size of a merged file, as a multiple of the flush size.
 const FILE_FLUSHES: u64 = 2;
 
-/// A large tree is merged into about so many files. Each merge of the library takes time by the square of their number.
+/// The target number of files in a large tree. Merge time in `lsm-tree` is quadratic in the number of files.
 const MERGED_FILES: u64 = 512;
 
-/// Flushes that do not overlap are merged only once they are one in so many files. They slow no read, and merges are dear.
+/// Non-overlapping flushes are merged only once they make up `1 / APPENDED_SHARE` of the files. They do not slow reads,
+/// and merges are expensive.
 const APPENDED_SHARE: usize = 64;
 
-/// What a deleted row takes in a file, about.
+/// The approximate size of a tombstone on disk.
 const DELETION_BYTES: u64 = 64;
 
 pub(crate) struct Folder {
@@ -47,11 +49,11 @@ pub(crate) struct Folder {
     newest: Newest,
     /// Held during a merge, and taken before `writing`.
     merging: Mutex<()>,
-    /// Held during a flush and while a version is taken. It has the versions that may be in use.
+    /// The versions that may be in use. Locked during a flush and while a version is captured.
     writing: Mutex<Vec<Weak<Version>>>,
-    /// No merge of all files was tried since the last flush.
+    /// Whether a full merge is allowed. At most one is attempted per flush.
     may_merge_all: AtomicBool,
-    /// How many flushes in a row have found too many dead bytes in the files.
+    /// The number of consecutive flushes that found too much garbage.
     wasteful_flushes: AtomicU64,
     /// The files that came with a manifest, or were read back after they were written.
     trusted: Mutex<Checksums>,
@@ -61,7 +63,7 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// The tree of a new folder, which is empty or has links to the files of a manifest.
+    /// Creates a directory and returns its tree, which is empty or links the files of `saved`.
     pub(crate) fn open(
         shared: &Arc<Shared>,
         saved: Option<(&[u8], &[TreeFile])>,
@@ -78,7 +80,7 @@ impl Folder {
             newest: Arc::clone(&newest),
             room: AssertUnwindSafe(Arc::clone(&shared.options.room)),
         };
-        // Filters and indexes go through the cache in parts, or memory would grow with the rows.
+        // Partition the filters and indexes and leave them unpinned, so that memory use does not grow with the rows.
         let lsm = Config::new(&path, counter.clone(), SequenceNumberCounter::default())
             .use_cache(Arc::clone(&shared.cache))
             .use_descriptor_table(Some(Arc::clone(&shared.descriptors)))
@@ -106,7 +108,8 @@ impl Folder {
         folder.begin_tree(&mut locked(&folder.writing), live)
     }
 
-    /// The tree that has these changes above the one in `slot`. None, and no change is taken, unless that is the newest.
+    /// Applies `changes` to the tree in `slot` and returns the new tree. Returns `None` without consuming any change if
+    /// `slot` is not the newest tree.
     pub(crate) fn flush(
         self: &Arc<Self>,
         slot: &Arc<Slot>,
@@ -130,14 +133,14 @@ impl Folder {
             return Err(self.failed(error));
         }
         let tree = self.begin_tree(&mut versions, live.clone());
-        // The files have the changes now, so the old tree must not get what is merged of them.
+        // The files now include the changes, so even on failure, merges must not update the old tree.
         let tree = tree.inspect_err(|_| *locked(&self.newest) = Weak::new())?;
         drop(versions);
         self.may_merge_all.store(true, Ordering::Relaxed);
         match self.shared.options.merges_in_background {
             true => self.shared.merger.add(self),
             false => match self.merge_while(|| true) {
-                // This flush has had its room. The next one is refused.
+                // This flush has already succeeded. The next flush reports the shortage.
                 Err(error) if error.is_lack() => {}
                 merged => merged?,
             },
@@ -145,7 +148,7 @@ impl Folder {
         Ok(Some(tree))
     }
 
-    /// Writes a file directly, so that the rows are never in the library's memory.
+    /// Writes the changes directly to a file, bypassing the memtable.
     fn ingest(&self, changes: Changes<'_, '_>) -> lsm_tree::Result<()> {
         let mut changes = changes.peekable();
         if changes.peek().is_none() {
@@ -191,9 +194,10 @@ impl Folder {
         Ok(version)
     }
 
-    /// Compares each new file with its checksum, before a snapshot can link it and the log is shortened.
+    /// Verifies each new file before a snapshot can link it and the log is compacted.
     ///
-    /// A flush leaves this to the next merge or snapshot, since its version may have all that a merge has just written.
+    /// A flush defers this to the next merge or snapshot, because its version may include the entire output of a recent
+    /// merge.
     pub(crate) fn read_back<'a>(
         &self,
         tables: impl Iterator<Item = &'a Table>,
@@ -271,7 +275,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Does one merge, and answers whether any was due.
+    /// Runs one merge, and returns whether the set of files changed.
     pub(crate) fn merge(&self) -> Result<bool, StoreError> {
         let _merging = locked(&self.merging);
         if self.compaction() != Compaction::Running {
@@ -297,7 +301,7 @@ impl Folder {
         };
         let before = self.lsm.current_version().id();
         let merged = merge(&live).inspect_err(|_| self.remove_unfinished());
-        // Before `writing` is taken, so that flushes do not wait for it.
+        // Verify before locking `writing`, so that flushes are not blocked.
         let read_back = self.read_back(self.lsm.current_version().iter_tables());
         let mut versions = locked(&self.writing);
         let Some(slot) = newest() else {
@@ -307,12 +311,13 @@ impl Folder {
         read_back?;
         let live = Arc::clone(&locked(&slot).live);
         let version = self.version(&mut versions, live)?;
-        // Files are removed with it, which no reader should wait for.
+        // Dropping the old version deletes files, so do that after unlocking the slot.
         let _older = std::mem::replace(&mut *locked(&slot), version);
         Ok(self.lsm.current_version().id() != before)
     }
 
-    /// Older trees read their own files, so the library need keep no old row for them.
+    /// Runs a full merge if there is too much garbage, or else a leveled merge. Old row versions can be dropped,
+    /// because older trees read their own files.
     fn compact(&self, live: &Live) -> lsm_tree::Result<()> {
         let file_bytes = self.merged_file_bytes(live);
         if self.is_wasteful(live)
@@ -362,8 +367,8 @@ impl Folder {
         (FILE_FLUSHES * self.shared.options.flush_bytes).max(live.bytes / MERGED_FILES)
     }
 
-    /// Does the merge that the library chooses. It does none at all if it finds none for its fullest level, however many
-    /// flushes wait. Then all files are merged.
+    /// Runs a leveled merge. `lsm-tree` does nothing if it finds no merge for its fullest level, so this falls back to
+    /// a full merge when too many flushes are waiting.
     fn compact_level(&self, file_bytes: u64) -> lsm_tree::Result<()> {
         let flushed = self.lsm.level_table_count(0).unwrap_or(0);
         if self.lsm.l0_run_count() == 1 && flushed < self.lsm.table_count() / APPENDED_SHARE {
@@ -378,7 +383,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Removes what a failed flush or merge has left, which may be what fills the disk. The caller holds `merging`.
+    /// Removes the output of a failed flush or merge, which may be filling the disk. The caller holds `merging`.
     fn remove_unfinished(&self) {
         let (versions, current) = (locked(&self.writing), self.lsm.current_version());
         let used = Vec::from_iter(versions.iter().filter_map(Weak::upgrade));
@@ -391,7 +396,7 @@ impl Folder {
         for file in files.into_iter().flatten().flatten() {
             let id = file.file_name().to_str().and_then(|it| it.parse().ok());
             if id.is_some_and(|id| !used.contains(&id)) {
-                // What cannot be removed now goes with the folder.
+                // If the removal fails, the file is deleted with the directory.
                 let _kept = fs::remove_file(file.path());
             }
         }
@@ -401,7 +406,7 @@ impl Folder {
         self.remember(failed(error))
     }
 
-    /// Remembers a failure that will not pass, so that the replica hears of what a query or a merge has found.
+    /// Records a permanent failure, so that the replica learns of corruption found by a query or merge.
     pub(crate) fn remember(&self, error: StoreError) -> StoreError {
         match &error {
             StoreError::Damaged(reason) => drop(self.damage.set(reason.clone())),
@@ -419,7 +424,7 @@ impl Folder {
 }
 
 impl Drop for Folder {
-    /// A file that stayed open would keep its room on the disk.
+    /// Closes the cached descriptors, because open files keep their disk space after deletion.
     fn drop(&mut self) {
         for table in self.lsm.current_version().iter_tables() {
             self.shared

@@ -1,6 +1,6 @@
-//! The rows of tables on disk, in trees of `lsm-tree` (docs/design-tables.md).
+//! On-disk storage of table rows, using `lsm-tree` (docs/design-tables.md).
 //!
-//! All its folders are scratch, so nothing is ever opened that a crash has left. Snapshots keep links to the files.
+//! All directories are temporary and are never reopened after a crash. Snapshots keep hard links to the files.
 
 mod filter;
 mod folder;
@@ -21,34 +21,34 @@ use crate::folder::Folder;
 pub use crate::library_log::forward_library_warnings;
 use crate::merger::Merger;
 
-/// Files that all trees together keep open.
+/// The maximum number of cached file descriptors across all trees.
 const OPEN_FILES: usize = 256;
 
-/// The system's number for too many open files.
+/// The `errno` value for too many open files.
 const EMFILE: i32 = 24;
 
-/// A check for room, which is called before so many bytes are written. An error ends that flush or merge.
+/// A disk space check, called with the number of bytes about to be written. An error aborts the flush or merge.
 pub type Room = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
 
-/// How to make a [`DiskStore`]. The default suits a command that runs without a node.
+/// The options of a [`DiskStore`]. The defaults suit a command that runs without a node.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// An existing folder, in which each tree gets one of its own. Snapshots should be on the same file system.
+    /// An existing directory, in which each tree gets a subdirectory. Snapshots should be on the same file system.
     pub folder: PathBuf,
     /// The size of the one cache that all trees share.
     pub cache_bytes: u64,
     /// See [`Store::flush_bytes`]. The sizes of files follow from it.
     pub flush_bytes: u64,
     pub room: Room,
-    /// Off: whoever flushes also merges, so that a test can be repeated.
+    /// Whether merges run on a background thread. Otherwise they run during flushes, which makes tests deterministic.
     pub merges_in_background: bool,
 }
 
-/// Makes trees. It has no file and no thread until there is one.
+/// Creates and opens on-disk trees. Uses no files or threads until the first tree exists.
 #[derive(Debug, Clone)]
 pub struct DiskStore(Arc<Shared>);
 
-/// What all trees have in common.
+/// The resources shared by all trees.
 struct Shared {
     options: StoreOptions,
     cache: Arc<Cache>,
@@ -78,7 +78,7 @@ impl DiskStore {
         }))
     }
 
-    /// What the cache holds now.
+    /// Returns the current size of the cache in bytes.
     pub fn cached_bytes(&self) -> u64 {
         self.0.cache.size()
     }
@@ -119,7 +119,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 fn failed(error: lsm_tree::Error) -> StoreError {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     match error {
-        // This kind counts as a lack, and the text stays.
+        // `OutOfMemory` is treated as a temporary resource shortage. The message is preserved.
         lsm_tree::Error::Io(error) if may_lack_descriptors(&error) => {
             io::Error::new(io::ErrorKind::OutOfMemory, error).into()
         }
@@ -132,10 +132,10 @@ fn failed(error: lsm_tree::Error) -> StoreError {
     }
 }
 
-/// Recognizes a lack of descriptors that has lost its number.
+/// Returns whether `error` may be an `EMFILE` that lost its OS error code.
 ///
-/// The library ends each flush and merge with a file of `tempfile`, whose errors keep only their kind. A broken disk has
-/// the same kind, but also fails the writes before that file, which keep their numbers.
+/// `lsm-tree` ends each flush and merge with a `tempfile` call, whose errors keep only their kind. A disk failure has
+/// the same kind, but also fails the earlier writes, which keep their codes.
 fn may_lack_descriptors(error: &io::Error) -> bool {
     error.raw_os_error().is_none() && error.kind() == io::Error::from_raw_os_error(EMFILE).kind()
 }

@@ -1,4 +1,4 @@
-//! The thread that merges. Folders take turns, one merge each.
+//! The background merge thread, which serves folders round-robin, one merge at a time.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,7 +16,7 @@ pub(crate) struct Merger(Mutex<Queue>);
 
 #[derive(Default)]
 struct Queue {
-    /// Each open folder once at most.
+    /// The folders waiting for a merge, without duplicates.
     waiting: VecDeque<Weak<Folder>>,
     has_thread: bool,
 }
@@ -33,7 +33,7 @@ impl Merger {
                 Arc::clone(self),
                 thread::Builder::new().name("merger".into()),
             );
-            // Without it, those who flush merge for themselves.
+            // If the thread cannot start, flushes eventually merge synchronously.
             queue.has_thread = thread.spawn(move || merger.run()).is_ok();
         }
     }

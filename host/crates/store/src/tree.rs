@@ -1,4 +1,4 @@
-//! A tree as rows see it: one whose contents never change.
+//! An immutable tree of rows on disk.
 
 use std::sync::{Arc, Mutex};
 use std::{fmt, iter};
@@ -10,7 +10,7 @@ use crate::folder::Folder;
 use crate::locked;
 use crate::version::{Version, check_end};
 
-/// The files of a tree. While it is the newest of its folder, merges put others with the same rows in their place.
+/// The files of a tree. While the tree is its folder's newest, merges replace them with equivalent files.
 pub(crate) type Slot = Mutex<Arc<Version>>;
 
 pub(crate) struct DiskTree {
@@ -50,7 +50,7 @@ impl Tree for DiskTree {
         if let Some(tree) = self.folder.flush(&self.slot, changes, live)? {
             return Ok(Arc::new(tree));
         }
-        // The folder has gone on with the changes of another copy.
+        // Another copy of this tree has advanced the folder, so fork into a new folder.
         let own = self.files()?;
         Folder::open(&self.folder.shared, Some((&own.manifest, &own.files)))?.with(changes, live)
     }
@@ -63,7 +63,7 @@ impl Tree for DiskTree {
             .tables()
             .map(|table| self.folder.file(table))
             .collect::<Result<Vec<_>, _>>()?;
-        // The log is shortened for the snapshot that links these files, and may be the last sound copy.
+        // A snapshot of these files lets the log be compacted, and the log may be the last intact copy.
         files.iter().try_for_each(check_end)?;
         Ok(TreeFiles {
             manifest: version.manifest(),

@@ -51,7 +51,7 @@ fn has_intact_blocks(table: &Table) -> lsm_tree::Result<bool> {
     Ok(count == table.metadata.item_count)
 }
 
-/// Blocks in the shared cache would hide damage on the disk.
+/// Opens a file with a private cache, because the shared cache could hide corruption on disk.
 fn open_uncached(path: &Path, checksum: Checksum) -> lsm_tree::Result<Table> {
     let cache = Arc::new(Cache::with_capacity_bytes(CACHE_BYTES));
     Table::recover(path.to_owned(), checksum, 0, 0, cache, None, false, false)

@@ -1,7 +1,7 @@
-//! The files of a tree at one moment.
+//! A point-in-time set of a tree's files.
 //!
-//! The library's own views keep every later file too. So reads go to these files directly, by parts of the library that it
-//! hides from its documentation. That is why its version is pinned.
+//! The snapshots of `lsm-tree` also retain all later files, so this module reads the files directly. It uses
+//! undocumented APIs, which is why the dependency's version is pinned.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,14 +28,14 @@ pub(crate) type Checksums = BTreeMap<u64, u128>;
 /// The first byte of a manifest: the files are those of `lsm-tree` 3.
 const FORMAT: u8 = 1;
 
-/// A file's list of its parts, and the trailer behind that, are within so many bytes of its end.
+/// The maximum combined size of the table of contents and trailer at the end of a file.
 const END_BYTES: u64 = 4096;
 
 pub(crate) struct Version {
     /// The runs, the newest first. The files of a run are in order, and do not overlap.
     runs: Vec<Arc<[Table]>>,
     id: u64,
-    /// The library's list of these files.
+    /// The contents of the `lsm-tree` version file.
     listing: Vec<u8>,
     pub(crate) live: Arc<Live>,
 }
@@ -50,11 +50,11 @@ struct Manifest {
 }
 
 impl Version {
-    /// Returns the files that the library has now, and makes it forget its earlier versions.
+    /// Captures the current files of `lsm`, and discards its version history.
     pub(crate) fn of(lsm: &AnyTree, live: Arc<Live>) -> lsm_tree::Result<Self> {
         let (folder, version) = (&lsm.tree_config().path, lsm.current_version());
         let listing = match fs::read(folder.join(format!("v{}", version.id()))) {
-            // A merge has just ended. The next one waits for our caller.
+            // A merge just replaced the version. Retry: the next merge waits for the caller's lock.
             Err(_) if lsm.current_version().id() != version.id() => return Self::of(lsm, live),
             listing => listing?,
         };
@@ -140,13 +140,13 @@ pub(crate) fn file_of(table: &Table) -> Result<TreeFile, StoreError> {
     let lost = |error| StoreError::Damaged(format!("{}: {error}", table.path.display()));
     Ok(TreeFile {
         path: table.path.to_path_buf(),
-        // The size that the library knows leaves out the end of the file.
+        // The size reported by `lsm-tree` excludes the end of the file.
         bytes: fs::metadata(&*table.path).map_err(lost)?.len(),
         checksum: table.checksum().into_u128(),
     })
 }
 
-/// Makes an empty folder one that the library can open. Returns the live rows, and the checksum of each file.
+/// Populates an empty directory so that `lsm-tree` can open it. Returns the live rows and each file's checksum.
 pub(crate) fn lay_out(
     folder: &Path,
     manifest: &[u8],
@@ -183,7 +183,8 @@ pub(crate) fn lay_out(
     ))
 }
 
-/// Checks a file's list of its parts. The library allocates by that list before it checks it, which can abort the process.
+/// Verifies a file's table of contents. `lsm-tree` allocates from its values before verifying them, so corruption could
+/// abort the process.
 pub(crate) fn check_end(file: &TreeFile) -> Result<(), StoreError> {
     let (opened, start) = (
         fs::File::open(&file.path)?,
