@@ -1,5 +1,5 @@
-//! What Coracle uses of Linux, with a portable way beside it. Both have the same items, and no other crate asks which
-//! system it is compiled for.
+//! Linux-specific functions and their portable fallbacks. Both have the same API, so no other crate depends on the
+//! target operating system.
 
 #![allow(unsafe_code, reason = "these calls have no safe wrapper")]
 
@@ -23,30 +23,30 @@ pub use system::{
     pagemap, punch_hole, schedule, top_of_stack, trim, usage,
 };
 
-/// What this process holds. What the system does not tell is zero.
+/// The resource usage of this process. Values that the system does not report are zero.
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct Usage {
-    /// With the files that are nowhere but in memory.
+    /// The resident memory, including memory-backed files.
     pub memory_bytes: u64,
     pub threads: u64,
     pub open_files: u64,
 }
 
-/// Monotonic time that goes on while the machine is suspended.
+/// Returns monotonic time, including time spent suspended.
 pub fn since_boot() -> Duration {
     let mut time = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // Through the C library like the other clocks of this process, so that what fakes one can fake all.
-    // SAFETY: it writes to `time` and nowhere else.
+    // Use the C library, like the process's other clocks, so that tools that fake time affect all of them.
+    // SAFETY: the call writes only to `time`.
     let failed = unsafe { libc::clock_gettime(system::BOOT_CLOCK, &raw mut time) };
     assert_eq!(failed, 0, "invariant: the system has this clock");
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Returns the file with the certificate authorities that the system trusts, or else its most usual place.
+/// Returns the path of the system's CA bundle, or the most common path if none exists.
 pub fn authorities_file() -> PathBuf {
     const PLACES: [&str; 5] = [
         "/etc/ssl/certs/ca-certificates.crt",

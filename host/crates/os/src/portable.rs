@@ -1,4 +1,4 @@
-//! The way of any Unix. Pages cannot be shared, and a process cannot give up its system calls.
+//! The fallback for any Unix, without page sharing or system call filtering.
 
 use std::ffi::c_void;
 use std::fs::{self, File};
@@ -12,10 +12,10 @@ use crate::Usage;
 
 pub const IS_LINUX: bool = false;
 
-/// macOS calls its hard limit unlimited, and refuses a soft one above this.
+/// The cap on the open file limit. macOS reports an unlimited hard limit, but refuses a soft limit above this.
 pub const MAX_OPEN_FILES: u64 = 10_240;
 
-/// On macOS it counts the time asleep.
+/// The monotonic clock, which on macOS includes time spent asleep.
 pub(crate) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
 
 fn unsupported<T>() -> io::Result<T> {
@@ -46,7 +46,7 @@ pub unsafe fn detach(_: *mut c_void, _len: usize) -> io::Result<()> {
     unsupported()
 }
 
-/// There is none.
+/// An uninhabited type, because dirty page tracking is unsupported.
 #[derive(Debug)]
 pub enum Tracker {}
 
@@ -64,7 +64,7 @@ impl Tracker {
     }
 }
 
-/// A page that was copied takes no fault when it is written.
+/// Returns 0, because pages are copied eagerly and writes cause no copy-on-write faults.
 pub fn page_faults() -> u64 {
     0
 }
@@ -77,12 +77,12 @@ pub fn confine() -> io::Result<()> {
     unsupported()
 }
 
-/// A compiler that has lost its node ends when it answers, or when its time is over.
+/// Does nothing. An orphaned compiler process exits when it replies or reaches its time limit.
 pub fn become_expendable() -> io::Result<()> {
     Ok(())
 }
 
-/// Niceness is the whole process's, so all threads stay equal.
+/// Does nothing, because niceness applies to the whole process.
 pub fn schedule(_niceness: i32, _turn: Duration) -> io::Result<()> {
     Ok(())
 }
@@ -91,7 +91,7 @@ pub fn own_program() -> io::Result<PathBuf> {
     std::env::current_exe()
 }
 
-/// The buffer of the socket is the limit.
+/// Does nothing, so only the socket's buffer size limits unsent data.
 pub fn limit_unsent(_: &impl AsFd, _bytes: u32) -> io::Result<()> {
     Ok(())
 }

@@ -1,10 +1,10 @@
-//! Has memory that is free go back to the system. The C library would keep it for later, and a node would stay as large as
-//! its clients and guests have once made it.
+//! Returns freed memory to the operating system. By default the C library retains it, so a node would stay at its peak
+//! size.
 
-/// From now on, large pieces go back as soon as they are free. It is to be called before any other thread runs.
+/// Makes the allocator release large allocations as soon as they are freed. Call this before starting any thread.
 pub fn give_large_pieces_back() {
     const LARGE_BYTES: i32 = 128 << 10;
-    // With less, the memory of each batch would be given back and fetched again.
+    // The trim threshold. A lower value would release and reacquire memory for every batch.
     const KEPT_BYTES: i32 = 2 << 20;
     // SAFETY: it sets numbers, and no other thread runs yet.
     #[cfg(target_env = "gnu")]
@@ -14,7 +14,7 @@ pub fn give_large_pieces_back() {
     }
 }
 
-/// Gives back the pages between small pieces. Other threads wait for the allocator meanwhile.
+/// Releases the free pages between small allocations. Blocks other threads that allocate meanwhile.
 pub fn trim() {
     // SAFETY: it touches no memory that is in use, and any thread may call it.
     #[cfg(target_env = "gnu")]

@@ -1,29 +1,29 @@
-//! How much memory this process may use: what the machine has, or less in a cgroup.
+//! Determines the process's memory limit from physical memory and cgroups.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::field;
 
-/// Where cgroups are, whatever the table of mounts says.
+/// The standard cgroup mount points, which are checked regardless of the mount table.
 const USUAL_MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/memory"];
 
-/// Of version 2, and of version 1. Above `memory.high` a process is hardly run any more.
+/// The limit files of cgroup v2 and v1. `memory.high` counts because exceeding it causes severe throttling.
 const LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
-/// The least of all limits; none if none is known.
+/// Returns the lowest applicable memory limit in bytes, if any is known.
 pub fn memory_limit() -> Option<u64> {
     least(&|path| fs::read_to_string(path).unwrap_or_default())
 }
 
-/// `read` gives nothing for a file that is missing.
+/// Computes the lowest limit. `read` must return an empty string for a missing file.
 fn least(read: &dyn Fn(&Path) -> String) -> Option<u64> {
     let physical =
         field(&read("/proc/meminfo".as_ref()), "MemTotal:").and_then(|kib| kib.checked_mul(1024));
     let limits = folders(read).into_iter().flat_map(|folder| {
-        // `max` is no number.
+        // The value `max` fails to parse, and so means no limit.
         let own = LIMITS.map(|name| read(&folder.join(name)).trim().parse().ok());
-        // Version 1 also tells of the ancestors that a container cannot see.
+        // cgroup v1 also reports the limits of ancestors that are hidden from a container.
         let above = field(
             &read(&folder.join("memory.stat")),
             "hierarchical_memory_limit",
@@ -33,7 +33,7 @@ fn least(read: &dyn Fn(&Path) -> String) -> Option<u64> {
     limits.chain(physical).min()
 }
 
-/// Those of the cgroups of this process and of their ancestors.
+/// Returns the directories of this process's cgroups and their ancestors.
 fn folders(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
     let (table, own) = (
         read("/proc/self/mountinfo".as_ref()),
@@ -53,7 +53,8 @@ fn folders(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
     folders
 }
 
-/// `40 36 0:36 /part /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory`: which part of the tree is mounted, and where.
+/// Parses the root and mount point from a line such as
+/// `40 36 0:36 /part /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory`.
 fn mount(line: &str) -> Option<(&str, &str)> {
     let (place, kind) = line.split_once(" - ")?;
     let has_memory =
@@ -62,7 +63,7 @@ fn mount(line: &str) -> Option<(&str, &str)> {
     words.next().zip(words.next()).filter(|_| has_memory)
 }
 
-/// `0::/system.slice/coracle.service`, or `4:memory:/docker/1f3a`.
+/// Parses the memory cgroup from a line such as `0::/system.slice/coracle.service` or `4:memory:/docker/1f3a`.
 fn membership(line: &str) -> Option<&str> {
     let (controllers, cgroup) = line.split_once(':')?.1.split_once(':')?;
     let has_memory = controllers.is_empty() || controllers.split(',').any(|it| it == "memory");

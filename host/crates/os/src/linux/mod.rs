@@ -1,4 +1,4 @@
-//! The way of Linux.
+//! The Linux implementation.
 
 mod allocator;
 mod cgroup;
@@ -21,27 +21,29 @@ pub use seccomp::confine;
 pub use tracker::Tracker;
 pub use usage::usage;
 
-/// Whether this way is taken. Only then is it a fault of the surroundings if a process cannot be confined or limited.
+/// Whether the Linux implementation is in use. Only then does a failure to confine or limit a process indicate a
+/// problem with the environment.
 pub const IS_LINUX: bool = true;
 
-/// The most open files that a process may ask for, beside its hard limit.
+/// The platform's cap on the open file limit, in addition to the hard limit.
 pub const MAX_OPEN_FILES: u64 = u64::MAX;
 
 pub(crate) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
 
-/// The file of this program, also if a newer release has replaced it since the start.
+/// Returns a path to the running executable, which works even if an upgrade has replaced the file.
 pub fn own_program() -> io::Result<PathBuf> {
     Ok("/proc/self/exe".into())
 }
 
-/// Has this process end with the thread that started it, and before any other if memory runs out.
+/// Makes this process die with its parent thread, and makes it the OOM killer's first choice.
 pub fn become_expendable() -> io::Result<()> {
     // Not needed for safety.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
 }
 
-/// Makes the calling thread so much nicer than the first one of the process, with turns of this length; zero: the usual.
+/// Sets the calling thread's niceness relative to the main thread, and its time slice. A zero `turn` selects the
+/// default slice.
 pub fn schedule(niceness: i32, turn: Duration) -> io::Result<()> {
     let first = getpriority_process(Some(getpid()))?;
     // SAFETY: all of its fields are numbers, for which zero is a value.
@@ -58,12 +60,12 @@ pub fn schedule(niceness: i32, turn: Duration) -> io::Result<()> {
     }
 }
 
-/// Limits what waits in the kernel to be sent on a TCP connection, but not what is on its way.
+/// Limits the unsent bytes that the kernel buffers for a TCP connection. Bytes in flight do not count.
 pub fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
     socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes)
 }
 
-/// `MemTotal:       16303428 kB`
+/// Parses the number after `name` in a line such as `MemTotal: 16303428 kB`.
 fn field(text: &str, name: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     rest.split_whitespace().next()?.parse().ok()

@@ -1,4 +1,4 @@
-//! Pages that a file in memory shares with private mappings of it.
+//! Memory-backed files and their copy-on-write mappings.
 
 use std::ffi::c_void;
 use std::fs::File;
@@ -8,9 +8,9 @@ use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 use rustix::mm::{Advice, madvise};
 use rustix::process::{Resource, getrlimit};
 
-/// A file of zeros that is nowhere but in memory, of which it takes only what is written.
+/// Creates a sparse, zero-filled file in memory. Only written pages use memory.
 pub fn memory_file(name: &str, len: u64) -> io::Result<File> {
-    // The kernel would end the process.
+    // Exceeding the file size limit would kill the process with `SIGXFSZ`.
     if getrlimit(Resource::Fsize)
         .current
         .is_some_and(|it| it < len)
@@ -23,36 +23,36 @@ pub fn memory_file(name: &str, len: u64) -> io::Result<File> {
     Ok(file)
 }
 
-/// Gives these bytes of a file back. They are zeros afterwards.
+/// Deallocates a range of a file, which then reads as zeros.
 pub fn punch_hole(file: &File, at: u64, len: u64) -> io::Result<()> {
     let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
     Ok(fallocate(file, flags, at, len)?)
 }
 
-/// The state of each page of this process, in eight bytes.
+/// Opens the process's page map, which has eight bytes of state per page.
 pub fn pagemap() -> io::Result<File> {
     File::open("/proc/self/pagemap")
 }
 
-/// Gives up a mapping's own copies of whole pages. They are those of its file again, or zeros.
+/// Discards a mapping's private pages, which revert to the file's contents or to zeros.
 ///
 /// # Safety
-/// The addresses must be the caller's, and nobody may use them meanwhile.
+/// The caller must own the address range, and the range must not be accessed during the call.
 pub unsafe fn discard(start: *mut c_void, len: usize) -> io::Result<()> {
     // SAFETY: the caller has promised it.
     Ok(unsafe { madvise(start, len, Advice::LinuxDontNeed) }?)
 }
 
-/// Has a mapping take its own copies of whole pages. No byte changes.
+/// Forces a mapping to make private copies of its pages, without changing their contents.
 ///
 /// # Safety
-/// The addresses must be the caller's.
+/// The caller must own the address range.
 pub unsafe fn detach(start: *mut c_void, len: usize) -> io::Result<()> {
     // SAFETY: the caller has promised it.
     Ok(unsafe { madvise(start, len, Advice::LinuxPopulateWrite) }?)
 }
 
-/// How often the kernel has had to give this thread a page, or to let it write to one.
+/// Returns the number of minor page faults of the calling thread.
 pub fn page_faults() -> u64 {
     // SAFETY: all of its fields are numbers, for which zero is a value.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
@@ -61,7 +61,7 @@ pub fn page_faults() -> u64 {
     usage.ru_minflt as u64
 }
 
-/// The stack of the first thread lies at the end of the address space.
+/// Returns the start address of the main thread's stack mapping, which is near the end of the address space.
 pub fn top_of_stack() -> Option<u64> {
     let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
     let stack = maps.lines().find(|line| line.ends_with("[stack]"))?;

@@ -1,15 +1,15 @@
-//! Takes away the system calls that computing does not need.
+//! A seccomp filter that allows only the system calls needed for computation.
 
 use std::io;
 
-/// Confines the calling thread, and those that it starts, for good.
+/// Permanently confines the calling thread and any threads that it starts.
 pub fn confine() -> io::Result<()> {
     let filter = system_calls().map_err(io::Error::other)?;
     seccompiler::apply_filter(&filter).map_err(io::Error::other)
 }
 
-/// Memory, threads, time, and the two streams that are open. Everything else is refused, which whoever
-/// asks survives: the standard library looks for the number of processors, for instance.
+/// Builds a filter that allows memory, threads, time and I/O on open descriptors. Other calls fail with `EPERM` instead
+/// of killing the process, because the standard library makes some, for example to count processors.
 fn system_calls() -> Result<seccompiler::BpfProgram, seccompiler::BackendError> {
     const EPERM: u32 = 1;
     let allowed = [

@@ -1,7 +1,7 @@
-//! Has the kernel note which pages of a memory are written. Linux can do that since 6.7.
+//! Dirty page tracking with userfaultfd, available since Linux 6.7.
 //!
-//! Without it, the kernel has to look at each page that is mapped to say whether it is a copy: that takes 20 ms for
-//! 1600 MB, and this takes 2.
+//! Without it, the kernel must check every mapped page for a private copy, which takes 20 ms instead of 2 ms for 1600
+//! MB.
 
 use std::fs::File;
 use std::io;
@@ -16,14 +16,14 @@ use linux_raw_sys::general::{
 use linux_raw_sys::ioctl::{UFFDIO_API, UFFDIO_REGISTER};
 use rustix::mm::{UserfaultfdFlags, userfaultfd};
 
-/// The request that looks at a range of `/proc/self/pagemap`.
+/// The ioctl that scans a range of `/proc/self/pagemap`.
 const PAGEMAP_SCAN: u32 = 0xc060_6610;
 
-/// The request that arms a registered range, and its mode for that.
+/// The ioctl that write-protects a registered range.
 const UFFDIO_WRITEPROTECT: u32 = 0xc018_aa06;
 const UFFDIO_WRITEPROTECT_MODE_WP: u64 = 1;
 
-/// Runs of written pages that are asked for at once.
+/// The maximum number of dirty ranges returned per scan.
 const ASKED_RUNS: usize = 512;
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Tracker {
         Ok(Self { faults, pagemap })
     }
 
-    /// Begins to note writes to these whole pages. That ends where they are mapped anew.
+    /// Starts tracking writes to a page-aligned range. Tracking ends for pages that are remapped.
     pub fn track(&self, addresses: Range<usize>) -> io::Result<()> {
         if addresses.is_empty() {
             return Ok(());
@@ -63,7 +63,7 @@ impl Tracker {
         };
         // SAFETY: this is the argument of that request, which changes no byte.
         unsafe { ask(&self.faults, UFFDIO_REGISTER, &mut register) }?;
-        // A scan would do, but on older kernels it leaves out the ranges that have no page table yet.
+        // A scan could also protect the pages, but older kernels skip ranges that have no page table yet.
         let mut protect = uffdio_writeprotect {
             range: register.range,
             mode: UFFDIO_WRITEPROTECT_MODE_WP,
@@ -72,7 +72,7 @@ impl Tracker {
         unsafe { ask(&self.faults, UFFDIO_WRITEPROTECT, &mut protect) }.map(drop)
     }
 
-    /// The addresses of the pages that were written since they were last forgotten, in ascending order.
+    /// Returns the dirty address ranges in ascending order. With `forget`, also marks them clean.
     pub fn written(&self, addresses: Range<usize>, forget: bool) -> io::Result<Vec<Range<usize>>> {
         let none = page_region {
             start: 0,
@@ -111,8 +111,10 @@ impl Tracker {
     }
 }
 
+/// Performs an ioctl.
+///
 /// # Safety
-/// The argument must be what the kernel reads and writes for this request.
+/// `argument` must be the structure that the kernel expects for `request`.
 unsafe fn ask<T>(file: impl AsFd, request: u32, argument: &mut T) -> io::Result<usize> {
     let (file, argument) = (file.as_fd().as_raw_fd(), std::ptr::from_mut(argument));
     // SAFETY: the caller has promised it.

@@ -1,4 +1,4 @@
-//! What this process holds, as `/proc` tells it.
+//! Reads the process's resource usage from `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use super::field;
 use crate::Usage;
 
-/// The unit in which `stat` counts what a file takes.
+/// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
 pub fn usage() -> Usage {
@@ -17,7 +17,7 @@ pub fn usage() -> Usage {
     let number = |name| field(&status, name).unwrap_or(0);
     let files = fs::read_dir("/proc/self/fd").into_iter().flatten();
     let files: Vec<_> = files.flatten().collect();
-    // Of files in memory, the kernel counts the pages that are mapped, and each as often as it is.
+    // RSS counts only the mapped pages of memory-backed files, once per mapping, so count those files separately.
     let own = number("VmRSS:").saturating_sub(number("RssShmem:")) * 1024;
     Usage {
         memory_bytes: own + in_memory(&files),
@@ -26,7 +26,7 @@ pub fn usage() -> Usage {
     }
 }
 
-/// Bytes of those of the open files that are nowhere but in memory. The images of fsms are in one.
+/// Returns the bytes allocated to open memory-backed files. One such file holds the images of fsms.
 fn in_memory(files: &[fs::DirEntry]) -> u64 {
     let is_one = |path: &PathBuf| {
         fs::read_link(path).is_ok_and(|to| to.as_os_str().as_bytes().starts_with(b"/memfd:"))
