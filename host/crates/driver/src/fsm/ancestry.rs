@@ -1,5 +1,4 @@
-//! The ancestry of an image: what is known of the images before it, so that only the pages that have changed since are
-//! digested and written.
+//! Tracks the last saved image, so that the next save hashes and writes only the changed pages.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -10,16 +9,16 @@ use super::image_file::PageTree;
 use super::lock::locked;
 use crate::SnapshotRef;
 
-/// The pages and the file of the last image that was saved. An instance that comes from none of those begins a new one.
+/// The page digests and file of the last saved image. An unrelated instance starts a new ancestry.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Ancestry(Arc<Mutex<(PageTree, Option<Layer>)>>);
 
-/// A file on which the next one can be laid.
+/// A snapshot file on which an incremental snapshot can build.
 #[derive(Debug)]
 pub(super) struct Layer {
     pub(super) snapshot: SnapshotRef,
     pub(super) generation: Generation,
-    /// How many layers and pages it has, with those below it.
+    /// The number of layers. This count and `pages` include the lower layers.
     pub(super) layers: u32,
     pub(super) pages: u64,
 }
@@ -35,14 +34,14 @@ impl Ancestry {
         Self(Arc::new(Mutex::new((PageTree::default(), layer))))
     }
 
-    /// Holds it while the next image is saved.
+    /// Locks the ancestry while the next image is saved.
     pub(super) fn lock(&self) -> MutexGuard<'_, (PageTree, Option<Layer>)> {
         locked(&self.0)
     }
 }
 
 impl Layer {
-    /// None for an export, whose logical form nobody wants to keep.
+    /// Describes a file as a layer. Returns `None` for an export, whose portable snapshot should not be retained.
     pub(super) fn of(
         snapshot: &SnapshotRef,
         summary: &ImageSummary,

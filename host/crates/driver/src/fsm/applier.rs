@@ -1,7 +1,7 @@
-//! Takes the log of one group through the parts of its worker, one entry at a time.
+//! Applies a group's log to the worker's components, one entry at a time.
 //!
-//! Nothing that is replicated changes before an entry is done with, though the live instance may be gone: an entry that
-//! stops half way is simply applied again.
+//! Replicated state changes only when an entry completes, although the live instance may be dropped earlier. An
+//! interrupted entry can therefore be applied again.
 
 mod skipping;
 
@@ -45,7 +45,7 @@ use crate::rollback::Rollback;
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
 
-/// The parts of a worker, kept at the same index. It goes as far as it is told, or answers with a [`Stop`].
+/// Keeps a worker's components at the same log index. Applies entries on request, or returns a [`Stop`].
 #[derive(Debug)]
 pub(super) struct Applier {
     context: WorkerContext,
@@ -63,11 +63,11 @@ pub(super) struct Applier {
     stuck: Option<Index>,
     totals: Totals,
     unpublished: Unpublished,
-    /// What the last entry has done to timers and events.
+    /// The last entry's changes to timers and events.
     changes: Vec<Change>,
-    /// Only in a replay beside the fsm.
+    /// Set only in a replay that runs alongside the fsm.
     lockstep: Option<Lockstep>,
-    /// Another plugin or leader may have come since it has last said that callers are ignored.
+    /// Whether the plugin or leader may have changed since the last report that the plugin ignores callers.
     is_ignoring_untold: bool,
     has_chained: bool,
 }
@@ -127,12 +127,12 @@ impl Applier {
         self.replicated.applied()
     }
 
-    /// What the last entry has done to timers and events, once.
+    /// Takes the last entry's changes to timers and events.
     pub(super) fn take_changes(&mut self) -> Vec<Change> {
         std::mem::take(&mut self.changes)
     }
 
-    /// When the next timer is due, and how many entries were to fire timers so far.
+    /// Returns the next timer's due time and the number of timer entries applied so far.
     pub(super) fn next_timer(&self) -> (Option<u64>, u64) {
         let next = self
             .replicated
@@ -147,7 +147,7 @@ impl Applier {
         std::mem::take(&mut self.has_chained)
     }
 
-    /// The entry behind which a plugin runs that ignores callers, if the leader may not know that.
+    /// Returns the applied index if the plugin ignores callers and the leader may not know that yet.
     pub(super) fn take_ignored_callers(&mut self) -> Option<Index> {
         let ignores = self.guest.asks_caller() == Some(false);
         let is_news = self.is_ignoring_untold && ignores && self.state() == WorkerState::Running;
@@ -159,12 +159,12 @@ impl Applier {
         self.lockstep.get_or_insert_default()
     }
 
-    /// Skips the next entry, for a replica that is not given the log far enough to find that out.
+    /// Skips the next entry, for a replica that does not read as far as the `Skip` entry.
     pub(super) fn skip_next(&mut self) {
         self.lookahead.skip(self.applied() + 1, 0);
     }
 
-    /// The guest has restored the snapshot of an upgrade, and is the plugin from before it.
+    /// Reverts an upgrade's host timers after the previous plugin has restored the upgrade's snapshot.
     pub(super) fn undo_upgrade(&mut self) {
         if let Some((host_state, schema)) =
             self.replicated.host_state_mut().zip(self.guest.schema())
@@ -181,7 +181,7 @@ impl Applier {
         self.stuck.is_some()
     }
 
-    /// No entry is offered for skipping until one stops it again.
+    /// Clears the stuck entry, so that none is offered for skipping until the worker stops again.
     pub(super) fn forget_stuck(&mut self) {
         self.stuck = None;
     }
@@ -196,7 +196,7 @@ impl Applier {
         self.snapshots.set_options(options);
     }
 
-    /// What it is doing, unless something stops it.
+    /// Returns the worker's state, assuming that it has not stopped.
     pub(super) fn state(&self) -> WorkerState {
         let is_up = self.guest.live().is_some()
             || self.guest.mode() == Mode::Asleep
@@ -265,7 +265,7 @@ impl Applier {
         published.refuse_queries(self.replicated.is_frozen());
     }
 
-    /// Replaces everything by a snapshot that is ahead of it.
+    /// Replaces the entire state with a newer snapshot.
     pub(super) fn install(
         &mut self,
         snapshot: SnapshotRef,
@@ -286,19 +286,19 @@ impl Applier {
         Ok(())
     }
 
-    /// Another replica's file takes the place of one that was lost, if both are of the same entry.
+    /// Replaces a lost snapshot file with another replica's file for the same entry.
     pub(super) fn replace_file(&mut self, snapshot: SnapshotRef) {
         self.guest.replace_file(&snapshot);
         self.snapshots.replace_file(snapshot);
     }
 
-    /// Brings the live instance back if there should be one and is none. Only the first time may the guest fail.
+    /// Rebuilds the live instance if it is missing. The guest may fail only on its first start.
     pub(super) fn revive(&mut self) -> Result<(), StepError> {
         if self.staged.is_some() {
             return Ok(());
         }
         let (replicated, heads) = (&mut self.replicated, &mut self.unpublished.heads);
-        // The chain is to be right while the replica waits for its plugin.
+        // Keep the outcome chain correct while the replica waits for its plugin.
         if replicated.is_unlinked()
             && let Some(state) = self.guest.digest_without_plugin()?
         {
@@ -317,14 +317,14 @@ impl Applier {
         }
     }
 
-    /// The newest snapshot is damaged, so the next one must not take the damage over.
+    /// Prevents the next snapshot from reusing the files of a corrupt snapshot.
     pub(super) fn distrust_files(&mut self) {
         self.guest.forget_ancestry();
         self.row_monitor.distrust_files();
     }
 
-    /// The guest has restored the snapshot of another plugin. If only one of the two has methods, the host state comes
-    /// or goes as by an upgrade.
+    /// Adapts the host state after the guest has restored another plugin's snapshot. If only one of the plugins has
+    /// methods, the host state is created or dropped, as in an upgrade.
     pub(super) fn fit_host_state(&mut self) -> Result<(), GuestFailure> {
         let timers = self
             .replicated
@@ -358,7 +358,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies entries up to `through`, or as many of them as are read at once.
+    /// Applies entries up to `through`, limited to one read of the log.
     pub(super) fn apply_up_to(&mut self, through: Index, outbox: &mut Outbox) -> Result<(), Stop> {
         self.stuck = None;
         self.ensure_live()?;
@@ -372,7 +372,7 @@ impl Applier {
             self.ensure_live()?;
             if let Err(stop) = self.apply(entry, outbox) {
                 self.stuck = can_be_skipped(entry).then_some(entry.index);
-                // It may be in the middle of the entry.
+                // The instance may have applied part of the entry.
                 if self.guest.mode() == Mode::Imaged {
                     self.guest.discard();
                 }
@@ -511,14 +511,15 @@ impl Applier {
                 }
                 Verdict::DONE.into()
             }
-            // It did its work when it was committed. A lost replica may have told others of the entry, though.
+            // The skip took effect on commit. Hold the links, since a lost replica may have exposed the entry's
+            // effects.
             Body::Skip { .. } => {
                 if let Some(host_state) = self.replicated.host_state_mut() {
                     host_state.apply_link(position, environment.time, &LinkEntry::HoldAll);
                 }
                 Verdict::DONE.into()
             }
-            // It is in the environment.
+            // `environment` has already moved the time back.
             Body::Rewind => Verdict::DONE.into(),
         };
         if conclusion.saved.is_some() && body.fills_indexes() {
@@ -644,8 +645,8 @@ impl Applier {
         }
     }
 
-    /// Saves the logical form behind the entry at `last`, and goes on from it as `spec`. No entry has asked for that, so
-    /// what is suspended stays so.
+    /// Saves a portable snapshot after the entry `last` and restarts from it with `spec`. This is not a logged
+    /// checkpoint, so a suspended fsm stays suspended.
     pub(super) fn save(
         &mut self,
         last: LogId,
@@ -669,37 +670,37 @@ impl Applier {
         self.replicated.retire();
         self.staged = None;
         self.guest.reset(None);
-        // Who waits for a file is told the same as somebody who asks for one a moment later.
+        // Requests that wait for a snapshot get the same answer as those that arrive after the retirement.
         self.release_answers(&Verdict::Retired.answer(LogId::default(), None), outbox);
         self.give_up_files(outbox);
     }
 
-    /// Takes in the files that the saver has written.
+    /// Collects the snapshots that the saver has written.
     pub(super) fn take_saved(&mut self, outbox: &mut Outbox) -> Result<(), Stop> {
         self.snapshots.take_saved(&mut self.guest, outbox)
     }
 
-    /// Writes the files that wait for the saver.
+    /// Writes all snapshots that are queued for the saver.
     pub(super) fn save_all(&mut self, outbox: &mut Outbox) -> Result<(), Stop> {
         self.snapshots.save_until(0, &mut self.guest, outbox)
     }
 
-    /// Keeps back the answers to those who wait for a file.
+    /// Holds back the answers to requests whose snapshot is not yet durable.
     pub(super) fn hold_answers(&mut self, outbox: &mut Outbox) {
         self.snapshots.hold_answers(outbox);
     }
 
-    /// Gives those who wait for a file this answer instead.
+    /// Sends `answer` to the requests that wait for a snapshot, instead of their held answers.
     pub(super) fn release_answers(&mut self, answer: &Answer, outbox: &mut Outbox) {
         self.snapshots.release_answers(answer, outbox);
     }
 
-    /// Gives up the files that are not durable yet, because the fsm is removed.
+    /// Cancels the snapshots that are not yet durable, because the fsm is being removed.
     pub(super) fn give_up_files(&mut self, outbox: &mut Outbox) {
         self.snapshots.give_up(Doubt::Removed, false, outbox);
     }
 
-    /// Has an imaged guest that is idle give up its memory, or else asks for the checkpoint that this takes.
+    /// Unloads an idle imaged guest, or requests the checkpoint that is needed first.
     pub(super) fn sleep(&mut self, outbox: &mut Outbox) {
         if self.snapshots.unsaved() > 0 {
             return;

@@ -1,5 +1,6 @@
-//! The calls of one entry into a machine with methods. A call counts only if it is kept; any other is undone, by making
-//! the instance again from an image and the calls that were kept since.
+//! Runs one entry's calls into a machine with methods, and keeps or undoes each call.
+//!
+//! To undo a call, the instance is rebuilt from an image and the calls kept since that image.
 
 use coracle_contract::{
     Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned, timer_values,
@@ -19,9 +20,9 @@ use super::verdict::Call;
 pub(super) struct Attempts<'a> {
     guest: &'a mut Guest,
     environment: &'a Environment,
-    /// The instance behind some of the calls that were kept, so that each is repeated once at most.
+    /// An image taken after some of the kept calls, so that each is replayed at most once.
     savepoint: Option<Frozen>,
-    /// The calls that were kept since.
+    /// The calls kept since the savepoint.
     kept: Vec<Call>,
     /// The fuel of the last call.
     fuel: u64,
@@ -84,7 +85,7 @@ impl<'a> Attempts<'a> {
         }))
     }
 
-    /// The random bytes of the call that is still to be kept or undone.
+    /// Returns the random bytes drawn by the call that is not yet kept or undone.
     pub(super) fn drawn(&self) -> Draws {
         self.guest.live().map(Instance::drawn).unwrap_or_default()
     }
@@ -102,7 +103,7 @@ impl<'a> Attempts<'a> {
         self.guest.abandon();
     }
 
-    /// Leaves the guest behind the calls that were kept.
+    /// Leaves the guest in the state after the kept calls, and returns the cost of all calls.
     pub(super) fn finish(mut self) -> Result<Spent, Stop> {
         if self.guest.live().is_none() {
             self.repeat()?;
@@ -110,14 +111,14 @@ impl<'a> Attempts<'a> {
         Ok(self.spent)
     }
 
-    /// Makes an instance that is gone again, so that the next call can be undone as quickly.
+    /// Rebuilds a dropped instance and takes a savepoint, so that the next undo is cheap.
     fn recover(&mut self) -> Result<(), Stop> {
         if self.guest.live().is_some() {
             return Ok(());
         }
         self.repeat()?;
         if !self.kept.is_empty() {
-            // First, or every page that changes would be copied for the older one.
+            // Drop the old savepoint first, or every modified page would be copied for it.
             self.savepoint = None;
             self.savepoint = self.guest.savepoint()?;
             self.kept.retain(|_| self.savepoint.is_none());
@@ -133,7 +134,7 @@ impl<'a> Attempts<'a> {
         };
         rebuilt.map_err(|error| error.unexpected(index - 1))?;
         for call in &self.kept {
-            // The effects have its output from the first time.
+            // The output was recorded when the call first ran.
             if let Err(failure) = self.guest.call_methods(self.environment, call)? {
                 let class = failure.class;
                 return Err(Stop::Host(format!(
@@ -145,7 +146,7 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// The failure of a command whose timers would have so many bytes together with the others.
+/// Returns the failure of a command that would grow the timers to `needed` bytes, beyond their limit.
 pub(super) fn too_many_timers(limits: &Limits, needed: u64) -> Failure {
     Failure {
         class: FailureClass::Memory,

@@ -1,4 +1,4 @@
-//! The base of a history: how its first instance is made, by `init`, from the logical form, or from an image.
+//! Creates the first instance of a history: by `init`, from a portable snapshot, or from an image.
 
 use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{GroupId, Index};
@@ -13,16 +13,16 @@ use super::state_file::StateSource;
 use super::stop::{StepError, Stop};
 use crate::SnapshotRef;
 
-/// How a history begins. The rest of it are the entries above `from`.
+/// The starting point of an instance's history, which continues with the entries after `from`.
 #[derive(Debug, Clone)]
 pub(super) struct Base {
-    /// What runs.
+    /// The plugin and its settings.
     pub(super) spec: MachineSpec,
-    /// What `init` or `restore` sees.
+    /// The environment of the `init` or `restore` call.
     pub(super) environment: Environment,
-    /// What is restored; `None`: `init`.
+    /// The snapshot to restore, or `None` to call `init`.
     pub(super) snapshot: Option<SnapshotRef>,
-    /// The image in that is loaded instead.
+    /// Whether to load the snapshot's image instead of calling `restore`.
     pub(super) is_image: bool,
     /// The entry after which the tail begins.
     pub(super) from: Index,
@@ -30,17 +30,17 @@ pub(super) struct Base {
     pub(super) time: u64,
 }
 
-/// What an instance was made of.
+/// How an instance was created.
 #[derive(Debug)]
 pub(super) enum Made {
     ByInit,
-    /// The logical form with this digest.
+    /// Restored from the portable snapshot with this digest.
     Restored(Digest),
     Loaded(Frozen, Ancestry),
 }
 
 impl Base {
-    /// The base at the entry with this environment: by `init`, or from the logical form in a snapshot.
+    /// Creates a base at the entry of `environment`, which starts by `init` or from a portable snapshot.
     pub(super) fn new(
         spec: &MachineSpec,
         environment: &Environment,
@@ -56,7 +56,7 @@ impl Base {
         }
     }
 
-    /// The base that a snapshot with this header is.
+    /// Creates a base from a snapshot and its header.
     pub(super) fn of(header: &SnapshotHeader, snapshot: &SnapshotRef) -> Self {
         Self {
             from: snapshot.last.index,
@@ -65,8 +65,8 @@ impl Base {
         }
     }
 
-    /// Returns this base for another plugin, which starts with this environment. None unless the base is a logical form:
-    /// `init` would lose what the log no longer has, and an image is good for no other plugin.
+    /// Adapts this base for another plugin. Returns `None` unless the base is a portable snapshot: `init` would lose
+    /// the compacted entries, and an image is specific to its plugin.
     pub(super) fn for_successor(
         &self,
         spec: &MachineSpec,
@@ -79,7 +79,7 @@ impl Base {
         })
     }
 
-    /// A fresh instance, for a history that has begun before.
+    /// Starts an instance from a base that was started before.
     pub(super) fn start(
         &self,
         context: &WorkerContext,
@@ -89,7 +89,7 @@ impl Base {
         self.begin(context, group, slack, true)
     }
 
-    /// A fresh instance. Unless it `repeats` an earlier start, what the guest writes is shown.
+    /// Starts an instance. If `repeats` is true, the guest's log output is suppressed.
     pub(super) fn begin(
         &self,
         context: &WorkerContext,
@@ -114,7 +114,7 @@ impl Base {
             false => Instance::start,
         };
         let started = start(machines, &self.spec, &self.environment, state, slack);
-        // What the guest made of a file that could not be read says nothing.
+        // A read error takes precedence, because it makes the guest's result meaningless.
         if let Some(error) = source.as_mut().and_then(|source| source.failed.take()) {
             return Err(error.into());
         }

@@ -1,4 +1,4 @@
-//! The calls for a batch of commands: one; if it fails, one for each command (docs/design.md, "Batches and traps").
+//! Runs a batch in one call, and retries each command alone on failure (docs/design.md, "Batches and traps").
 
 use coracle_contract::Environment;
 
@@ -11,21 +11,21 @@ use super::stop::Stop;
 use super::verdict::Verdict;
 use crate::payload::Batch;
 
-/// A batch on its way through the guest.
+/// The progress of a batch that is being applied.
 #[derive(Debug)]
 struct Pass<'a> {
     guest: &'a mut Guest,
     environment: &'a Environment,
     batch: &'a Batch,
     effects: Effects,
-    /// The instance behind some of the commands that have succeeded, so that an fsm that is imaged repeats each of them
-    /// once at most, however many others fail.
+    /// An image taken after some successful commands, so that an imaged fsm replays each at most once, however many
+    /// others fail.
     savepoint: Option<Frozen>,
-    /// The commands that have succeeded since.
+    /// The commands that have succeeded since the savepoint.
     succeeded: Vec<usize>,
 }
 
-/// Calls the guest for these commands of a batch. `failures`: how many have failed since the last checkpoint.
+/// Runs the selected commands of a batch. `failures` counts the failed commands since the last checkpoint.
 pub(super) fn call(
     guest: &mut Guest,
     environment: &Environment,
@@ -56,20 +56,21 @@ pub(super) fn call(
     Ok(pass.effects)
 }
 
-/// Within one call nothing keeps a guest from the command behind one that it has refused.
+/// Returns true if the batch has a strict run of several commands. These need separate calls, because a guest does not
+/// stop at a refusal within one call.
 fn has_strict_run(batch: &Batch) -> bool {
     let mut runs = batch.runs().iter();
     runs.any(|run| run.sequence.strict && run.ordinals.len() > 1)
 }
 
 impl Pass<'_> {
-    /// Whether the call has succeeded. If not, nobody knows which command is to blame.
+    /// Runs the commands in one call and returns true on success. A failure cannot be attributed to a command.
     fn call_together(&mut self, ordinals: &[usize]) -> Result<bool, Stop> {
         let called = self.guest.call(self.environment, self.batch, ordinals)?;
         Ok(called.map(|it| self.effects.add(ordinals, it)).is_ok())
     }
 
-    /// Whether the call has succeeded.
+    /// Runs one command and returns true if the call succeeded.
     fn call_one(&mut self, ordinal: usize) -> Result<bool, Stop> {
         let called = self.guest.call(self.environment, self.batch, &[ordinal])?;
         let has_succeeded = called.is_ok();
@@ -104,7 +105,7 @@ impl Pass<'_> {
         self.recover()
     }
 
-    /// Makes an instance that is gone again: the state before the entry, and what of the entry has succeeded.
+    /// Rebuilds a dropped instance from the state before the entry and the entry's successful commands.
     fn recover(&mut self) -> Result<(), Stop> {
         if self.guest.live().is_some() {
             return Ok(());
@@ -119,7 +120,7 @@ impl Pass<'_> {
             return Ok(());
         }
         for &ordinal in &self.succeeded {
-            // The effects have its output from the first time.
+            // The output was recorded when the command first ran.
             if let Err(failure) = self.guest.call(self.environment, self.batch, &[ordinal])? {
                 let class = failure.class;
                 return Err(Stop::Host(format!(
@@ -127,7 +128,7 @@ impl Pass<'_> {
                 )));
             }
         }
-        // First, or every page that changes would be copied for the older one.
+        // Drop the old savepoint first, or every modified page would be copied for it.
         self.savepoint = None;
         self.savepoint = self.guest.savepoint()?;
         if self.savepoint.is_some() {

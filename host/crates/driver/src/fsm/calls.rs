@@ -25,7 +25,7 @@ use super::verdict::{CallRecord, Verdict};
 use crate::links::LinkEntry;
 use crate::payload::Batch;
 
-/// The parts of the worker that one such entry has borrowed.
+/// The worker's components, borrowed for one entry that calls the guest.
 #[derive(Debug)]
 pub(super) struct Calls<'a> {
     pub(super) lookahead: &'a Lookahead,
@@ -44,14 +44,14 @@ pub(super) struct Applied {
     pub(super) result: EntryResult,
     /// What the entry adds to the chain beside its verdicts. None stands for [`ChainLink::Plain`].
     pub(super) link: Option<ChainLink>,
-    /// The fuel of its calls, if the instance cannot tell.
+    /// The fuel used by the entry's calls, if they may have run on several instances.
     pub(super) fuel: Option<u64>,
-    /// What a rebuild needs for it beside the log.
+    /// The size of the data outside the log that a rebuild needs for this entry.
     pub(super) extra_bytes: usize,
 }
 
 impl Calls<'_> {
-    /// The replicated state decides what is called, the guest makes the calls, and the state records their effects.
+    /// Applies a batch: the replicated state selects the commands, the guest runs them, and the effects are recorded.
     pub(super) fn apply_batch(
         &mut self,
         position: LogId,
@@ -67,7 +67,7 @@ impl Calls<'_> {
             }
         }
         let mut effects = if self.lookahead.skips(position.index) {
-            // Whoever comes later should not have to know.
+            // Take a snapshot soon, so that later replicas need not know about the skip.
             self.snapshots.make_urgent();
             Effects::skipped(batch.len())
         } else if let Some(guide) = guide {
@@ -100,7 +100,7 @@ impl Calls<'_> {
         })
     }
 
-    /// Fires the timers that are due at an entry which has named these founders.
+    /// Fires the due timers. `founders` are the members to assume if the log has no configuration yet.
     pub(super) fn fire_timers(
         &mut self,
         environment: &Environment,
@@ -151,7 +151,8 @@ impl Calls<'_> {
         })
     }
 
-    /// Applies an entry about links. Receipts change the host state before their calls, which does no harm if they come again.
+    /// Applies a link entry. Receipts change the host state before their callbacks run, which is safe because they are
+    /// idempotent.
     pub(super) fn apply_link(
         &mut self,
         position: LogId,
@@ -186,19 +187,19 @@ impl Calls<'_> {
                 false => host_state.release(environment, link, &limits),
             }
         }
-        // Who waits for the entry gets the first verdict.
+        // The entry's proposer receives the first verdict.
         applied.result.verdicts.insert(0, verdict);
         applied.result.explained.clear();
         Ok(applied)
     }
 
-    /// Takes what the calls of an entry have done into the host state, and counts what they have cost.
+    /// Records an entry's effects in the host state and counts their cost.
     fn record_changes(&mut self, environment: &Environment, effects: &mut Effects) -> Applied {
         let wasted = effects.spent.map_or(0, |it| it.wasted);
         self.totals.fuel_of_failed += effects.fuel_of_failed;
         self.totals.fuel_of_undone += wasted;
         self.totals.undone += effects.undone.len() as u64;
-        // A restart goes through these calls again.
+        // A restart replays the undone calls too.
         self.snapshots.count_fuel(wasted);
         *self.changes = std::mem::take(&mut effects.changes);
         let link = self.replicated.record_changes(environment, self.changes);
@@ -216,7 +217,7 @@ impl Calls<'_> {
                 self.replicated.count_failures(failed);
                 self.snapshots.make_urgent();
             }
-            // A restart goes through these calls again, and nobody knows what they have used.
+            // A restart replays the failed calls. Their exact fuel is unknown, so assume the limit.
             (failed, _, Some(spec)) => {
                 let fuel = spec.limits.command_fuel.saturating_mul(failed.into());
                 self.snapshots.count_fuel(fuel);

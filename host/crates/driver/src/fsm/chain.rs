@@ -13,43 +13,43 @@ use crate::task::{Outcome, Step};
 /// Heads at multiples of this index are kept.
 pub const CHAIN_INTERVAL: Index = 256;
 
-/// So many of them.
+/// The maximum number of recent heads to retain.
 pub const CHAIN_KEPT: usize = 64;
 
 /// The head of the chain at one index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainHead {
-    /// The index.
+    /// The log index.
     pub index: Index,
-    /// The head after the entry there.
+    /// The head after the entry at `index`.
     pub head: Digest,
 }
 
 impl ChainHead {
-    /// What replicas compare at a history point: the head there together with the digest of the image. The chain itself
-    /// goes on without that digest, which is known only later.
+    /// Combines a head with an image's digest, for comparison between replicas. The chain itself continues without that
+    /// digest, which is computed later.
     pub(super) fn with_image(index: Index, head: &Digest, image: &Digest) -> Self {
         let head = Hasher::digest(&[&head.0, &image.0]);
         Self { index, head }
     }
 }
 
-/// What an entry gives to the chain beside its verdicts.
+/// An entry's contribution to the chain, in addition to its verdicts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ChainLink {
     Plain,
-    /// The digest of the logical form that it has saved.
+    /// The digest of the portable snapshot that the entry saved.
     State(Digest),
-    /// It has saved an image, whose digest is known only later.
+    /// The entry saved an image, whose digest is computed later.
     Image,
-    /// Nothing, and a failure is hashed as engine epoch 1 has it.
+    /// No contribution. Failures are hashed in the encoding of engine epoch 1.
     FirstEpoch,
-    /// The digest of what it has done to timers and events, and of the rows behind it.
+    /// The digest of the entry's changes to timers and events, and of the resulting rows.
     Effects(u64),
 }
 
 impl ChainLink {
-    /// Mixes in the sum that the rows have behind the entry.
+    /// Mixes in the checksum of the rows after the entry.
     pub(super) fn with_rows(self, sum: u64) -> Self {
         match self {
             Self::Plain if sum != 0 => Self::Effects(sum),
@@ -86,7 +86,7 @@ impl Chain {
         self.recent.iter().copied()
     }
 
-    /// Appends an entry. Answers the new head, unless that is compared [with an image](ChainHead::with_image).
+    /// Appends an entry. Returns the new head, unless it must be combined [with an image](ChainHead::with_image).
     pub(super) fn append(
         &mut self,
         index: Index,
@@ -112,14 +112,15 @@ impl Chain {
         self.keep(index);
     }
 
-    /// The link of a checkpoint, an upgrade or a restore that saved nothing, in engine epoch 1. Another replica may have it in
-    /// a snapshot of the release that knew no other epoch, where the step that failed was hashed by its name.
+    /// Appends a checkpoint, upgrade or restore that saved nothing in engine epoch 1. The failed step is hashed by
+    /// name, to match snapshots from the release that had only that epoch.
     fn push_in_first_epoch(&mut self, index: Index, verdicts: &[Verdict]) {
         self.link(index, verdicts, None, hash_verdict_by_name);
         self.keep(index);
     }
 
-    /// Its head is not kept, or a replica that finds it in a later snapshot would show it without the image.
+    /// Appends an entry that saved an image. The head is not retained, because a replica that loads it from a later
+    /// snapshot would report it without the image's digest.
     pub(super) fn push_history_point(&mut self, index: Index) {
         self.link(index, &[Verdict::DONE], None, hash_verdict);
     }

@@ -1,8 +1,9 @@
-//! The host entries that save the state: checkpoints, upgrades, restores and rollbacks. Each has its effect at one index on every
-//! replica, and if the guest fails the old history goes on.
+//! Applies the host entries that save the state: checkpoints, upgrades, restores and rollbacks.
 //!
-//! An fsm that is imaged freezes its instance and goes on with it. Otherwise, and for another plugin, the logical form
-//! goes into a file and a fresh instance comes out of that.
+//! Each takes effect at the same index on every replica. If the guest fails, the old state remains.
+//!
+//! An imaged fsm takes an image and keeps its instance. A logical fsm, or one that changes its plugin, writes a
+//! portable snapshot and starts a new instance from it.
 
 mod refusals;
 mod restore;
@@ -44,7 +45,7 @@ impl Checkpoint<'_> {
         match body {
             Body::CreateFrom { .. } => self.conclude(Err(in_use().into())),
             Body::Activate(_) | Body::Restore { .. } | Body::Rollback(_) if self.is_skipped() => {
-                // Whoever comes later should not have to know.
+                // Take a snapshot soon, so that later replicas need not know about the skip.
                 self.snapshots.make_urgent();
                 Ok(Verdict::SKIPPED.into())
             }
@@ -74,8 +75,7 @@ impl Checkpoint<'_> {
     fn conclude_upload(&mut self, tried: Result<ChainLink, StepError>) -> Result<Conclusion, Stop> {
         let conclusion = self.conclude(tried.map(Conclusion::from))?;
         if conclusion.saved.is_none() {
-            // Whoever comes by this entry again finds out by the upload, which is not kept for long; behind
-            // a checkpoint nobody does.
+            // Replaying this entry needs the upload, which expires soon. A checkpoint makes the replay unnecessary.
             self.snapshots.make_urgent();
         }
         Ok(conclusion)
@@ -85,15 +85,15 @@ impl Checkpoint<'_> {
         self.lookahead.skips(self.position.index)
     }
 
-    /// Makes an outcome of a failure of the guest. After an attempt to save, the count toward the next one begins anew.
+    /// Converts a guest failure into an outcome. Any attempt to save restarts the count toward the next checkpoint.
     fn conclude(&mut self, tried: Result<Conclusion, StepError>) -> Result<Conclusion, Stop> {
         let conclusion = match tried {
-            // A skip or an upgrade by the tail, which has seen to that itself.
+            // A skip or an upgrade by log replay, which has already restarted the count.
             Ok(conclusion) if conclusion.saved.is_none() => return Ok(conclusion),
             Ok(conclusion) => conclusion,
             Err(StepError::Stop(stop)) => return Err(stop),
             Err(StepError::Guest(failure)) => {
-                // It is rebuilt, because a call may have changed it.
+                // A call may have modified the instance, so force a rebuild.
                 self.guest.discard();
                 Conclusion::from(&failure)
             }
@@ -102,7 +102,7 @@ impl Checkpoint<'_> {
         Ok(conclusion)
     }
 
-    /// A checkpoint, an export, or the move to another epoch.
+    /// Applies a checkpoint, an export or an epoch change.
     fn take(&mut self, spec: MachineSpec, body: &Body) -> Result<Conclusion, Stop> {
         let tried = match (body, self.guest.mode()) {
             _ if self.is_skipped() => {

@@ -1,4 +1,4 @@
-//! Tries one command on a fork, to see how much memory it takes. Nothing of it enters a log.
+//! Measures a command's memory use on a fork, without writing to the log.
 
 use coracle_contract::{Limits, Origin, write_commands};
 use coracle_proto::GroupId;
@@ -8,9 +8,9 @@ use super::round_trip::trip::fork;
 use super::shared::Published;
 use super::verdict::Call;
 
-/// The memory that an imaged fsm would have behind a command, if it had these limits. None if the command fails even so.
+/// Returns an imaged fsm's memory size after a command under `limits`, or `None` if the command still fails.
 ///
-/// `now`: nanoseconds since the Unix epoch. It needs the stack that machines need.
+/// `now` is in nanoseconds since the Unix epoch. The thread's stack must be large enough for guest calls.
 pub fn memory_for_command(
     context: &WorkerContext,
     (group, published): (GroupId, &Published),

@@ -1,4 +1,4 @@
-//! What two plugins make differently of the same entries: answers, timers, events and messages.
+//! Compares the answers, timers, events and messages that two plugins produce for the same entries.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,7 +14,7 @@ use super::verdict::Verdict;
 use crate::payload::Batch;
 use crate::task::Outcome;
 
-/// What a rerun has shown so far.
+/// The differences that a rerun has found so far.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// Commands that both plugins got.
@@ -25,15 +25,15 @@ pub struct Comparison {
     pub examples: Vec<Difference>,
     /// The outcomes of the timers that have fired, by their entry and command.
     pub timers: Tally<(Index, Bytes), Outcome>,
-    /// Topic and data, by their entry.
+    /// The topic and data of differing events, by log index.
     pub events: Tally<Index, (Bytes, Bytes)>,
-    /// The messages that are sent, by their entry. Others have acted on them, so a difference rules a rollback out.
+    /// Differing messages, by log index. Receivers have acted on the originals, so any difference prevents a rollback.
     pub sends: Tally<Index, Message>,
-    /// How many of the differences are in the answer to a message. That rules it out too.
+    /// The number of differing answers to incoming messages. These also prevent a rollback.
     pub deliveries: u64,
 }
 
-/// A command that the other plugin answers otherwise.
+/// A command that the other plugin answers differently.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     pub index: Index,
@@ -43,7 +43,7 @@ pub struct Difference {
     pub would_be: Option<Outcome>,
 }
 
-/// What is to become of a timer that is set.
+/// The state of a pending timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TimerState {
@@ -55,7 +55,7 @@ pub enum TimerState {
 }
 
 impl Outcome {
-    /// Whether a client takes both for the same: see [`is_same_answer`].
+    /// Returns true if both outcomes are equivalent for a client. See [`is_same_answer`].
     pub fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Ok(one), Self::Ok(other)) | (Self::Refused(one), Self::Refused(other)) => {
@@ -67,7 +67,7 @@ impl Outcome {
 }
 
 impl Comparison {
-    /// Takes in the verdicts of a batch: the actual ones, and those of the other plugin.
+    /// Compares a batch's actual verdicts with those of the other plugin.
     pub(super) fn add_answers(&mut self, index: Index, batch: &Batch, both: [&[Verdict]; 2]) {
         for (ordinal, (actual, other)) in both[0].iter().zip(both[1]).enumerate() {
             let Some(was) = actual.acknowledged() else {
@@ -97,7 +97,7 @@ impl Comparison {
         }
     }
 
-    /// Takes in what an entry has done to timers, events and messages: actually, and in the other plugin.
+    /// Compares an entry's actual timers, events and messages with those of the other plugin.
     pub(super) fn add_changes(&mut self, index: Index, [actual, other]: [&[Change]; 2]) {
         if actual != other {
             self.add_timers(index, actual, other);
@@ -141,7 +141,7 @@ fn add_lists<T: Clone>(
     [actual, other]: &[Vec<T>; 2],
     is_same: impl Fn(&T, &T) -> bool,
 ) {
-    // Without their common end, one item that comes or goes does not move all that follow it.
+    // Strip the common suffix, so that one added or removed item does not shift all later items.
     let ends = actual.iter().rev().zip(other.iter().rev());
     let same = ends.take_while(|&(one, other)| is_same(one, other)).count();
     let both = [actual, other].map(|it| &it[..it.len() - same]);

@@ -1,6 +1,6 @@
-//! From a file that has only an image to one that any plugin can restore: the image's own plugin writes the logical form.
+//! Converts an image into a portable snapshot, using the image's own plugin.
 //!
-//! One node does this before anything enters a log, so it need not come out the same anywhere else.
+//! One node does this before anything enters a log, so the result need not be deterministic.
 
 use coracle_contract::{Digest, Explanation, Machines};
 
@@ -13,7 +13,7 @@ use super::stop::{StepError, Stop};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
-/// Why an image has not got its logical form.
+/// An error from converting an image into a portable snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConvertError {
     /// The file has no image, or one that does not fit the plugin or the limits.
@@ -25,21 +25,21 @@ pub enum ConvertError {
     /// This node lacks the memory for now.
     #[error("{0}")]
     NoMemory(String),
-    /// This node lacks room on its disk.
+    /// This node is out of disk space.
     #[error("{0}")]
     NoRoom(String),
-    /// This node is at fault in another way.
+    /// Any other local failure.
     #[error("{0}")]
     Host(String),
 }
 
-/// Copies the remembered commands and the rows of a file, and writes its state in the logical form. Answers the digest of the new file.
+/// Copies a snapshot's sessions and rows, and writes its state in portable form. Returns the new file's digest.
 ///
-/// `header` is that of the file, with the limits and the epoch under which its plugin is to run. `create` is given the
-/// header of the new one. The call needs the stack that machines need.
+/// `header` is the source's header, with the limits and epoch for running its plugin. `create` receives the new header.
+/// The thread's stack must be large enough for guest calls.
 ///
 /// # Errors
-/// See [`ConvertError`]. No file is left then.
+/// See [`ConvertError`]. No file remains after an error.
 pub fn convert(
     machines: &dyn Machines,
     mut header: SnapshotHeader,

@@ -1,4 +1,4 @@
-//! Why a timer became dormant on this replica, for people. It is not replicated.
+//! Diagnostics that explain why a timer became dormant. They are not replicated.
 
 use coracle_contract::Explanation;
 

@@ -10,10 +10,10 @@ use crate::links::MessageId;
 /// How long health checks and alerts report dropped work.
 pub const DROP_REPORT_PERIOD: Duration = Duration::from_secs(3600);
 
-/// The least time between two log lines about the same link or timer method, in nanoseconds.
+/// The minimum time between two log lines about the same link or timer method, in nanoseconds.
 const LOG_INTERVAL: u64 = 10_000_000_000;
 
-/// The most log lines of one fsm within [`LOG_INTERVAL`].
+/// The maximum number of log lines per fsm within [`LOG_INTERVAL`].
 const MAX_LOG_LINES: usize = 16;
 
 /// How much work of one kind an fsm has dropped since this process started.

@@ -1,5 +1,7 @@
-//! What comes of calls into the guest, as values. A call changes nothing of the host by itself: its [`Output`] counts only
-//! if it is added to the [`Effects`] of its entry, and a call that is repeated drops it.
+//! The results of guest calls, as values.
+//!
+//! A call never changes the host directly. Its [`Output`] takes effect only when added to the entry's [`Effects`], and
+//! is discarded when the call is replayed.
 
 use std::collections::BTreeMap;
 
@@ -9,38 +11,38 @@ use coracle_contract::{Draws, Effect, Ending, Explanation, FailureClass, Reply, 
 use super::verdict::{Call, Explained, Verdict};
 use crate::task::Outcome;
 
-/// What came of one call that succeeded.
+/// The result of a successful call.
 #[derive(Debug)]
 #[must_use = "only a call that is repeated drops its output"]
 pub(super) struct Output {
-    /// One for each command of the call.
+    /// One reply per command.
     pub(super) replies: Vec<Reply>,
     pub(super) drawn: Draws,
 }
 
-/// What came of a call that failed.
+/// The result of a failed call.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) class: FailureClass,
     pub(super) detail: Explanation,
-    /// As far as the engine had counted it.
+    /// The fuel that the engine had counted before the failure.
     pub(super) fuel: u64,
 }
 
-/// What an entry does to the host state of a machine with methods.
+/// A change to the host state of a machine with methods.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
     /// A timer has fired. The effects of its method follow.
     Fired {
         command: Bytes,
-        /// What its time was set to, in nanoseconds since the Unix epoch.
+        /// The due time, in nanoseconds since the Unix epoch.
         due: u64,
         outcome: Outcome,
     },
     /// An effect of the command or timer with this ordinal in the entry.
     Effect(usize, Effect),
-    /// A timer that a timer has just set fires as if that had been done at this earlier time.
+    /// A timer that another timer just set is ordered as if it had been set at the earlier time `ready`.
     Overdue { command: Bytes, ready: u64 },
 }
 
@@ -56,21 +58,21 @@ pub(super) fn fired(changes: &[Change]) -> impl Iterator<Item = (&Bytes, u64, &O
     })
 }
 
-/// What the calls of an entry into a machine with methods have cost. The same on every replica.
+/// The cost of an entry's calls into a machine with methods. It is identical on all replicas.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Spent {
     /// The fuel of the calls that were kept.
     pub(super) kept: u64,
-    /// The fuel of those that were undone.
+    /// The fuel of the calls that were undone.
     pub(super) wasted: u64,
-    /// How many were undone or have failed.
+    /// The number of calls that were undone or failed.
     pub(super) undone: u32,
 }
 
-/// What came of all calls for one entry.
+/// The combined results of an entry's calls.
 #[derive(Debug)]
 pub(super) struct Effects {
-    /// One for each command of the batch; `None`: it was in no call.
+    /// One verdict per command, or `None` for a command that was not run.
     pub(super) verdicts: Vec<Option<Verdict>>,
     pub(super) explained: Explained,
     /// Each command had a call of its own, although the guest takes several at once.
@@ -78,7 +80,7 @@ pub(super) struct Effects {
     pub(super) fuel_of_failed: u64,
     /// The random bytes of the calls that were kept, by their first command, and of the commands that were undone.
     pub(super) draws: BTreeMap<usize, Draws>,
-    /// The rest is only of machines with methods: what their host state is to take in, in its order.
+    /// The changes to the host state, in order. This and the following fields apply only to machines with methods.
     pub(super) changes: Vec<Change>,
     /// The commands whose calls were undone, though they have not failed; ascending.
     pub(super) undone: Vec<usize>,
@@ -95,7 +97,7 @@ impl Effects {
         changes.any(|it| matches!(it, Change::Overdue { .. }))
     }
 
-    /// The effects of a batch of so many commands before its first call.
+    /// Creates empty effects for a batch of `commands` commands.
     pub(super) fn new(commands: usize) -> Self {
         Self {
             verdicts: vec![None; commands],
@@ -145,7 +147,7 @@ impl Effects {
         }
     }
 
-    /// Adds a command that has ended like this in a call that was undone.
+    /// Records the outcome of a command whose call was undone.
     pub(super) fn add_undone(&mut self, ordinal: usize, ending: &Ending) {
         self.verdicts[ordinal] = Some(Verdict::Applied(ending.into()));
         self.undone.push(ordinal);

@@ -1,4 +1,4 @@
-//! The entries of a group's log, as a worker and its readers take them.
+//! Reads and decodes log entries for a worker and its readers.
 
 use coracle_contract::Environment;
 use coracle_proto::{Configuration, Entry, GroupId, Index};
@@ -8,7 +8,7 @@ use super::stop::Stop;
 use crate::LogError;
 use crate::payload::{self, Body, Payload};
 
-/// Committed entries from `from` on, as many of them as are read at once; at least one.
+/// Reads at least one committed entry starting at `from`, up to the size limit of one read.
 pub(super) fn read(
     context: &WorkerContext,
     group: GroupId,
@@ -28,7 +28,7 @@ pub(super) fn decode(entry: &Entry) -> Result<Payload, Stop> {
         .map_err(|error| Stop::Host(format!("entry {}: {error}", entry.index)))
 }
 
-/// What a call for this entry sees: whatever a leader stamped, time goes back only if an operator says so.
+/// Returns the environment of an entry's calls. Time moves backwards only on an operator's rewind.
 pub(super) fn environment(index: Index, payload: &Payload, last_time: u64) -> Environment {
     Environment {
         index,

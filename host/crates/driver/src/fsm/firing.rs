@@ -1,5 +1,7 @@
-//! The calls for an entry that fires timers: one for each, since one may cancel the next. An entry fires only so many
-//! that the commands behind it do not wait long. Of those that it has set itself, it fires only the overdue ones.
+//! Fires due timers, each in its own call, because one timer may cancel the next.
+//!
+//! The work per entry is limited, so that later commands do not wait long. A timer set within the entry fires in the
+//! same entry only if it is overdue.
 
 use bytes::Bytes;
 use coracle_contract::{
@@ -22,7 +24,7 @@ use crate::task::Outcome;
 /// Which timers an entry fires.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Round {
-    /// Any that are due. Only an entry with ordered timers has a least step.
+    /// All due timers. `least_step` is set only for an entry with ordered timers.
     All { least_step: Option<u64> },
     /// Only answers, which thus need no entry of their own. The other timers keep the pace that their alarm sets.
     Answers,
@@ -44,7 +46,7 @@ impl Round {
     }
 }
 
-/// An entry that fires timers, on its way through the guest.
+/// The progress of an entry that fires timers.
 #[derive(Debug)]
 struct Firing<'a> {
     attempts: Attempts<'a>,
@@ -57,8 +59,8 @@ struct Firing<'a> {
     has_links: bool,
 }
 
-/// Fires the first timers that are due. The effects have a verdict for each. `members`: those of the group now.
-/// `before`: in a replay, what the entry has fired the first time.
+/// Fires the earliest due timers, with one verdict for each. `members` is the current configuration. In a replay,
+/// `before` holds the timers that the entry originally fired.
 pub(super) fn fire(
     guest: &mut Guest,
     environment: &Environment,
@@ -78,6 +80,7 @@ pub(super) fn fire(
     };
     let mut table = round.due(host_state.timers(), environment.time).peekable();
     loop {
+        // Skip the timers that earlier calls of this entry have cancelled or moved.
         while table
             .next_if(|(command, _)| firing.draft.has_changed(command))
             .is_some()
@@ -109,7 +112,7 @@ pub(super) fn fire(
     Ok(firing.effects)
 }
 
-/// The effects of such an entry that is skipped: whichever timer has stopped the host must not come again at once.
+/// Returns the effects of a skipped timer entry, which keep the timer that stopped the host from firing again at once.
 pub(super) fn skip(environment: &Environment, timers: &Timers, round: Round) -> Effects {
     let due = round.due(timers, environment.time).take(FIRED_AT_ONCE);
     let changes = due.map(|(command, place)| Change::Fired {
@@ -123,11 +126,11 @@ pub(super) fn skip(environment: &Environment, timers: &Timers, round: Round) -> 
 }
 
 impl Firing<'_> {
-    /// Answers whether another may follow. None follows a failed call, whose fuel differs between replicas.
+    /// Fires a timer. Returns false after a failure, which ends the round because its fuel differs between replicas.
     fn fire(&mut self, command: &Bytes, place: Place, call: Call) -> Result<bool, Stop> {
         let ordinal = self.effects.verdicts.len();
         self.effects.verdicts.push(None);
-        // First, so that it has room to set itself again. The room of an answer is its link's.
+        // Free the timer's space first, so that it can set itself again. An answer counts against its link instead.
         if !(self.has_links && call.is_answer()) {
             self.draft.put(command, false);
         }
@@ -147,7 +150,7 @@ impl Firing<'_> {
         if let Some(Verdict::Applied(outcome)) = &self.effects.verdicts[ordinal] {
             let is_blocked = matches!(outcome, Outcome::NotYet(topic) if topic.starts_with(LINK_TOPIC_PREFIX.as_bytes()));
             if matches!(outcome, Outcome::BadCall(_)) || (self.has_links && is_blocked) {
-                // It stays, dormant.
+                // The timer remains, as dormant.
                 self.draft.put(command, true);
             }
             let (command, outcome) = (command.clone(), outcome.clone());

@@ -1,19 +1,19 @@
-//! The pages of an image in a form that depends on them alone, and not on the layers in which a replica has written them.
+//! Encodes an image's pages in a canonical form, independent of a replica's snapshot layers.
 //!
-//! Each *extent* is a fixed range of page numbers, in the blocks of a snapshot file. So a change in one place changes one
-//! extent, which is what lets backups share the others.
+//! An *extent* is a fixed range of page numbers, in the block format of a snapshot file. A local change affects only
+//! one extent, so backups can share the others.
 
 use coracle_contract::{Fault, PAGE_BYTES, Page, Pages as _};
 
 use super::image_file::{BLOCK_PAGES, PageSource, block};
 use crate::SnapshotReader;
 
-/// Page numbers of one extent. With another value, the next backup would share nothing with those before it.
+/// The number of pages per extent. Changing it prevents deduplication against earlier backups.
 const EXTENT_PAGES: u32 = 128;
 
 /// Gives the extents of an image, in ascending order.
 pub struct Extents<'a> {
-    /// The lowest first.
+    /// The snapshot's layers, lowest first.
     layers: Vec<Layer<'a>>,
     pages: Vec<Page>,
 }
@@ -25,7 +25,7 @@ struct Layer<'a> {
 }
 
 impl<'a> Extents<'a> {
-    /// `layers`: a reader for each layer of one snapshot, the lowest first.
+    /// Starts reading a snapshot, given one reader per layer, lowest first.
     pub fn of(layers: &'a mut [Box<dyn SnapshotReader>]) -> Result<Self, Fault> {
         let layers = layers.iter_mut().map(|reader| {
             let mut source = PageSource::new(reader.as_mut());
@@ -38,7 +38,7 @@ impl<'a> Extents<'a> {
         })
     }
 
-    /// The next extent; none at the end. It is empty if all its pages have become zeros.
+    /// Returns the next extent, or `None` at the end. An extent whose pages are all zeros is empty.
     pub fn next_extent(&mut self) -> Result<Option<Vec<u8>>, Fault> {
         let firsts = self
             .layers

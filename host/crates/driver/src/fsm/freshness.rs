@@ -1,7 +1,7 @@
-//! How old the state of a group may be on a node.
+//! Bounds the staleness of a group's state on this node.
 //!
-//! A read point that the leader confirmed covers everything acknowledged before it was asked for.
-//! Once it is applied here, the state here is no older than the time since the question.
+//! A read index confirmed by the leader covers all writes acknowledged before it was requested. Once that index is
+//! applied, the local state is no older than the request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ struct Point {
 }
 
 impl Freshness {
-    /// A leader confirmed `index` when it was asked at `asked` or later, by this node's clock.
+    /// Records that a leader confirmed `index` for a request made no earlier than `asked`, by this node's clock.
     pub fn confirmed(&mut self, group: GroupId, index: Index, asked: Instant) {
         let point = self.0.entry(group).or_insert(Point { index, asked });
         if asked > point.asked {
@@ -27,13 +27,13 @@ impl Freshness {
         }
     }
 
-    /// The age of a state that has applied `applied`, as far as it is known.
+    /// Returns the maximum age of the state at index `applied`, if known.
     pub fn age(&self, group: GroupId, applied: Index, now: Instant) -> Option<Duration> {
         let point = self.0.get(&group)?;
         (applied >= point.index).then(|| now.since(point.asked))
     }
 
-    /// A group is gone from this node.
+    /// Forgets a group that was removed from this node.
     pub fn forget(&mut self, group: GroupId) {
         self.0.remove(&group);
     }

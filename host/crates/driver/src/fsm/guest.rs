@@ -1,9 +1,8 @@
-//! The guest of a worker: the instance that applies, and all that it takes to make that instance again.
+//! Owns the instance that applies commands, and the data needed to rebuild it.
 //!
-//! What an instance has been through, its *history*, is a base and the calls that succeeded since. A rebuild goes through
-//! the same history again, from the newest image if the fsm is imaged. When an image is taken is this replica's own
-//! affair, because an image is exact. Each freeze costs a copy of every page that has changed, and each failed call costs
-//! the entries since the last freeze.
+//! An instance's *history* is a base plus the calls that have succeeded since. A rebuild replays that history, from the
+//! newest image if the fsm is imaged. Images are exact, so each replica chooses when to take one (a *freeze*). A freeze
+//! copies every modified page, whereas a failed call replays the entries since the last freeze.
 
 use std::sync::Arc;
 
@@ -28,27 +27,27 @@ use crate::payload::Batch;
 use crate::task::Step;
 use crate::{SnapshotRef, SnapshotWriter};
 
-/// The live instance and its history. It knows nothing of what is replicated or saved beside the guest's own state.
+/// The live instance and its history, without the host's replicated state or snapshots.
 #[derive(Debug)]
 pub(super) struct Guest {
     context: WorkerContext,
     group: GroupId,
-    /// `None` before `Create` and after `Retire`. Readers tell one history from the next by its address.
+    /// The history's base, or `None` before `Create` and after `Retire`. Readers detect a new history by this pointer.
     base: Option<Arc<Base>>,
     call_records: CallRecords,
     /// The rows after the last migration entry above the base. A rebuild takes them instead of repeating such entries.
     replaced_rows: Option<(Index, Rows)>,
-    /// `None` while it must be rebuilt.
+    /// The live instance, or `None` until it is rebuilt.
     live: Option<Instance>,
     /// The newest image of the history.
     frozen: Option<Frozen>,
-    /// What was applied since that image.
+    /// The work applied since the newest image.
     unfrozen: Backlog,
-    /// Freezes that were due since a call last failed or was undone. Each makes the next one rarer.
+    /// The number of periodic freezes since a call last failed or was undone. Each lengthens the interval.
     freezes_since_failure: u32,
     ancestry: Ancestry,
     mode: Mode,
-    /// `None` before there was an instance.
+    /// Whether the plugin reads the caller, or `None` before the first instance.
     asks_caller: Option<bool>,
     schema: Option<Arc<Schema>>,
     histories_begun: u64,
@@ -87,7 +86,7 @@ impl Guest {
         self.output_mark = self.output_mark.max(other.output_mark);
     }
 
-    /// The entries up to this one were applied before, so what the guest writes for them is not shown again.
+    /// Marks the entries up to `index` as replayed, which suppresses the guest's log output for them.
     pub(super) fn repeat_through(&mut self, index: Index) {
         self.output_mark = self.output_mark.max(OutputMark::through(index));
     }
@@ -147,7 +146,7 @@ impl Guest {
         self.asks_caller
     }
 
-    /// The methods of its last instance, if that had any.
+    /// Returns the schema of the last instance, if it had methods.
     pub(super) fn schema(&self) -> Option<Arc<Schema>> {
         self.schema.clone()
     }
@@ -182,7 +181,7 @@ impl Guest {
         self.forget_ancestry();
     }
 
-    /// The next image that is saved builds on no earlier file.
+    /// Makes the next saved image a full one, independent of earlier files.
     pub(super) fn forget_ancestry(&mut self) {
         self.ancestry = Ancestry::default();
     }
@@ -195,7 +194,7 @@ impl Guest {
         self.call_records.clear();
     }
 
-    /// Becomes as it was before its first instance.
+    /// Resets the guest to its state before the first instance.
     pub(super) fn forget(&mut self) {
         self.reset(None);
         (self.mode, self.asks_caller, self.schema) = (Mode::Logical, None, None);
@@ -208,7 +207,7 @@ impl Guest {
         self.base = Some(Arc::new(base));
     }
 
-    /// Another replica's file takes the place of that of the base, if both are of the same entry.
+    /// Replaces the base's snapshot file with another replica's file for the same entry.
     pub(super) fn replace_file(&mut self, snapshot: &SnapshotRef) {
         let differs = |own: &SnapshotRef| own.last == snapshot.last && own != snapshot;
         if let Some(base) = &mut self.base
@@ -218,7 +217,7 @@ impl Guest {
         }
     }
 
-    /// Begins a new history with this base. If that fails, the old one goes on.
+    /// Starts a new history from `base`. On failure, the old history remains.
     pub(super) fn begin(&mut self, base: Base) -> Result<Made, StepError> {
         // Two instances at once would need twice the memory.
         self.discard();
@@ -269,7 +268,7 @@ impl Guest {
     }
 
     fn go_live(&mut self, mut instance: Instance) {
-        // What a rebuild has used was counted the first time.
+        // The replayed calls' fuel was counted when they first ran.
         instance.take_fuel();
         self.mode = match instance.is_imaged() {
             true => Mode::Imaged,
@@ -280,8 +279,8 @@ impl Guest {
         self.live = Some(instance);
     }
 
-    /// Brings the instance back to `applied` if there should be one and is none. `restored` is given the digest of the
-    /// logical form, if the instance is made of that.
+    /// Rebuilds a missing instance up to `applied`. If it starts from a portable snapshot, `restored` receives that
+    /// snapshot's digest.
     pub(super) fn rebuild(
         &mut self,
         applied: Index,
@@ -320,13 +319,13 @@ impl Guest {
         }
         self.go_live(instance);
         if self.mode == Mode::Imaged {
-            // The next call that fails will repeat nothing of this.
+            // Take an image now, so that the next failure does not repeat this replay.
             self.freeze()?;
         }
         Ok(())
     }
 
-    /// The digest of the base's logical form, if no rebuild can tell it because the plugin is missing.
+    /// Returns the digest of the base's portable snapshot if the plugin is missing, so that no rebuild can compute it.
     pub(super) fn digest_without_plugin(&self) -> Result<Option<Digest>, Stop> {
         let base = self.base();
         let base = base.filter(|base| !self.context.machines.has(&base.spec.plugin));
@@ -335,7 +334,7 @@ impl Guest {
         snapshot.map(digest).transpose()
     }
 
-    /// One call for these commands of a batch. The instance is gone if it fails.
+    /// Runs the selected commands of a batch in one call. A failure drops the instance.
     pub(super) fn call(
         &mut self,
         environment: &Environment,
@@ -365,7 +364,7 @@ impl Guest {
         self.lose(failure, fuel).map(Err)
     }
 
-    /// One call into a machine with methods: what it has returned, and its fuel. The instance is gone if it fails.
+    /// Calls a machine with methods, and returns the results and the fuel used. A failure drops the instance.
     pub(super) fn call_methods(
         &mut self,
         environment: &Environment,
@@ -415,7 +414,7 @@ impl Guest {
         }
     }
 
-    /// The instance, for a call that begins with this command of an entry.
+    /// Returns the live instance for a call that starts at `ordinal`, and silences it if the call is a replay.
     fn live_for(&mut self, index: Index, ordinal: usize) -> Result<&mut Instance, Stop> {
         let repeats = self.output_mark.repeats(index, ordinal);
         let live = self.live_to("call")?;
@@ -428,13 +427,13 @@ impl Guest {
         self.live.as_mut().ok_or_else(missing)
     }
 
-    /// An image in the middle of an entry, which is no part of the history; none unless the fsm is imaged.
+    /// Takes a temporary image within an entry. Returns `None` unless the fsm is imaged.
     pub(super) fn savepoint(&mut self) -> Result<Option<Frozen>, Stop> {
         let live = self.live.as_mut().filter(|_| self.mode == Mode::Imaged);
         live.map(Instance::freeze).transpose()
     }
 
-    /// Makes the instance again from a savepoint.
+    /// Recreates the instance from a savepoint.
     pub(super) fn roll_back(&mut self, savepoint: &Frozen) -> Result<(), StepError> {
         if let Some(base) = &self.base {
             self.go_live(savepoint.fork(&*self.context.machines, &base.spec, false)?);
@@ -442,7 +441,7 @@ impl Guest {
         Ok(())
     }
 
-    /// Notes how the calls for the batch at `index` went, of which so many failed.
+    /// Records how the batch at `index` was called. `failed` is the number of failed commands.
     pub(super) fn note_calls(&mut self, index: Index, call_record: CallRecord, failed: u32) {
         self.unfrozen.is_urgent |=
             self.mode != Mode::Logical && call_record.one_by_one && failed > 0;
@@ -451,8 +450,8 @@ impl Guest {
         }
     }
 
-    /// Ends the entry at `index`, which has so many bytes. Answers the fuel that it has used. `kept`: that fuel, if its
-    /// calls were made on several instances.
+    /// Completes the entry at `index` and returns the fuel it used. `kept` supplies that amount if the calls ran on
+    /// several instances.
     pub(super) fn settle(
         &mut self,
         index: Index,
@@ -469,7 +468,7 @@ impl Guest {
         fuel
     }
 
-    /// Writes the logical form, for a history that is to go on as `spec`. The instance is gone afterwards.
+    /// Writes a portable snapshot for a successor that runs as `spec`. Consumes the live instance.
     pub(super) fn write_state(
         &mut self,
         environment: &Environment,
@@ -480,20 +479,20 @@ impl Guest {
             return Err(Stop::Host("no instance to save".into()).into());
         };
         if base.spec.epoch == spec.epoch {
-            // The limits that are to come may be what it takes to save it.
+            // Saving may succeed only under the new limits.
             live.set_limits(&spec.limits);
         }
         live.set_silent(self.output_mark.repeats(environment.index, 0));
         live.write_state(environment, &spec.limits, writer)
     }
 
-    /// The image of the live instance, between two entries.
+    /// Takes an image of the live instance between two entries.
     pub(super) fn freeze(&mut self) -> Result<Arc<dyn Image>, Stop> {
         let at = self.live_to("freeze")?.at();
         if let Some(frozen) = self.frozen.as_ref().filter(|it| it.at == at) {
             return Ok(Arc::clone(&frozen.image));
         }
-        // Every page that changes would be copied once more for an older image that somebody still has.
+        // Release the old image first, or every modified page would be copied for it.
         self.frozen = None;
         self.published.withdraw();
         let frozen = self.live_to("freeze").and_then(Instance::freeze);
@@ -505,7 +504,7 @@ impl Guest {
     /// The image for the checkpoint entry with this environment.
     pub(super) fn freeze_behind(&mut self, environment: &Environment) -> Result<Frozen, Stop> {
         let frozen = Frozen::behind(environment, self.freeze()?);
-        // The log may lose this entry once the file is there, so no rebuild must begin before it.
+        // The log may be compacted through this entry once the file is saved, so rebuilds must start after it.
         Ok(self.frozen.insert(frozen).clone())
     }
 
@@ -515,7 +514,7 @@ impl Guest {
         };
         let options = self.context.options.for_memory(live.memory_bytes());
         let options = options.backed_off(self.freezes_since_failure);
-        // A flush that had no room waits for a freeze that is due anyway.
+        // A flush that ran out of disk space waits for the next regular freeze.
         let frozen_rows = self.frozen.as_ref().and_then(|it| it.image.rows());
         let is_put_off = frozen_rows.is_some_and(Rows::is_flush_due);
         if self.frozen.is_none()
@@ -544,8 +543,8 @@ impl Guest {
         self.freeze().map(|_| true)
     }
 
-    /// Tidies up an imaged instance that is idle. A failed call will repeat nothing, and the instance gives up its copies
-    /// of pages: it keeps those only that have changed since the freeze before.
+    /// Freezes an idle instance twice, so that a failed call replays nothing and the private page copies are freed.
+    /// Each freeze keeps only the copies modified since the previous one.
     pub(super) fn rest(&mut self) -> Result<(), Stop> {
         self.freeze()?;
         // This changes no page, so readers keep what they have.
@@ -555,8 +554,8 @@ impl Guest {
         Ok(())
     }
 
-    /// Gives up an imaged instance and its image, if they can be made again in a moment; whether it has. `unsaved`: what
-    /// was applied since the base.
+    /// Unloads an imaged instance and its image if rebuilding them is cheap, and returns true if so. `unsaved` is the
+    /// work applied since the base.
     pub(super) fn sleep(&mut self, unsaved: &Backlog) -> bool {
         let (Some(live), Some(base)) = (&self.live, &self.base) else {
             return false;

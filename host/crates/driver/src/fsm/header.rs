@@ -1,4 +1,4 @@
-//! The header of a snapshot file: everything a replica must know of a group beside its state.
+//! The header of a snapshot file, which holds the group's metadata.
 
 use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, Environment, MachineSpec};
@@ -17,7 +17,7 @@ const IMAGE_FORMAT: u32 = 2;
 /// The format of a snapshot with neither image nor rows, which nodes of older releases can read too.
 const LOGICAL_FORMAT: u32 = 1;
 
-/// What a snapshot file says of itself.
+/// The metadata of a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotHeader {
     /// The group.
@@ -27,17 +27,17 @@ pub struct SnapshotHeader {
     /// The configuration as of that entry.
     #[serde(with = "configuration")]
     pub configuration: Configuration,
-    /// The last entry's environment: what `restore` sees. Its time is the last time of the group.
+    /// The last entry's environment, which is passed to `restore`. Its time is the group's latest time.
     pub environment: Environment,
-    /// What restores the state: plugin, config, limits, contract, epoch.
+    /// The plugin, config, limits, contract and epoch with which to restore the state.
     pub spec: MachineSpec,
-    /// What the session section holds.
+    /// A summary of the session section.
     pub sessions: SessionSummary,
-    /// The outcome chain *before* the last entry; whose link needs the digest of the state.
+    /// The outcome chain *before* the last entry, because that entry's link needs the digest of the state.
     pub(super) chain: Chain,
     /// The last entry that was skipped, or 0.
     pub(super) skipped: Index,
-    /// The summary of the image, if there is one. It is encoded behind the fields above.
+    /// The summary of the image, if any. It is encoded after the fields above.
     #[serde(skip)]
     pub image: Option<ImageSummary>,
     /// The summary of the rows, if there are any. It is encoded last.
@@ -45,22 +45,22 @@ pub struct SnapshotHeader {
     pub rows: Option<RowsSummary>,
 }
 
-/// What there is to know of an image beside its pages.
+/// The metadata of an image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageSummary {
     /// The digest of the image, which is the same on every replica, however its file is made up.
     pub digest: Digest,
     /// See [`Image::outline`](coracle_contract::Image::outline).
     pub outline: Vec<u8>,
-    /// Whether the file has the logical form too, which other plugins can restore.
+    /// Whether the file also contains a portable snapshot, which other plugins can restore.
     pub has_state: bool,
-    /// The layers of the file, those below it included.
+    /// The number of layers, including lower ones.
     pub layers: u32,
-    /// The pages in all of them.
+    /// The total number of pages in all layers.
     pub pages: u64,
 }
 
-/// What the session section holds.
+/// A summary of a snapshot's session section.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionSummary {
     /// Remembered commands.
@@ -73,13 +73,13 @@ pub enum HeaderError {
     /// This build does not know its format.
     #[error("snapshot header: format {format}, this build reads up to {SNAPSHOT_FORMAT}")]
     Format {
-        /// What it says.
+        /// The format number in the header.
         format: u32,
     },
     /// Its bytes are not a header.
     #[error("snapshot header: {reason}")]
     Malformed {
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
 }
@@ -98,12 +98,12 @@ impl SnapshotHeader {
         encoded.expect("invariant: plain data encodes")
     }
 
-    /// Whether the file has the logical form.
+    /// Returns true if the file contains a portable snapshot.
     pub fn has_state(&self) -> bool {
         self.image.as_ref().is_none_or(|image| image.has_state)
     }
 
-    /// What names the file that has this header and this digest.
+    /// Returns a reference to the file with this header and `digest`.
     pub fn reference(&self, digest: Digest) -> SnapshotRef {
         SnapshotRef {
             last: self.last,
@@ -113,7 +113,7 @@ impl SnapshotHeader {
         }
     }
 
-    /// What replicas compare behind the last entry, if the file has an image.
+    /// Returns the chain head that replicas compare after the last entry, if the file has an image.
     pub fn head_with_image(&self) -> Option<ChainHead> {
         let (image, index) = (self.image.as_ref()?, self.last.index);
         let mut chain = self.chain.clone();
@@ -162,7 +162,7 @@ fn malformed(reason: &str) -> HeaderError {
     }
 }
 
-/// The core encodes a configuration itself, as it is in the log.
+/// Serializes a configuration in the Raft core's own log encoding.
 mod configuration {
     use coracle_proto::Configuration;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};

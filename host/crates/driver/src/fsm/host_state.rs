@@ -1,5 +1,6 @@
-//! The host state: the timers, events and links that the host keeps for a machine with methods. They are replicated and
-//! outlast upgrades. Of a command, only the effects of a success change them.
+//! The timers, events and links that the host keeps for a machine with methods.
+//!
+//! This state is replicated and survives upgrades. A command's effects are applied to it only on success.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ pub(super) struct HostState {
     events: Events,
     /// The machine has the method [`ON_MEMBERS`].
     hears_members: bool,
-    /// None until the fsm has had a link. For so long all goes as in releases without messages.
+    /// The links, or `None` if the fsm never had one and so behaves as in releases without messages.
     links: Option<Links>,
     /// The links on which sends must wait. Snapshots have them in the mark of the operation.
     sealed: BTreeSet<String>,
@@ -39,7 +40,7 @@ pub(super) struct HostState {
 /// A part of the host state in a snapshot. New variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HostRecord {
-    /// The first one.
+    /// The first record.
     Head {
         log: TimerLog,
         marks: Marks,
@@ -50,7 +51,7 @@ pub(super) enum HostRecord {
         place: Place,
         is_dormant: bool,
     },
-    /// The next of the events that are kept.
+    /// A retained event. Events are stored in order.
     Event(Event),
     /// A part of the links, which needs the feature `messages`.
     Link(LinkRecord),
@@ -58,7 +59,7 @@ pub(super) enum HostRecord {
     Blocked { command: Vec<u8>, link: String },
 }
 
-/// A picture of the timers and events of a machine with methods. Its tables of rows are not among them.
+/// The status of a machine's timers and events. It does not cover tables of rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TableStatus {
@@ -68,7 +69,7 @@ pub struct TableStatus {
 }
 
 impl HostState {
-    /// The host state of an fsm that gets methods at the entry `index`. It may have had some before, and events that are lost.
+    /// Creates the host state of an fsm that gains methods at `index`. Events from earlier plugins count as lost.
     pub(super) fn behind_upgrade(index: Index) -> Self {
         let mut host_state = Self::default();
         host_state.events.reset(index);
@@ -89,7 +90,7 @@ impl HostState {
         })
     }
 
-    /// Cancels the [stranded](Self::stranded) timers, and answers how many they were.
+    /// Cancels the [stranded](Self::stranded) timers and returns their number.
     pub(super) fn drop_stranded(&mut self, schema: Option<&Schema>) -> usize {
         let stranded: Vec<_> = self.stranded(schema).cloned().collect();
         stranded.iter().for_each(|it| self.timers.cancel(it));
@@ -142,7 +143,7 @@ impl HostState {
         self.links.as_mut()
     }
 
-    /// What there is to show of its links behind the entry `index`, if it has ever had one.
+    /// Returns a view of the links after the entry `index`, or `None` if the fsm never had a link.
     pub(super) fn link_view(&self, index: Index) -> Option<LinkView> {
         Some(LinkView {
             index,
@@ -151,7 +152,7 @@ impl HostState {
         })
     }
 
-    /// The bytes that its timers may have. Answers count against their links instead.
+    /// Returns the size limit of the timers in bytes. Answers count against their links instead.
     pub(super) fn timer_limit(&self, limits: &Limits) -> u64 {
         let answers = self
             .links
@@ -192,7 +193,7 @@ impl HostState {
         ))
     }
 
-    /// How many answers, come or to come, have no timer method in this schema, by the name that they call.
+    /// Counts, by method name, the received and expected answers that have no timer method in `schema`.
     pub(super) fn stranded_answers(&self, schema: Option<&Schema>) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         if self.links.is_none() {
@@ -225,7 +226,7 @@ impl HostState {
             }
         }
         match entry {
-            // A timer may have failed for want of the link.
+            // A timer may have failed because the link was missing.
             LinkEntry::Open { .. } | LinkEntry::OpenHook { .. } | LinkEntry::Retry { .. } => {
                 self.timers.revive()
             }
@@ -286,7 +287,7 @@ impl HostState {
         }
     }
 
-    /// Notes that a command or timer waits for room on a link, if that is its outcome. Answers the link.
+    /// If `outcome` waits for space on a link, marks that link as full and returns its name.
     pub(super) fn note_wait<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
         let (Some(links), Outcome::NotYet(topic)) = (&mut self.links, outcome) else {
             return None;
@@ -298,7 +299,7 @@ impl HostState {
         links.outgoing(link).map(|_| link)
     }
 
-    /// An entry may have made room on a link: wakes the commands and timers that wait for it.
+    /// Wakes the commands and timers that wait for a link, if the entry has freed space on it.
     pub(super) fn release(&mut self, entry: &Environment, link: &str, limits: &Limits) {
         if self.links.as_mut().is_some_and(|it| it.release(link)) {
             self.wake(entry, link, limits);
@@ -314,7 +315,7 @@ impl HostState {
         self.timers.unblock(link);
     }
 
-    /// Takes the links of a file in the place of its own, at this entry. They are held.
+    /// Replaces the links with those of a snapshot, and holds them.
     pub(super) fn replace_links(&mut self, position: LogId, saved: Option<Links>) {
         if saved.is_some() || self.links.is_some() {
             let live = self.links.take().unwrap_or_default();
@@ -336,7 +337,7 @@ impl HostState {
         }
     }
 
-    /// Takes in what the calls of the entry with this environment have done. Answers a digest of that, for the chain.
+    /// Applies an entry's changes, and returns their digest for the outcome chain.
     pub(super) fn record(
         &mut self,
         entry: &Environment,
@@ -389,7 +390,7 @@ impl HostState {
         mixed(digest, &[&self.events.digest().to_le_bytes()])
     }
 
-    /// A plugin with this schema begins at the entry with this environment: by a creation, an upgrade or a restore.
+    /// Sets the host timers for a plugin that starts by a creation, an upgrade or a restore.
     pub(super) fn begin(&mut self, entry: &Environment, schema: &Schema) {
         self.hears_members = schema.method(ON_MEMBERS.as_bytes()).is_some();
         for name in HOST_TIMERS {
@@ -401,7 +402,7 @@ impl HostState {
         }
     }
 
-    /// Has [`ON_START`] and [`FILL_INDEXES`] called, if a plugin with this schema has them.
+    /// Schedules [`ON_START`] and [`FILL_INDEXES`], if `schema` has those methods.
     pub(super) fn start(&mut self, entry: &Environment, schema: &Schema) {
         for name in [ON_START, FILL_INDEXES] {
             if schema.method(name.as_bytes()).is_some() {
@@ -415,9 +416,9 @@ impl HostState {
             .set(name.as_bytes(), entry.time.max(1), entry.time);
     }
 
-    /// The fsm goes on with another plugin or other limits from the entry with this environment.
+    /// Revives dormant timers and updates the events after a change of plugin or limits.
     pub(super) fn go_on(&mut self, entry: &Environment, limits: &Limits) {
-        // The machine may have heard of later members since.
+        // A dormant membership call may be outdated, so report the current members instead.
         if self.timers.cancel_method(ON_MEMBERS, true) {
             self.call_soon(ON_MEMBERS, entry);
         }
@@ -426,16 +427,16 @@ impl HostState {
         self.events.trim(limits.event_bytes);
     }
 
-    /// The entry at `index` has replaced the state by one that had these timers. Events follow the log and not the state.
+    /// Replaces the timers with those of a restored state. Events belong to the log, so they are reset instead.
     pub(super) fn replace(&mut self, index: Index, saved: Option<Self>) {
         self.timers = saved.map(|it| it.timers).unwrap_or_default();
-        // Those were the members of another time, or of another group.
+        // A saved membership call describes another time or another group.
         self.timers.cancel_method(ON_MEMBERS, false);
         self.timers.revive();
         self.events.reset(index);
     }
 
-    /// The time of the group has come back to `now`.
+    /// Adjusts the timers after the group's time has been rewound to `now`.
     pub(super) fn rewind(&mut self, now: u64) {
         let has_links = self.links.is_some();
         let is_prepared = self
@@ -453,7 +454,7 @@ impl HostState {
         }
     }
 
-    /// The group has these members from an entry on, at which its time is `now`.
+    /// Schedules the call that reports a membership change, unless the configuration is joint.
     pub(super) fn configure(&mut self, configuration: &Configuration, now: u64) {
         if self.hears_members && configuration.outgoing.is_empty() {
             self.timers.cancel(ON_MEMBERS.as_bytes());
@@ -462,7 +463,7 @@ impl HostState {
         }
     }
 
-    /// The records that a snapshot has of the host state.
+    /// Returns the host state as snapshot records.
     pub(super) fn records(&self) -> impl Iterator<Item = HostRecord> {
         let head = HostRecord::Head {
             log: self.timers.log().clone(),
@@ -495,7 +496,7 @@ impl HostState {
             .chain(blocked)
     }
 
-    /// Takes the next record of a snapshot in.
+    /// Restores the next record of a snapshot.
     pub(super) fn restore(&mut self, record: HostRecord) {
         match record {
             HostRecord::Head {
@@ -527,8 +528,8 @@ pub(super) fn is_host_timer(command: &[u8]) -> bool {
     HOST_TIMERS.map(str::as_bytes).contains(&method_of(command))
 }
 
-/// The call that tells a machine of these members. The bare name [`ON_MEMBERS`] among the timers stands for that of the
-/// members at the time when it fires.
+/// Encodes the call that reports the members to a machine. A timer with the bare name [`ON_MEMBERS`] expands to this
+/// call, with the members at the time it fires.
 pub(super) fn members_call(configuration: &Configuration) -> Bytes {
     let list = |replicas: &BTreeSet<ReplicaId>| {
         let nodes: BTreeSet<NodeId> = replicas.iter().map(|it| it.node).collect();

@@ -1,4 +1,4 @@
-//! An image on its way into a snapshot file and out of it.
+//! Writes images to snapshot files and reads them back.
 //!
 //! ```text
 //! pages:   blocks, each  n u8 | n x page number u32 | len u32 | the n pages as one block of LZ4    little-endian
@@ -18,16 +18,16 @@ use super::stop::{StepError, Stop};
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
-/// Pages that are compressed together, at most.
+/// The maximum number of pages in a compressed block.
 pub(super) const BLOCK_PAGES: usize = 16;
 
-/// Digests of pages that are put together between two pauses.
+/// The number of page digests to hash between pauses.
 const BLOCK_LEAVES: usize = 1024;
 
-/// Is called after each small piece of work, and may take its time.
+/// A callback that runs after each small unit of work, and may block to throttle it.
 pub(super) type Pause<'a> = &'a mut dyn FnMut();
 
-/// The digests of the pages of an image, so that only those have to be read again that have changed.
+/// Caches an image's page digests, so that only changed pages are read again.
 #[derive(Debug, Default)]
 pub(super) struct PageTree {
     generation: Generation,
@@ -42,10 +42,10 @@ pub(super) struct Changes {
 }
 
 impl PageTree {
-    /// Becomes the tree of an image that comes from the last one.
+    /// Updates the digests to `image`, which must descend from the previous image.
     pub(super) fn follow(&mut self, image: &dyn Image, pause: Pause<'_>) -> Result<Changes, Stop> {
         let (mut page, mut pages) = ([0; PAGE_BYTES], Vec::new());
-        // A try that has failed half way has changed leaves, too. The next one must not take those for the older ones.
+        // Clear the generation first, so that a retry after an error does not trust partially updated leaves.
         let since = std::mem::take(&mut self.generation);
         for (done, number) in (1..).zip(image.changed_since(since)) {
             if done % BLOCK_PAGES == 0 {
@@ -63,7 +63,7 @@ impl PageTree {
         Ok(Changes { since, pages })
     }
 
-    /// That of the image which it has followed last.
+    /// Returns the digest of `image`, which must be the last image passed to `follow`.
     pub(super) fn digest(&self, image: &dyn Image, pause: Pause<'_>) -> Digest {
         let (mut hasher, outline) = (Hasher::default(), image.outline());
         hasher.update((outline.len() as u64).to_le_bytes());
@@ -104,7 +104,7 @@ pub(super) fn write_pages(
     Ok(())
 }
 
-/// The head and the body of a block. It has the first of `pages`, one for each number.
+/// Encodes a block's header and body from the first `numbers.len()` pages.
 pub(super) fn block(numbers: &[u32], pages: &[Page]) -> [Vec<u8>; 2] {
     let packed = block::compress(pages[..numbers.len()].as_flattened());
     let mut head = vec![numbers.len() as u8];
@@ -134,15 +134,15 @@ pub(super) fn load(
     pages.failed.map_or(Ok(image), Err)
 }
 
-/// Gives the pages of a file to whoever loads its image.
+/// Reads an image's pages from a snapshot file.
 pub(super) struct PageSource<'a> {
     reader: &'a mut dyn SnapshotReader,
-    /// Of the block that is being given, and how many of its pages were.
+    /// The page numbers of the current block, of which `given` have been returned.
     numbers: Vec<u32>,
     pages: Vec<Page>,
     given: usize,
     rows: Option<Rows>,
-    /// What went wrong with the file, if it did.
+    /// The error from reading the file, if any.
     failed: Option<SnapshotError>,
 }
 
@@ -219,7 +219,7 @@ impl Pages for PageSource<'_> {
     }
 }
 
-/// The checksums of the file were right, so somebody has written it like this, and every replica finds the same.
+/// Returns the fault for malformed pages. It is deterministic, because the file's checksums were valid.
 fn malformed() -> Fault {
     Fault::Failed {
         class: FailureClass::BadResult,

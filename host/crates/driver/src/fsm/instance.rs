@@ -20,18 +20,18 @@ use crate::SnapshotWriter;
 use crate::payload::{Batch, Body};
 use crate::task::Step;
 
-/// No call of an entry has a stream from here on. A replay that needs more random bytes than its commands have had takes
-/// them from these, so that no two commands get the same.
+/// The first random stream that regular calls never use. A replay that needs extra random bytes draws from these
+/// streams, so that no two commands get the same bytes.
 const SPARE_STREAMS: u32 = 1 << 31;
 
-/// A running instance and how far it has come.
+/// A running instance and its log position.
 #[derive(Debug)]
 pub(super) struct Instance {
     machine: Box<dyn Machine>,
     at: Index,
     /// Time of the group as of `at`.
     time: u64,
-    /// Fuel that it had used when that was last taken.
+    /// The fuel counter at the last `take_fuel`.
     fuel_taken: u64,
     schema: Option<Arc<Schema>>,
 }
@@ -45,13 +45,13 @@ pub(super) struct Frozen {
 }
 
 impl Frozen {
-    /// An image that stands for the state behind the entry with this environment.
+    /// Marks `image` as the state after the entry of `environment`.
     pub(super) fn behind(environment: &Environment, image: Arc<dyn Image>) -> Self {
         let (at, time) = (environment.index, environment.time);
         Self { image, at, time }
     }
 
-    /// A fresh instance that is what the image is. `slack`: as for [`Machines::start`].
+    /// Creates an instance from the image. See [`Machines::start`] for `slack`.
     pub(super) fn fork(
         &self,
         machines: &dyn Machines,
@@ -63,7 +63,7 @@ impl Frozen {
 }
 
 impl Instance {
-    /// A fresh instance after `init`, or after `restore` if there is a source.
+    /// Starts an instance with `init`, or with `restore` if there is a source.
     pub(super) fn start(
         machines: &dyn Machines,
         spec: &MachineSpec,
@@ -91,7 +91,7 @@ impl Instance {
         Ok(Self::new(machine, environment.index, environment.time))
     }
 
-    /// [`Frozen::fork`] for a caller to whom a failure is that of another step.
+    /// Like [`Frozen::fork`], but returns the fault without attributing it to a step.
     pub(super) fn fork(
         machines: &dyn Machines,
         spec: &MachineSpec,
@@ -112,13 +112,13 @@ impl Instance {
         }
     }
 
-    /// The last entry that it has gone through.
+    /// Returns the index of the last applied entry.
     pub(super) fn at(&self) -> Index {
         self.at
     }
 
-    /// The environment of a call that no entry has asked for. `wall`: the node's time. The instance keeps its own, for
-    /// the next entries must look the same to all instances.
+    /// Returns the environment for an unlogged call at the node's time `wall`. The instance's time does not advance,
+    /// because later entries must look the same to all instances.
     pub(super) fn environment(&self, wall: u64) -> Environment {
         Environment {
             index: self.at,
@@ -127,7 +127,7 @@ impl Instance {
         }
     }
 
-    /// Notes that the entry at `at` is done with.
+    /// Records that the entry at `at` has been applied.
     pub(super) fn reach(&mut self, at: Index, time: u64) {
         (self.at, self.time) = (at, time);
     }
@@ -136,7 +136,7 @@ impl Instance {
         self.machine.is_imaged()
     }
 
-    /// Its methods, if it has any.
+    /// Returns the schema, if the machine has methods.
     pub(super) fn schema(&self) -> Option<&Arc<Schema>> {
         self.schema.as_ref()
     }
@@ -176,7 +176,7 @@ impl Instance {
         self.machine.fuel_used()
     }
 
-    /// The fuel that it has used since this was last asked.
+    /// Returns the fuel used since the previous call of this method.
     pub(super) fn take_fuel(&mut self) -> u64 {
         let used = self.fuel_used();
         used.saturating_sub(std::mem::replace(&mut self.fuel_taken, used))
@@ -190,7 +190,7 @@ impl Instance {
         self.machine.set_silent(is_silent);
     }
 
-    /// One call for these commands of a batch, in ascending order.
+    /// Runs the selected commands of a batch in one call. `ordinals` must be ascending.
     pub(super) fn apply(
         &mut self,
         environment: &Environment,
@@ -213,7 +213,7 @@ impl Instance {
         Ok(Output { replies, drawn })
     }
 
-    /// One call into a machine with methods. A replay calls the others so too.
+    /// Calls a machine with methods. Replays also use this for machines without methods.
     pub(super) fn call_methods(
         &mut self,
         environment: &Environment,
@@ -254,7 +254,7 @@ impl Instance {
         Ok(returned.collect())
     }
 
-    /// Ends it, because its last call is to be undone.
+    /// Drops the instance in order to undo its last call.
     pub(super) fn abandon(mut self) {
         self.machine.abandon();
     }
@@ -321,7 +321,7 @@ impl Instance {
             .iter()
             .any(|it| it.needs_undo)
         {
-            // Only another plugin does that, which is given the commands of the one before.
+            // This happens only when a different plugin replays its predecessor's commands.
             true => Err(GuestFailure::bad_result(
                 Step::Apply,
                 "it refuses a command that was applied",
@@ -331,7 +331,7 @@ impl Instance {
         }
     }
 
-    /// Answers a query, which may change its memory: never on the instance that applies.
+    /// Runs a query. Queries may modify memory, so never call this on the instance that applies commands.
     pub(super) fn query(
         &mut self,
         environment: &Environment,
@@ -342,12 +342,12 @@ impl Instance {
         self.machine.query(environment, request)
     }
 
-    /// Removes all traces of queries. If that fails, the answer is false and the instance must be dropped.
+    /// Undoes the changes made by queries. Returns false on failure, after which the instance must be dropped.
     pub(super) fn undo_queries(&mut self) -> bool {
         self.machine.undo_queries()
     }
 
-    /// Takes an image, and goes on as if nothing had happened.
+    /// Takes an image without changing the instance's state.
     pub(super) fn freeze(&mut self) -> Result<Frozen, Stop> {
         let (at, time) = (self.at, self.time);
         let image = self.machine.freeze();
@@ -355,7 +355,7 @@ impl Instance {
         Ok(Frozen { image, at, time })
     }
 
-    /// Writes the logical form. The call changes the instance in a way that no other replica knows of, so it is the last.
+    /// Writes a portable snapshot. Consumes the instance, because the call changes it on this replica only.
     pub(super) fn snapshot(
         mut self,
         environment: &Environment,
@@ -364,7 +364,7 @@ impl Instance {
         self.measure_snapshot(environment, sink).map(drop)
     }
 
-    /// Writes the logical form, and answers the fuel and the memory that the call has needed.
+    /// Writes a portable snapshot, and returns the fuel and memory that the call needed.
     pub(super) fn measure_snapshot(
         &mut self,
         environment: &Environment,
@@ -381,7 +381,7 @@ impl Instance {
         Ok(needs)
     }
 
-    /// Its memory, and the fuel of its last `restore` or `snapshot`.
+    /// Returns the memory size, and the fuel of the last `restore` or `snapshot`.
     pub(super) fn needs(&self) -> Needs {
         Needs {
             memory_bytes: self.memory_bytes(),
@@ -390,7 +390,7 @@ impl Instance {
         }
     }
 
-    /// Writes the logical form into a snapshot file, within these limits.
+    /// Writes a portable snapshot to a file, within `limits`.
     pub(super) fn write_state(
         self,
         environment: &Environment,

@@ -1,5 +1,4 @@
-//! Idempotency keys: what came out of the last commands that carried a key, so that a retry gets
-//! the same answer and has no second effect.
+//! Stores the outcomes of recent commands by idempotency key, so that a retry gets the same answer without running.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -18,23 +17,23 @@ pub(super) type Key = [u8; 16];
 #[expect(clippy::disallowed_types, reason = "its order is never looked at")]
 type Numbers = std::collections::HashMap<u128, usize>;
 
-/// What is remembered of one command.
+/// The stored result of a command with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Keyed {
     pub(super) key: Key,
     pub(super) body: Digest,
-    /// Of the entry in which it was applied.
+    /// The position of the entry that applied the command.
     pub(super) position: LogId,
     pub(super) outcome: Outcome,
 }
 
-/// The table. First in, first out, bounded in commands and bytes.
+/// A FIFO table of idempotency keys, limited in count and bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Keys {
-    /// The number of each key. It is searched at random places, so it holds nothing else.
+    /// Each key's sequence number. Lookups are random accesses, so the map is kept small.
     by_key: Numbers,
     order: VecDeque<Keyed>,
-    /// The number of the oldest.
+    /// The sequence number of the oldest key.
     first: usize,
     bytes: usize,
 }
@@ -49,13 +48,12 @@ impl Keys {
         self.order.len()
     }
 
-    /// Memory that they take.
+    /// Returns the memory used, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Remembers a command. One whose key is known is left as it is: the first outcome counts.
-    /// Answers how many others are forgotten for it.
+    /// Stores a command unless its key is already present. Returns the number of evicted commands.
     pub(super) fn insert(&mut self, keyed: Keyed) -> usize {
         let Entry::Vacant(place) = self.by_key.entry(u128::from_le_bytes(keyed.key)) else {
             return 0;
@@ -70,7 +68,7 @@ impl Keys {
         before + 1 - self.order.len()
     }
 
-    /// All of them, oldest first.
+    /// Iterates over the stored commands, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Keyed> {
         self.order.iter()
     }

@@ -1,4 +1,4 @@
-//! The label of a snapshot file: whose state it is, for people. No replica decides anything by it.
+//! The label that names the origin of a snapshot file. It is informational and never affects a replica.
 //!
 //! ```text
 //! the record `Ended(0)` | version u8 | the label in postcard
@@ -13,23 +13,23 @@ use super::header::SnapshotHeader;
 use super::sessions::Record;
 use crate::directory::DirectoryHandle;
 
-/// A later one may add fields at the end.
+/// The label's format version. Later versions may append fields.
 const VERSION: u8 = 1;
 
 const CARRIER: Record = Record::Ended(0);
 
-/// The names that the header of a snapshot lacks. Anybody can have written those of a file that a user brings.
+/// The names that a snapshot's header lacks. They are untrusted in an uploaded file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Label {
-    /// With its tenant, unless that is the default one.
+    /// The fsm's name, qualified by its tenant unless that is the default tenant.
     pub fsm: String,
     pub cluster: String,
-    /// What the plugin calls itself, and its version.
+    /// The plugin's declared name and version.
     pub plugin: Option<(String, String)>,
 }
 
 impl Label {
-    /// That of the file with this header; none for group 0, and while this node does not know the fsm.
+    /// Returns the label for a snapshot, or `None` for group 0 or an fsm unknown to this node.
     pub(super) fn of(directory: &DirectoryHandle, header: &SnapshotHeader) -> Option<Self> {
         let directory = directory.state();
         let (fsm, _) = directory.fsm_of(header.group)?;
@@ -45,7 +45,7 @@ impl Label {
         postcard::to_stdvec(&(CARRIER, VERSION, self)).expect("invariant: plain data encodes")
     }
 
-    /// None if the record is no label.
+    /// Decodes a label, or returns `None` for any other record.
     pub(super) fn decode(record: &[u8]) -> Option<Self> {
         match postcard::from_bytes::<(Record, u8, Self)>(record) {
             Ok((carrier, VERSION.., label)) if carrier == CARRIER => Some(label),

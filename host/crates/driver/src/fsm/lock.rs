@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A panic elsewhere while it was held cannot leave anything half written in a way that matters: the node stops.
+/// Locks `mutex`, ignoring poisoning. A panic stops the node, so partial updates do not matter.
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

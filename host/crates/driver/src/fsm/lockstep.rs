@@ -1,5 +1,4 @@
-//! What keeps two replicas in step that run different plugins: how the first has made the calls of an entry, for the
-//! other to make them with the same random numbers.
+//! Records one replica's calls, so that a replica with another plugin can replay them with the same random numbers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,13 +11,13 @@ use super::replicated::Recorded;
 use super::shared::Published;
 use super::verdict::Verdict;
 
-/// What one of the two replicas keeps to stay in step.
+/// The state of one of the two replicas in a lockstep replay.
 #[derive(Debug, Default)]
 pub(super) struct Lockstep {
     /// The verdicts and the calls of the replica's last batch.
     pub(super) verdicts: Vec<Verdict>,
     pub(super) steps: Vec<Step>,
-    /// The first replica's course, for the other's next entry. The first has neither this nor `fired`.
+    /// How the first replica applied the next entry. This and `fired` are set only on the second replica.
     pub(super) guide: Option<Guide>,
     pub(super) fired: Option<FiredTimers>,
 }
@@ -26,7 +25,7 @@ pub(super) struct Lockstep {
 /// A call that was kept, or a command that was refused in one that was undone.
 #[derive(Debug, Clone)]
 pub(super) struct Step {
-    /// At least one, ascending.
+    /// The commands' ordinals: non-empty and ascending.
     pub(super) ordinals: Vec<usize>,
     pub(super) draws: Draws,
     pub(super) is_kept: bool,
@@ -37,13 +36,13 @@ pub(super) struct Step {
 pub(super) struct Guide {
     pub(super) verdicts: Vec<Verdict>,
     pub(super) steps: Vec<Step>,
-    /// What it takes to make its instance from before the batch.
+    /// The data needed to recreate the first replica's instance before the batch.
     pub(super) first: (WorkerContext, GroupId, Published),
-    /// The random bytes of each command that has shared a call, once they were needed.
+    /// The random bytes of each command that shared a call, computed on demand.
     pub(super) shares: Option<BTreeMap<usize, Draws>>,
 }
 
-/// What an entry has fired in the first replica.
+/// The timers that an entry fired on the first replica.
 #[derive(Debug)]
 pub(super) struct FiredTimers {
     /// The random streams of each timer, by its command, as far as the other replica has not fired it yet.
@@ -53,7 +52,7 @@ pub(super) struct FiredTimers {
 }
 
 impl Lockstep {
-    /// Takes in how a batch went. `is_single`: the guest takes one command at a time.
+    /// Records a batch's verdicts and calls. `is_single` is true if the guest takes one command per call.
     pub(super) fn note(&mut self, recorded: &Recorded, is_single: bool) {
         self.verdicts.clone_from(&recorded.result.verdicts);
         self.steps.clear();
@@ -91,7 +90,7 @@ impl Guide {
 }
 
 impl FiredTimers {
-    /// `fired`: in their order. `due`: what is still due behind the entry.
+    /// Records the timers that `fired`, in order, and those that are still `due` after the entry.
     pub(super) fn new<'a>(
         fired: impl Iterator<Item = &'a Bytes>,
         due: impl Iterator<Item = &'a Bytes>,
@@ -107,7 +106,7 @@ impl FiredTimers {
         Self { streams, postponed }
     }
 
-    /// The random bytes that a timer has had, which are none if it has not fired. Nothing if it belongs to a later entry.
+    /// Takes a timer's original random bytes, which are empty if it did not fire. Returns `None` if it was postponed.
     pub(super) fn take(&mut self, command: &Bytes) -> Option<Draws> {
         let Some(streams) = self.streams.get_mut(command) else {
             return (!self.postponed.contains(command)).then(Draws::default);
@@ -120,7 +119,7 @@ impl FiredTimers {
         Some(Draws { stream, from, to })
     }
 
-    /// Returns true if an entry that has fired so many timers must go on, because others have their random numbers only in it.
+    /// Returns true if the entry must keep firing, because the remaining timers have their random numbers only in it.
     pub(super) fn has_more(&self, fired: u32) -> bool {
         !self.streams.is_empty() && (fired as usize) < 2 * FIRED_AT_ONCE
     }

@@ -1,9 +1,8 @@
-//! What is known of committed entries before they are applied: which are skipped, and whether the fsm is to be removed.
+//! Scans committed entries for skips and for the fsm's removal, before they are applied.
 //!
-//! An operator has an entry at which the state machine stands still skipped by another entry, further on in the same log.
-//! So that all replicas go the same way, each of them looks through what is committed before it applies any of it. One
-//! that had applied the entry by then begins again without it, from its newest snapshot. An fsm that is to be removed
-//! passes over all that is left, because nobody will ask for its state.
+//! An operator skips an entry that blocks the fsm by appending a `Skip` entry to the same log. Each replica scans the
+//! committed entries before applying them, so that all skip the same entries. A replica that has already applied the
+//! entry rebuilds from its newest snapshot. An fsm that is being removed skips all remaining entries.
 
 use std::collections::BTreeSet;
 
@@ -15,22 +14,22 @@ use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
 use crate::payload::{Body, retires, skips};
 
-/// What a worker knows of its log up to the commit index.
+/// The result of scanning the log up to the commit index.
 #[derive(Debug)]
 pub(super) struct Lookahead {
     commit: Index,
-    /// Up to here the entries were looked at.
+    /// The index of the last scanned entry.
     seen: Index,
     /// The entries that are skipped. Of those below the newest snapshot only the last matters.
     skipped: BTreeSet<Index>,
-    /// The first entry that has the fsm retired.
+    /// The first entry that retires the fsm.
     end: Option<Index>,
-    /// Up to here somebody looked for that one alone.
+    /// The last index scanned by `search_end`.
     searched: Index,
 }
 
 impl Lookahead {
-    /// The lookahead behind `last`. `skipped`: the last entry up to there that was skipped, or 0.
+    /// Starts scanning after `last`. `skipped` is the last skipped entry so far, or 0.
     pub(super) fn after(last: Index, skipped: Index) -> Self {
         Self {
             commit: last,
@@ -49,26 +48,26 @@ impl Lookahead {
         self.commit = self.commit.max(index);
     }
 
-    /// The entry that has the fsm retired, if one was found.
+    /// Returns the entry that retires the fsm, if one was found.
     pub(super) fn end(&self) -> Option<Index> {
         self.end
     }
 
-    /// The first committed entry that was not looked at.
+    /// Returns the first committed entry that has not been scanned.
     pub(super) fn unseen(&self) -> Option<Index> {
         (self.seen < self.commit).then_some(self.seen + 1)
     }
 
-    /// Notes that an entry was looked at.
+    /// Marks an entry as scanned.
     pub(super) fn see(&mut self, entry: &Entry) {
         self.note_end(entry);
         self.seen = self.seen.max(entry.index);
     }
 
-    /// Looks above `applied` whether the fsm is to be removed, where nothing else that is committed could help.
+    /// Searches after `applied` for an entry that retires the fsm, when no other entry could unblock the worker.
     pub(super) fn search_end(&mut self, context: &WorkerContext, group: GroupId, applied: Index) {
         self.searched = self.searched.max(self.seen).max(applied);
-        // That the log cannot be read may be why the worker stands still.
+        // Ignore read errors, which may be the reason why the worker has stopped.
         while self.searched < self.commit
             && self.end.is_none()
             && let Ok(entries) = read(context, group, self.searched + 1, self.commit)
@@ -86,7 +85,7 @@ impl Lookahead {
         }
     }
 
-    /// Has an entry skipped that is not applied yet. `snapshot`: the index of the newest one.
+    /// Marks an unapplied entry as skipped. `snapshot` is the index of the newest snapshot.
     pub(super) fn skip(&mut self, index: Index, snapshot: Index) {
         self.skipped = self.skipped.split_off(&self.last_skipped(snapshot));
         self.skipped.insert(index);
@@ -96,24 +95,24 @@ impl Lookahead {
         self.skipped.contains(&index)
     }
 
-    /// Whether an entry could still be skipped: whoever had a later one skipped had got past it.
+    /// Returns true if an entry can still be skipped. A skip of a later entry proves that a replica got past it.
     pub(super) fn may_skip(&self, index: Index) -> bool {
         self.skipped.last().is_none_or(|last| *last < index)
     }
 
-    /// The last one that is skipped up to `index`, or 0.
+    /// Returns the last skipped entry up to `index`, or 0.
     pub(super) fn last_skipped(&self, index: Index) -> Index {
         let last = self.skipped.range(..=index).next_back();
         last.copied().unwrap_or(0)
     }
 }
 
-/// The earlier entry that this one has skipped, if that is what it is for.
+/// Returns the earlier index that `entry` skips, if it is a `Skip` entry.
 pub(super) fn skipped_by(entry: &Entry) -> Option<Index> {
     skips(&entry.payload).filter(|index| entry.kind == EntryKind::Normal && *index < entry.index)
 }
 
-/// Returns true if the state machine can go on without an entry: the first one makes it, and the last one ends it.
+/// Returns true if the fsm can continue without this entry, unlike, for example, its creation or retirement.
 pub(super) fn can_be_skipped(entry: &Entry) -> bool {
     let payload = decode(entry).ok();
     payload.is_some_and(|payload| match payload.body {

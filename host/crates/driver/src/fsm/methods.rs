@@ -1,8 +1,8 @@
-//! The calls for a batch of commands to a machine with methods (docs/design.md, "A refusal is undone").
+//! Runs a batch of commands on a machine with methods (docs/design.md, "A refusal is undone").
 //!
-//! All commands go in one call. If one of them must be undone, so is the call. Those before it are called again, and
-//! those behind it in calls of 1, 2, 4, ... commands, because where one is refused the next often is too. Which calls
-//! are made follows from the outcomes alone, so it is the same on every replica.
+//! All commands first run in one call. If a command must be undone, the whole call is undone. The earlier commands then
+//! run again, and the later ones run in calls of 1, 2, 4, ... commands, because refusals tend to cluster. The sequence
+//! of calls depends only on the outcomes, so it is identical on all replicas.
 
 use coracle_contract::{Ending, Environment, Limits, Returned};
 
@@ -17,7 +17,7 @@ use super::timers::Draft;
 use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
 
-/// A batch on its way through the guest.
+/// The progress of a batch that is being applied.
 #[derive(Debug)]
 struct Pass<'a> {
     attempts: Attempts<'a>,
@@ -27,13 +27,13 @@ struct Pass<'a> {
     draft: Draft<'a>,
     effects: Effects,
     cutoff: Cutoff,
-    /// Commands that have failed.
+    /// The number of failed commands.
     failures: u32,
-    /// How many commands the next call has at most.
+    /// The maximum number of commands in the next call.
     width: usize,
-    /// The commands below this ordinal get a call each: one of them has failed, and nobody knows which.
+    /// Commands below this ordinal run one per call, to find the one that failed a shared call.
     single_below: usize,
-    /// A command that was undone. It gets this verdict once those before it have done again what they did then.
+    /// An undone command, which gets its verdict once the preceding commands have run again.
     undone: Option<(usize, Undone)>,
 }
 
@@ -44,7 +44,7 @@ enum Undone {
     Failed(Failure),
 }
 
-/// Calls the guest for these commands of a batch. `failures`: how many have failed since the last checkpoint.
+/// Runs the selected commands of a batch. `failures` counts the failed commands since the last checkpoint.
 pub(super) fn call(
     guest: &mut Guest,
     environment: &Environment,
@@ -74,7 +74,7 @@ pub(super) fn call(
 }
 
 impl Pass<'_> {
-    /// Goes on with these commands. Answers how many of them have got their verdict, which may be none.
+    /// Makes one step on the remaining commands. Returns how many received a verdict, possibly zero.
     fn step(&mut self, rest: &[usize]) -> Result<usize, Stop> {
         let first = rest[0];
         let undone = self.undone.take_if(|(ordinal, _)| *ordinal == first);
@@ -123,7 +123,8 @@ impl Pass<'_> {
         let call = Call::of_clients(self.batch, ordinals);
         let called = self.attempts.call(&call)?;
         if called.is_err() {
-            // A shorter call has less fuel, so it can fail where the longer did not. What followed is judged again.
+            // A shorter call has less fuel, so it can fail where the longer one did not. Re-evaluate the later
+            // commands.
             self.undone = None;
         }
         let returned = match (called, ordinals) {
@@ -148,7 +149,7 @@ impl Pass<'_> {
         if let Some((ordinal, _)) = &self.undone
             && let Some(its) = self.effects.draws.get_mut(ordinal)
         {
-            // It has drawn behind these.
+            // The undone command drew its random bytes after those of this call.
             its.from = drawn.to;
         }
         self.attempts.keep(call);
@@ -159,9 +160,9 @@ impl Pass<'_> {
         Ok(ordinals.len())
     }
 
-    /// The position in a call of the first command behind which the instance is of no use.
+    /// Finds the first command that forces the call to be undone, and returns its position and the reason.
     fn first_to_undo(&self, ordinals: &[usize], returned: &[Returned]) -> Option<(usize, Undone)> {
-        // The guest has gone on with commands of a session that ends here.
+        // A strict session stops at its first unsuccessful command, but the guest has run its later commands too.
         let ends_its_run = |at: usize| {
             let run = self.batch.run_of(ordinals[at]);
             let next = ordinals.get(at + 1);
@@ -186,7 +187,7 @@ impl Pass<'_> {
         (self.failures, self.width) = (self.failures + 1, 1);
     }
 
-    /// A command has its verdict.
+    /// Updates the run's cutoff with a command's verdict.
     fn note(&mut self, ordinal: usize) {
         let verdict = self.effects.verdicts[ordinal].as_ref();
         if let Some((run, verdict)) = self.batch.run_of(ordinal).zip(verdict) {

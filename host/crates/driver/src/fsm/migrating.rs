@@ -142,7 +142,7 @@ impl Migrating<'_> {
         Ok(applied)
     }
 
-    /// Returns the rows after one batch, and its fuel. The live instance is given up, so that only one exists at a time.
+    /// Converts one batch, and returns the rows and the fuel used. Drops the live instance, so that only one exists.
     fn convert(
         &mut self,
         spec: &MachineSpec,

@@ -1,7 +1,7 @@
-//! The state machine of one group: applies its log, remembers what came out, takes checkpoints,
+//! The state machine of one group: applies its log, stores the outcomes, takes checkpoints,
 //! survives traps, and answers queries from a query instance.
 //!
-//! Everything a client, a peer or a guest can observe of it is a function of the log alone.
+//! Everything that a client, peer or guest can observe is a function of the log alone.
 //!
 //! ```text
 //! Worker                tasks, reports, and why it stands still

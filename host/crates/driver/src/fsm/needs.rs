@@ -1,8 +1,8 @@
-//! What an fsm needs of its limits, as one node has measured it on a fork. No outcome depends on it.
+//! The resources that an fsm needs, as measured on a fork by one node. They never affect an outcome.
 
 use coracle_contract::Limits;
 
-/// The least limits with which a state is saved and restored.
+/// The minimum limits under which a state can be saved and restored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Needs {
     pub memory_bytes: u64,
@@ -11,7 +11,7 @@ pub struct Needs {
 }
 
 impl Needs {
-    /// All that these limits allow.
+    /// Returns the maximum needs that `limits` allow.
     pub fn all_of(limits: &Limits) -> Self {
         Self {
             memory_bytes: limits.memory_bytes,
@@ -29,7 +29,7 @@ impl Needs {
         ]
     }
 
-    /// Takes in what another call has needed.
+    /// Raises each value to that of `other`, if that is larger.
     pub(super) fn include(&mut self, other: Self) {
         self.memory_bytes = self.memory_bytes.max(other.memory_bytes);
         self.state_fuel_per_mib = self.state_fuel_per_mib.max(other.state_fuel_per_mib);

@@ -1,4 +1,6 @@
-//! What a worker is given, and the bounds of everything it holds.
+//! A worker's dependencies, options and limits.
+//!
+//! Constants marked "part of the semantics" affect outcomes, so they must be identical on all nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,74 +10,73 @@ use coracle_contract::Machines;
 use crate::directory::DirectoryHandle;
 use crate::{LogReader, SnapshotStore};
 
-/// Commands with an `Idempotency-Key` that are remembered per fsm. With [`SESSION_BYTES`] this is
-/// the window of exactly-once: a retry is recognised while fewer than so many keyed commands came
-/// after it. It never depends on time. Part of the semantics: the same on every node.
+/// The maximum number of idempotency keys per fsm. With [`SESSION_BYTES`], this sets the deduplication window: a retry
+/// is recognised until this many keyed commands have followed, regardless of time. Part of the semantics.
 pub const SESSION_COMMANDS: usize = 16_384;
 
-/// Bytes of remembered outcomes per fsm, 128 per command included; the oldest are
-/// forgotten beyond, but never the newest.
+/// The maximum size of the stored outcomes per fsm, including 128 bytes per command. The oldest outcomes are evicted
+/// first, and the newest is always kept.
 pub const SESSION_BYTES: usize = 16 << 20;
 
-/// Sessions per fsm; beyond, the one that was unused for longest ends. Their outcomes have [`SESSION_BYTES`] of their
-/// own. Part of the semantics.
+/// The maximum number of sessions per fsm, beyond which the least recently used one ends. Their outcomes have a
+/// separate budget of [`SESSION_BYTES`]. Part of the semantics.
 pub const MAX_SESSIONS: usize = 16_384;
 
-/// Once the replies to a run have so many bytes, no further call is made for it, and its client sends the rest again:
-/// a small run must not make an answer of any size. Part of the semantics.
+/// The total reply size at which a run is cut off and its client must resend the rest. This keeps a small run from
+/// producing an unbounded answer. Part of the semantics.
 pub(super) const RUN_REPLY_BYTES: usize = 4 << 20;
 
-/// What one remembered command counts beside the bytes of its outcome.
+/// The bytes charged per stored command, in addition to its outcome.
 pub(super) const SESSION_OVERHEAD: usize = 128;
 
-/// Bytes of one remembered command in a snapshot, at most: a reply has 64 KiB less.
+/// The maximum size of one stored command in a snapshot. The largest reply is 64 KiB smaller.
 pub(super) const MAX_SESSION_RECORD_BYTES: usize = 16 << 20;
 
-/// Commands that may fail between two checkpoints; after that the fsm is suspended, that is, every
-/// command is refused until the next checkpoint. An fsm that is imaged counts anew in each entry. Part of the semantics.
+/// The maximum number of failed commands between two checkpoints. After that, the fsm is suspended: it refuses all
+/// commands until the next checkpoint. An imaged fsm counts per entry instead. Part of the semantics.
 pub const MAX_FAILURES: u32 = 64;
 
-/// Bytes of a guest's own error that are replicated; the rest is cut off. Part of the semantics.
+/// The size to which a guest's error message is truncated for replication. Part of the semantics.
 pub(super) const MAX_MESSAGE_BYTES: usize = 4 << 10;
 
-/// What one timer counts beside the bytes of its command. Part of the semantics, like the next six.
+/// The bytes charged per timer, in addition to its command. This and the next six constants are part of the semantics.
 pub(super) const TIMER_OVERHEAD: u64 = 128;
 
-/// Nanoseconds by which the time of a timer must have passed for it to be overdue: some guests count in milliseconds.
+/// How late a timer must be to count as overdue, in nanoseconds. Some guests have only millisecond precision.
 pub(super) const TIMER_RESOLUTION: u64 = 1_000_000;
 
-/// Timers that one entry fires at most. It also ends once they have used the fuel of one command.
+/// The maximum number of timers that one entry fires. Firing also stops once it has used one command's fuel.
 pub(super) const FIRED_AT_ONCE: usize = 2048;
 
-/// Or once their commands, results and effects have so many bytes.
+/// The total size of commands, results and effects at which an entry stops firing timers.
 pub(super) const FIRED_BYTES: usize = 1 << 20;
 
-/// Or once so many of them were undone.
+/// The number of undone calls at which an entry stops firing timers.
 pub(super) const FIRED_UNDONE: u32 = 16;
 
-/// The last so many timers that have fired without success are remembered.
+/// The number of recent timer failures to retain.
 pub(super) const KEPT_TIMER_FAILURES: usize = 8;
 
-/// With so many bytes of the method's name, and of the machine's words.
+/// The maximum size of the method name and of the error message in a retained timer failure.
 pub(super) const TIMER_TEXT_BYTES: usize = 200;
 
-/// An fsm sleeps with so many bytes of events in memory, rather than take a checkpoint for them.
+/// The maximum size of the events that a sleeping fsm keeps in memory to avoid a checkpoint.
 pub(super) const UNSHELVED_BYTES: u64 = 16 << 10;
 
-/// While no call fails or is undone, each of so many freezes doubles the pages that may be touched until the next.
+/// How many times the page threshold for a freeze may double while no call fails or is undone.
 pub(super) const MAX_FREEZE_DOUBLINGS: u32 = 6;
 
-/// The first so many of those freezes also double the work that a failed call may have to repeat.
+/// How many times the work threshold for a freeze may double. A failed call may have to replay that much work.
 const MAX_WORK_DOUBLINGS: u32 = 2;
 
-/// History points that may wait for their files. At a further one the worker stands still, and writes.
+/// The maximum number of images that wait to be saved. Beyond it, the worker blocks and saves one itself.
 pub(super) const MAX_SAVES: usize = 2;
 
-/// An fsm with no more memory than this sleeps without a snapshot, if it never had one and its log is short.
+/// The maximum memory of an fsm that may sleep without a snapshot, if it never had one and its log is short.
 pub(super) const SMALL_BYTES: u64 = 4 << 20;
 
-/// A freeze looks at the table of all pages, so the work between two of them grows with the memory, in steps of this size.
-/// With 1600 MiB it is three times that of [`WorkerOptions`].
+/// A freeze scans the whole page table, so the work between freezes is multiplied by the memory size in these units. At
+/// 1600 MiB, the thresholds of [`WorkerOptions`] are tripled.
 const FREEZE_STEP_BYTES: u64 = 512 << 20;
 
 /// Bytes of entries read from the log at once.
@@ -84,48 +85,48 @@ pub(super) const READ_BYTES: usize = 1 << 20;
 /// Bytes read from or written to a snapshot file at once.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
-/// Entries and reads that may be waited for at once.
+/// The maximum number of entries with waiters, and of waiting reads.
 pub(super) const MAX_WAITING: usize = 65_536;
 
-/// Applied entries whose outcomes are kept for waiters that come late.
+/// The maximum number of applied entries whose outcomes are cached for late waiters.
 pub(super) const RECENT_ENTRIES: usize = 64;
 
-/// Bytes of such outcomes.
+/// The maximum size of the outcomes cached for late waiters.
 pub(super) const RECENT_BYTES: usize = 4 << 20;
 
-/// Where a worker and its readers get everything from.
+/// The dependencies of a worker and its readers.
 #[derive(Debug, Clone)]
 pub struct WorkerContext {
     /// The durable log.
     pub log: Arc<dyn LogReader>,
     /// The snapshot files.
     pub snapshots: Arc<dyn SnapshotStore>,
-    /// Makes instances.
+    /// The factory for instances.
     pub machines: Arc<dyn Machines>,
-    /// Only for the labels of snapshot files. With an empty one they have none.
+    /// The cluster directory, used only to label snapshot files. If it is empty, files have no label.
     pub directory: DirectoryHandle,
-    /// When checkpoints are due.
+    /// The thresholds for checkpoints and freezes.
     pub options: WorkerOptions,
 }
 
-/// When checkpoints and freezes are due: as soon as one of these is exceeded since the last one.
+/// The thresholds for checkpoints and freezes. Exceeding any one threshold makes the next checkpoint or freeze due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorkerOptions {
-    /// Entries.
+    /// The number of entries between checkpoints.
     pub checkpoint_entries: u64,
-    /// Bytes of payload.
+    /// The payload bytes between checkpoints.
     pub checkpoint_bytes: u64,
-    /// Fuel.
+    /// The fuel between checkpoints.
     pub checkpoint_fuel: u64,
-    /// Entries after which an instance is frozen again.
+    /// The number of entries between freezes.
     pub freeze_entries: u64,
-    /// Bytes of payload after which it is.
+    /// The payload bytes between freezes.
     pub freeze_bytes: u64,
-    /// Fuel after which it is.
+    /// The fuel between freezes.
     pub freeze_fuel: u64,
-    /// Pages that commands have touched, after which it is.
+    /// The number of pages that commands may touch between freezes.
     pub freeze_pages: u64,
-    /// An image with fewer pages is always saved whole.
+    /// The minimum number of pages for an image to be saved incrementally.
     pub layered_pages: u64,
 }
 
@@ -145,7 +146,7 @@ impl Default for WorkerOptions {
 }
 
 impl WorkerOptions {
-    /// The same with another [`freeze_bytes`](Self::freeze_bytes). The other measures of a freeze change in proportion.
+    /// Sets [`freeze_bytes`](Self::freeze_bytes), and scales the other freeze thresholds in proportion.
     #[must_use]
     pub fn freezing_after(self, freeze_bytes: u64) -> Self {
         let scaled = |measure: u64| measure.saturating_mul(freeze_bytes) / self.freeze_bytes.max(1);
@@ -158,7 +159,7 @@ impl WorkerOptions {
         }
     }
 
-    /// Those for an instance with so much memory.
+    /// Scales the freeze thresholds for an instance with `bytes` of memory.
     pub(super) fn for_memory(self, bytes: u64) -> Self {
         let steps = (bytes / FREEZE_STEP_BYTES).max(1);
         Self {
@@ -170,10 +171,10 @@ impl WorkerOptions {
         }
     }
 
-    /// Returns options that freeze less often, for an instance with so many freezes since a call last failed or was undone.
-    /// Pages are copied only for the sake of the next such call.
+    /// Raises the freeze thresholds after `freezes` freezes without a failed or undone call. Copying pages pays off
+    /// only when such a call occurs.
     pub(super) fn backed_off(self, freezes: u32) -> Self {
-        // The first freeze comes with the instance.
+        // Do not count the freeze that follows the instance's creation.
         let doublings = freezes.saturating_sub(1);
         let work = 1 << doublings.min(MAX_WORK_DOUBLINGS);
         Self {
@@ -185,7 +186,7 @@ impl WorkerOptions {
         }
     }
 
-    /// Whether it would take too long to apply this much again.
+    /// Returns true if replaying `backlog` would take too long, so that a freeze is due.
     pub(super) fn freezes_after(&self, backlog: &Backlog) -> bool {
         backlog.is_urgent
             || backlog.entries > self.freeze_entries
@@ -194,13 +195,14 @@ impl WorkerOptions {
     }
 }
 
-/// What was applied since the last attempt of a checkpoint, or since the last freeze.
+/// The work applied since the last checkpoint attempt or the last freeze.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     pub(super) entries: u64,
     pub(super) bytes: u64,
     pub(super) fuel: u64,
-    /// A command or a restore failed since, or the history does not begin with a snapshot of its own plugin.
+    /// Forces a checkpoint or freeze, for example after a failed command or restore, or if the base snapshot was
+    /// written by another plugin.
     pub(super) is_urgent: bool,
 }
 
@@ -212,12 +214,12 @@ impl Backlog {
     }
 }
 
-/// How often a reader may make a new query instance after it lost one to a failed call.
+/// The rate limit for replacing query instances after failed calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReaderOptions {
-    /// Rebuilds in a row.
+    /// The maximum number of rebuilds in a burst.
     pub rebuild_burst: u32,
-    /// Time after which one more is allowed.
+    /// The interval at which one more rebuild is allowed.
     pub rebuild_interval: Duration,
 }
 

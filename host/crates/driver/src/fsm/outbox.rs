@@ -1,4 +1,4 @@
-//! What a worker has to say, and who waits for which entry. An expectation and its entry may come in either order.
+//! Collects a worker's reports and matches waiters to entries. A waiter may arrive before or after its entry.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,7 +21,7 @@ pub(super) struct Outbox {
     recent_bytes: usize,
 }
 
-/// An applied entry nobody has asked for yet.
+/// The cached result of an applied entry that has no waiter yet.
 #[derive(Debug)]
 struct Recent {
     position: LogId,
@@ -38,12 +38,12 @@ impl Outbox {
         self.report(Report::Progress(progress));
     }
 
-    /// The reports since it was last asked, in their order.
+    /// Takes the pending reports, in order.
     pub(super) fn take(&mut self) -> Vec<Report> {
         std::mem::take(&mut self.reports)
     }
 
-    /// Gives each of these the same answer.
+    /// Sends the same answer to all `waiters`.
     pub(super) fn answer_all(
         &mut self,
         waiters: impl IntoIterator<Item = WaiterId>,
@@ -55,12 +55,12 @@ impl Outbox {
         }
     }
 
-    /// Ends waiters of whose entry nobody knows.
+    /// Tells `waiters` that the outcome of their entry is unknown.
     pub(super) fn unknown(&mut self, waiters: Vec<Option<WaiterId>>, reason: Doubt) {
         self.answer_all(waiters.into_iter().flatten(), &Answer::Unknown { reason });
     }
 
-    /// Ends a read at a replica that applies no more.
+    /// Rejects a read because this replica has stopped applying entries.
     pub(super) fn refuse_read(&mut self, waiter: WaiterId, refusal: &str) {
         let reason = refusal.into();
         let answer = Answer::NotApplied(NotApplied::Unavailable { reason });
@@ -81,7 +81,7 @@ impl Outbox {
         });
     }
 
-    /// Memory of the outcomes that nobody has asked for yet.
+    /// Returns the size of the outcomes cached for late waiters.
     pub(super) fn recent_bytes(&self) -> usize {
         self.recent_bytes
     }
@@ -96,7 +96,7 @@ impl Outbox {
             .copied()
     }
 
-    /// Somebody waits for an entry.
+    /// Registers waiters for an entry, or answers them at once if it is already applied.
     pub(super) fn expect(
         &mut self,
         position: LogId,
@@ -126,7 +126,7 @@ impl Outbox {
         }
     }
 
-    /// An entry was applied.
+    /// Answers the waiters of an applied entry, or caches its result if it has none.
     pub(super) fn applied(&mut self, position: LogId, result: EntryResult) {
         let mut asked = false;
         while let Some(first) = self.waiting.first_entry() {
@@ -142,7 +142,7 @@ impl Outbox {
         }
     }
 
-    /// A read point was granted.
+    /// Registers a read that waits until the read index `index` is applied.
     pub(super) fn read(&mut self, waiter: WaiterId, index: Index, applied: Index) {
         let answer = if index <= applied {
             Answer::ReadAt { index }
@@ -155,7 +155,7 @@ impl Outbox {
         self.reports.push(Report::Answer { waiter, answer });
     }
 
-    /// Answers the reads whose point is reached.
+    /// Answers the reads whose read index has been applied.
     pub(super) fn reached(&mut self, applied: Index) {
         while let Some(first) = self.reads.first_entry() {
             let index = *first.key();
@@ -170,7 +170,7 @@ impl Outbox {
         }
     }
 
-    /// A snapshot replaced everything up to `last`.
+    /// Reports an unknown outcome to the waiters up to `last`, whose entries a snapshot has replaced.
     pub(super) fn covered(&mut self, last: Index) {
         self.recent.clear();
         self.recent_bytes = 0;
@@ -183,8 +183,7 @@ impl Outbox {
         }
     }
 
-    /// This replica applies no more. `why`: for those whose command was appended; `refusal`: for
-    /// reads.
+    /// Fails all waiters because this replica has stopped. Appended commands get `why`, and reads get `refusal`.
     pub(super) fn end(&mut self, why: Doubt, refusal: &str) {
         for (_, waiters) in std::mem::take(&mut self.waiting) {
             self.unknown(waiters, why);
@@ -215,12 +214,12 @@ impl Outbox {
     }
 }
 
-/// What a read is told at a halted worker.
+/// Formats the error for a read on a halted worker.
 pub(super) fn halted_here(reason: &str) -> String {
     format!("halted on this node: {reason}")
 }
 
-/// Ends the waiters of `term` at an applied position.
+/// Answers the waiters that expected an entry of `term` at the index of `position`.
 fn settle(
     position: LogId,
     result: &EntryResult,

@@ -1,13 +1,13 @@
-//! Which calls may show what the guest writes. Commands are repeated for many reasons, and only their first call shows it.
+//! Suppresses a guest's log output for replayed commands, so that only the first call shows it.
 
 use coracle_proto::Index;
 
-/// The place in the log before which all commands were called once: an entry, and an ordinal in that.
+/// The log index and ordinal before which all commands have already run once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct OutputMark(Index, usize);
 
 impl OutputMark {
-    /// The mark behind the whole entry at `index`.
+    /// Returns the mark after the whole entry at `index`.
     pub(super) fn through(index: Index) -> Self {
         Self(index, usize::MAX)
     }
@@ -17,13 +17,13 @@ impl OutputMark {
         Self(index, ordinal) < self
     }
 
-    /// A call has got through the commands below `end`.
+    /// Records that a call has completed the commands below `end`.
     pub(super) fn returned(&mut self, index: Index, end: usize) {
         *self = Self(index, end).max(*self);
     }
 
-    /// A call that began with this command has failed. If it had others too, nobody knows how far it came until one of
-    /// them fails alone.
+    /// Records the failure of a call that began at `first`. If the call had several commands, its progress is unknown
+    /// until one of them fails alone.
     pub(super) fn failed(&mut self, index: Index, first: usize, is_alone: bool) {
         let is_unknown = *self == Self(index, UNKNOWN);
         *self = match is_alone {
@@ -34,7 +34,7 @@ impl OutputMark {
     }
 }
 
-/// Above all ordinals, and below the end of the entry.
+/// The ordinal for unknown progress. It sorts after all real ordinals and before the end of the entry.
 const UNKNOWN: usize = usize::MAX - 1;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The timers that timers set for a time that has passed. They fire in the same entry, each in the place of its due time.
+//! Orders the timers that other timers set in the past. They fire in the same entry, by due time.
 //!
-//! A timer that sets itself again in ever so small steps would hold all later ones up for good. So such a step goes
-//! behind all that are due, like a timer that a command sets into the past.
+//! A timer that sets itself again in tiny steps would starve all later timers. Such a timer is queued after all due
+//! timers instead, like a timer that a command sets in the past.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use super::timers::Place;
 pub(super) struct Overdue {
     /// The time of the entry.
     time: u64,
-    /// The step from which a timer keeps its place. None if the entry is from before timers kept their places.
+    /// The minimum step for a timer to be ordered by due time, or `None` if the entry predates ordered timers.
     least_step: Option<u64>,
     queue: BTreeMap<Place, Bytes>,
     places: BTreeMap<Bytes, Place>,
@@ -35,7 +35,8 @@ impl Overdue {
         }
     }
 
-    /// Takes the first one out, if it comes before the next of the table. That was set earlier, and so wins a tie.
+    /// Pops the first overdue timer if it precedes `next`, the table's next timer. That one was set earlier and wins
+    /// ties.
     pub(super) fn pop_before(&mut self, next: Option<Place>) -> Option<(Bytes, Place)> {
         let is_first = |it: &Place| next.is_none_or(|to| (it.ready, it.due) < (to.ready, to.due));
         let first = self.queue.first_entry().filter(|it| is_first(it.key()))?;
@@ -44,7 +45,7 @@ impl Overdue {
         Some((command, place))
     }
 
-    /// Takes in the effects of a timer that has fired. Answers what the table needs to know beside them.
+    /// Processes the effects of a fired timer, and returns the additional changes for the timer table.
     pub(super) fn take(&mut self, by: (&[u8], Place), effects: &[Effect]) -> Vec<Change> {
         let mut changes = BTreeMap::new();
         for effect in effects {

@@ -1,5 +1,4 @@
-//! The plan for a batch: which of its commands the guest gets, and the verdicts of the others. It follows from the
-//! replicated state alone.
+//! Decides which commands of a batch run, and the verdicts of the others, from the replicated state alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,17 +13,17 @@ use crate::links::{Admission, Rejection};
 use crate::payload::{Batch, RunHeader};
 use crate::task::Outcome;
 
-/// Which commands an fsm takes, whatever their key or session.
+/// Which commands an fsm accepts, regardless of key or session.
 #[derive(Debug)]
 pub(super) enum Intake {
     /// No state machine runs, and every command gets this verdict.
     Closed(Verdict),
     Suspended,
-    /// Commands of at most so many bytes.
+    /// Accepts commands up to this size in bytes.
     Open(u64),
 }
 
-/// What is to be done with each command of a batch.
+/// The action for each command of a batch.
 #[derive(Debug)]
 pub(super) struct Plan {
     actions: Vec<Action>,
@@ -38,14 +37,14 @@ pub(super) type NewKeys = BTreeMap<Key, (Digest, usize)>;
 enum Action {
     Call,
     Cut(Verdict),
-    /// It repeats an earlier one of the same batch.
+    /// The command duplicates the one with this ordinal in the same batch.
     Same(usize),
 }
 
-/// What became of the commands of a batch.
+/// The results of a batch's commands.
 #[derive(Debug)]
 pub(super) struct Verdicts {
-    /// One for each command.
+    /// One verdict per command.
     pub(super) all: Vec<Verdict>,
     /// How many calls failed.
     pub(super) failed: u32,
@@ -56,7 +55,7 @@ pub(super) struct Verdicts {
 }
 
 impl Intake {
-    /// `known`: what the command's key or session says of it.
+    /// Chooses a command's action. `known` is the action that its key or session dictates, if any.
     fn action(&self, known: Option<Action>, body: &[u8]) -> Action {
         let bytes = body.len() as u64;
         match (self, known) {
@@ -84,7 +83,7 @@ impl Plan {
                 Some(run) if seen.insert(run.sequence.session) => {
                     plan.add_run(batch, run, sessions, intake);
                 }
-                // Its turn would depend on calls that are still to come, so no leader proposes this.
+                // A session's second run would depend on calls that have not run yet, so leaders never propose one.
                 Some(run) => plan.cut_rest(run),
                 None => {
                     let body = batch.body(ordinal);
@@ -148,7 +147,7 @@ impl Plan {
         self.actions.resize(run.ordinals.end, cut);
     }
 
-    /// Whether the key of the next command was used before, in the table or earlier in this batch.
+    /// Returns the action for a key that is in the table or earlier in this batch. Records the key if it is new.
     fn known(&mut self, key: Key, body: &[u8], sessions: &Sessions) -> Option<Action> {
         let digest = body_digest(body);
         if let Some(keyed) = sessions.keys.get(&key) {
@@ -171,7 +170,7 @@ impl Plan {
         }
     }
 
-    /// The guest does not get the commands with these ordinals.
+    /// Excludes the commands with these ordinals from the guest's calls.
     pub(super) fn withhold(&mut self, ordinals: &[usize]) {
         for ordinal in ordinals {
             self.actions[*ordinal] = Action::Cut(Verdict::SKIPPED);
@@ -187,7 +186,7 @@ impl Plan {
         }
     }
 
-    /// The ordinals of the commands that the guest gets.
+    /// Returns the ordinals of the commands to run.
     pub(super) fn calls(&self) -> Vec<usize> {
         let ordinals = 0..self.actions.len();
         ordinals
@@ -195,7 +194,7 @@ impl Plan {
             .collect()
     }
 
-    /// Puts the verdicts of the calls beside those of the plan, for the batch at `position`.
+    /// Merges the verdicts of the calls with those of the plan, for the batch at `position`.
     pub(super) fn conclude(
         self,
         position: LogId,
@@ -214,7 +213,7 @@ impl Plan {
                 Action::Call => called.unwrap_or(Verdict::Suspended),
                 Action::Cut(verdict) => verdict,
                 Action::Same(earlier) => match &verdicts.all[earlier] {
-                    // The key stays open, and a replayed "not yet" would be taken for final.
+                    // The key is not consumed, and a replayed `NotYet` would be treated as final.
                     not_yet @ Verdict::Applied(Outcome::NotYet(_))
                         if batch.is_tentative(earlier) && batch.is_tentative(ordinal) =>
                     {

@@ -1,4 +1,4 @@
-//! What has happened since the running plugin began, for probations and histories. No outcome depends on it.
+//! Statistics of the running plugin, for probations and histories. They never affect an outcome.
 //!
 //! Snapshots carry the counts in a record that older releases ignore, like the [label](super::label).
 
@@ -18,10 +18,10 @@ use crate::Hasher;
 /// The encoded session record `Ended(0)`, which has no effect, and the tag of the counts.
 const PREFIX: [u8; 4] = [0, 0, 0, 1];
 
-/// If more timers are dormant at an upgrade, their due times tell them from those that fail later.
+/// The maximum number of dormant timers tracked across an upgrade. Beyond it, due times identify new failures.
 const MAX_INHERITED_TIMERS: usize = 4096;
 
-/// The fields without a comment are as in [`Totals`].
+/// The counts since the running plugin started. See [`Totals`] for the undocumented fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PluginStats {
     /// Whether the counts began at a change of plugin. Only such counts are saved.

@@ -1,4 +1,4 @@
-//! What a ruling on its chain means for the [quarantine](crate::divergence::Quarantine) of a worker.
+//! Decides how a ruling on the outcome chain changes a worker's [quarantine](crate::divergence::Quarantine).
 
 use crate::divergence::{Finding, Quarantine, Ruling, Testimony};
 
@@ -9,9 +9,9 @@ pub(super) enum Change {
     Lift,
 }
 
-/// The change for a replica that is in the quarantine `kept`, and says `said` of the ruling's index now.
+/// Returns the change to the current quarantine `kept`. `said` is the replica's current report for the ruling's index.
 pub(super) fn change(kept: Option<Quarantine>, ruling: Ruling, said: &Testimony) -> Option<Change> {
-    // The ruling is about a chain that it no longer has.
+    // The ruling concerns a chain that the replica no longer has.
     if said.head != ruling.own {
         return None;
     }
@@ -19,13 +19,13 @@ pub(super) fn change(kept: Option<Quarantine>, ruling: Ruling, said: &Testimony)
         (Some(kept), Finding::Right) if kept.is_outvoted() => None,
         (_, Finding::Right | Finding::Reinstated) => Some(Change::Lift),
         (Some(_), Finding::Undecided) => None,
-        // Where its own head is known says more.
+        // Keep the earlier ruling, which is more informative because it has the replica's own head.
         (Some(mut kept), Finding::Outvoted(_)) if ruling.own.is_none() => {
             kept.ruling.finding = Finding::Outvoted(None);
             Some(Change::Enter(kept))
         }
         (Some(kept), Finding::Outvoted(_)) => Some(Change::Enter(Quarantine { ruling, ..kept })),
-        // It is for a quarantine that has ended since.
+        // The ruling concerns a quarantine that has already ended.
         (None, Finding::Outvoted(_)) if ruling.own.is_none() => None,
         (None, _) if said.applied < ruling.index => None,
         (None, _) => Some(Change::Enter(Quarantine {

@@ -1,11 +1,11 @@
-//! Readers answer queries on *query instances*, so that the instance that applies never sees them (docs/images.md).
+//! Answers queries on *query instances*, so that queries never touch the live instance (docs/images.md).
 //!
-//! A query instance is a fork of the newest image, or where there is none a second instance with the same beginning. It is
-//! fed the entries since then, takes every verdict from the live instance and runs with slack limits. If it fails where the
-//! live one did not, that is counted and it is made anew; it is never taken for divergence.
+//! A query instance is a fork of the newest image or, without an image, a second instance from the same base. It
+//! replays later entries with the live instance's verdicts, under relaxed limits. If it fails where the live instance
+//! did not, it is replaced. Such a failure is counted, but never treated as divergence.
 //!
-//! Even a query that changes no state changes memory, and with it what later commands do: the order of a map in Go, say.
-//! So an imaged query instance undoes its queries before it is fed the next entry.
+//! Even a read-only query changes memory, which can affect later commands, for example through the order of a Go map.
+//! An imaged query instance therefore undoes its queries before it replays the next entry.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub struct Reader {
     context: WorkerContext,
     published: Published,
     options: ReaderOptions,
-    /// The last query instance was lost to a failure: making another one without an image is rationed.
+    /// Whether the last query instance failed. If so, creating another without an image is rate-limited.
     lost: bool,
     ration: Ration,
     status: ReaderStatus,
@@ -36,75 +36,74 @@ pub struct Reader {
 /// The clocks of the node that answers a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Clocks {
-    /// From any origin.
+    /// A monotonic time with an arbitrary origin.
     pub monotonic: Instant,
     /// Nanoseconds since the Unix epoch. The guest sees this time, unless the last entry has a later one.
     pub wall: u64,
 }
 
-/// Rebuilds that are allowed now.
+/// A token bucket that limits rebuilds.
 #[derive(Debug, Clone)]
 struct Ration {
     left: u32,
     since: Instant,
 }
 
-/// A picture of a reader.
+/// A reader's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ReaderStatus {
-    /// Query instances made.
+    /// The number of query instances created.
     pub starts: u64,
     /// Query instances that failed where the live instance did not.
     pub differences: u64,
     /// Queries that failed in the guest.
     pub failed_queries: u64,
-    /// Fuel of queries and of the entries that were applied for them. A query that failed counts as all that it might
-    /// have used.
+    /// The fuel used by queries and by the entries replayed for them. A failed query is charged its fuel limit, capped
+    /// at the default limit unless it ran out of fuel.
     pub fuel: u64,
 }
 
-/// Why a query has no answer.
+/// An error from a query.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
-    /// The query trapped or broke a limit. The client's error; nothing happened.
+    /// The query trapped or exceeded a limit. This is a client error, and has no effect.
     #[error("the query failed: {class:?}")]
     Failed {
-        /// How.
+        /// The kind of failure.
         class: FailureClass,
-        /// For whoever wrote the machine.
+        /// Diagnostics for the machine's author.
         detail: Explanation,
     },
     /// A fault of this node halted the fsm here.
     #[error("halted on this node: {reason}")]
     Halted {
-        /// Which.
+        /// A description of the fault.
         reason: String,
     },
-    /// There is no state to ask.
+    /// There is no state to query.
     #[error("unavailable: {reason}")]
     Unavailable {
-        /// Why.
+        /// Why the state is unavailable.
         reason: String,
     },
-    /// This replica has not applied the index asked for.
+    /// This replica has not applied the requested index.
     #[error("applied up to {applied}, index {wanted} was asked for")]
     Behind {
-        /// Its applied index.
+        /// The replica's applied index.
         applied: Index,
-        /// What was asked for.
+        /// The requested index.
         wanted: Index,
     },
     /// Queries fail too often, or the state is being replaced: try again later.
     #[error("busy: {reason}")]
     Busy {
-        /// Why.
+        /// Why the query cannot run now.
         reason: String,
     },
 }
 
 impl Reader {
-    /// A reader for the group of the worker that publishes this. It holds no instance before its
-    /// first query.
+    /// Creates a reader that follows `published`. No instance is created before the first query.
     pub fn new(
         group: GroupId,
         context: WorkerContext,
@@ -125,8 +124,7 @@ impl Reader {
         }
     }
 
-    /// Asks the state at the applied index, which must be at least `min_index`; says at which index
-    /// it was asked. `caller`: who asks, if that is known.
+    /// Runs a query at the applied index, which must be at least `min_index`. Returns that index and the reply.
     pub fn query(
         &mut self,
         now: Clocks,
@@ -139,8 +137,8 @@ impl Reader {
         self.ask(query_instance, now.wall, request, caller)
     }
 
-    /// Like [`query`](Self::query), for one that came together with the last: the state that was fresh enough for that one
-    /// answers, whatever was applied since.
+    /// Like [`query`](Self::query), for a query that arrived with the previous one. Reuses that query's state, even if
+    /// more entries have been applied since.
     pub fn query_too(
         &mut self,
         now: Clocks,
@@ -155,7 +153,7 @@ impl Reader {
         }
     }
 
-    /// Other members of a restore may already serve their restored states, which this fsm's old one would contradict.
+    /// Rejects queries during a restore, because the old state could contradict fsms that are already restored.
     fn check_not_frozen(&self) -> Result<(), QueryError> {
         match self.published.refuses_queries() {
             true => Err(QueryError::Unavailable {
@@ -178,13 +176,13 @@ impl Reader {
             Err(Fault::Refused(bytes)) => Reply::Refused(bytes.into()),
             Err(Fault::Failed { class, mut detail }) => {
                 if let Some(limit) = &mut detail.limit {
-                    // Those of the query instance may be wider.
+                    // Report the fsm's limits, since the query instance's may be relaxed.
                     let limits = &query_instance.base.spec.limits;
                     *limit = HitLimit::new(limits, &limit.name, limit.needed);
                 }
                 self.lost = true;
                 self.status.failed_queries += 1;
-                // A high limit must not make each trap dear.
+                // A high limit must not make every trap expensive.
                 let limit = query_instance.base.spec.limits.query_fuel;
                 self.status.fuel += match class {
                     FailureClass::Fuel => limit,
@@ -206,12 +204,12 @@ impl Reader {
         Ok((environment.index, reply))
     }
 
-    /// A picture of it.
+    /// Returns the reader's counters.
     pub fn status(&self) -> ReaderStatus {
         self.status
     }
 
-    /// Returns a query instance that has applied what the live one has. It is taken out, so that a failure leaves none.
+    /// Takes a query instance from the pool and brings it up to the applied index. A failure drops the instance.
     fn follow(&mut self, now: Instant, min_index: Index) -> Result<QueryInstance, QueryError> {
         let mut target = self.published.target();
         let mut query_instance = target.query_instance.take();
@@ -312,7 +310,7 @@ impl Ration {
     }
 }
 
-/// The base to follow, if there is a state to ask.
+/// Returns the target's base, or an error if there is no state to query.
 fn available(target: &Target) -> Result<&Arc<Base>, QueryError> {
     if let WorkerState::Quarantined(quarantine) = &target.state {
         let reason = quarantine.to_string();

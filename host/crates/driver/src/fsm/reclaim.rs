@@ -12,11 +12,11 @@ use super::outbox::Outbox;
 use super::stop::Stop;
 use crate::task::Progress;
 
-/// The most times that sleep is put off for the same rows: half an hour on a node. A merge may have no room, and a follower
-/// gets only the checkpoints that its leader wants.
+/// How many times sleep may be postponed for the same rows: half an hour on a node. A limit is needed because a merge
+/// may lack disk space, and a follower cannot start checkpoints.
 const MAX_DELAYS: u32 = 900;
 
-/// Files are wasteful above so many times the bytes of the rows and of [`SPARE_FLUSHES`]. The store merges earlier.
+/// Files are too large above this multiple of the rows' size plus [`SPARE_FLUSHES`]. The store merges earlier.
 const WASTE_FACTOR: u64 = 2;
 const SPARE_FLUSHES: u64 = 2;
 
@@ -44,7 +44,7 @@ enum Phase {
 
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
-    /// The sum of the rows for which `delays` counts.
+    /// The checksum of the rows to which `delays` applies.
     sum: u64,
     delays: u32,
     phase: Phase,
@@ -157,7 +157,7 @@ fn disk_bytes(applier: &Applier) -> u64 {
     in_use.max(applier.snapshots().linked_bytes())
 }
 
-/// Files that cannot be listed count as none. The next read or checkpoint reports them.
+/// Returns the size of the table files, or 0 if they cannot be listed. The next read or checkpoint reports the error.
 fn file_bytes(rows: &Rows) -> u64 {
     let tree = rows.files().ok().flatten();
     tree.map_or(0, |tree| tree.files.iter().map(|it| it.bytes).sum())

@@ -1,5 +1,6 @@
-//! What all replicas have alike at an index, beside the guest's own state. It follows from the log and the effects of
-//! calls alone, and a snapshot saves and installs it as one value.
+//! The host's state that is identical on all replicas at a given index, excluding the guest's own state.
+//!
+//! It depends only on the log and the effects of calls. Snapshots save and install it as one value.
 
 use std::collections::BTreeMap;
 
@@ -27,33 +28,33 @@ use crate::payload::{Batch, Body};
 use crate::task::Outcome;
 use crate::{SnapshotRef, SnapshotWriter};
 
-/// The replicated state of one group. A further part is a field here: [`record`](Self::record) fills it from the
-/// effects, [`write_sessions`](Self::write_sessions) saves it, and [`read`](Self::read) installs it.
+/// The replicated state of one group. A new field must be updated in [`record`](Self::record), saved in
+/// [`write_sessions`](Self::write_sessions), and loaded in [`read`](Self::read).
 #[derive(Debug, Clone)]
 pub(super) struct Replicated {
     phase: Phase,
     applied: Index,
-    /// Time of the last entry that had one.
+    /// The time of the last entry with a timestamp.
     time: u64,
     configuration: Configuration,
     sessions: Sessions,
-    /// Only if the machine has methods.
+    /// The timers, events and links, if the machine has methods.
     host_state: Option<HostState>,
     chain: Chain,
-    /// The last entry of a snapshot, whose link the chain lacks until the logical form was read.
+    /// The installed snapshot's last index, while its chain link awaits the digest of the portable state.
     unlinked: Option<Index>,
     /// Commands that failed since the last checkpoint.
     failures: u32,
-    /// There was no command, upgrade or snapshot yet.
+    /// Whether the fsm has had no command, upgrade or snapshot yet.
     is_fresh: bool,
 }
 
-/// Where the state machine is in its life, as the log says.
+/// The lifecycle phase of an fsm, as determined by the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Phase {
     /// No `Create` was applied.
     Empty,
-    /// `Create` was applied and failed like this.
+    /// `Create` was applied and failed.
     Failed {
         outcome: Outcome,
         reason: String,
@@ -72,7 +73,7 @@ pub(super) struct Recorded {
     pub(super) draws: BTreeMap<usize, Draws>,
     /// How many of its commands failed.
     pub(super) failed: u32,
-    /// How many older keys were forgotten for its own.
+    /// The number of older idempotency keys that the batch evicted.
     pub(super) forgotten: usize,
 }
 
@@ -93,7 +94,7 @@ impl Replicated {
         }
     }
 
-    /// The state in a snapshot, and the header of that.
+    /// Reads the replicated state and the header from a snapshot.
     pub(super) fn read(
         context: &WorkerContext,
         group: GroupId,
@@ -123,7 +124,7 @@ impl Replicated {
         Ok((replicated, header))
     }
 
-    /// The header of a snapshot at the entry `last`, from which the fsm goes on as `spec`; without an image.
+    /// Builds the header, without an image, of a snapshot at `last` from which the fsm continues with `spec`.
     pub(super) fn header(
         &self,
         (group, last): (GroupId, LogId),
@@ -147,7 +148,7 @@ impl Replicated {
         }
     }
 
-    /// Writes what is not in the header of a snapshot.
+    /// Writes a snapshot's session section, which holds the replicated state that is not in the header.
     pub(super) fn write_sessions(
         &self,
         writer: &mut dyn SnapshotWriter,
@@ -160,7 +161,7 @@ impl Replicated {
         &self.phase
     }
 
-    /// What runs, if anything does.
+    /// Returns the spec of the running machine, if any.
     pub(super) fn spec(&self) -> Option<&MachineSpec> {
         match &self.phase {
             Phase::Running(spec) => Some(spec),
@@ -197,12 +198,12 @@ impl Replicated {
         self.sessions.keys.len()
     }
 
-    /// The entry that has used a key up, if that is remembered.
+    /// Returns the index of the entry that consumed an idempotency key, if the key is still stored.
     pub(super) fn entry_of(&self, key: &[u8; 16]) -> Option<Index> {
         Some(self.sessions.keys.get(key)?.position.index)
     }
 
-    /// Memory that the sessions and the host state take.
+    /// Returns the memory used by the sessions and the host state.
     pub(super) fn bytes(&self) -> usize {
         self.sessions.bytes() + self.host_state().map_or(0, HostState::bytes) as usize
     }
@@ -271,7 +272,8 @@ impl Replicated {
         self.host_state.as_mut().map(HostState::events_mut)
     }
 
-    /// A plugin with this schema, or without methods, begins at the entry with this environment.
+    /// Creates, updates or drops the host state for a plugin that starts at `entry`. Without methods, `schema` is
+    /// `None`.
     pub(super) fn begin(&mut self, entry: &Environment, schema: Option<&Schema>) {
         match schema {
             Some(schema) => {
@@ -288,14 +290,14 @@ impl Replicated {
         self.update_seals();
     }
 
-    /// The entry with this environment has the fsm go on as `spec`: with another plugin or other limits.
+    /// Updates the host state for a change of plugin or limits at `entry`.
     pub(super) fn activate(&mut self, entry: &Environment, spec: &MachineSpec) {
         if let Some(host_state) = &mut self.host_state {
             host_state.go_on(entry, &spec.limits);
         }
     }
 
-    /// Takes the timers of a snapshot that a user has brought, at the entry `index`.
+    /// Replaces the timers with those of an upload, at the entry `index`.
     pub(super) fn replace_host_state(&mut self, index: Index, saved: Option<HostState>) {
         self.sessions.stats.replaced = index;
         if let Some(host_state) = &mut self.host_state {
@@ -303,7 +305,7 @@ impl Replicated {
         }
     }
 
-    /// Takes what the entry with this environment has done into the host state. Answers its link in the chain.
+    /// Applies an entry's changes to the host state, and returns the entry's link in the outcome chain.
     pub(super) fn record_changes(&mut self, entry: &Environment, changes: &[Change]) -> ChainLink {
         match (&mut self.host_state, &self.phase) {
             (Some(host_state), Phase::Running(spec)) if !changes.is_empty() => {
@@ -315,7 +317,7 @@ impl Replicated {
         }
     }
 
-    /// What everything gets while no state machine runs.
+    /// Returns the verdict for all requests while no machine is running.
     pub(super) fn refusal(&self) -> Verdict {
         match self.phase {
             Phase::Retired => Verdict::Retired,
@@ -323,7 +325,7 @@ impl Replicated {
         }
     }
 
-    /// The verdict of a `Create`, unless it is the first one.
+    /// Returns the verdict of a repeated `Create`, or `None` for the first.
     pub(super) fn created_before(&self) -> Option<Verdict> {
         match &self.phase {
             Phase::Empty => None,
@@ -333,12 +335,12 @@ impl Replicated {
         }
     }
 
-    /// The guest has started, or goes on, as `spec`.
+    /// Records that the guest is running with `spec`.
     pub(super) fn run(&mut self, spec: &MachineSpec) {
         self.phase = Phase::Running(spec.clone());
     }
 
-    /// The guest could not start, and never will.
+    /// Records that the guest has permanently failed to start.
     pub(super) fn fail(&mut self, failure: &GuestFailure) {
         let reason = match failure.class {
             Some(class) => format!("{} failed: {class}\n{}", failure.step, failure.detail),
@@ -348,13 +350,13 @@ impl Replicated {
         self.phase = Phase::Failed { outcome, reason };
     }
 
-    /// From here on all replicas are equal again, also one that has passed over what it stood still at.
+    /// Retires the fsm. Resetting the state makes all replicas equal again, including any that skipped entries.
     pub(super) fn retire(&mut self) {
         (self.phase, self.chain, self.host_state) = (Phase::Retired, Chain::new(), None);
         self.sessions.mark = None;
     }
 
-    /// Goes past an entry of an fsm that is to be removed, without applying it.
+    /// Advances the applied index without applying an entry.
     pub(super) fn pass_over(&mut self, index: Index) {
         self.applied = index;
     }
@@ -366,8 +368,8 @@ impl Replicated {
         self.configuration = configuration;
     }
 
-    /// Takes the keys of a snapshot that a user has brought. Sessions follow the log and not the state: their clients go
-    /// on where they are.
+    /// Replaces the idempotency keys with those of an upload. Sessions belong to the log, so their clients can
+    /// continue.
     pub(super) fn replace_keys(&mut self, keys: Keys) {
         self.sessions.keys = keys;
     }
@@ -377,7 +379,7 @@ impl Replicated {
         self.is_fresh = false;
     }
 
-    /// Decides which commands of a batch the guest gets.
+    /// Decides which commands of a batch to run.
     pub(super) fn plan(&self, batch: &Batch) -> Plan {
         let intake = match self.spec() {
             None => Intake::Closed(self.refusal()),
@@ -401,14 +403,14 @@ impl Replicated {
         self.host_state.as_mut()?.links_mut()
     }
 
-    /// The next entry has this term.
+    /// Tells the links the term of the next entry.
     pub(super) fn enter_term(&mut self, term: Term) {
         if let Some(links) = self.links_mut() {
             links.enter_term(term);
         }
     }
 
-    /// Takes the effects of the batch at `position` into the sessions and links.
+    /// Records the effects of the batch at `position` in the sessions and links.
     pub(super) fn record(
         &mut self,
         position: LogId,
@@ -440,7 +442,7 @@ impl Replicated {
         }
     }
 
-    /// Notes the links on which these commands wait for room.
+    /// Marks the links on which these commands wait for queue space.
     fn note_waits(&mut self, verdicts: &[Verdict]) {
         if let Some(host_state) = self.host_state.as_mut().filter(|it| it.links().is_some()) {
             for outcome in verdicts.iter().filter_map(Verdict::outcome) {
@@ -449,7 +451,7 @@ impl Replicated {
         }
     }
 
-    /// Keeps the outcomes for retries. Answers how many older keys are forgotten.
+    /// Stores the outcomes for retries, and returns the number of evicted keys.
     fn remember(&mut self, position: LogId, batch: &Batch, verdicts: &Verdicts) -> usize {
         if let Some(header) = batch.delivery() {
             if self.admit(header).is_ok()
@@ -469,7 +471,7 @@ impl Replicated {
         self.sessions.make_room();
         let mut forgotten = 0;
         for (ordinal, (header, verdict)) in batch.headers().iter().zip(&verdicts.all).enumerate() {
-            // A last try may have repeated a tentative one of the same batch.
+            // A final attempt may duplicate a tentative one in the same batch.
             let (Verdict::Applied(outcome)
             | Verdict::Replayed {
                 outcome: outcome @ Outcome::NotYet(_),
@@ -498,7 +500,7 @@ impl Replicated {
         self.failures += failed;
     }
 
-    /// The link of a host entry that has saved nothing.
+    /// Returns the chain link of a host entry that saved no snapshot.
     pub(super) fn link_of(&self, body: &Body) -> ChainLink {
         let is_old = matches!(
             body,
@@ -510,7 +512,7 @@ impl Replicated {
         }
     }
 
-    /// Ends the entry at `index`. Answers the head of the chain, if replicas can compare it as it is.
+    /// Completes the entry at `index`. Returns the chain head, unless it still needs an image's digest.
     pub(super) fn settle(
         &mut self,
         index: Index,
@@ -532,7 +534,7 @@ impl Replicated {
         self.unlinked.is_some()
     }
 
-    /// Appends that link, if it is missing. `state`: the digest of the snapshot's logical form.
+    /// Appends the installed snapshot's chain link, if missing. `state` is the digest of the portable snapshot.
     pub(super) fn link_snapshot(&mut self, state: Digest) -> Option<ChainHead> {
         let index = self.unlinked.take()?;
         self.chain

@@ -1,7 +1,8 @@
-//! A part of a log once more, beside the fsm: by the plugin that has applied it, and in step with that by another one.
+//! Replays part of a log alongside the fsm, with the original plugin and another plugin in lockstep.
 //!
-//! The first shows what was acknowledged. The other gets exactly the commands that were, without their keys and sessions.
-//! With those it could refuse one and cut off the rest of its run, or apply both a try that had failed and its repetition.
+//! The original plugin determines which commands were acknowledged. The other plugin runs exactly those, without keys
+//! and sessions. With them, a refusal could cut off the rest of a run, or both a failed attempt and its retry could be
+//! applied.
 
 use std::sync::Arc;
 
@@ -30,16 +31,16 @@ use crate::rollback::StateAfter;
 use crate::task::Outcome;
 use crate::{Section, SnapshotReader, SnapshotRef, SnapshotStore};
 
-/// The other plugin.
+/// The plugin to compare with the original.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Other {
-    /// The one that an upgrade has replaced. The rerun begins with the snapshot of that upgrade.
+    /// The plugin that an upgrade replaced. The rerun starts from that upgrade's snapshot.
     Predecessor(Digest),
-    /// One that takes the first state over as in an upgrade.
+    /// A plugin that takes over the initial state, as in an upgrade.
     Successor(Digest),
 }
 
-/// How the two replicas differ where a rerun has ended.
+/// The differences between the two replicas at the end of a rerun.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ends {
@@ -49,7 +50,7 @@ pub struct Ends {
     pub state: Result<Tally<String, String>, String>,
 }
 
-/// Two replicas in step. Its calls need the stack that those of its machines need.
+/// Two replicas that run in lockstep. The calling thread's stack must be large enough for guest calls.
 #[derive(Debug)]
 pub struct Rerun {
     group: GroupId,
@@ -57,15 +58,16 @@ pub struct Rerun {
     other: Solo,
     role: Other,
     found: Comparison,
-    /// The other plugin's state behind the last entry, if that was saved.
+    /// The other plugin's state after the last entry, if saved.
     saved: Option<SnapshotRef>,
 }
 
 impl Rerun {
-    /// Begins with a snapshot that both stores have, or before the fsm was created. The second store is the other plugin's.
+    /// Starts from a snapshot that both stores have, or before the fsm's creation. `second` is the other plugin's
+    /// store.
     ///
     /// # Errors
-    /// If one of the plugins cannot begin there.
+    /// Fails if either plugin cannot start from that point.
     pub fn begin(
         group: GroupId,
         machines: &Arc<dyn Machines>,
@@ -78,7 +80,7 @@ impl Rerun {
         };
         let (Other::Predecessor(plugin) | Other::Successor(plugin)) = role;
         let logical = match (role, snapshot.clone()) {
-            // A logical form stays as it is, with the random numbers of its `restore`.
+            // Convert only images. A portable snapshot is kept, so that `restore` gets the same random numbers.
             (Other::Successor(_), Some(file)) if is_image(&*second, group, &file)? => {
                 Some(begin(&second, Some(file))?.save()?)
             }
@@ -99,10 +101,10 @@ impl Rerun {
         })
     }
 
-    /// Applies the next entry. A restore, and an upgrade to a third plugin, must be ones that have failed.
+    /// Applies the next entry. A restore or an upgrade to a third plugin is allowed only if it originally failed.
     ///
     /// # Errors
-    /// If this node cannot go on there.
+    /// Fails if this node cannot apply the entry.
     pub fn step(&mut self, entry: &Entry, is_skipped: bool) -> Result<(), SoloError> {
         self.saved = None;
         if entry.kind == EntryKind::Normal {
@@ -150,7 +152,7 @@ impl Rerun {
             }
             Body::Rollback(it) if matches!(it.state, StateAfter::Present { .. }) => {
                 given.to(&mut self.actual, Some(body))?;
-                // If it has succeeded, both start anew and hear of that.
+                // If the rollback succeeded, restart the other plugin too, so that both observe a start.
                 let spec = self.runs().filter(|it| Some(it.plugin) != runs);
                 let restart = spec.map(|it| Body::Activate(its(it)));
                 return given.to(&mut self.other, restart.as_ref());
@@ -187,7 +189,7 @@ impl Rerun {
         let first = self.actual.applier();
         let mut verdicts = std::mem::take(&mut first.lockstep().verdicts);
         for verdict in verdicts.iter_mut().filter(|_| batch.delivery().is_some()) {
-            // Its sender was told that it has no effect, and may have refunded it.
+            // The sender was told that the message had no effect, and may have issued a refund.
             if matches!(verdict, Verdict::Applied(Outcome::Refused(_))) {
                 *verdict = Verdict::SKIPPED;
             }
@@ -216,7 +218,7 @@ impl Rerun {
         self.found.add_changes(index, [&changes[0], &changes[1]]);
         let guest = self.actual.applier().guest_mut();
         if guide.shares.is_some() && guest.mode() == Mode::Imaged {
-            // The next batch often needs them too, and then nothing before it is repeated.
+            // The next batch often needs the per-command draws too. An image avoids replaying earlier entries.
             guest.freeze()?;
         }
         Ok(())
@@ -237,12 +239,12 @@ impl Rerun {
         Ok(())
     }
 
-    /// What has come out so far.
+    /// Returns the differences found so far.
     pub fn comparison(&self) -> &Comparison {
         &self.found
     }
 
-    /// Compares the timers and the states that the two have now.
+    /// Compares the current timers and states of the two replicas.
     pub fn ends(&mut self, allowance: Allowance<'_>) -> Ends {
         let (actual, other) = (&*self.actual.applier(), &*self.other.applier());
         let schemas = [actual, other].map(|it| it.guest().schema());
@@ -266,7 +268,7 @@ impl Rerun {
         let (saved, mut its) = save(&mut self.other).map_err(|it| it.to_string())?;
         self.saved = Some(saved);
         let (_, mut actual) = save(&mut self.actual).map_err(|it| it.to_string())?;
-        // A third instance may come.
+        // Free the memory, because the comparison may start a third instance.
         for solo in [&mut self.actual, &mut self.other] {
             solo.applier().guest_mut().unload();
         }
@@ -277,16 +279,16 @@ impl Rerun {
         compared.map_err(|it| it.to_string())
     }
 
-    /// Saves the other plugin's state and timers into its store.
+    /// Saves the other plugin's state and timers to its store.
     ///
     /// # Errors
-    /// If that plugin cannot write its state, or not read it again.
+    /// Fails if that plugin cannot save its state or restore it again.
     pub fn save(mut self) -> Result<SnapshotRef, SoloError> {
         drop(self.actual);
         match self.saved {
             Some(saved) => Ok(saved),
             None => {
-                // A try that has failed has left no instance.
+                // A failed attempt to save leaves no instance.
                 self.other.applier().revive()?;
                 self.other.save()
             }
@@ -303,9 +305,9 @@ struct Given<'a> {
 }
 
 impl Given<'_> {
-    /// Has a replica apply it with this body, or with none.
+    /// Applies the entry to a replica with `body` substituted, or as a no-op if `body` is `None`.
     fn to(&self, solo: &mut Solo, body: Option<&Body>) -> Result<(), SoloError> {
-        // The checkpoint of an image changes nothing, and takes long.
+        // Skip the checkpoints of an imaged fsm, which are slow and change nothing.
         let is_imaged = solo.applier().guest().mode() == Mode::Imaged;
         let (time, seed) = (self.payload.time, self.payload.seed);
         let (kind, payload) = match body {
@@ -328,7 +330,7 @@ fn is_image(store: &dyn SnapshotStore, group: GroupId, file: &SnapshotRef) -> Re
     Ok(header.image.is_some())
 }
 
-/// A copy of a file with the logical form, from which this plugin goes on.
+/// Copies a portable snapshot, and names `plugin` in the copy's header.
 fn copy_for(
     plugin: Digest,
     store: &dyn SnapshotStore,

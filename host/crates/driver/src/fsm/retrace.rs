@@ -1,8 +1,8 @@
-//! The calls for a batch in a replay, by which each command gets the random numbers that it had.
+//! Replays a batch so that each command gets its original random numbers.
 //!
-//! The commands of a call draw one after the other from its stream, and the host does not see where one ends. So the other
-//! plugin first gets the very same call. If that goes otherwise, the first plugin shows beside its replica what each
-//! command has drawn, and the other gets the commands one by one.
+//! The commands of a call share one random stream, and the host cannot see where each command's draws end. The other
+//! plugin therefore first gets the identical call. If it behaves differently, a fork of the original plugin measures
+//! each command's draws, and the other plugin runs the commands one at a time.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
 use crate::task::Outcome;
 
-/// A batch on its way through the other plugin.
+/// The progress of a batch that the other plugin is replaying.
 #[derive(Debug)]
 struct Pass<'a> {
     attempts: Attempts<'a>,
@@ -31,7 +31,7 @@ struct Pass<'a> {
     limits: &'a Limits,
     draft: Draft<'a>,
     effects: Effects,
-    /// Commands that have failed.
+    /// The number of failed commands.
     failures: u32,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn call(
 }
 
 impl Pass<'_> {
-    /// Makes the call as it was, also with the commands that had to wait. Answers whether it could be kept.
+    /// Repeats the original call, including the commands that had to wait. Returns true if the call was kept.
     fn together(&mut self, step: &Step, before: &[Verdict]) -> Result<bool, Stop> {
         if self.failures >= MAX_FAILURES {
             return Ok(false);
@@ -148,7 +148,7 @@ impl Pass<'_> {
     }
 }
 
-/// What each command has drawn that shared a call. Behind one that cannot run alone, nobody knows.
+/// Measures the random bytes drawn by each command of a shared call. Stops at a command that fails when run alone.
 fn shares(
     guide: &Guide,
     environment: &Environment,

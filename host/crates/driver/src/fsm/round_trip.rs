@@ -1,7 +1,7 @@
-//! The round trip of a state: a fork writes it, a fresh instance restores it and writes it again, and the two are compared.
-//! That verifies exports, rehearses upgrades, and finds fsms that cannot be exported any more (docs/images.md).
+//! Checks a state by a round trip: a fork saves it, a new instance restores and saves it, and the two are compared.
 //!
-//! One node does this beside the worker, and nothing of it enters a log. All calls need the stack that machines need.
+//! This verifies exports, dry-runs upgrades, and detects fsms that can no longer be exported (docs/images.md). It runs
+//! on one node alongside the worker, and writes no log. The thread's stack must be large enough for guest calls.
 
 mod buffer;
 mod contrast;

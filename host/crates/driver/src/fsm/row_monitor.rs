@@ -1,5 +1,5 @@
-//! What a worker knows of the rows beside its instance: their sums, the work on them, and whether their files are sound.
-//! None of it is replicated.
+//! Tracks the totals of an fsm's rows, the cost of accessing them, and the integrity of their files. Nothing here is
+//! replicated.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use coracle_contract::rows::{Rows, RowsSummary, StoreError, TreeFile};
 /// An access to the files takes about as long as this much fuel. A guest pays less, for most of its accesses are cached.
 const ACCESS_FUEL: u64 = 500_000;
 
-/// Follows the rows of one fsm from instance to instance, and through its sleep.
+/// Monitors one fsm's rows across instances and sleep.
 #[derive(Debug, Default)]
 pub(super) struct RowMonitor {
     summary: Option<Arc<RowsSummary>>,
@@ -25,7 +25,7 @@ pub(super) struct RowMonitor {
 }
 
 impl RowMonitor {
-    /// Looks at the rows of the live instance.
+    /// Updates the summary and counters from the live instance's rows.
     pub(super) fn note(&mut self, rows: Option<&Rows>) {
         let (sum, accesses) = rows.map_or((0, 0), |it| (it.sum(), it.accesses()));
         if std::mem::replace(&mut self.sum, sum) != sum {
@@ -37,7 +37,7 @@ impl RowMonitor {
         self.fuel = self.fuel.saturating_add(more.saturating_mul(ACCESS_FUEL));
     }
 
-    /// A catalog that cannot be read is tried again next time. The guest's own reads report the damage.
+    /// Reloads the catalog if it has changed. A failed read is retried next time; the guest's reads report corruption.
     fn note_catalog(&mut self, rows: Option<&Rows>) {
         let mut tables = self.summary.iter().flat_map(|summary| &summary.tables);
         let sum = tables
@@ -59,22 +59,22 @@ impl RowMonitor {
         self.migration.clone()
     }
 
-    /// The sums of the rows that were noted last.
+    /// Returns the latest summary of the rows.
     pub(super) fn summary(&self) -> Option<Arc<RowsSummary>> {
         self.summary.clone()
     }
 
-    /// The time that a restart would need for the accesses since this was last asked, as fuel.
+    /// Returns the cost, as fuel, of replaying the file accesses since the previous call.
     pub(super) fn take_fuel(&mut self) -> u64 {
         std::mem::take(&mut self.fuel)
     }
 
-    /// Has the next [`check`](Self::check) read the files whole.
+    /// Makes the next [`check`](Self::check) verify the files in full.
     pub(super) fn distrust_files(&mut self) {
         self.is_suspect = true;
     }
 
-    /// Fails if the files of these rows are known to be damaged. Suspect files are read whole, until that has succeeded.
+    /// Fails if the table files are known to be corrupt. Suspect files are verified in full until they pass.
     pub(super) fn check(&mut self, rows: &Rows) -> Result<(), StoreError> {
         if self.is_suspect
             && let Some(tree) = rows.files()?

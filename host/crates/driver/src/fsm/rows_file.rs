@@ -1,4 +1,4 @@
-//! The rows of an fsm on their way into a snapshot file and out of it.
+//! Writes an fsm's rows to snapshot files and reads them back.
 
 use std::io::{self, BufReader, Read};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::options::CHUNK_BYTES;
 use super::stop::Stop;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore, SnapshotWriter};
 
-/// Begins a file, and writes it through its rows. `sessions` writes the section before them.
+/// Creates a snapshot file and writes it up to the end of the rows. `sessions` writes the preceding section.
 pub(super) fn create(
     store: &dyn SnapshotStore,
     (header, below): (&SnapshotHeader, Option<&SnapshotRef>),
@@ -33,11 +33,11 @@ pub(super) fn create(
     Ok(writer)
 }
 
-/// The rows of a file, of which nothing behind the sessions has been read; none if it has none. Linked ones are only
-/// opened. Plain ones are read whole, into the store if they are many.
+/// Reads a snapshot's rows, if any. The reader must not be past the session section. Linked table files are only
+/// opened. Plain rows are read in full, and spill to the store if they are large.
 ///
 /// # Errors
-/// The file cannot be read, or its rows are not those that the header names.
+/// Fails if the file cannot be read, or if its rows do not match the header.
 pub fn read_rows(
     store: Option<Arc<dyn Store>>,
     reader: &mut dyn SnapshotReader,
@@ -54,7 +54,7 @@ pub(super) fn read_within(
     reader: &mut dyn SnapshotReader,
     limit: u64,
 ) -> Result<Result<Option<Rows>, RowsError>, SnapshotError> {
-    // Whoever needs more of the header says what is wrong with it.
+    // Callers that need the rest of the header report its decoding errors.
     let Some(summary) = SnapshotHeader::decode(reader.header())
         .ok()
         .and_then(|it| it.rows)
@@ -88,7 +88,7 @@ pub(super) fn read_within(
 
 struct Input<'a> {
     reader: &'a mut dyn SnapshotReader,
-    /// What went wrong with the file, if it did.
+    /// The error from reading the file, if any.
     failed: Option<SnapshotError>,
 }
 
@@ -105,7 +105,7 @@ impl Read for Input<'_> {
 impl From<StoreError> for SnapshotError {
     fn from(error: StoreError) -> Self {
         match error {
-            // The worker waits after this kind, and a lack of descriptors or memory passes too.
+            // `StorageFull` makes the worker wait, which also suits a temporary lack of descriptors or memory.
             error if error.is_lack() => Self::Io {
                 context: "using the files of its tables".into(),
                 source: io::Error::new(io::ErrorKind::StorageFull, error),

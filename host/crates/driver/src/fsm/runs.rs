@@ -1,4 +1,4 @@
-//! The runs of an entry: how far each gets, and what its client is told.
+//! Cuts off and answers the runs of an entry. A *run* is a series of consecutive commands of one session.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use super::verdict::{Explained, Verdict};
 use crate::payload::{Batch, RunHeader};
 use crate::task::Answer;
 
-/// Follows the verdicts of a batch in their order, and says which commands their run does not get to.
+/// Tracks a batch's verdicts in order, to find the commands that are cut off from their run.
 #[derive(Debug, Default)]
 pub(super) struct Cutoff {
     /// The end of the run whose replies are counted.
@@ -24,7 +24,7 @@ impl Cutoff {
         self.is_cut && ordinal < self.end
     }
 
-    /// The next command of this run has its verdict.
+    /// Records the verdict of the run's next command.
     pub(super) fn note(&mut self, run: &RunHeader, verdict: &Verdict) {
         if run.ordinals.end != self.end {
             (self.end, self.bytes) = (run.ordinals.end, 0);
@@ -38,7 +38,7 @@ fn ends(run: &RunHeader, verdict: &Verdict) -> bool {
     !verdict.had_its_turn() || (run.sequence.strict && !verdict.is_success())
 }
 
-/// Nothing behind the end of a run was called. Some of it has a verdict all the same, which was clear before the calls.
+/// Marks all commands after a run's end as out of order. They did not run, but may have a verdict from the plan.
 pub(super) fn take_back_the_rest(batch: &Batch, verdicts: &mut [Verdict]) {
     for run in batch.runs() {
         let its = &mut verdicts[run.ordinals.clone()];
@@ -48,7 +48,7 @@ pub(super) fn take_back_the_rest(batch: &Batch, verdicts: &mut [Verdict]) {
     }
 }
 
-/// What became of an entry, for those who wait for it on this node.
+/// The result of an entry, for its waiters on this node.
 #[derive(Debug, Default)]
 pub(super) struct EntryResult {
     pub(super) verdicts: Vec<Verdict>,
@@ -85,7 +85,7 @@ impl EntryResult {
         for ordinal in ordinals {
             let verdict = &self.verdicts[ordinal];
             bytes += verdict.len();
-            // Only an fsm with raised limits makes so much. The session keeps the rest for the next try.
+            // Only an fsm with raised limits reaches this size. The session keeps the rest for the retry.
             let is_full = bytes > 2 * RUN_REPLY_BYTES && !answers.is_empty();
             if is_full || !verdict.had_its_turn() {
                 let withheld = verdict.had_its_turn();

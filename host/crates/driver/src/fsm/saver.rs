@@ -1,7 +1,7 @@
-//! The saver: writes images into snapshot files, beside the worker, which goes on applying.
+//! Writes images to snapshot files in the background, while the worker keeps applying entries.
 //!
-//! A file holds only the pages that have changed since the one before, as long as all these layers together have no more
-//! than twice the pages of the image.
+//! A file contains only the pages changed since the previous file, as long as all layers together have at most twice
+//! the pages of the image.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,23 +33,23 @@ struct Queue {
     /// Held while a file is written: they are written one by one, in their order.
     turn: Mutex<()>,
     waiting: Mutex<VecDeque<Save>>,
-    /// The oldest of them could not be written. The worker says when it is worth another try.
+    /// Whether the oldest save has failed. The worker decides when to retry it.
     has_failed: AtomicBool,
-    /// What is being written is no longer wanted. It changes only while `waiting` is locked.
+    /// Whether the save in progress is cancelled. Modified only while `waiting` is locked.
     is_cancelled: AtomicBool,
-    /// The worker waits for what is being written, or will soon.
+    /// Whether the worker is waiting for the save in progress, or will be soon.
     is_urgent: AtomicBool,
     done: Mutex<Vec<(LogId, Result<Saved, Stop>)>>,
 }
 
-/// All that goes into one file.
+/// The contents of one snapshot file that is to be written.
 #[derive(Debug)]
 pub(super) struct Save {
     pub(super) context: WorkerContext,
     pub(super) header: SnapshotHeader,
     pub(super) replicated: Replicated,
     pub(super) frozen: Frozen,
-    /// The file is for a user: whole, and with the logical form too.
+    /// Whether the file is an export, which has a full image and a portable snapshot.
     pub(super) is_export: bool,
     pub(super) ancestry: Ancestry,
 }
@@ -59,7 +59,7 @@ pub(super) struct Save {
 pub(super) struct Saved {
     pub(super) snapshot: SnapshotRef,
     pub(super) header: SnapshotHeader,
-    /// Why an export has no logical form.
+    /// The error that prevented an export's portable snapshot, if any.
     pub(super) lacks_state: Option<StepError>,
 }
 
@@ -68,7 +68,7 @@ impl Saver {
         Self(Arc::default())
     }
 
-    /// Whether it has something to write.
+    /// Returns true if a save is queued and the last attempt did not fail.
     pub fn is_due(&self) -> bool {
         !self.has_failed() && !locked(&self.0.waiting).is_empty()
     }
@@ -77,10 +77,10 @@ impl Saver {
         self.0.has_failed.load(Ordering::Relaxed)
     }
 
-    /// Writes the oldest image that waits, which may take long. Afterwards the worker is to be told
-    /// [`Task::Saved`](crate::task::Task::Saved). It needs the stack that machines need.
+    /// Writes the oldest queued image, which may be slow. The caller must then send the worker
+    /// [`Task::Saved`](crate::task::Task::Saved). The thread's stack must be large enough for guest calls.
     ///
-    /// `pause` is called between small pieces of the work and may sleep, unless the file is urgent.
+    /// `pause` is called between small units of work and may sleep. It is skipped for urgent saves.
     pub fn run(&self, mut pause: impl FnMut()) {
         let _turn = locked(&self.0.turn);
         self.write_oldest(&mut || {
@@ -97,13 +97,13 @@ impl Saver {
         self.0.is_urgent.store(is_urgent, Ordering::Relaxed);
     }
 
-    /// The turn for the worker, when the file that is being written is done.
+    /// Marks the save in progress as urgent, waits for it, and takes the write lock.
     fn await_turn(&self) -> MutexGuard<'_, ()> {
         self.set_urgent(true);
         locked(&self.0.turn)
     }
 
-    /// Returns when there is something to [take](Self::take_done), unless nothing waits.
+    /// Blocks until there is a result to [take](Self::take_done), unless the queue is empty.
     pub(super) fn finish_one(&self) {
         let _turn = self.await_turn();
         if locked(&self.0.done).is_empty() {
@@ -129,10 +129,10 @@ impl Saver {
         locked(&self.0.done).push((last, saved));
     }
 
-    /// The replica is removed, so no worker will take the files that were just finished.
+    /// Deletes the finished files of a removed replica, which no worker will collect.
     pub fn end(&self, store: &dyn SnapshotStore) {
         for saved in self.take_done().into_iter().filter_map(|it| it.1.ok()) {
-            // What cannot be removed now is removed at the next start.
+            // A file that cannot be deleted now is deleted at the next start.
             let _kept = store.discard(saved.header.group, &saved.snapshot);
         }
     }
@@ -141,12 +141,12 @@ impl Saver {
         locked(&self.0.waiting).push_back(save);
     }
 
-    /// What has become of files since it was last asked.
+    /// Takes the results of the saves finished since the previous call.
     pub(super) fn take_done(&self) -> Vec<(LogId, Result<Saved, Stop>)> {
         std::mem::take(&mut locked(&self.0.done))
     }
 
-    /// Forgets what waits. What is being written is finished first, if `wait`.
+    /// Cancels the queued saves. If `wait` is true, first waits for the save in progress.
     pub(super) fn cancel(&self, wait: bool) {
         let _turn = wait.then(|| self.await_turn());
         let mut waiting = locked(&self.0.waiting);
@@ -180,7 +180,7 @@ impl Save {
         })
     }
 
-    /// Writes a layer if it can, and else the whole image.
+    /// Writes an incremental layer if possible, and otherwise the full image.
     fn write_least(
         &self,
         digest: Digest,
@@ -197,9 +197,9 @@ impl Save {
         }
     }
 
-    /// The pages of a further layer, if one is worth it.
+    /// Returns the pages for an incremental layer, or `None` if a full image is preferable.
     fn changed(&self, below: &Layer, tree: &PageTree, changes: Changes) -> Option<Vec<u32>> {
-        // The tree has not seen the image of a file that was loaded, and has seen a later one if a file has failed.
+        // The tree's generation differs from the lower layer's after loading a file or after a failed save.
         let changed = match changes.since == below.generation {
             true => changes.pages,
             false => self.frozen.image.changed_since(below.generation),
@@ -212,7 +212,7 @@ impl Save {
             .open(self.group(), *last, digest)
             .ok()?;
         let linked: u64 = file.files().iter().map(|it| it.bytes).sum();
-        // Each layer has the remembered commands and recent rows too, which may be far more than its pages.
+        // Each layer also holds the sessions and recent rows, which may be much larger than its pages.
         let is_worth = all >= self.context.options.layered_pages
             && (below.layers as usize) < MAX_LAYERS
             && below.pages + 2 * changed.len() as u64 <= 2 * all
@@ -263,7 +263,7 @@ impl Save {
         Ok((header.reference(digest), header))
     }
 
-    /// The call changes the instance that it is made on, so that is a fork.
+    /// Writes the portable snapshot from a fork, because the call modifies its instance.
     fn write_state(&self, writer: &mut dyn SnapshotWriter) -> Result<(), StepError> {
         let spec = &self.header.spec;
         let fork = Instance::fork(&*self.context.machines, spec, &self.frozen, false);

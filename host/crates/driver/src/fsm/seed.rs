@@ -1,4 +1,4 @@
-//! The snapshots with which the groups of a cluster begin that is made from a backup, and the trial of such a state.
+//! Writes the initial snapshots of a cluster that is created from a backup, and verifies backed-up states.
 
 use coracle_contract::{Environment, Limits, MachineSpec, Machines};
 use coracle_proto::{Configuration, GroupId, LogId};
@@ -18,12 +18,12 @@ use crate::directory::DirectoryState;
 use crate::links::Links;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore};
 
-/// Where a group begins. All its replicas get the same file, so none of this need follow from a log.
+/// The starting point of a group. All replicas get the same file, so these values need not come from a log.
 #[derive(Debug, Clone)]
 pub struct Seed {
     pub group: GroupId,
     pub configuration: Configuration,
-    /// That of the entry which the snapshot stands for.
+    /// The environment of the snapshot's last entry.
     pub environment: Environment,
 }
 
@@ -106,8 +106,9 @@ impl Seed {
     }
 }
 
-/// Restores a state in its plugin, and compares: an image with the digest that its replicas had computed, and a logical
-/// form with what the plugin saves again. Answers why it could not be compared, if so. It needs the stack of machines.
+/// Restores a state with its plugin and verifies it: an image against its recorded digest, and a portable snapshot by a
+/// round trip. Returns the reason if the check is inconclusive. The thread's stack must be large enough for guest
+/// calls.
 pub fn restore_and_compare(
     machines: &dyn Machines,
     saved: &mut dyn SnapshotReader,

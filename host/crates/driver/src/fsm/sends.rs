@@ -1,4 +1,4 @@
-//! Checks what the calls of one entry send, against the links of the fsm and the room in their queues.
+//! Checks the messages that one entry sends against the fsm's links and their free queue space.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +9,20 @@ use coracle_contract::{
 use super::host_state::HostState;
 use crate::links::MESSAGE_OVERHEAD;
 
-/// The method of an answer may fill a queue to this multiple of its size. Part of the semantics.
+/// A callback may fill a queue to this multiple of its capacity. Part of the semantics.
 ///
-/// Otherwise a full queue would hold up the very answers that count against it.
+/// Otherwise, a full queue would block the same answers that count against it.
 const ANSWER_RESERVE: u64 = 2;
 
 /// Bytes by link.
 type Sent = BTreeMap<String, u64>;
 
-/// What an entry has sent so far.
+/// Tracks the bytes that an entry has sent so far.
 #[derive(Debug)]
 pub(super) struct Sends<'a> {
     host_state: &'a HostState,
     kept: Sent,
-    /// What the call has sent that is still to be kept or undone.
+    /// The bytes sent by the call that is not yet kept or undone.
     last: Sent,
 }
 
@@ -35,10 +35,10 @@ impl<'a> Sends<'a> {
         }
     }
 
-    /// Ends a call at the first command that finds a queue full, as if that had asked to wait and to be undone.
+    /// Truncates a call's results at the first command that finds a queue full. That command waits and is undone.
     ///
-    /// An error fails the whole call. Releases without messages do the same with any send, so they need no import to tell
-    /// such a plugin: until an fsm has a link, they and this one agree.
+    /// An error fails the whole call. Releases without messages fail every send in the same way, so they agree with
+    /// this release until the fsm has a link, and need no import to detect such a plugin.
     pub(super) fn check(
         &mut self,
         returned: &mut Vec<Returned>,
@@ -63,7 +63,7 @@ impl<'a> Sends<'a> {
         Ok(())
     }
 
-    /// The last call counts.
+    /// Adds the last call's sends to the totals.
     pub(super) fn keep(&mut self) {
         for (link, bytes) in std::mem::take(&mut self.last) {
             *self.kept.entry(link).or_default() += bytes;

@@ -1,10 +1,10 @@
-//! The session table: how far each client's sequence of commands has got, and the outcomes that the client has not
-//! acknowledged. Commands outside of a session are remembered by their [`Keys`].
+//! Tracks each client session's sequence number and unacknowledged outcomes. Commands outside a session are
+//! deduplicated by their [`Keys`].
 //!
-//! A session begins with its first command, without an entry of its own. When the table is full, the session that was
-//! unused for longest ends. A late repetition of its first command must not begin it again, so each session says since
-//! which index it exists. Say that a session last used at index 70 has been ended. An unknown session that exists since
-//! index 60 may be that one, and is refused. One that exists since index 70 cannot be: its commands come later.
+//! A session starts implicitly with its first command. When the table is full, the least recently used session is
+//! evicted. A late retry of its first command must not restart it, so each session carries the index at which it was
+//! created. Suppose that a session last used at index 70 was evicted. An unknown session created at index 60 could be
+//! that session, and is refused. One created at index 70 cannot be, because its commands come later.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,21 +18,21 @@ use super::verdict::Verdict;
 use crate::Sequence;
 use crate::operations::Mark;
 
-/// The table. It is bounded in sessions and bytes, and never depends on time.
+/// The session table. It is limited in count and bytes, and never depends on time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Sessions {
     pub(super) keys: Keys,
-    /// Deduplicates the entries of operations. Like a session, it belongs to the log, and no upload brings it along.
+    /// Deduplicates the entries of operations. Like sessions, it belongs to the log and is never taken from an upload.
     pub(super) mark: Option<Mark>,
-    /// These counts belong to the log too.
+    /// The running plugin's statistics, which also belong to the log.
     pub(super) stats: PluginStats,
     by_id: BTreeMap<Key, Session>,
     /// All sessions by their last use.
     by_use: BTreeSet<(Index, Key)>,
-    /// Those that keep outcomes.
+    /// The sessions that hold outcomes, by last use.
     keeping: BTreeSet<(Index, Key)>,
     kept_bytes: usize,
-    /// The last use of the session that was last ended for want of room.
+    /// The index at which the most recently evicted session was last used.
     ended: Index,
 }
 
@@ -41,9 +41,9 @@ struct Session {
     used: Index,
     /// The number of the first command whose verdict is kept.
     kept_from: u64,
-    /// What a repetition gets, for each command from there on.
+    /// The verdicts for retries, starting with the command `kept_from`.
     kept: VecDeque<Verdict>,
-    /// It was strict, and its last command did not succeed.
+    /// Whether the session is strict and its last command did not succeed.
     stopped: bool,
 }
 
@@ -62,7 +62,7 @@ pub(super) enum Record {
 }
 
 impl Session {
-    /// The number of the command whose turn it is.
+    /// Returns the next expected sequence number.
     fn next(&self) -> u64 {
         self.kept_from.saturating_add(self.kept.len() as u64)
     }
@@ -72,7 +72,7 @@ impl Session {
         if let Some(kept) = at.and_then(|at| self.kept.get(usize::try_from(at).ok()?)) {
             return Some(kept.clone());
         }
-        // The command at which it stopped must never look like those that succeeded.
+        // The command that stopped the session must never be reported like a forgotten success.
         let succeeded = self.next().saturating_sub(u64::from(self.stopped));
         let below = self.kept_from.min(succeeded);
         match number < below {
@@ -90,12 +90,12 @@ impl Session {
 }
 
 impl Sessions {
-    /// Memory that the table takes.
+    /// Returns the table's memory use in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.keys.bytes() + self.kept_bytes + self.by_id.len() * 2 * SESSION_OVERHEAD
     }
 
-    /// What each command of a run gets instead of a call, in their order; `None`: it is its turn.
+    /// Yields the known verdict of each command of a run, or `None` for a command that should run.
     pub(super) fn known(&self, sequence: Sequence) -> impl Iterator<Item = Option<Verdict>> {
         let session = self.by_id.get(&sequence.session);
         let refusal = match session {
@@ -107,7 +107,7 @@ impl Sessions {
         numbers.map(move |number| refusal.clone().or_else(|| session?.known(number)))
     }
 
-    /// Notes what became of a run in the entry at `position`.
+    /// Records the verdicts of a run in the entry at `position`.
     pub(super) fn advance(&mut self, sequence: Sequence, position: LogId, verdicts: &[Verdict]) {
         if !verdicts.first().is_some_and(Verdict::had_its_turn) {
             return;
@@ -125,7 +125,7 @@ impl Sessions {
         self.put(sequence.session, session);
     }
 
-    /// Brings the table within its bounds. A session that loses its outcomes keeps its place in the sequence.
+    /// Evicts sessions and outcomes to meet the limits. A session that loses outcomes keeps its sequence number.
     pub(super) fn make_room(&mut self) {
         while self.by_id.len() > MAX_SESSIONS
             && let Some(&(used, id)) = self.by_use.first()
@@ -145,7 +145,7 @@ impl Sessions {
         }
     }
 
-    /// Everything but the keys, for a snapshot; nothing if there never was a session.
+    /// Returns the sessions as snapshot records, without the keys. Yields nothing if there never was a session.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let sessions = self.by_id.iter().flat_map(|(&id, session)| {
             let Session {
@@ -170,7 +170,7 @@ impl Sessions {
         ended.into_iter().chain(sessions)
     }
 
-    /// Takes a record of a snapshot in. Users bring snapshots too, so no record breaks the bounds.
+    /// Restores a snapshot record. The limits are enforced, because the snapshot may be an untrusted upload.
     pub(super) fn restore(&mut self, record: Record) {
         match record {
             Record::Ended(index) => self.ended = index,

@@ -1,4 +1,4 @@
-//! What a worker publishes for the readers of its group.
+//! The state that a worker shares with its group's readers.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -18,11 +18,11 @@ use crate::divergence::Testimony;
 use crate::events::Feed;
 use crate::links::LinkView;
 
-/// A handle on what a worker publishes; cheap to clone.
+/// A handle to a worker's published state. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Published(Arc<(Mutex<Shared>, Condvar)>, Feed);
 
-/// As of the last `run` or freeze of the worker.
+/// The published state, as of the worker's last `run` or freeze.
 #[derive(Debug, Default)]
 struct Shared {
     trail: Trail,
@@ -30,14 +30,14 @@ struct Shared {
     skipped: Index,
     committed: Index,
     applied: Index,
-    /// Compared by its address: after a skip, an equal base has another history.
+    /// The history's base. It is compared by pointer, because after a skip an equal base has a different history.
     base: Option<Arc<Base>>,
     call_records: CallRecords,
     state: WorkerState,
     frozen: Option<Frozen>,
     /// The next image is being taken.
     is_freezing: bool,
-    /// The query instances that no reader is using; one for each reader at most. The last one was used last.
+    /// The idle query instances, at most one per reader, with the most recently used last.
     query_instances: Vec<QueryInstance>,
     /// An operation has frozen the fsm.
     refuses_queries: bool,
@@ -58,7 +58,8 @@ impl QueryInstance {
     /// Returns true if the instance can be fed the entries up to the target. An imaged one first undoes its queries.
     pub(super) fn may_go_on_to(&mut self, target: &Target) -> bool {
         let instance = &mut self.instance;
-        // The worker flushes before an image. A query instance that passed one would keep those writes, and flush them itself.
+        // The worker flushes rows before each image. A query instance that replayed past one would flush those writes
+        // again.
         if instance.rows().is_some() && instance.at() < target.frozen_at {
             return false;
         }
@@ -66,17 +67,17 @@ impl QueryInstance {
     }
 }
 
-/// What a reader needs to follow.
+/// The data that a reader needs to catch up with the worker.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) applied: Index,
     pub(super) base: Option<Arc<Base>>,
     /// The entry of the newest image; 0 if there is none.
     frozen_at: Index,
-    /// What it goes on from: a query instance if one is free, else an image if there is one, else the base.
+    /// An idle query instance, if any. Otherwise the reader starts from `frozen`, or else from `base`.
     pub(super) query_instance: Option<QueryInstance>,
     pub(super) frozen: Option<Frozen>,
-    /// The call records of the entries behind that starting point.
+    /// The call records of the entries after the starting point.
     pub(super) call_records: CallRecords,
     pub(super) state: WorkerState,
 }
@@ -91,7 +92,7 @@ impl Published {
         self.shared().compacted_at.take()
     }
 
-    /// Takes the new heads of the chain. `skipped`: the last entry that is known to be.
+    /// Publishes new chain heads. `skipped` is the last entry known to be skipped.
     pub(super) fn publish_chain(&self, heads: &mut Unpublished, committed: Index, skipped: Index) {
         let mut shared = self.shared();
         shared.trail.take(heads);
@@ -106,7 +107,7 @@ impl Published {
         state: WorkerState,
     ) {
         let mut shared = self.shared();
-        // What is given up is dropped without the lock, for that takes a while.
+        // Dropping instances and images is slow, so do it after releasing the lock.
         let mut outdated = Vec::new();
         if shared.base.as_ref().map(Arc::as_ptr) == base.map(Arc::as_ptr) {
             let new = call_records.range(shared.applied + 1..);
@@ -128,8 +129,8 @@ impl Published {
         drop((outdated, older));
     }
 
-    /// Takes the image away until the next one is published, and with it the query instances that nobody has used since it
-    /// was taken. For them a new fork is cheaper than the entries that they have missed.
+    /// Withdraws the image until the next is published. Also drops the query instances unused since that image, because
+    /// a new fork is cheaper than catching up.
     pub(super) fn withdraw(&self) {
         let mut shared = self.shared();
         let frozen = shared.frozen.take();
@@ -192,7 +193,7 @@ impl Published {
         })
     }
 
-    /// Its links, which may be none. Nothing unless it runs, because a diverged replica must not send.
+    /// Returns the fsm's links, or `None` unless it is running, because a diverged replica must not send.
     pub fn links(&self) -> Option<Arc<LinkView>> {
         self.links_if(|state| *state == WorkerState::Running)
     }
@@ -234,7 +235,7 @@ impl Published {
         self.with(|shared| shared.applied)
     }
 
-    /// What the replica says when chains are compared at this index. One that is being removed has no chain any more.
+    /// Returns the replica's report for a chain comparison at `index`, or `None` if the fsm is retired.
     pub fn testimony(&self, index: Index) -> Option<Testimony> {
         self.with(|shared| {
             let quarantine = match shared.state {
@@ -248,7 +249,7 @@ impl Published {
             Some(Testimony {
                 head: kept.or_else(|| shared.trail.head_at(index)),
                 applied: quarantine.map_or(shared.applied, |it| it.through),
-                // After a restart no leader may be able to commit anything, and so to say how far that is.
+                // After a restart, there may be no leader that can establish the commit index.
                 committed: shared.committed.max(quarantine.map_or(0, |it| it.through)),
                 skipped: quarantine.map_or(shared.skipped, |it| it.skipped),
                 quarantine,
@@ -256,17 +257,17 @@ impl Published {
         })
     }
 
-    /// The heads that the chain has had lately, in ascending order.
+    /// Returns the recent chain heads in ascending order.
     pub fn trail(&self) -> Vec<ChainHead> {
         self.with(|shared| shared.trail.all())
     }
 
-    /// Returns what a reader is to follow. The query instance in it is the reader's until it gives that back.
+    /// Returns a reader's target. The reader owns any query instance in it until `give_back`.
     pub(super) fn target(&self) -> Target {
         self.target_with(true)
     }
 
-    /// Returns what a reader is to follow that wants a new query instance.
+    /// Returns a target without a query instance, for a reader that needs a new one.
     pub(super) fn fresh_target(&self) -> Target {
         self.target_with(false)
     }
@@ -298,7 +299,7 @@ impl Published {
         }
     }
 
-    /// Returns what a fork is to follow that no query has touched, with all call records since the base.
+    /// Returns the target for a fork that no query has touched, with all call records since the base.
     pub(super) fn target_for_fork(&self) -> Target {
         let waited = self.0.1.wait_while(self.shared(), |it| it.is_freezing);
         let shared = waited.unwrap_or_else(PoisonError::into_inner);
@@ -327,7 +328,7 @@ impl Published {
         }
     }
 
-    /// Drops the query instances that are free, and their memory. Its name is from the first releases.
+    /// Drops the idle query instances to free memory. The first releases called them twins.
     pub fn drop_twins(&self) {
         let _free = std::mem::take(&mut self.shared().query_instances);
     }

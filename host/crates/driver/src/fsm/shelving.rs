@@ -1,4 +1,4 @@
-//! An fsm that sleeps leaves its events in its newest snapshot, unless they are few.
+//! Unloads a sleeping fsm's events, unless they are small, and reloads them from its newest snapshot.
 
 use coracle_proto::GroupId;
 
@@ -9,7 +9,7 @@ use super::snapshots::Snapshots;
 use super::state_file::read_header;
 use super::stop::Stop;
 
-/// Has the guest and the events give up their memory. Answers false if that takes a checkpoint first.
+/// Unloads the guest and the events. Returns false if a checkpoint is needed first.
 pub(super) fn sleep(replicated: &mut Replicated, guest: &mut Guest, snapshots: &Snapshots) -> bool {
     let large = replicated
         .events_mut()
@@ -24,7 +24,7 @@ pub(super) fn sleep(replicated: &mut Replicated, guest: &mut Guest, snapshots: &
     sleeps
 }
 
-/// Brings the events back that a sleep has left on the disk.
+/// Reloads the events that `sleep` left on disk.
 pub(super) fn unshelve(
     (context, group): (&WorkerContext, GroupId),
     replicated: &mut Replicated,

@@ -1,7 +1,7 @@
-//! The snapshots of one group: the newest that is durable, those that the saver is still to write, and when the next is due.
+//! Tracks a group's newest durable snapshot, its pending saves, and when the next snapshot is due.
 //!
-//! A logical form is written at once. For an image the worker goes on, and whoever has asked for the checkpoint is answered
-//! when the file is there.
+//! A portable snapshot is written synchronously. An image is saved in the background, and the checkpoint request is
+//! answered once the file is durable.
 
 use std::collections::VecDeque;
 
@@ -30,9 +30,9 @@ pub(super) struct Snapshots {
     context: WorkerContext,
     group: GroupId,
     newest: Option<SnapshotRef>,
-    /// The one before, which a node keeps by default.
+    /// The second newest snapshot, which a node keeps by default.
     previous: Option<(LogId, Digest)>,
-    /// What was applied since the last attempt of a checkpoint.
+    /// The work applied since the last checkpoint attempt.
     backlog: Backlog,
     saver: Saver,
     /// The checkpoints whose files are not durable yet, oldest first.
@@ -73,12 +73,12 @@ impl Snapshots {
         self.newest.as_ref()
     }
 
-    /// The last index of the newest one; 0 if there is none.
+    /// Returns the last index of the newest snapshot, or 0 if there is none.
     pub(super) fn index(&self) -> Index {
         self.newest().map_or(0, |it| it.last.index)
     }
 
-    /// The most bytes of rows that one of the last two links.
+    /// Returns the size of the linked table files, in whichever of the last two snapshots has more.
     pub(super) fn linked_bytes(&self) -> u64 {
         let both = [self.newest().map(|it| (it.last, it.digest)), self.previous];
         let linked = both.into_iter().flatten().filter_map(|(last, digest)| {
@@ -111,17 +111,17 @@ impl Snapshots {
         self.backlog.fuel = self.backlog.fuel.saturating_add(fuel);
     }
 
-    /// The next checkpoint is due at once.
+    /// Makes the next checkpoint due immediately.
     pub(super) fn make_urgent(&mut self) {
         self.backlog.is_urgent = true;
     }
 
-    /// A checkpoint was tried. Also if it has failed, the next is due after as much again, or one would be tried at every entry.
+    /// Resets the backlog after a checkpoint attempt. Failed attempts count too, or every entry would trigger a retry.
     pub(super) fn restart_count(&mut self) {
         self.backlog = Backlog::default();
     }
 
-    /// Returns true if the fsm has come one of so many parts of the way to the next checkpoint.
+    /// Returns true if a checkpoint is urgent, or if the backlog exceeds `1 / parts` of a threshold.
     pub(super) fn is_due(&self, parts: u64) -> bool {
         let (backlog, options) = (&self.backlog, &self.context.options);
         backlog.is_urgent
@@ -130,12 +130,12 @@ impl Snapshots {
             || backlog.fuel > options.checkpoint_fuel / parts
     }
 
-    /// The heads of the chain with the digests of their images, each once.
+    /// Takes the unpublished chain heads that include an image's digest.
     pub(super) fn take_heads(&mut self) -> impl Iterator<Item = ChainHead> {
         self.heads.drain(..)
     }
 
-    /// Goes on from another replica's snapshot, or from its own after a restart.
+    /// Continues from another replica's snapshot, or from a local one after a restart.
     pub(super) fn install(
         &mut self,
         header: &SnapshotHeader,
@@ -148,21 +148,21 @@ impl Snapshots {
         self.restart_count();
     }
 
-    /// Goes back to this snapshot, or to none. No file of the history that ends is left on the disk.
+    /// Reverts to `snapshot`, or to none, and deletes the pending files of the abandoned history.
     pub(super) fn return_to(&mut self, snapshot: Option<SnapshotRef>, outbox: &mut Outbox) {
-        // First, because a file that is given up may be the very same.
+        // Set this first, because a cancelled save may have produced the same file.
         self.newest = snapshot;
         self.give_up(Doubt::Covered, true, outbox);
     }
 
-    /// Another replica's file takes the place of one that was lost, if both are of the same entry.
+    /// Replaces a lost snapshot file with another replica's file for the same entry.
     pub(super) fn replace_file(&mut self, snapshot: SnapshotRef) {
         if let Some(own) = self.newest.as_mut().filter(|it| it.last == snapshot.last) {
             *own = snapshot;
         }
     }
 
-    /// Writes a file with the logical form, which `state` gives. It counts once it is [accepted](Self::accept).
+    /// Writes a portable snapshot, whose content `state` supplies. It takes effect once [accepted](Self::accept).
     pub(super) fn write(
         &self,
         header: &SnapshotHeader,
@@ -198,13 +198,13 @@ impl Snapshots {
         outbox.progress(Progress::Checkpointed(snapshot));
     }
 
-    /// Removes a file from which no replica must go on, for an entry that has its effect in it may be skipped.
+    /// Deletes a file that no replica may start from, because it includes an entry that may be skipped.
     pub(super) fn discard(&self, snapshot: &SnapshotRef) {
-        // What cannot be removed now goes with the next checkpoint.
+        // A file that cannot be deleted now is deleted at the next checkpoint.
         let _kept = self.context.snapshots.discard(self.group, snapshot);
     }
 
-    /// Leaves an image to the saver.
+    /// Queues an image for the saver.
     pub(super) fn save_later(&mut self, save: Save, outbox: &mut Outbox) {
         self.unsaved.push_back(Unsaved {
             position: save.header.last,
@@ -214,7 +214,7 @@ impl Snapshots {
         outbox.report(Report::SaveDue);
     }
 
-    /// Does the saver's work until so many files are left to write.
+    /// Saves queued images synchronously until at most `left` remain.
     pub(super) fn save_until(
         &mut self,
         left: usize,
@@ -229,7 +229,7 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Takes in what the saver has done. Each file becomes the base of the guest's history.
+    /// Collects the saver's results. Each saved file becomes the base of the guest's history.
     pub(super) fn take_saved(
         &mut self,
         guest: &mut Guest,
@@ -264,8 +264,7 @@ impl Snapshots {
         }
     }
 
-    /// Gives up the files that are not durable yet: the history that they belong to has ended. `wait`: none of them is
-    /// left on the disk afterwards.
+    /// Cancels the pending saves of an abandoned history. If `wait` is true, none of their files remains on return.
     pub(super) fn give_up(&mut self, reason: Doubt, wait: bool, outbox: &mut Outbox) {
         self.saver.cancel(wait);
         self.release_answers(&Answer::Unknown { reason }, outbox);
@@ -275,14 +274,14 @@ impl Snapshots {
         }
     }
 
-    /// Keeps back the answers to those who wait for a file.
+    /// Holds back the answers to requests whose snapshot is not yet durable.
     pub(super) fn hold_answers(&mut self, outbox: &mut Outbox) {
         for unsaved in &mut self.unsaved {
             outbox.withhold(unsaved.position, &mut unsaved.waiters);
         }
     }
 
-    /// Gives those who wait for a file this answer instead.
+    /// Sends `answer` to the requests that wait for a snapshot, instead of their held answers.
     pub(super) fn release_answers(&mut self, answer: &Answer, outbox: &mut Outbox) {
         self.hold_answers(outbox);
         let waiters = self.unsaved.iter_mut().flat_map(|it| it.waiters.drain(..));

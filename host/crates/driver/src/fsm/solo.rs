@@ -1,5 +1,5 @@
-//! A replica without a cluster: it applies a log that somebody has at hand, by the same rules as every other.
-//! Nothing that a guest can see, and no verdict, differs from what a cluster makes of the same log.
+//! A standalone replica that applies a given log without a cluster. The guest's inputs and all verdicts are the same as
+//! in a cluster.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -24,7 +24,7 @@ use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Progress, Report, WaiterId};
 use crate::{Floor, LogError, LogReader, SnapshotRef, SnapshotStore};
 
-/// A replica that is fed by hand. Its calls need the stack that those of its machines need.
+/// A replica whose caller supplies the entries. The thread's stack must be large enough for guest calls.
 #[derive(Debug)]
 pub struct Solo {
     group: GroupId,
@@ -35,27 +35,27 @@ pub struct Solo {
     last: LogId,
 }
 
-/// What became of one entry.
+/// The result of one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     /// The entry.
     pub entry: Entry,
-    /// One answer for each of its commands, or one for an entry of the host. What timers have done is among the [`Change`]s.
+    /// One answer per command, or one for a host entry. The results of timers are reported as [`Change`]s.
     pub answers: Vec<Answer>,
 }
 
-/// Why a replica cannot go on. Everything that a guest does to a command is an [`Answer`] instead.
+/// An error that stops a standalone replica. A command's failure is an [`Answer`] instead.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SoloError {
     /// The guest cannot begin with this state.
     #[error("{0}")]
     Guest(String),
-    /// This machine, or the files that it was given, are at fault.
+    /// The host or the supplied files are at fault.
     #[error("{0}")]
     Host(String),
 }
 
-/// The entries so far.
+/// An in-memory log of the supplied entries.
 #[derive(Debug, Default)]
 struct Given(Mutex<Vec<Entry>>);
 
@@ -98,7 +98,7 @@ impl Solo {
         let Err(error) = self.applier.revive() else {
             return Ok(());
         };
-        // The image is of another plugin. An export has the logical form beside it.
+        // The image belongs to another plugin. An export also has a portable snapshot, so try that.
         let (header, _) = read_header(self.applier.context(), self.group, snapshot)?;
         if !header.image.as_ref().is_some_and(|image| image.has_state) {
             return Err(error);
@@ -110,7 +110,7 @@ impl Solo {
         self.applier.revive()
     }
 
-    /// Adds committed entries. They follow those before them, or the snapshot. If there is neither, the log begins with them.
+    /// Appends committed entries, which must follow the previous entries or the snapshot, if there are any.
     pub fn commit(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let mut given = self.log.entries();
         let is_blank = given.is_empty() && self.last == LogId::default();
@@ -124,10 +124,10 @@ impl Solo {
         self.applier.commit_through(through);
     }
 
-    /// Applies the next entry; none if all are applied.
+    /// Applies the next entry, or returns `None` if all are applied.
     ///
     /// # Errors
-    /// If it cannot go on there.
+    /// Fails if the replica cannot apply the entry.
     pub fn step(&mut self) -> Result<Option<Applied>, SoloError> {
         let (applier, outbox) = (&mut self.applier, &mut self.outbox);
         let next = applier.applied() + 1;
@@ -159,15 +159,15 @@ impl Solo {
         Ok(Some(Applied { entry, answers }))
     }
 
-    /// What the last entry has done to timers and events, once.
+    /// Takes the last entry's changes to timers and events.
     pub fn take_changes(&mut self) -> Vec<Change> {
         self.applier.take_changes()
     }
 
-    /// Saves the logical form of the state as it is now, and goes on from what was saved, as after any checkpoint.
+    /// Saves a portable snapshot of the current state and restarts from it, as in a checkpoint.
     ///
     /// # Errors
-    /// [`SoloError::Guest`] if the state machine cannot do that, or not restore what it saved.
+    /// Returns [`SoloError::Guest`] if the machine cannot save its state or restore it again.
     pub fn save(&mut self) -> Result<SnapshotRef, SoloError> {
         let Some(spec) = self.applier.replicated().spec().cloned() else {
             return Err(SoloError::Host("no state machine runs".into()));
@@ -177,22 +177,22 @@ impl Solo {
         saved.ok_or_else(|| SoloError::Host("nothing was saved".into()))
     }
 
-    /// What it would say if chains were compared at this index, which must be a recent one.
+    /// Returns the chain head at `index`, which must be recent.
     pub fn head_at(&self, index: Index) -> Option<Digest> {
         self.applier.guest().published().testimony(index)?.head
     }
 
-    /// The links that it has now, if it runs.
+    /// Returns the current links, if the fsm is running.
     pub fn links(&self) -> Option<Arc<LinkView>> {
         self.applier.guest().published().links()
     }
 
-    /// The rows that it has now.
+    /// Returns the current rows.
     pub fn rows(&self) -> Rows {
         self.applier.guest().rows().cloned().unwrap_or_default()
     }
 
-    /// A picture of it.
+    /// Returns the replica's status.
     pub fn status(&self) -> WorkerStatus {
         self.applier.status(self.applier.state())
     }
@@ -205,7 +205,7 @@ impl Solo {
     pub(super) fn pass(&mut self, entry: Entry, is_skipped: bool) -> Result<(), SoloError> {
         let index = entry.index;
         self.commit([entry]);
-        // The fsm itself has shown that.
+        // The real fsm has already shown this entry's log output.
         self.applier.guest_mut().repeat_through(index);
         if is_skipped {
             self.applier.skip_next();
@@ -254,7 +254,7 @@ fn for_each_command(answer: Answer, commands: usize) -> Vec<Answer> {
     };
     answers.resize(commands, Answer::NotApplied(NotApplied::OutOfOrder));
     for answer in &mut answers {
-        // It is no part of the outcome: two builds fail in the same way at different lines.
+        // Details are not part of the outcome: two builds can fail identically at different lines.
         if let Answer::Applied { detail, .. } = answer {
             *detail = None;
         }

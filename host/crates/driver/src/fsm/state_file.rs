@@ -1,4 +1,4 @@
-//! Sessions and state on their way into a snapshot file and out of it.
+//! Writes and reads the session and state sections of a snapshot file.
 
 use std::collections::BTreeMap;
 
@@ -25,19 +25,19 @@ const MARK_PREFIX: (Record, u8, u8) = (Record::Ended(0), 0, 0);
 /// Why the session section of a snapshot cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SessionsError {
-    /// A record that no reply is large enough for.
+    /// A record is larger than any reply can be.
     #[error("a session claims {claimed} bytes, it may have {MAX_SESSION_RECORD_BYTES}")]
     TooLarge {
-        /// As claimed.
+        /// The record's declared length.
         claimed: usize,
     },
-    /// The bytes of a record are none.
+    /// A record cannot be decoded.
     #[error("a session: {0}")]
     Malformed(#[from] postcard::Error),
-    /// The last record is cut.
+    /// The last record is truncated.
     #[error("{bytes} bytes after the last session")]
     Cut {
-        /// How much there is of it.
+        /// The number of bytes that remain of the record.
         bytes: usize,
     },
 }
@@ -58,13 +58,13 @@ pub(super) fn copy_sections(
     Ok(())
 }
 
-/// Takes a guest's state into a file.
+/// A sink that writes a guest's state to a snapshot file.
 pub(super) struct StateSink<'a> {
     writer: &'a mut dyn SnapshotWriter,
     left: u64,
     /// Set when the guest wrote more than its limit.
     overflow: bool,
-    /// What went wrong with the file, if it did.
+    /// The error from writing the file, if any.
     failed: Option<SnapshotError>,
 }
 
@@ -78,7 +78,7 @@ impl<'a> StateSink<'a> {
         }
     }
 
-    /// What went wrong on this side. That counts before whatever the guest made of it.
+    /// Returns any overflow or file error, which takes precedence over the guest's result.
     pub(super) fn finish(self) -> Result<(), StepError> {
         if self.overflow {
             return Err(GuestFailure::overflow(Step::Snapshot).into());
@@ -102,12 +102,12 @@ impl Sink for StateSink<'_> {
     }
 }
 
-/// Gives a file's state to a guest, and digests it.
+/// A source that reads a guest's state from a snapshot file and hashes it.
 pub(super) struct StateSource {
     reader: Box<dyn SnapshotReader>,
     rows: Option<Rows>,
     hasher: Hasher,
-    /// What went wrong with the file, if it did.
+    /// The error from reading the file, if any.
     pub(super) failed: Option<SnapshotError>,
 }
 
@@ -134,7 +134,7 @@ impl StateSource {
         Ok(self)
     }
 
-    /// Digest of the whole state, of what the guest did not read as well.
+    /// Returns the digest of the whole state, including any part that the guest did not read.
     pub(super) fn finish(mut self) -> Result<Digest, Stop> {
         loop {
             match (self.read(CHUNK_BYTES), self.failed.take()) {
@@ -164,9 +164,10 @@ impl Source for StateSource {
     }
 }
 
-/// Writes the session section: records in postcard, each behind its length (u32, little-endian). The keys come first.
-/// If there is a label or there are sessions, an empty record follows, and then theirs. For a machine with methods, an
-/// empty record is there in any case, and a second one before the records of its host state.
+/// Writes the session section as postcard records, each prefixed with its length as a little-endian `u32`.
+///
+/// The keys come first. If anything follows, an empty record precedes the label, mark, statistics and sessions. For a
+/// machine with methods, a second empty record precedes the host state.
 pub(super) fn write_sessions(
     writer: &mut dyn SnapshotWriter,
     (sessions, host_state): (&Sessions, Option<&HostState>),
@@ -270,22 +271,22 @@ pub(super) fn decode_mark(record: &[u8]) -> Option<Mark> {
     (prefix == MARK_PREFIX).then_some(mark)
 }
 
-/// The mark of the last operation in a file that was just opened.
+/// Reads the last operation's mark from a newly opened file.
 ///
 /// # Errors
-/// Why the file cannot be read.
+/// Fails if the file cannot be read.
 pub fn read_mark(reader: &mut dyn SnapshotReader) -> Result<Option<Mark>, String> {
     let read = read_sessions(reader).map_err(|error| error.to_string())?;
     Ok(read.map_err(|error| error.to_string())?.0.mark)
 }
 
-/// The label of a file that was just opened; none if an earlier release has written it.
+/// Reads the label from a newly opened file. Files of earlier releases have none.
 ///
 /// # Errors
-/// If the file cannot be read.
+/// Fails if the file cannot be read.
 pub fn read_label(reader: &mut dyn SnapshotReader) -> Result<Option<Label>, SnapshotError> {
     let (mut label, mut is_next, mut is_past) = (None, false, false);
-    // Whoever restores the file says what is wrong with its sessions.
+    // Malformed sessions are reported when the file is restored.
     let _malformed = read_records(reader, &mut |record| {
         if std::mem::replace(&mut is_next, record.is_empty() && !is_past) {
             (label, is_next, is_past) = (Label::decode(record), false, true);
@@ -295,10 +296,10 @@ pub fn read_label(reader: &mut dyn SnapshotReader) -> Result<Option<Label>, Snap
     Ok(label)
 }
 
-/// How many timers in a file that was just opened have no method in this schema, by the name that they call.
+/// Counts, by method name, the timers in a newly opened file that have no method in `schema`.
 ///
 /// # Errors
-/// Why the file cannot be read.
+/// Fails if the file cannot be read.
 pub fn stranded_timers(
     reader: &mut dyn SnapshotReader,
     schema: Option<&Schema>,
@@ -312,11 +313,11 @@ pub fn stranded_timers(
     Ok(counts)
 }
 
-/// Counts the answers, come or to come, that have no method in this schema, by the name that they call. The file was just
-/// opened. A plugin that lacks such a method is refused.
+/// Counts, by method name, the received and expected answers in a newly opened file that have no method in `schema`. A
+/// plugin that lacks such a method is refused.
 ///
 /// # Errors
-/// Why the file cannot be read.
+/// Fails if the file cannot be read.
 pub fn stranded_answers(
     reader: &mut dyn SnapshotReader,
     schema: Option<&Schema>,
@@ -326,10 +327,10 @@ pub fn stranded_answers(
         .stranded_answers(schema))
 }
 
-/// The links in a file that was just opened, with the index 0. None unless it needs the feature `messages`.
+/// Reads the links from a newly opened file, with index 0. Returns `None` unless the file needs the feature `messages`.
 ///
 /// # Errors
-/// Why the file cannot be read.
+/// Fails if the file cannot be read.
 pub fn read_links(reader: &mut dyn SnapshotReader) -> Result<Option<LinkView>, String> {
     Ok(read_host_state(reader)?.and_then(|it| it.link_view(0)))
 }
@@ -366,7 +367,7 @@ fn read_records(
     })
 }
 
-/// Takes the complete records at the front; returns how many bytes they took.
+/// Consumes the complete records at the start of `buffer`, and returns their size.
 fn take_records(buffer: &[u8], take: Take<'_>) -> Result<usize, SessionsError> {
     let mut rest = buffer;
     while let Some((len, after)) = rest.split_first_chunk() {

@@ -1,4 +1,4 @@
-//! What a worker says of itself.
+//! The status that a worker reports.
 
 use std::sync::Arc;
 
@@ -17,74 +17,73 @@ use crate::operations::Mark;
 /// How the host keeps the state of an fsm.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// Only the guest can save it; or there was no instance yet.
+    /// Only the guest can save the state. Also used before the first instance.
     #[default]
     Logical,
-    /// The host takes images of it.
+    /// The host takes images of the guest.
     Imaged,
-    /// It is imaged, and has no instance until it is needed.
+    /// The fsm is imaged, and has no instance until one is needed.
     Asleep,
 }
 
-/// What a worker is doing, for people.
+/// The state of a worker, as shown to operators.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum WorkerState {
-    /// It has no state machine yet.
+    /// The machine has not started yet.
     #[default]
     Starting,
-    /// It applies.
+    /// The worker is applying entries.
     Running,
     /// The state machine never started.
     Failed {
-        /// What `init` said: a line, and more for whoever wrote it.
+        /// The error from `init`: a summary line, then details for the author.
         reason: String,
     },
-    /// A fault of this node stopped it.
+    /// A fault on this node has stopped the worker.
     Halted {
-        /// Which.
+        /// A description of the fault.
         reason: String,
     },
-    /// Its chain differs from that of another replica.
+    /// The outcome chain differs from another replica's.
     Quarantined(Quarantine),
-    /// Everything is refused.
+    /// The fsm is being removed, and refuses all requests.
     Retired,
-    /// It stands still until this plugin is here.
+    /// The worker is blocked until a plugin arrives on this node.
     WaitingForPlugin {
-        /// Which.
+        /// The missing plugin.
         plugin: Digest,
     },
-    /// It stands still until there is room for its checkpoint on the disk.
+    /// The worker is blocked until disk space or memory is available.
     WaitingForRoom {
-        /// What did not fit.
+        /// A description of the shortage.
         reason: String,
     },
-    /// It stands still until the node runs a newer build: this one does not know the engine epoch or
-    /// the contract that the log asks for.
+    /// The worker is blocked until the node runs a build that supports the log's engine epoch and contract.
     WaitingForUpgrade {
-        /// What is not known.
+        /// A description of the unsupported requirement.
         reason: String,
     },
-    /// What it needs next is gone from this node: another snapshot must come.
+    /// Required data is missing on this node, so the worker needs another snapshot.
     WaitingForSnapshot {
-        /// What is gone.
+        /// A description of the missing data.
         reason: String,
-        /// The image that would do as well.
+        /// An upload whose arrival would also unblock the worker.
         image: Option<Digest>,
     },
 }
 
-/// A picture of a worker.
+/// The status of a worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerStatus {
     /// The group.
     pub group: GroupId,
-    /// What it is doing.
+    /// The worker's state.
     pub state: WorkerState,
     /// Last applied index.
     pub applied: Index,
-    /// The entry at which it stands still, if that is one that can be skipped.
+    /// The entry that blocks the worker, if it can be skipped.
     pub stuck: Option<Index>,
-    /// What runs, if it runs.
+    /// The spec of the running machine, if any.
     pub spec: Option<MachineSpec>,
     /// Head of the outcome chain after `applied`.
     pub chain: Digest,
@@ -94,23 +93,23 @@ pub struct WorkerStatus {
     pub snapshot_index: Index,
     /// Configuration as of `applied`.
     pub configuration: Configuration,
-    /// Remembered commands with a key.
+    /// The number of stored idempotency keys.
     pub sessions: usize,
     /// Commands that failed since the last checkpoint.
     pub failures: u32,
-    /// What was done since this process started.
+    /// The counters since this process started.
     pub totals: Totals,
-    /// Memory of the instance that applies, in bytes.
+    /// The memory of the live instance, in bytes.
     pub memory_bytes: u64,
-    /// Whether the state machine wants to know who gives a command; none before it has run.
+    /// Whether the machine reads the caller of a command, or `None` before it has run.
     pub asks_caller: Option<bool>,
-    /// How its state is kept.
+    /// How the state is kept.
     pub mode: Mode,
-    /// Its methods, if it has any and has run.
+    /// The machine's schema, if it has methods and has run.
     pub schema: Option<Arc<Schema>>,
     /// The timers and events of a machine with methods. The tables of its rows are in [`rows`](Self::rows).
     pub tables: Option<TableStatus>,
-    /// What its rows add up to, if it has any and has run.
+    /// The totals of the rows, if the fsm has rows and has run.
     pub rows: Option<Arc<RowsSummary>>,
     /// The catalog of its typed tables, if it has any and has run.
     pub catalog: Option<Arc<Catalog>>,
@@ -126,7 +125,7 @@ impl WorkerStatus {
         self.operation.as_ref().is_some_and(Mark::is_frozen)
     }
 
-    /// Its quarantine, if it is in one.
+    /// Returns the worker's quarantine, if any.
     pub fn quarantine(&self) -> Option<Quarantine> {
         match self.state {
             WorkerState::Quarantined(quarantine) => Some(quarantine),
@@ -134,8 +133,8 @@ impl WorkerStatus {
         }
     }
 
-    /// Other nodes may fetch its snapshots up to this index. One from which it has not gone on does not count: that
-    /// may fail, and the entry behind it be skipped.
+    /// Returns the highest index of a snapshot that other nodes may fetch. A snapshot counts only once the worker has
+    /// restarted from it, because the restart may fail and its entry may then be skipped.
     pub fn gives_snapshots_through(&self) -> Index {
         self.quarantine().map_or(self.snapshot_index, |_| 0)
     }

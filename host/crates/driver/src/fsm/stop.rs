@@ -1,5 +1,4 @@
-//! Why something did not happen: the guest has failed, or this node must stop. The two are never mixed (docs/design.md,
-//! "Three kinds of failure").
+//! Separates guest failures from faults that stop this replica (docs/design.md, "Three kinds of failure").
 
 use std::io;
 
@@ -12,12 +11,12 @@ use super::options::MAX_MESSAGE_BYTES;
 use crate::task::{Outcome, Step};
 use crate::{LogError, SnapshotError};
 
-/// Why a step of the guest has not happened: `init`, `restore`, `snapshot` or a call.
+/// An error from a guest's `init`, `restore`, `snapshot` or command call.
 #[derive(Debug)]
 pub(super) enum StepError {
     /// The guest has failed, which is the same on every replica.
     Guest(GuestFailure),
-    /// This node cannot go on.
+    /// This node cannot continue.
     Stop(Stop),
 }
 
@@ -25,51 +24,50 @@ pub(super) enum StepError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct GuestFailure {
     pub(super) step: Step,
-    /// `None`: the guest returned an error of its own.
+    /// The kind of failure, or `None` if the guest returned its own error.
     pub(super) class: Option<FailureClass>,
     /// The guest's own error.
     pub(super) message: Vec<u8>,
-    /// For people.
+    /// Human-readable diagnostics.
     pub(super) detail: Explanation,
 }
 
-/// Why this replica cannot go on now.
+/// The reason why this replica cannot continue.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Stop {
-    /// Until this plugin is here.
+    /// The replica must wait for this plugin.
     #[error("plugin {0} is missing")]
     PluginMissing(Digest),
-    /// Entries or a snapshot file are gone or damaged: another snapshot must come.
+    /// Entries or a snapshot file are missing or corrupt, so another snapshot is needed.
     #[error("{0}")]
     Gone(String),
-    /// Until this image is here, or a newer snapshot.
+    /// The replica must wait for this upload or a newer snapshot.
     #[error("{1}")]
     ImageMissing(Digest, String),
-    /// Until there is room on the disk.
+    /// The replica must wait for disk space.
     #[error("{0}")]
     NoRoom(String),
-    /// This host could not give the state machine what it asked for. The instance is lost, and made again
-    /// when there is room.
+    /// The host lacked resources for the machine. The instance is dropped, and rebuilt once they are available.
     #[error("{0}")]
     Starved(String),
-    /// Until another build of the host takes over: this one does not know the machine's rules.
+    /// This build does not support the machine's epoch or contract, so the node needs an upgrade.
     #[error("{0}")]
     Unsupported(String),
-    /// For good.
+    /// A permanent fault that halts the replica.
     #[error("{0}")]
     Host(String),
-    /// For good, and with it the node: its log is damaged.
+    /// The log is corrupt, which stops the whole node.
     #[error("{0}")]
     Log(String),
 }
 
 impl GuestFailure {
-    /// A state that is larger than the fsm's limit.
+    /// Returns the failure for a snapshot that exceeds the fsm's limit.
     pub(super) fn overflow(step: Step) -> Self {
         Self::bad_result(step, "the snapshot is larger than its limit")
     }
 
-    /// Bytes that the host cannot accept.
+    /// Returns the failure for data that the host cannot accept.
     pub(super) fn bad_result(step: Step, detail: &str) -> Self {
         Self {
             step,
@@ -88,7 +86,7 @@ impl GuestFailure {
         }
     }
 
-    /// What whoever waits is told beside the outcome. A guest that refuses says why itself.
+    /// Returns the diagnostics for waiters, or `None` for a refusal, which carries its own message.
     pub(super) fn explanation(&self) -> Option<&Explanation> {
         self.class.map(|_| &self.detail)
     }
@@ -118,7 +116,7 @@ impl StepError {
         }
     }
 
-    /// In a place where the guest has done the same before and cannot fail now.
+    /// Converts the error of a replayed call. The call succeeded before, so a guest failure is now a host fault.
     pub(super) fn unexpected(self, at: Index) -> Stop {
         match self {
             Self::Stop(stop) => stop,

@@ -1,6 +1,6 @@
-//! How many things of one kind another plugin would make otherwise, and the first of them.
+//! Counts the differences between two plugins, and keeps the first few as examples.
 
-/// Differences that are kept as examples.
+/// The maximum number of differences kept as examples.
 pub(super) const MAX_EXAMPLES: usize = 5;
 
 /// The differences between values of one kind.
@@ -10,7 +10,7 @@ pub struct Tally<Place, Value> {
     pub examples: Vec<Contrast<Place, Value>>,
 }
 
-/// What two plugins have at one place. Either may have nothing.
+/// The values of two plugins at one location. Either may be absent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contrast<Place, Value> {
     pub at: Place,
@@ -37,7 +37,7 @@ impl<Place, Value> Tally<Place, Value> {
         }
     }
 
-    /// Counts a difference that has to be seen, if need be in the place of the last example.
+    /// Counts a difference that must be shown, replacing the last example if necessary.
     pub(super) fn add_shown(&mut self, described: (Place, [Option<Value>; 2])) {
         self.examples.truncate(MAX_EXAMPLES - 1);
         self.add(|| described);

@@ -1,4 +1,4 @@
-//! The timers of an fsm: commands with a due time. The bytes of its command name a timer, so to set it again moves it.
+//! An fsm's timers: commands with a due time. The command's bytes identify a timer, so setting it again moves it.
 
 mod lazy_index;
 
@@ -15,19 +15,19 @@ use super::options::{KEPT_TIMER_FAILURES, TIMER_OVERHEAD, TIMER_TEXT_BYTES};
 use crate::links::PendingAnswers;
 use crate::task::Outcome;
 
-/// The timers of one fsm. They are bounded in bytes by whoever [drafts](Draft) its changes.
+/// The timers of one fsm. [`Draft`] enforces their size limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Timers {
     by_command: BTreeMap<Bytes, Place>,
-    /// All but the dormant ones.
+    /// The timers that are not dormant, in firing order.
     pending: BTreeMap<Place, Bytes>,
-    /// The dormant ones, so that listing a page takes no pass over all timers.
+    /// The dormant timers in firing order, so that listing a page needs no full scan.
     dormant: BTreeMap<Place, Bytes>,
     bytes: u64,
     log: TimerLog,
-    /// The counts of the timers that bring the answer to a message, by its link.
+    /// The counts of the timers that deliver answers to messages, by link.
     answers: BTreeMap<String, PendingAnswers>,
-    /// The dormant ones that wait for room on a link, with its name.
+    /// The dormant timers that wait for queue space, with the name of their link.
     blocked: BTreeMap<Bytes, String>,
     by_value: LazyIndex,
 }
@@ -35,11 +35,11 @@ pub(super) struct Timers {
 /// A timer's place in the order of firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place {
-    /// Its due time, or when it was set if that is later: one that is set into the past overtakes none that was ready
-    /// before. One that is [overdue](super::overdue) was set when the timer that has set it was ready.
+    /// The later of the due time and the time of setting, so that a timer set in the past cannot overtake others. An
+    /// [overdue](super::overdue) timer counts as set when the timer that set it was ready.
     pub(super) ready: u64,
     pub(super) due: u64,
-    /// Of timers that are due together, that which was set first comes first.
+    /// A sequence number that breaks ties in the order of setting.
     pub(super) number: u64,
 }
 
@@ -49,12 +49,12 @@ impl Place {
     }
 }
 
-/// What is known of timers beside those that are set.
+/// The counters and recent failures of an fsm's timers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TimerLog {
-    /// How many were ever set.
+    /// The total number of timers ever set.
     set: u64,
-    /// How many have fired without success since the last upgrade, and the last of them.
+    /// The number of unsuccessful firings since the last upgrade.
     failed: u64,
     failures: VecDeque<TimerFailure>,
 }
@@ -63,30 +63,30 @@ pub(super) struct TimerLog {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TimerFailure {
-    /// Only its name: the arguments are for those who may read the fsm's log.
+    /// The method's name. Arguments are omitted, because they require read access to the fsm's log.
     pub method: String,
-    /// What its time was set to, in nanoseconds since the Unix epoch.
+    /// The due time, in nanoseconds since the Unix epoch.
     pub due: u64,
-    /// With the beginning of the machine's words.
+    /// The outcome, with a truncated message.
     pub outcome: Outcome,
 }
 
-/// A picture of the timers of an fsm.
+/// The status of an fsm's timers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TimerStatus {
     pub pending: u64,
-    /// When the first of them is due.
+    /// The due time of the first pending timer.
     pub next: Option<u64>,
-    /// Those whose method has trapped or is gone. They are due again after an upgrade or new limits.
+    /// The number of timers whose method trapped or is missing. They are retried after an upgrade or new limits.
     pub dormant: u64,
-    /// How many have fired without success since then.
+    /// The number of unsuccessful firings since the last upgrade or change of limits.
     pub failed: u64,
-    /// The last of those.
+    /// The most recent unsuccessful firings.
     pub failures: Vec<TimerFailure>,
 }
 
-/// What a timer counts toward the limit.
+/// Returns the bytes that a timer counts toward the limit.
 pub(super) fn size(command: &[u8]) -> u64 {
     TIMER_OVERHEAD + command.len() as u64
 }
@@ -106,7 +106,7 @@ impl Timers {
         self.by_value.with(schema, self.by_command.keys(), read);
     }
 
-    /// Those of a snapshot, before its timers are [restored](Self::restore).
+    /// Creates an empty table with a snapshot's counters, into which timers are then [restored](Self::restore).
     pub(super) fn with_log(log: TimerLog) -> Self {
         Self {
             log,
@@ -114,9 +114,9 @@ impl Timers {
         }
     }
 
-    /// Takes a timer of a snapshot in.
+    /// Restores a timer from a snapshot.
     pub(super) fn restore(&mut self, command: &[u8], place: Place, is_dormant: bool) {
-        // A file that a user has brought may give one place twice.
+        // An uploaded file may contain the same position twice.
         if is_dormant || !self.pending.contains_key(&place) {
             self.log.set = self.log.set.max(place.number.saturating_add(1));
             self.insert(command, place, is_dormant);
@@ -127,7 +127,7 @@ impl Timers {
         &self.log
     }
 
-    /// Each with its place, and whether it is dormant.
+    /// Iterates over all timers, with each timer's position and whether it is dormant.
     pub(super) fn all(&self) -> impl Iterator<Item = (&Bytes, Place, bool)> {
         let all = self.by_command.iter();
         all.map(|(command, place)| (command, *place, self.pending.get(place) != Some(command)))
@@ -141,20 +141,20 @@ impl Timers {
         }
     }
 
-    /// The commands of the dormant timers, each with what its time was set to.
+    /// Iterates over the commands and due times of the dormant timers.
     pub(super) fn dormant(&self) -> impl Iterator<Item = (&Bytes, u64)> {
         let dormant = self.all().filter(|(.., is_dormant)| *is_dormant);
         dormant.map(|(command, place, _)| (command, place.due))
     }
 
-    /// Returns true if this timer is dormant for another reason than a full queue, which passes by itself.
+    /// Returns true if a timer is dormant for a reason other than a full queue, which is temporary.
     pub(super) fn is_broken(&self, command: &[u8]) -> bool {
         let place = self.by_command.get(command);
         place.is_some_and(|it| self.pending.get(it).is_none_or(|it| it != command))
             && !self.blocked.contains_key(command)
     }
 
-    /// Memory that they take.
+    /// Returns the timers' memory use in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -163,12 +163,12 @@ impl Timers {
         &self.answers
     }
 
-    /// When the first is due.
+    /// Returns the time at which the first pending timer is ready.
     pub(super) fn next(&self) -> Option<u64> {
         self.pending.keys().next().map(|place| place.ready)
     }
 
-    /// The commands that are due at this time with their places, in their order.
+    /// Iterates over the timers that are due at `time`, in firing order.
     pub(super) fn due_at(&self, time: u64) -> impl Iterator<Item = (&Bytes, Place)> {
         let due = self.pending.iter();
         let due = due.take_while(move |(place, _)| place.ready <= time);
@@ -189,7 +189,8 @@ impl Timers {
         }
     }
 
-    /// Follows the time back to `now`. Timers that were set into the past stay ready, and so do those that `is_immediate` picks.
+    /// Adjusts the timers for a rewind to `now`. Timers set in the past, and those that `is_immediate` selects, stay
+    /// ready.
     ///
     /// A timer that moves is no longer blocked. That is part of the semantics, unless the rewind is
     /// [prepared](crate::links::LinkEntry::PrepareRewind).
@@ -210,7 +211,7 @@ impl Timers {
 
     fn insert(&mut self, command: &[u8], place: Place, is_dormant: bool) {
         self.cancel(command);
-        // A copy, or it would keep all that the guest has answered.
+        // Copy the bytes, because a slice would keep the guest's whole reply alive.
         let command = Bytes::copy_from_slice(command);
         self.bytes += size(&command);
         if let Some(link) = answered_link(&command) {
@@ -248,7 +249,7 @@ impl Timers {
         }
     }
 
-    /// Cancels the timers of a method, or only the dormant ones. Answers whether there were any.
+    /// Cancels a method's timers, or only its dormant ones. Returns true if there were any.
     pub(super) fn cancel_method(&mut self, method: &str, only_dormant: bool) -> bool {
         let its = self.all().filter(|(command, _, is_dormant)| {
             method_of(command) == method.as_bytes() && (*is_dormant || !only_dormant)
@@ -260,8 +261,8 @@ impl Timers {
         !its.is_empty()
     }
 
-    /// A timer has fired. One that a method has refused is used up too, unless it `stays`; one that no method could judge
-    /// stays, dormant.
+    /// Records a firing. The timer becomes dormant if its call failed, was invalid or was skipped, or if `stays` is
+    /// true. Otherwise it is removed, even after a refusal.
     pub(super) fn fired(&mut self, command: &[u8], due: u64, outcome: &Outcome, stays: bool) {
         let is_unjudged = matches!(
             outcome,
@@ -288,14 +289,14 @@ impl Timers {
         log.failures.drain(..older);
     }
 
-    /// A dormant timer waits for room on this link.
+    /// Marks a dormant timer as waiting for queue space on `link`.
     pub(super) fn block(&mut self, command: &[u8], link: &str) {
         if let Some((command, _)) = self.by_command.get_key_value(command) {
             self.blocked.insert(command.clone(), link.to_owned());
         }
     }
 
-    /// The commands of the timers that wait for room, each with its link.
+    /// Iterates over the timers that wait for queue space, with their links.
     pub(super) fn blocked(&self) -> impl Iterator<Item = (&Bytes, &String)> {
         self.blocked.iter()
     }
@@ -310,7 +311,7 @@ impl Timers {
         }
     }
 
-    /// Another plugin or other limits may mend what has failed: the dormant timers are due again.
+    /// Makes all dormant timers due again, since a new plugin or new limits may fix their failures.
     pub(super) fn revive(&mut self) {
         if self.pending.len() < self.by_command.len() {
             self.dormant.clear();
@@ -336,18 +337,18 @@ impl Timers {
     }
 }
 
-/// The timers as they will be once the calls of an entry so far are recorded, as far as further calls depend on it.
+/// Tracks an entry's unrecorded changes to the timers, as far as its later calls depend on them.
 #[derive(Debug, Clone)]
 pub(super) struct Draft<'a> {
     table: &'a Timers,
     limit: u64,
-    /// The timers that were set or cancelled: true for each that is there now.
+    /// The changed timers: true if now set, and false if cancelled.
     changed: BTreeMap<Bytes, bool>,
     bytes: u64,
 }
 
 impl<'a> Draft<'a> {
-    /// `limit`: the bytes that all timers may have.
+    /// Starts a draft. `limit` is the maximum total size of the timers in bytes.
     pub(super) fn new(table: &'a Timers, limit: u64) -> Self {
         Self {
             table,
@@ -362,7 +363,7 @@ impl<'a> Draft<'a> {
         self.changed.contains_key(command)
     }
 
-    /// Notes that a timer is there, or is gone.
+    /// Records whether a timer exists.
     pub(super) fn put(&mut self, command: &Bytes, is_there: bool) {
         let was_there = self.changed.insert(command.clone(), is_there);
         let was_there = was_there.unwrap_or_else(|| self.table.by_command.contains_key(command));
@@ -384,7 +385,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The first of these commands whose effects make the timers grow beyond their limit, with the bytes that they would have.
+    /// Returns the first command that grows the timers beyond their limit, and the resulting size.
     pub(super) fn first_beyond(&self, commands: &[Returned]) -> Option<(usize, u64)> {
         let effects = commands.iter().flat_map(|it| &it.effects);
         let most = effects.map(|effect| match effect {

@@ -1,4 +1,4 @@
-//! What a worker has done since this process started. No outcome depends on it.
+//! A worker's statistics. They never affect an outcome.
 
 use coracle_contract::{FailureClass, Limits};
 use coracle_proto::Index;
@@ -8,48 +8,48 @@ use super::runs::EntryResult;
 use super::verdict::{Explained, Verdict};
 use crate::task::Outcome;
 
-/// Counts of a worker, from the start of this process on.
+/// A worker's counters since this process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
     /// The memory that the instance had when it was last told to sleep, in bytes.
     pub slept_bytes: u64,
-    /// Entries.
+    /// The number of applied entries.
     pub entries: u64,
-    /// Commands in them, whatever became of them, but for those that are to be sent again.
+    /// The number of commands with any verdict, except those that must be resent.
     pub commands: u64,
-    /// Commands to which the state machine said ok.
+    /// The number of successful commands.
     pub ok: u64,
-    /// Commands that it refused.
+    /// The number of commands that the machine refused.
     pub refused: u64,
     /// Commands whose call failed: trap, limit, bad result.
     pub failed: u64,
-    /// Commands cut because they were applied before under the same key.
+    /// The number of deduplicated retries.
     pub replayed: u64,
-    /// Commands with a key that the session table forgot for want of room.
+    /// The number of idempotency keys evicted for lack of space.
     pub forgotten: u64,
     /// How often the instance was replaced by one with another state, plugin or limits.
     pub beginnings: u64,
     /// Fuel of the calls that succeeded.
     pub fuel: u64,
-    /// Fuel of the commands that failed, as far as the engine has counted it when they did.
+    /// The fuel that failed commands had used, as far as the engine had counted it.
     pub fuel_of_failed: u64,
-    /// What `failed` was at the last snapshot.
+    /// The value of `failed` at the last snapshot.
     pub failed_at_snapshot: u64,
     /// The calls since the running plugin began. This field and the next four survive a restart after an upgrade.
     pub plugin_calls: u64,
     pub plugin_failures: u64,
-    /// How often a timer has become dormant since then that was not so before this plugin.
+    /// How often a timer became dormant under this plugin, excluding timers that were dormant before it.
     pub made_dormant: u64,
-    /// The latest time for which a timer was set that became dormant. It stands in for `made_dormant` wherever
-    /// nobody knows which timers were dormant before.
+    /// The latest due time of a timer that became dormant. Used instead of `made_dormant` when the previously dormant
+    /// timers are unknown.
     pub dormant_due: u64,
     /// The last entry at which an upload, or a snapshot without these counts, has replaced the state.
     pub replaced: Index,
     /// Time of the last entry, nanoseconds since the Unix epoch.
     pub time: u64,
-    /// Entries that were to fire timers.
+    /// The number of entries that fire timers.
     pub firings: u64,
-    /// Calls that were undone, though they have not failed, and their fuel.
+    /// The number of calls that were undone without having failed.
     pub undone: u64,
     pub fuel_of_undone: u64,
     /// The last commands of clients under this plugin and these limits.
@@ -60,24 +60,24 @@ pub struct Totals {
     pub dropped_timers: Dropped,
 }
 
-/// Which of the last commands have ended at a limit.
+/// Tracks which recent commands exceeded a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LastCommands {
-    /// A bit for each.
+    /// One bit per command, with the newest in the lowest bit.
     at_limit: u16,
     limit: Option<&'static str>,
 }
 
 impl LastCommands {
-    /// The number of commands that are looked at.
+    /// The number of recent commands that are tracked.
     pub const COUNT: u32 = u16::BITS;
 
-    /// How many of them have ended at a limit.
+    /// Returns the number of recent commands that exceeded a limit.
     pub fn at_limit(self) -> u32 {
         self.at_limit.count_ones()
     }
 
-    /// The name of the limit that the last of those has reached. None for the stack, which cannot be changed.
+    /// Returns the name of the most recently exceeded limit, or `None` for the stack, which is not configurable.
     pub fn limit(self) -> Option<&'static str> {
         self.limit
     }
@@ -116,14 +116,14 @@ impl Totals {
         self.ok + self.refused + self.failed
     }
 
-    /// Another plugin or other limits were tried. If they have come, earlier commands say nothing of them.
+    /// Clears the recent commands if a change of plugin or limits has taken effect.
     pub(super) fn note_change(&mut self, has_come: bool) {
         if has_come {
             self.last_commands = LastCommands::default();
         }
     }
 
-    /// What only the commands of clients count for.
+    /// Updates the counters that apply only to clients' commands.
     pub(super) fn count_batch(&mut self, result: &EntryResult, forgotten: usize) {
         self.forgotten += forgotten as u64;
         self.last_commands

@@ -1,4 +1,4 @@
-//! The trail: the heads that a replica's outcome chain has had lately, for comparisons with other replicas.
+//! Keeps the recent heads of a replica's outcome chain, for comparisons with other replicas.
 
 use std::collections::VecDeque;
 
@@ -7,23 +7,23 @@ use coracle_proto::Index;
 
 use super::chain::{CHAIN_INTERVAL, CHAIN_KEPT, Chain, ChainHead};
 
-/// The head of each of so many entries is kept.
+/// The number of recent entries whose heads are all kept.
 const DENSE: usize = 2048;
 
-/// Those of so many history points are kept.
+/// The number of heads kept for checkpoints with images.
 const POINTS: usize = 16;
 
-/// What a worker has for the trail.
+/// The heads that a worker has not yet published to the trail.
 #[derive(Debug, Default)]
 pub(super) struct Unpublished {
-    /// The trail goes on; otherwise it begins anew with these.
+    /// Whether these heads extend the trail. If false, they replace it.
     continues: bool,
     pub(super) heads: Vec<ChainHead>,
     pub(super) points: Vec<ChainHead>,
 }
 
 impl Unpublished {
-    /// The beginning of a trail behind a snapshot with this chain.
+    /// Starts a new trail from a snapshot's chain.
     pub(super) fn anew(chain: &Chain) -> Self {
         Self {
             heads: chain.recent().collect(),
@@ -32,13 +32,13 @@ impl Unpublished {
     }
 }
 
-/// Heads in ascending order. It is no part of the state: a restart begins it anew.
+/// Recent chain heads in ascending order. The trail is not persisted.
 #[derive(Debug, Default)]
 pub(super) struct Trail {
-    /// Those at round indexes, before the dense ones.
+    /// The older heads at multiples of `CHAIN_INTERVAL`.
     sparse: VecDeque<ChainHead>,
     dense: VecDeque<ChainHead>,
-    /// Those of history points, [with their images](ChainHead::with_image). They come later than their neighbours.
+    /// The heads of checkpoints, [with their images](ChainHead::with_image). They arrive later than adjacent heads.
     points: VecDeque<ChainHead>,
 }
 
@@ -53,7 +53,7 @@ impl Trail {
             .drain(..self.points.len().saturating_sub(POINTS));
     }
 
-    /// All that it has.
+    /// Returns all heads in ascending order.
     pub(super) fn all(&self) -> Vec<ChainHead> {
         let mut all: Vec<_> = self.heads().chain(self.points.iter().copied()).collect();
         all.sort_by_key(|it| it.index);

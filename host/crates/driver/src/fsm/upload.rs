@@ -1,4 +1,4 @@
-//! An upload: a snapshot file that a user has brought, for an fsm to be restored from. Entries call it an image.
+//! Reads an upload: a user's snapshot file from which an fsm is restored. Log entries call it an image.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotStore, Snaps
 /// Digits of an upload's digest that a replica's status may show.
 const SHOWN_DIGITS: usize = 12;
 
-/// An upload that is open. Its keys are read first, then its rows, and then its image or its logical form.
+/// An open upload. Read its keys first, then its rows, and then its image or portable snapshot.
 #[derive(Debug)]
 pub(super) struct Upload {
     digest: Digest,
@@ -32,7 +32,7 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// Opens it for an fsm with this spec.
+    /// Opens an upload for an fsm that runs with `spec`.
     pub(super) fn open(
         files: &dyn SnapshotStore,
         digest: Digest,
@@ -54,7 +54,7 @@ impl Upload {
         })
     }
 
-    /// Reads its keys and its host state. `has_methods`: whether the fsm has methods.
+    /// Reads the keys and the host state. `has_methods` describes the target fsm.
     pub(super) fn remembered(
         &mut self,
         has_methods: bool,
@@ -70,7 +70,7 @@ impl Upload {
         }
     }
 
-    /// Its rows, which are counted anew.
+    /// Reads the rows and recomputes their totals.
     pub(super) fn rows(
         &mut self,
         machines: &dyn Machines,
@@ -103,7 +103,7 @@ impl Upload {
         }
     }
 
-    /// Its image, if it has no logical form. `is_imaged`: whether the fsm with this spec is.
+    /// Loads the image if the upload has no portable snapshot. `is_imaged` describes the target fsm.
     pub(super) fn only_image(
         &mut self,
         machines: &dyn Machines,
@@ -130,7 +130,7 @@ impl Upload {
         loaded.map_err(|it| missing(self.digest, it))?.map(Some)
     }
 
-    /// Copies its logical form, which may have `limit` bytes.
+    /// Copies the portable snapshot, which must not exceed `limit` bytes.
     pub(super) fn copy_state(
         &mut self,
         limit: u64,
@@ -145,7 +145,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Lets `restore` read the logical form, which may have `limit` bytes. Also returns the digest of the whole form.
+    /// Passes the portable snapshot, of at most `limit` bytes, to `restore`. Also returns the snapshot's digest.
     pub(super) fn read_state<T>(
         self,
         limit: u64,
@@ -207,15 +207,15 @@ impl Source for UploadSource<'_> {
     }
 }
 
-/// This node's copy is of no use, and another one may be.
+/// Returns the error for an unusable local copy, which another node's copy may fix.
 fn missing(digest: Digest, reason: impl Display) -> StepError {
-    // Every role sees why a replica waits, and a node of an earlier release lets anyone restore a known digest.
+    // Truncate the digest: all roles can see this reason, and earlier releases let anyone restore a known digest.
     let whole = digest.to_string();
     let words = format!("upload {whole}: {reason}").replace(&whole, &whole[..SHOWN_DIGITS]);
     Stop::ImageMissing(digest, words).into()
 }
 
-/// Every replica finds the same.
+/// Returns the error for invalid content, which is the same on every replica.
 fn unreadable(reason: impl Display) -> StepError {
     GuestFailure::bad_result(Step::Restore, &reason.to_string()).into()
 }

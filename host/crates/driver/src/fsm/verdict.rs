@@ -1,4 +1,4 @@
-//! What became of a command at apply, and what a rebuild must leave out.
+//! The verdicts of applied commands, and the call records that a rebuild needs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,41 +15,41 @@ use crate::task::{Answer, NotApplied, Outcome};
 /// The bytes before the command in a frame that has only one.
 const SINGLE_FRAME_HEAD: usize = 8;
 
-/// What became of one command or host entry: a function of the log. Snapshots hold it: new variants go to the end.
+/// The deterministic result of a command or host entry. Snapshots store it, so add new variants at the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Verdict {
-    /// It was executed.
+    /// The command was executed.
     Applied(Outcome),
-    /// It is a retry: this is the outcome of the first time.
+    /// The command is a retry, and gets the original outcome.
     Replayed { position: LogId, outcome: Outcome },
-    /// Its key was used with another body.
+    /// The idempotency key was used with a different body.
     KeyReused,
     /// Too many commands failed since the last checkpoint.
     Suspended,
-    /// It is larger than the fsm's limit.
+    /// The command exceeds the fsm's size limit.
     TooLarge { bytes: u64, limit: u64 },
     /// There is no state machine: not created, failed to start.
     NotRunning,
     /// The fsm is retired.
     Retired,
-    /// It is not its turn in its session.
+    /// The command is not the next in its session.
     OutOfOrder,
-    /// Its session has ended.
+    /// The command's session has ended.
     SessionEnded,
-    /// It is a retry, and the outcomes of its session below this number are no longer kept.
+    /// The command is a retry, but its session's outcomes below this number are no longer stored.
     Forgotten { below: u64 },
     /// An operation has frozen the fsm.
     Frozen,
 }
 
 impl Verdict {
-    /// The verdict of a host entry that did what it says.
+    /// The verdict of a successful host entry.
     pub(super) const DONE: Self = Self::Applied(Outcome::Done);
 
-    /// The verdict of what was skipped.
+    /// The verdict of a skipped command or entry.
     pub(super) const SKIPPED: Self = Self::Applied(Outcome::Skipped);
 
-    /// Whether a command of a session is done with, now or earlier.
+    /// Returns true if the command has consumed its sequence number, now or earlier.
     pub(super) fn had_its_turn(&self) -> bool {
         !matches!(
             self,
@@ -62,7 +62,7 @@ impl Verdict {
         )
     }
 
-    /// Whether a strict session goes on after it.
+    /// Returns true if a strict session continues after this verdict.
     pub(super) fn is_success(&self) -> bool {
         match self {
             Self::Applied(outcome) | Self::Replayed { outcome, .. } => {
@@ -72,7 +72,7 @@ impl Verdict {
         }
     }
 
-    /// The answer to a command that a client was told is applied, the first time.
+    /// Returns the outcome of a first execution that succeeded or was refused.
     pub(super) fn acknowledged(&self) -> Option<&Outcome> {
         match self {
             Self::Applied(outcome @ (Outcome::Ok(_) | Outcome::Refused(_))) => Some(outcome),
@@ -80,7 +80,7 @@ impl Verdict {
         }
     }
 
-    /// What a retry gets of a command that had this verdict at `position`.
+    /// Returns the verdict for a retry of a command that had this verdict at `position`.
     pub(super) fn repeated(&self, position: LogId) -> Self {
         match self {
             Self::Applied(outcome) => Self::Replayed {
@@ -91,7 +91,7 @@ impl Verdict {
         }
     }
 
-    /// Its outcome, if it was executed now or earlier.
+    /// Returns the outcome, if the command was executed now or earlier.
     pub(super) fn outcome(&self) -> Option<&Outcome> {
         match self {
             Self::Applied(outcome) | Self::Replayed { outcome, .. } => Some(outcome),
@@ -99,7 +99,7 @@ impl Verdict {
         }
     }
 
-    /// Bytes of outcome it holds.
+    /// Returns the size of the outcome in bytes.
     pub(super) fn len(&self) -> usize {
         self.outcome().map_or(0, Outcome::size)
     }
@@ -142,8 +142,7 @@ impl Verdict {
     }
 }
 
-/// What there is to say of the commands of one entry that failed, by their place in it. It is for those who wait for
-/// the entry on this node, and never part of a verdict.
+/// Diagnostics for an entry's failed commands, by ordinal. They go to local waiters, and are never part of a verdict.
 pub(super) type Explained = BTreeMap<usize, Explanation>;
 
 /// The calls that were kept for one entry, which a rebuild repeats. The default is one call with the whole frame.
@@ -151,16 +150,16 @@ pub(super) type Explained = BTreeMap<usize, Explanation>;
 pub(super) struct CallRecord {
     /// Ordinals that were cut or failed, ascending.
     pub(super) left_out: Vec<usize>,
-    /// The others were applied each in a call of its own.
+    /// Whether each remaining command ran in its own call.
     pub(super) one_by_one: bool,
     /// The ordinals at which a further call into a machine with methods began, ascending.
     pub(super) breaks: Vec<usize>,
-    /// Calls that the log does not have: those of timers, or those that a replay has made in the place of a batch's.
+    /// The calls that are not in the log: timer calls, or a replay's substitutes for a batch's calls.
     pub(super) fired: Option<Arc<[Call]>>,
 }
 
 impl CallRecord {
-    /// The ordinals of each call that was kept, of a batch of so many commands. `is_single`: the guest takes one at a time.
+    /// Returns the ordinals of each kept call. `is_single` is true if the guest takes one command per call.
     pub(super) fn calls(&self, commands: usize, is_single: bool) -> Vec<Vec<usize>> {
         let kept = (0..commands).filter(|it| self.left_out.binary_search(it).is_err());
         let kept: Vec<_> = kept.collect();
@@ -176,12 +175,12 @@ impl CallRecord {
 pub(super) struct Call {
     pub(super) frame: Bytes,
     pub(super) origin: Origin,
-    /// In a replay: the random bytes that its commands have had.
+    /// In a replay, the random bytes that the commands originally drew.
     pub(super) draws: Option<Draws>,
 }
 
 impl Call {
-    /// That for these commands of a batch, at least one, in ascending order.
+    /// Builds the call for a batch's commands. `ordinals` must be non-empty and ascending.
     pub(super) fn of_clients(batch: &Batch, ordinals: &[usize]) -> Self {
         let stream = ordinals.first().map_or(0, |first| *first as u32);
         Self {

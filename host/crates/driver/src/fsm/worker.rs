@@ -1,4 +1,4 @@
-//! The worker of one group: takes tasks, has what is committed applied, stands still when it must, and reports.
+//! The worker of one group, which accepts tasks, applies committed entries, waits when blocked, and reports progress.
 
 use std::collections::BTreeMap;
 
@@ -21,38 +21,38 @@ use crate::divergence::{Quarantine, Ruling};
 use crate::task::{Answer, Doubt, Progress, Report, Task, WaiterId};
 use crate::{Floor, SnapshotRef};
 
-/// Applies the log of one group. Polled; owns everything it needs and starts no thread.
+/// Applies the log of one group. It is a polled object that owns its state and starts no thread.
 ///
-/// [`push`](Self::push) only notes a task. [`run`](Self::run) does the work and returns the reports.
+/// [`push`](Self::push) only records a task. [`run`](Self::run) does the work and returns the reports.
 #[derive(Debug)]
 pub struct Worker {
     applier: Applier,
     outbox: Outbox,
     /// The snapshot that the next run begins with.
     arrived: Option<SnapshotRef>,
-    /// What it was told to do if it has nothing else to do.
+    /// The task to run if the worker is idle.
     idle_task: Option<Task>,
     reclaim: Reclaim,
     is_reclaim_due: bool,
     waiting: Option<Wait>,
-    /// The entries that are about to be skipped, by who has asked for that.
+    /// The entries that are about to be skipped, by requester.
     holds: BTreeMap<WaiterId, Index>,
     quarantine: Option<Quarantine>,
-    /// It stood still after its last run, and the group's consensus goes by that.
+    /// Whether the worker was blocked after its last run. The group's consensus acts on this.
     stood_still: bool,
-    /// What it has last said of the next timer, and after how many entries that fire timers.
+    /// The last reported due time of the next timer, and the number of timer entries at that report.
     timer: (Option<u64>, u64),
 }
 
-/// Why a worker stands still for now.
+/// The condition that a blocked worker waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Wait {
     Plugin(Digest),
-    /// Or for an image, if its absence is the reason.
+    /// Waits for a snapshot, or for the missing upload with this digest.
     Snapshot(String, Option<Digest>),
     Room(String),
     Upgrade(String),
-    /// For a newer snapshot, or until the entry at which it stands is skipped.
+    /// Waits for a newer snapshot, or for the blocking entry to be skipped.
     Halted(String),
 }
 
@@ -78,7 +78,7 @@ impl Worker {
         worker
     }
 
-    /// Goes on with the quarantine of an earlier run, unless its floor has a snapshot that ends it.
+    /// Resumes a quarantine from before a restart, unless the floor's snapshot ends it.
     pub fn resume_quarantine(&mut self, quarantine: Quarantine) {
         let snapshot = self.arrived.as_ref();
         if snapshot.is_none_or(|it| it.last.index <= quarantine.through) {
@@ -86,17 +86,17 @@ impl Worker {
         }
     }
 
-    /// An earlier run may have applied the entries up to this one, so what the guest writes for them is not shown again.
+    /// Suppresses the guest's log output up to `index`, because those entries may have been applied before a restart.
     pub fn repeat_through(&mut self, index: Index) {
         self.applier.guest_mut().repeat_through(index);
     }
 
-    /// What readers of this group are made from.
+    /// Returns the handle from which the group's readers are created.
     pub fn published(&self) -> Published {
         self.applier.guest().published().clone()
     }
 
-    /// What writes its images, when it reports [`Report::SaveDue`].
+    /// Returns the saver, which the host must run after a [`Report::SaveDue`].
     pub fn saver(&self) -> Saver {
         self.applier.snapshots().saver().clone()
     }
@@ -106,7 +106,7 @@ impl Worker {
         self.applier.set_options(options);
     }
 
-    /// Takes a task; `run` does it.
+    /// Records a task for the next `run`.
     pub fn push(&mut self, task: Task) {
         let quarantined = self.quarantine.map(|it| it.to_string());
         let halted = match &self.waiting {
@@ -161,15 +161,14 @@ impl Worker {
         }
     }
 
-    /// Applies at most `budget` entries. Returns what there is to say, and whether there is more
-    /// to do at once.
+    /// Applies at most `budget` entries. Returns the reports, and whether more work is ready.
     pub fn run(&mut self, budget: usize) -> (Vec<Report>, bool) {
         let place = |it: &Applier| (it.applied(), it.snapshots().unsaved());
         let before = place(&self.applier);
         let advanced = self.advance(budget.max(1));
         let is_free = self.quarantine.is_none();
         let stands_still = advanced.is_err() || self.waiting.is_some() || !is_free;
-        // What it waited for may have been an instance, with no entry left to apply.
+        // Report progress on resuming, even if the worker only rebuilt its instance and applied nothing.
         let goes_on = self.stood_still && !stands_still;
         let timer = self.applier.next_timer();
         if std::mem::replace(&mut self.timer, timer) != timer {
@@ -189,19 +188,19 @@ impl Worker {
             self.stop(stop);
             false
         });
-        // Before the reads are answered: a reader must find what they were promised.
+        // Publish before answering reads, so that readers find the promised index.
         self.applier.publish(self.state());
         self.outbox.reached(self.applier.applied());
         self.applier.hold_answers(&mut self.outbox);
         (self.outbox.take(), more)
     }
 
-    /// How many entries there are to apply until somebody can be answered, if anybody waits.
+    /// Returns the number of entries to apply before the first waiter can be answered, if there is a waiter.
     pub fn until_an_answer(&self) -> Option<usize> {
         usize::try_from(self.outbox.first()?.saturating_sub(self.applier.applied())).ok()
     }
 
-    /// The replica is removed from this node: everybody who still waits is told.
+    /// Shuts down a replica that is removed from this node, and fails all waiters.
     pub fn end(&mut self) -> Vec<Report> {
         self.applier.guest_mut().unload();
         self.applier.give_up_files(&mut self.outbox);
@@ -212,12 +211,12 @@ impl Worker {
         self.outbox.take()
     }
 
-    /// Memory that it keeps beside the instance, for outcomes that are remembered, timers and events.
+    /// Returns the memory used outside the instance, for stored outcomes, timers and events.
     pub fn remembered_bytes(&self) -> u64 {
         (self.applier.replicated().bytes() + self.outbox.recent_bytes()) as u64
     }
 
-    /// A picture of it.
+    /// Returns the worker's status.
     pub fn status(&self) -> WorkerStatus {
         self.applier.status(self.state())
     }
@@ -261,7 +260,7 @@ impl Worker {
         }
     }
 
-    /// Answers whether there is more to do at once.
+    /// Does one round of work, and returns true if more is ready.
     fn advance(&mut self, budget: usize) -> Result<bool, Stop> {
         if !self.is_free()? {
             return Ok(false);
@@ -277,7 +276,7 @@ impl Worker {
         let last = self.last_to_apply();
         let (applier, outbox) = (&mut self.applier, &mut self.outbox);
         if applier.snapshots().saver().has_failed() {
-            // Until there is room for it, nothing more is applied that would have to be kept.
+            // Until the failed save succeeds, apply only entries that need no disk space.
             while applier.applied() < last && applier.is_before_bookkeeping() {
                 applier.apply_up_to(applier.applied() + 1, outbox)?;
             }
@@ -289,7 +288,7 @@ impl Worker {
             Err(Stop::Gone(_)) if applier.pass_to_end(outbox)? => {}
             applied => applied?,
         }
-        // A saver that pauses until the next checkpoint might make the worker stand still at the one after that.
+        // Stop throttling the saver halfway to the next checkpoint, or the worker might block at the one after it.
         let snapshots = applier.snapshots();
         snapshots.saver().set_urgent(snapshots.is_due(2));
         let (guest, more) = (applier.guest(), applier.applied() < last);
@@ -311,7 +310,7 @@ impl Worker {
         Ok(more)
     }
 
-    /// The last entry that is committed, and before all that are about to be skipped.
+    /// Returns the last committed index that precedes all entries that are about to be skipped.
     fn last_to_apply(&self) -> Index {
         let (applied, lookahead) = (self.applier.applied(), self.applier.lookahead());
         let held = self.holds.values().copied();
@@ -328,7 +327,7 @@ impl Worker {
         if last > self.applier.applied() {
             self.applier.install(snapshot, &mut self.outbox)
         } else if base.is_some_and(|it| it.from < last) && self.quarantine.is_none() {
-            // Its own file of that checkpoint was never finished, and the log before it is gone now.
+            // The local file for that checkpoint was never finished, and the earlier log is now compacted.
             self.applier.catch_up_from(Some(snapshot), &mut self.outbox)
         } else {
             self.applier.replace_file(snapshot);
@@ -343,7 +342,7 @@ impl Worker {
             self.waiting = None;
         }
         if matches!(self.waiting, Some(Wait::Halted(_))) && !self.applier.is_stuck() {
-            // Only another snapshot helps, or that nobody wants the fsm any more.
+            // Only another snapshot or the fsm's removal can unblock the worker.
             self.applier.search_end();
         } else if self.applier.look_ahead(&mut self.outbox)? {
             self.waiting = None;
@@ -351,7 +350,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns true if what the worker waited for is there, or the entry at which it waited is skipped.
+    /// Returns true if the awaited condition is met, or if the blocking entry is skipped.
     fn may_go_on(&self) -> bool {
         let is_there = match &self.waiting {
             None => true,
@@ -368,7 +367,7 @@ impl Worker {
     fn report_progress(&mut self) {
         let (applier, outbox) = (&self.applier, &mut self.outbox);
         outbox.progress(Progress::Applied(applier.applied()));
-        // A `Create` may still come in what is committed.
+        // Wait until all committed entries are applied, since one may be a `Create`.
         let is_empty = *applier.replicated().phase() == Phase::Empty;
         if is_empty && applier.applied() >= applier.lookahead().commit() {
             outbox.progress(Progress::NotCreated);
@@ -414,7 +413,7 @@ impl Worker {
         self.waiting = Some(Wait::Halted(reason));
     }
 
-    /// Nothing more is applied for long: the instance goes, who waits is told, and another replica should lead.
+    /// Prepares for a long stop: unloads the instance, fails the waiters, and reports that another replica should lead.
     fn dismiss(&mut self, reason: &str, progress: Progress) {
         self.applier.guest_mut().unload();
         let unknown = Answer::Unknown {
@@ -441,7 +440,8 @@ impl Worker {
         self.applier.publish(self.state());
     }
 
-    /// Returns true unless a quarantine goes on. That ends with another replica's snapshot, or when the fsm is to be removed.
+    /// Returns false while the worker is quarantined. Another replica's snapshot or the fsm's removal ends a
+    /// quarantine.
     fn is_free(&mut self) -> Result<bool, Stop> {
         let Some(quarantine) = self.quarantine else {
             return Ok(true);

@@ -12,7 +12,7 @@ use crate::fsm::stop::Stop;
 use crate::payload::{Body, retires};
 
 impl Applier {
-    /// Looks through what is committed for entries that have others skipped. Answers whether it has begun again for one.
+    /// Scans the committed entries for `Skip` entries. Returns true if one forced a rebuild.
     pub(in crate::fsm) fn look_ahead(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
         let mut has_begun_again = false;
         while let Some(from) = self.lookahead.unseen() {
@@ -26,9 +26,9 @@ impl Applier {
         Ok(has_begun_again)
     }
 
-    /// Answers whether it had applied the entry, and has gone all the way again without it.
+    /// Skips an entry. Returns true if it was already applied and the state was rebuilt without it.
     fn skip(&mut self, index: Index, outbox: &mut Outbox) -> Result<bool, Stop> {
-        // One that is to be removed has nothing to begin again for.
+        // A retired fsm has no state to rebuild.
         if !self.lookahead.may_skip(index) || *self.replicated.phase() == Phase::Retired {
             return Ok(false);
         }
@@ -47,7 +47,7 @@ impl Applier {
         Ok(true)
     }
 
-    /// Comes to where it is now once more, from this snapshot or from the first entry. Until then it is as it was.
+    /// Rebuilds the current state from `snapshot`, or from the first entry. `self` is replaced only on success.
     pub(in crate::fsm) fn catch_up_from(
         &mut self,
         snapshot: Option<SnapshotRef>,
@@ -67,7 +67,7 @@ impl Applier {
         }
         again.look_ahead(&mut its_outbox)?;
         while again.applied() < self.applied() {
-            // Its files are written at once, so that none is left waiting if it cannot go on.
+            // Save snapshots immediately, so that none remains queued after an error.
             let applied = again.apply_up_to(self.applied(), &mut its_outbox);
             let saved = again.save_all(&mut its_outbox);
             saver.cancel(true);
@@ -80,7 +80,7 @@ impl Applier {
             .take()
             .into_iter()
             .for_each(|it| outbox.report(it));
-        // What is kept for those who ask late is no longer true.
+        // The results cached for late waiters are now stale.
         outbox.covered(self.applied());
         Ok(())
     }
@@ -102,7 +102,7 @@ impl Applier {
         })
     }
 
-    /// Looks whether the fsm is to be removed, where nothing else that is committed could help.
+    /// Searches for an entry that retires the fsm, when no other committed entry could unblock the worker.
     pub(in crate::fsm) fn search_end(&mut self) {
         let applied = self.applied();
         self.lookahead
@@ -131,7 +131,7 @@ impl Applier {
         is_due
     }
 
-    /// Gives up the state and goes to the entry that retires the fsm, if one was found; whether it has.
+    /// Drops the state and jumps to the entry that retires the fsm. Returns false if no such entry is known.
     pub(in crate::fsm) fn pass_to_end(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
         let Some(end) = self.lookahead.end().filter(|end| *end > self.applied()) else {
             return Ok(false);

@@ -7,7 +7,7 @@ use crate::fsm::replicated::Replicated;
 use crate::fsm::stop::GuestFailure;
 use crate::task::Step;
 
-/// The refusal of a plugin without methods, which no timer could call.
+/// Returns the refusal of a plugin that has no methods for the pending timers to call.
 pub(in crate::fsm) fn has_timers(count: usize) -> GuestFailure {
     refusal(format!(
         "it has no methods, and the fsm has {count} timers: have the machine cancel them first"

@@ -13,7 +13,7 @@ use crate::rollback::{Rollback, StateAfter};
 use crate::task::Step;
 
 impl Checkpoint<'_> {
-    /// Goes on with an earlier plugin. Keys and sessions stay, so that a retry gets the answer that was acknowledged.
+    /// Switches to an earlier plugin. Keys and sessions are kept, so that a retry gets the acknowledged answer.
     pub(super) fn roll_back(
         &mut self,
         present: MachineSpec,
@@ -69,7 +69,7 @@ impl Checkpoint<'_> {
                 let mut upload = Upload::open(&*self.context.snapshots, *image, &spec)?;
                 back.replace_host_state(index, upload.remembered(schema.is_some())?.1);
                 check_links(&back, schema)?;
-                // The timers that the host sets have gone with the others.
+                // Replacing the timers also removed the host's timers, so set them again.
                 back.begin(entry, schema);
                 let rows = upload.rows(&*self.context.machines, &spec)?;
                 let most = spec.limits.snapshot_bytes;

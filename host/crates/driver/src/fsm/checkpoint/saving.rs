@@ -29,7 +29,7 @@ pub(super) enum Cause {
 }
 
 impl Checkpoint<'_> {
-    /// Saves the running state with `next` in the place of what is replicated, and returns when the file is durable.
+    /// Saves the guest's state with `next` as the replicated state, and returns once the file is durable.
     pub(in crate::fsm) fn save_durably(
         &mut self,
         next: Replicated,
@@ -43,7 +43,7 @@ impl Checkpoint<'_> {
         self.begin_from_image(save)
     }
 
-    /// Saves the logical form and goes on from it, as `spec`.
+    /// Saves a portable snapshot and restarts from it with `spec`.
     pub(in crate::fsm) fn save_logical(
         &mut self,
         spec: &MachineSpec,
@@ -51,13 +51,13 @@ impl Checkpoint<'_> {
         self.save_logical_with(spec, self.replicated.clone())
     }
 
-    /// Saves the logical form with `next` in the place of what is replicated, and goes on from it as `spec`.
+    /// Saves a portable snapshot with `next` as the replicated state, and restarts from it with `spec`.
     pub(super) fn save_logical_with(
         &mut self,
         spec: &MachineSpec,
         next: Replicated,
     ) -> Result<ChainLink, StepError> {
-        // Whether images are written yet is this replica's own affair, and must decide nothing.
+        // Pending saves differ between replicas, so finish them before they can affect the outcome.
         self.save_until(0)?;
         let header = self.header(&next, spec);
         let rows = self.guest.rows().cloned();
@@ -160,7 +160,7 @@ impl Checkpoint<'_> {
         Ok(ChainLink::State(digest))
     }
 
-    /// Freezes the instance, and leaves the file to the saver.
+    /// Takes an image and queues it for the saver.
     pub(super) fn save_image(
         &mut self,
         spec: &MachineSpec,
@@ -174,8 +174,8 @@ impl Checkpoint<'_> {
         Ok(ChainLink::Image)
     }
 
-    /// Goes on from an image that the log so far does not lead to: under other limits, or one that a user has brought. So
-    /// it is saved first.
+    /// Continues from an image that replaying the log would not produce, such as an upload or one with new limits. The
+    /// image is therefore saved first.
     pub(super) fn begin_from_image(&mut self, save: Save) -> Result<ChainLink, StepError> {
         self.save_until(0)?;
         // Two instances at once would need twice the memory.

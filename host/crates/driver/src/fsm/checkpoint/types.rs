@@ -27,13 +27,13 @@ pub(in crate::fsm) struct Checkpoint<'a> {
     pub(in crate::fsm) outbox: &'a mut Outbox,
 }
 
-/// What became of a host entry.
+/// The result of a host entry.
 #[derive(Debug)]
 pub(in crate::fsm) struct Conclusion {
     pub(in crate::fsm) verdict: Verdict,
-    /// `None`: it has saved nothing.
+    /// The snapshot's contribution to the outcome chain, or `None` if nothing was saved.
     pub(in crate::fsm) saved: Option<ChainLink>,
-    /// The details of a failure, for whoever waits for the entry on this node.
+    /// The details of a failure, for waiters on this node.
     pub(in crate::fsm) explanation: Option<Explanation>,
 }
 

@@ -21,7 +21,7 @@ impl Checkpoint<'_> {
         if !self.context.machines.has(&new.plugin) {
             return Err(Stop::PluginMissing(new.plugin).into());
         }
-        // No snapshot of it could be restored under its own limits, and a quota would count too little.
+        // With rows above the limit, the fsm's snapshots could not be restored, and quotas would undercount.
         let needed = self.guest.rows().map_or(0, Rows::bytes);
         if needed > new.limits.store_bytes {
             return Err(too_many_rows(new, needed).into());
@@ -46,7 +46,7 @@ impl Checkpoint<'_> {
         next.begin(self.environment, schema.as_deref());
         next.activate(self.environment, new);
         match self.save_logical_with(new, next) {
-            // New limits are good for nothing if not for a checkpoint.
+            // Fall back to log replay, unless the limits change: new limits are useful only if a checkpoint succeeds.
             Err(StepError::Guest(it))
                 if it.step == Step::Snapshot && old.limits == new.limits && may_replay =>
             {
@@ -70,7 +70,7 @@ impl Checkpoint<'_> {
         reason.map_or(Ok(()), |reason| Err(refusal(reason)))
     }
 
-    /// Returns true if the image can go on as `new`, so that the guest need not be asked.
+    /// Returns true if only the limits change and the image fits them, so that no guest call is needed.
     fn changes_only_limits(&self, old: &MachineSpec, new: &MachineSpec) -> bool {
         let (live, limits) = (self.guest.live(), new.limits);
         live.is_some_and(|live| live.is_imaged() && live.memory_bytes() <= limits.memory_bytes)
@@ -82,8 +82,8 @@ impl Checkpoint<'_> {
                 }
     }
 
-    /// The old one cannot be saved: the new one begins where the old one did, and repeats the tail. Commands that
-    /// failed stay without effect; if one fails now, the old one goes on.
+    /// Upgrades a plugin that cannot save its state, by replaying the log from the old base with the new plugin.
+    /// Commands that failed are left out. If another command fails now, the old plugin keeps running.
     fn activate_by_tail(
         &mut self,
         new: &MachineSpec,
@@ -99,7 +99,7 @@ impl Checkpoint<'_> {
         self.snapshots.restart_count();
         self.snapshots.make_urgent();
         Ok(Conclusion {
-            // The new one may have read old commands in another way, which whoever asked must know.
+            // Warn the caller: the new plugin may have interpreted old commands differently.
             explanation: Some(failure.detail),
             ..Verdict::DONE.into()
         })

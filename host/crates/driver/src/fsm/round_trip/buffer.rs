@@ -1,4 +1,4 @@
-//! States in memory, on their way out of a guest and into one.
+//! In-memory sinks and sources for portable snapshots.
 
 use coracle_contract::migration::Conversion;
 use coracle_contract::rows::Rows;
@@ -6,13 +6,13 @@ use coracle_contract::{Sink, Source};
 
 use super::super::options::CHUNK_BYTES;
 
-/// Is asked before each step whether a round trip may go on with so many bytes of states in memory. An error ends it.
+/// Approves a round trip's memory use, in bytes of state, before each step. An error aborts the round trip.
 pub type Allowance<'a> = &'a mut dyn FnMut(u64) -> Result<(), String>;
 
 /// A state that is being written.
 pub(super) struct Buffer<'a> {
     pub(super) bytes: Vec<u8>,
-    /// Bytes of the other states that are kept meanwhile.
+    /// The size of the other states that are in memory at the same time.
     pub(super) beside: u64,
     pub(super) allowance: Allowance<'a>,
 }
@@ -32,7 +32,7 @@ impl Sink for Buffer<'_> {
     }
 }
 
-/// A state that is being read: these pieces, one after the other, and its rows.
+/// A source that yields the concatenation of several slices, together with the state's rows.
 pub(super) struct Pieces<'a>(
     pub(super) Vec<&'a [u8]>,
     pub(super) Option<&'a Rows>,

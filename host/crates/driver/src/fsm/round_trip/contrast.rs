@@ -1,4 +1,4 @@
-//! How the states differ that two plugins have made of the same commands.
+//! Compares the states that two plugins produce from the same commands.
 
 mod rows;
 
@@ -14,8 +14,8 @@ use super::json::Json;
 use super::trip::RoundTrip;
 use crate::SnapshotReader;
 
-/// Gives `take` each value that differs between two states, as a plan finds it: by its path, with the beginning of what each
-/// has there. The order of items is no difference, and states that are not JSON have no values.
+/// Calls `take` with the path and truncated values of each difference between two states, as an upgrade plan reports
+/// it. Ignores the order of items, and states that are not JSON.
 pub fn compare_states(first: &[u8], second: &[u8], take: &mut dyn FnMut(Contrast<String, String>)) {
     let Some((first, second)) = Json::read(first).zip(Json::read(second)) else {
         return;
@@ -36,15 +36,16 @@ pub fn is_same_answer(first: &[u8], second: &[u8]) -> bool {
         let json = Json::read(bytes).filter(|it| it.mark.is_none())?;
         Some(json.state.print)
     };
-    // Fingerprints also ignore blanks and the spelling of numbers, which the clients of a plugin without methods may not.
+    // Compare lengths too: fingerprints ignore whitespace and number formats, but clients of a plugin without methods
+    // may not.
     first == second
         || first.len() == second.len() && print(first).is_some_and(|it| print(second) == Some(it))
 }
 
-/// The rows that differ between two plugins, by table and key. Indexes and the spelling of JSON do not count.
+/// Returns the rows that differ between two plugins, by table and key. Ignores indexes and JSON formatting.
 ///
 /// # Errors
-/// If their files cannot be read.
+/// Fails if the table files cannot be read.
 pub fn compare_rows(both: [Rows; 2]) -> Result<Tally<String, String>, StoreError> {
     let mut found = Tally::default();
     rows::compare(both, rows::MAX_COMPARED_BYTES, &mut found)?;
@@ -52,10 +53,11 @@ pub fn compare_rows(both: [Rows; 2]) -> Result<Tally<String, String>, StoreError
 }
 
 impl RoundTrip<'_> {
-    /// The values and rows that differ between two files. `is_successor`: the second is of the newer plugin.
+    /// Returns the values and rows that differ between two files. `is_successor` means the second is the newer
+    /// plugin's.
     ///
-    /// The older state first goes through the newer plugin, so that a renamed field or another format is no difference.
-    /// Only a rollback of JSON is compared as it is, because there the fields that go are a loss.
+    /// The newer plugin first restores and saves the older state, so that renamed fields and format changes do not
+    /// count. Only a rollback of JSON states is compared directly, because there a dropped field is a loss.
     pub(in super::super) fn contrast(
         mut self,
         files: [&mut dyn SnapshotReader; 2],

@@ -1,4 +1,4 @@
-//! Where two states that are JSON differ in more than order.
+//! Finds the differences between two JSON states, ignoring order.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -7,28 +7,28 @@ use coracle_contract::printable;
 
 use super::json::{Json, Part, Value};
 
-/// Steps of a path. Each reads what is below it once more.
+/// The maximum depth of a path. Each level rescans its contents.
 const MAX_STEPS: usize = 32;
 
-/// Parts of one list or object that are kept to be matched. Those that are equal and at the same place are not kept.
+/// The maximum number of unmatched parts buffered per list or object. Equal parts at the same position do not count.
 const MAX_PARTS: usize = 1 << 16;
 
-/// Parts of one list or object into which the search goes on.
+/// The maximum number of parts of one list or object into which the search descends.
 const MAX_FOLLOWED: usize = 256;
 
-/// Bytes of a key in a path.
+/// The maximum length of a key in a path.
 const MAX_KEY_BYTES: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Difference {
-    /// Such as `/users/ann/tags/0`.
+    /// The path of the difference, such as `/users/ann/tags/0`.
     pub(super) path: String,
     pub(super) steps: usize,
-    /// Where its key is in the first state, if it is a member that the second one lacks.
+    /// The span of the key in the first state, if the second state lacks this member.
     pub(super) lost: Option<Range<usize>>,
 }
 
-/// The first difference of which `pick` makes something, in the order of the first state.
+/// Calls `pick` on each difference, in the order of the first state, until it returns `Some`.
 pub(super) fn find<T>(
     first: &Json<'_>,
     second: &Json<'_>,
@@ -56,7 +56,7 @@ struct Search<'a, T> {
     pick: &'a mut dyn FnMut(Difference) -> Option<T>,
 }
 
-/// A part of the first state and what has become of it; one of the two may be missing.
+/// Corresponding parts of the two states. Either may be missing.
 type Pair = (Option<Part>, Option<Part>);
 
 impl<T> Search<'_, T> {
@@ -83,7 +83,7 @@ impl<T> Search<'_, T> {
                 (None, Some(new)) if !is_cut => {
                     self.report(&below(second, &new), steps + 1, None)?
                 }
-                // Its match may be among those that were not looked at.
+                // The match may be among the parts that were not examined.
                 _ => {}
             }
         }
@@ -102,8 +102,8 @@ impl<T> Search<'_, T> {
     }
 }
 
-/// The parts that have no equal on the other side: members paired by their keys, items in their order. Says too whether
-/// there were too many to look at all.
+/// Pairs the parts that have no equal on the other side: members by key, and items in order. Also returns whether there
+/// were too many to examine.
 fn pairs(
     mut first: impl Iterator<Item = Part>,
     mut second: impl Iterator<Item = Part>,
@@ -138,7 +138,7 @@ fn pairs(
     (pairs, is_cut)
 }
 
-/// These parts, less one for each equal one among the others.
+/// Returns the multiset difference of `parts` and `others`.
 fn without<'a>(parts: &'a [Part], others: &[Part]) -> impl Iterator<Item = &'a Part> + use<'a> {
     let mut counts = BTreeMap::new();
     for other in others {

@@ -1,4 +1,4 @@
-//! Finds fields in a state that is JSON, and takes them out. What [`without`] makes of a state is part of the semantics.
+//! Finds and removes fields in a JSON state. The output of [`without`] is part of the semantics.
 
 use std::collections::BTreeMap;
 
@@ -8,23 +8,23 @@ use super::json::{Json, Value};
 use crate::rollback::Field;
 use crate::{Section, SnapshotError, SnapshotWriter};
 
-/// Steps to a field, at most. Each reads what is below it once more.
+/// The maximum depth of a field. Each level rescans its contents.
 pub(super) const MAX_STEPS: usize = 16;
 
-/// Fields that one search finds.
+/// The maximum number of fields that one search returns.
 const MAX_FOUND: usize = 256;
 
-/// A longer key on the way to a field stands for every key.
+/// The maximum length of a key in a field's path. A longer key becomes a wildcard.
 const MAX_KEY_BYTES: usize = 128;
 
 type Steps = [Option<Vec<u8>>];
 
-/// The state without these fields. One that is no JSON has none.
+/// Returns the state without `fields`. A state that is not JSON is returned unchanged.
 pub(super) fn without(state: &[u8], fields: &[Field]) -> Vec<u8> {
     edited(state, fields, None)
 }
 
-/// The state with this value in these fields, or without them.
+/// Returns the state with `fields` set to `with`, or removed if that is `None`.
 pub(super) fn edited(state: &[u8], fields: &[Field], with: Option<&[u8]>) -> Vec<u8> {
     let Some(json) = Json::read(state) else {
         return state.to_vec();
@@ -65,7 +65,7 @@ fn copy(json: &Json<'_>, value: &Value, paths: &[&Steps], with: Option<&[u8]>, o
     out.push(json.bytes[value.span.end - 1]);
 }
 
-/// Returns true if a key at the end of these steps is too long for the name of a field, so that it is one of a map.
+/// Returns true if the object at `steps` has a key too long for a field name, which implies that it is a map.
 pub(super) fn has_long_key(json: &Json<'_>, value: &Value, steps: &Steps) -> bool {
     let mut parts = has_parts(json, value)
         .then(|| json.parts(value))
@@ -86,8 +86,8 @@ fn has_parts(json: &Json<'_>, value: &Value) -> bool {
     matches!(json.opening(value), b'[' | b'{')
 }
 
-/// The fields whose names are `wanted`, the deepest first. Members of one name, equally deep below one field of the state
-/// itself, count as one field: they are those of the items of a collection.
+/// Returns the fields whose names are `wanted`, deepest first. Members with the same name, depth and top-level field
+/// count as one field, because they belong to the items of one collection.
 pub(super) fn named(state: &[u8], wanted: &dyn Fn(&[u8]) -> bool) -> Vec<Field> {
     let mut found = Found::new();
     if let Some(json) = Json::read(state) {
@@ -96,7 +96,7 @@ pub(super) fn named(state: &[u8], wanted: &dyn Fn(&[u8]) -> bool) -> Vec<Field> 
     found.into_values().rev().collect()
 }
 
-/// By depth, first step and name.
+/// The fields found, keyed by depth, first step and name.
 type Found<'a> = BTreeMap<(usize, Option<&'a [u8]>, &'a [u8]), Field>;
 
 fn search<'a>(
@@ -127,7 +127,7 @@ fn search<'a>(
     }
 }
 
-/// Takes a state on its way into a file, and drops fields of it. Only if there are any is the state in memory.
+/// A snapshot writer that removes fields from the state. It buffers the state only if there are fields to remove.
 #[derive(Debug)]
 pub(in super::super) struct Dropping<'a> {
     fields: &'a [Field],
@@ -144,7 +144,7 @@ impl<'a> Dropping<'a> {
         }
     }
 
-    /// The state is complete.
+    /// Writes the buffered state without the dropped fields.
     pub(in super::super) fn end(self) -> Result<(), SnapshotError> {
         match self.state.is_empty() {
             true => Ok(()),

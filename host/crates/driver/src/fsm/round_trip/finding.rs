@@ -1,4 +1,4 @@
-//! What a round trip has shown.
+//! The results of a round trip.
 
 use coracle_contract::{Explanation, FailureClass, HitLimit};
 
@@ -11,16 +11,16 @@ const NO_SNAPSHOT: &[u8] = b"the plugin has no `snapshot`";
 /// Why a state is not verified.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Objection {
-    /// The state cannot be written, or not read. An entry of the log would fail in the same way.
+    /// The state cannot be saved or restored. A log entry would fail in the same way.
     #[error("{0}")]
     Failed(FailedCall),
-    /// The plugin that wrote the state makes something else of it.
+    /// The state changes when the plugin that saved it restores it.
     #[error("the state does not come back as it was saved: `{path}` differs after a restore")]
     Differs {
-        /// Of the first difference.
+        /// The path of the first difference.
         path: String,
     },
-    /// Nothing is known to be wrong with it.
+    /// The check was inconclusive.
     #[error("{0}")]
     Unverified(Unverified),
 }
@@ -29,58 +29,58 @@ pub enum Objection {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{step}` {}: {}", how(*.class), .detail.lines.first().map_or("", String::as_str))]
 pub struct FailedCall {
-    /// Which.
+    /// The call that failed.
     pub step: Step,
-    /// `None`: the guest has refused.
+    /// The kind of failure, or `None` if the guest refused.
     pub class: Option<FailureClass>,
     /// The guest's own error.
     pub message: Vec<u8>,
-    /// For whoever wrote the plugin.
+    /// Diagnostics for the plugin's author.
     pub detail: Explanation,
 }
 
-/// What leaves a state unverified, and refuses nothing.
+/// The reason for an inconclusive check. It does not block an export or upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unverified {
     /// A logical fsm has no forks.
     #[error("the fsm has no images")]
     NoImages,
-    /// The file has no logical form.
+    /// The file has no portable snapshot.
     #[error("the snapshot has only an image")]
     OnlyImage,
     /// The fsm does not run here at the moment.
     #[error("the fsm does not run on this node now")]
     NotRunning,
-    /// Only the plugin knows whether that matters.
+    /// List items were reordered. Only the plugin knows whether that matters.
     #[error("the state is restored, but the items of a list come back in another order")]
     Reordered,
-    /// It is no JSON, so nobody knows what the difference means.
+    /// The bytes differ, and cannot be interpreted because the state is not JSON.
     #[error("the state is restored, but is then written with other bytes")]
     OtherBytes,
-    /// Another plugin takes this field as it takes one that it has never heard of.
+    /// The new plugin treats a field like an unknown one.
     #[error("the state is restored, but `{path}` is silently ignored")]
     Ignored {
-        /// Of the field.
+        /// The path of the field.
         path: String,
     },
     /// The instance that has restored the state cannot write it.
     #[error("the state is restored, but then {0}")]
     NotWrittenAgain(FailedCall),
-    /// The upgrade has no state to hand over, and works all the same.
+    /// The old plugin cannot save its state, but the upgrade works by replaying the log.
     #[error("the old plugin cannot save its state, so the new one repeats commands")]
     Repeated,
-    /// This node lacks memory or time, or is at fault.
+    /// This node ran out of memory or time, or had another local fault.
     #[error("{0}")]
     Host(String),
 }
 
 impl Objection {
-    /// Whether an export or an upgrade is refused for it, unless it is forced.
+    /// Returns true if this objection blocks an export or upgrade that is not forced.
     pub fn refuses(&self) -> bool {
         !matches!(self, Self::Unverified(_))
     }
 
-    /// The limit at which a call has ended, if one has.
+    /// Returns the limit that a call exceeded, if any.
     pub fn limit(&self) -> Option<&HitLimit> {
         match self {
             Self::Failed(call) | Self::Unverified(Unverified::NotWrittenAgain(call)) => {
@@ -90,7 +90,7 @@ impl Objection {
         }
     }
 
-    /// Whether the plugin was never meant to write a state.
+    /// Returns true if the plugin does not implement `snapshot`.
     pub fn lacks_snapshot(&self) -> bool {
         matches!(self, Self::Failed(call) if call.message == NO_SNAPSHOT)
     }

@@ -1,5 +1,6 @@
-//! All the places at which two states that are JSON have other values. Tags and references are followed, so a path is
-//! that of the value as its plugin knows it (docs/state-form.md).
+//! Finds all values that differ between two JSON states.
+//!
+//! Tags and references are resolved, so that paths match the plugin's view of the state (docs/state-form.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,36 +10,36 @@ use coracle_contract::printable;
 use super::super::tally::Tally;
 use super::json::{Json, Value};
 
-/// Steps below the state or a shared object. Each reads what is below it once more. What is deeper counts as one value.
+/// The maximum depth below the root or a shared object. Each level rescans its contents. Deeper data is one value.
 const MAX_STEPS: usize = 128;
 
-/// Tags around one value.
+/// The maximum number of nested tags around one value.
 const MAX_TAGS: usize = 16;
 
-/// Parts of one container that wait for their match.
+/// The maximum number of unmatched parts buffered per container.
 const MAX_UNMATCHED: usize = 1 << 16;
 
-/// Pairs of shared objects that are compared.
+/// The maximum number of pairs of shared objects to compare.
 const MAX_SHARED: usize = 1 << 18;
 
-/// Bytes of a key or a value that are shown, and of a path before it is cut.
+/// The lengths at which displayed keys, values and paths are truncated.
 const MAX_SHOWN_BYTES: usize = 80;
 const MAX_PATH_BYTES: usize = 256;
 
 const CUT: &str = "/...";
 
-/// What follows the path of a place at which a comparison has met one of its limits.
+/// The suffix of a path at which the comparison reached a limit.
 pub(super) const UNCOMPARED: &str = ", too large to compare in full";
 
-/// How a key of a marked state begins that is written as JSON.
+/// The prefix of a JSON-encoded key in a marked state.
 const KEY_ESCAPE: &[u8] = b"~#:";
 
-/// One place.
+/// One difference between two states.
 #[derive(Debug)]
 pub(super) struct Gap<'a> {
-    /// Such as `/users/ann/tags/0`.
+    /// The path of the difference, such as `/users/ann/tags/0`.
     pub(super) path: &'a str,
-    /// What each state has there, as it is written.
+    /// The raw JSON of each state at the path.
     pub(super) values: [Option<&'a [u8]>; 2],
     pub(super) kind: Kind,
 }
@@ -48,15 +49,15 @@ pub(super) enum Kind {
     Value,
     /// Two lists have the same items in another order.
     Order,
-    /// One of two objects lacks a member. The hashes are the same for that field of each item of a collection: they are
-    /// of the first step of its path, of the names beside it, and of its own.
+    /// One of two objects lacks a member. The hashes of the path's first step, the sibling names and the member's name
+    /// identify that field across all items of a collection.
     Member([u64; 3]),
     /// A limit has ended the comparison here, so more may differ than is found.
     Uncompared,
 }
 
 impl Gap<'_> {
-    /// The path and the beginnings of the values, as harmless text.
+    /// Returns the path and the truncated values as printable text.
     pub(super) fn described(&self) -> (String, [Option<String>; 2]) {
         let path = if self.path.is_empty() { "/" } else { self.path };
         let note = match self.kind {
@@ -66,7 +67,7 @@ impl Gap<'_> {
         (format!("{path}{note}"), self.values.map(|it| it.map(shown)))
     }
 
-    /// Counts it as a difference.
+    /// Adds this difference to `tally`.
     pub(super) fn count_in(&self, tally: &mut Tally<String, String>) {
         match self.kind {
             Kind::Uncompared => tally.add_shown(self.described()),
@@ -75,7 +76,7 @@ impl Gap<'_> {
     }
 }
 
-/// Gives each place to `take`.
+/// Calls `take` for each difference between two states.
 pub(super) fn walk<'a>(first: &'a Json<'a>, second: &'a Json<'a>, take: &mut dyn FnMut(Gap<'_>)) {
     // Equal states meet no limit, however large they are.
     if first.bytes == second.bytes {
@@ -99,11 +100,11 @@ struct Walk<'a, 't> {
     sides: [Side<'a>; 2],
     take: &'t mut dyn FnMut(Gap<'_>),
     found: u64,
-    /// Where the shared objects begin that were reached together.
+    /// The start offsets of the visited pairs of shared objects.
     met: BTreeSet<[usize; 2]>,
-    /// More of them were reached than are compared. That is reported once.
+    /// Whether `MAX_SHARED` was exceeded, which is reported once.
     has_left_out: bool,
-    /// The shared objects that are still to be compared. A chain of them takes no stack.
+    /// The shared objects still to compare. A work list avoids recursion on long chains.
     shared: Vec<([Opened; 2], Place)>,
 }
 
@@ -111,7 +112,7 @@ struct Walk<'a, 't> {
 struct Place {
     path: String,
     steps: usize,
-    /// The id of its first step.
+    /// The id of the path's first step.
     top: Option<u64>,
 }
 
@@ -144,12 +145,12 @@ enum Form {
 /// A part of a container.
 #[derive(Debug)]
 struct Entry {
-    /// Its match has the same.
+    /// The id by which entries of the two states are matched.
     id: u64,
     position: usize,
-    /// Where its key is written.
+    /// The span of the entry's key.
     name: Option<Range<usize>>,
-    /// The key of a map, or the item of a set, if that has parts. Its id changes with each field that comes or goes.
+    /// The map key or set item, if it is not a scalar. Its id changes whenever a field is added or removed.
     compound: Option<Value>,
     value: Value,
 }
@@ -209,7 +210,7 @@ impl<'a> Walk<'a, '_> {
         both[0].print == both[1].print && !self.refer(both)
     }
 
-    /// Returns true if the values hold references, of whose objects a fingerprint knows nothing.
+    /// Returns true if the values contain references, whose targets a fingerprint does not cover.
     fn refer(&self, both: [&Value; 2]) -> bool {
         self.sides.iter().zip(both).any(|(side, value)| {
             let bytes = &side.json.bytes[value.span.clone()];
@@ -248,7 +249,7 @@ impl<'a> Walk<'a, '_> {
         } else if both[0].print.content != both[1].print.content || self.refer(both) {
             self.report(place, both.map(Some), Kind::Uncompared);
         } else if self.found == found && forms == [Form::Object; 2] {
-            // The order of members is not in a fingerprint, so that of a list below them differs.
+            // Fingerprints ignore the order of members, so a nested list must have been reordered.
             self.report(place, both.map(Some), Kind::Order);
         }
     }
@@ -260,7 +261,7 @@ impl<'a> Walk<'a, '_> {
         }
     }
 
-    /// The parts that have no match. `names`: a hash of all names, if they are members.
+    /// Reports the unmatched parts. For objects, `names` is a hash of all member names.
     fn leftovers(&mut self, both: [Vec<Entry>; 2], names: Option<u64>, place: &Place) {
         let [(mut compounds, mut gone), (mut its, mut new)] = both.map(|mut entries| {
             entries.sort_by_key(|it| it.position);
@@ -414,7 +415,7 @@ impl<'a> Side<'a> {
     }
 }
 
-/// The value that such a key stands for, without the tags around it.
+/// Decodes an escaped key and strips its tags.
 fn bare_key(escaped: &[u8]) -> Option<Vec<u8>> {
     let (mut text, mut bytes) = (br#"{"~#state":1} "#.to_vec(), escaped.iter());
     while let Some(byte) = bytes.next() {

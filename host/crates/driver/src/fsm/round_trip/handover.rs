@@ -1,8 +1,8 @@
-//! What becomes of a state in another plugin, field by field: for the plan of an upgrade, and for the way back.
+//! Reports how another plugin changes a state, field by field, for upgrade plans and rollback options.
 //!
-//! SDKs refuse a state with a field that their build lacks, and report its path if they are asked. Plugins of release 0.2.0
-//! and before only name it in words of their own. For those, each key that occurs in the refusal is tried. It is an unknown
-//! field if the refusal is the same whatever its value is, and goes with it.
+//! SDKs refuse a state with an unknown field, and report its path on request. Plugins up to release 0.2.0 only mention
+//! the field in free text, so each key that occurs in the refusal is tested. A key is an unknown field if the refusal
+//! is the same for every value, and disappears with the key.
 
 use std::collections::BTreeSet;
 
@@ -24,24 +24,24 @@ use super::trip::{RoundTrip, Setting, fork};
 use super::unknown::{self, Report};
 use crate::rollback::Field;
 
-/// Fields that are named in one list, or dropped.
+/// The maximum number of fields that are listed or dropped.
 const MAX_FIELDS: usize = 64;
 
-/// One of each type, so that one of them fits a field that the plugin does have.
+/// One value of each JSON type, so that at least one fits any field that the plugin knows.
 const VALUES: [&[u8]; 5] = [b"0", b"\"\"", b"true", b"[]", b"{}"];
 
-/// What another plugin has made of a state.
+/// The changes that another plugin makes to a state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Handover {
-    /// Fields without which alone it takes the state.
+    /// The fields that had to be dropped for the plugin to accept the state.
     pub dropped: Vec<Field>,
-    /// The paths of further fields that it does not write again.
+    /// The paths of other fields that the plugin does not write back.
     pub removed: Vec<String>,
-    /// The paths of those that it writes and was not given.
+    /// The paths of the fields that the plugin adds.
     pub added: Vec<String>,
-    /// The values that it writes otherwise, by their paths.
+    /// The values that the plugin changes, by path.
     pub changed: Tally<String, String>,
-    /// Before and after, like the next two.
+    /// The size of the state. Each of the three sizes is `[before, after]`.
     pub state_bytes: [u64; 2],
     pub memory_bytes: [u64; 2],
     pub store_bytes: [u64; 2],
@@ -52,7 +52,8 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// A field of the items of a collection is named once, by the first item. One that its list has no room for counts as a value.
+    /// Records the differences. A field of a collection's items is listed once, under the first item. Fields beyond
+    /// `MAX_FIELDS` count as changed values.
     fn compare(&mut self, given: &Json<'_>, written: &Json<'_>) {
         let mut seen = BTreeSet::new();
         gaps::walk(given, written, &mut |gap| match gap.kind {
@@ -80,7 +81,7 @@ impl Handover {
     }
 }
 
-/// The state of an fsm on its way from one plugin to the next.
+/// Passes a copy of an fsm's state from one plugin to the next.
 #[derive(Debug)]
 pub struct Relay<'a> {
     trip: RoundTrip<'a>,
@@ -90,10 +91,10 @@ pub struct Relay<'a> {
 }
 
 impl<'a> Relay<'a> {
-    /// Begins with the state that an fsm has now. The arguments are those of [`RoundTrip::of_running`].
+    /// Starts from an fsm's current state. See [`RoundTrip::of_running`] for the arguments.
     ///
     /// # Errors
-    /// If the state cannot be written.
+    /// Fails if the state cannot be saved.
     pub fn begin(
         mut trip: RoundTrip<'a>,
         context: &WorkerContext,
@@ -120,15 +121,15 @@ impl<'a> Relay<'a> {
         self.trip.rows.as_ref()
     }
 
-    /// Takes these rows instead. Until a converted table is written, a rollback finds the rows from before the upgrade.
+    /// Replaces the rows. Until a converted table is written, a rollback finds the rows from before the upgrade.
     pub fn set_rows(&mut self, rows: Option<Rows>) {
         self.trip.rows = rows;
     }
 
-    /// Hands the state to a plugin, as an upgrade does.
+    /// Passes the state to a plugin, as an upgrade does.
     ///
     /// # Errors
-    /// If that cannot read it, or not write it again.
+    /// Fails if the plugin cannot restore the state or save it again.
     pub fn forward(&mut self, plugin: Digest) -> Result<Handover, Objection> {
         self.setting.spec.plugin = plugin;
         let restored = self.trip.restore(vec![&self.state], &self.setting)?;
@@ -158,15 +159,15 @@ impl<'a> Relay<'a> {
         Ok(handover)
     }
 
-    /// Hands the state to an earlier plugin, without the fields that this does not know.
+    /// Passes the state to an earlier plugin, dropping the fields that it does not know.
     ///
     /// # Errors
-    /// Also if it refuses the state for another reason.
+    /// Fails like `forward` if dropping fields does not resolve the error.
     pub fn back(mut self, plugin: Digest) -> Result<Handover, Objection> {
         if let Conversion::Sample { is_rollback, .. } = &mut self.trip.conversion {
             *is_rollback = true;
         }
-        // For the copy that is edited.
+        // Account for the edited copy.
         self.trip.held += self.state.len() as u64;
         let (mut dropped, mut merged) = (Vec::new(), Vec::new());
         loop {
@@ -198,13 +199,13 @@ impl<'a> Relay<'a> {
             return self.try_fields(refusal, &|name| mentions(refusal, name) > 0);
         };
         match (report.field(&self.state), report.name) {
-            // A migration of the author's has moved it before the SDK saw it.
+            // The author's migration code moved the field before the SDK saw it.
             (None, Some(reported)) => self.try_fields(refusal, &|name| name == reported),
             (field, _) => Ok(field),
         }
     }
 
-    /// The plugin's refusal if it is asked for a report. No entry has that setting, so outcomes keep their words.
+    /// Asks the plugin for a structured refusal. Log entries never use this setting, so outcomes keep their text.
     fn ask(&mut self) -> Result<Vec<u8>, Objection> {
         let mut spec = self.setting.spec.clone();
         spec.config.push((unknown::SETTING.into(), "1".into()));
@@ -225,7 +226,8 @@ impl<'a> Relay<'a> {
                 .last()
                 .and_then(Option::as_deref)
                 .unwrap_or_default();
-            // The next refusal may be of the same name in another place. If the name is said more often, it is missed.
+            // The next refusal may concern the same name elsewhere. More mentions of the name mean that the field is
+            // required.
             let without = self.refusal_with(&field, None)?;
             if without == refusal || mentions(&without, name) > mentions(refusal, name) {
                 continue;
@@ -240,7 +242,7 @@ impl<'a> Relay<'a> {
         Ok(None)
     }
 
-    /// The plugin's words if the field has this value, or is missing. Empty if it has none.
+    /// Returns the plugin's refusal when the field is set to `value` or removed. It is empty if the plugin accepts.
     fn refusal_with(&mut self, field: &Field, value: Option<&[u8]>) -> Result<Vec<u8>, Objection> {
         let state = fields::edited(&self.state, std::slice::from_ref(field), value);
         refusal_of(self.trip.restore(vec![&state], &self.setting).map(drop))
@@ -254,7 +256,7 @@ fn refusal_of(restored: Result<(), Objection>) -> Result<Vec<u8>, Objection> {
     }
 }
 
-/// How often a name stands in a text, other than as a part of a word.
+/// Counts the whole-word occurrences of `name` in `text`.
 fn mentions(text: &[u8], name: &[u8]) -> usize {
     let is_letter = |at: usize| {
         text.get(at)

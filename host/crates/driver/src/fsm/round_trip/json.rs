@@ -1,18 +1,18 @@
-//! Reads a state that is JSON (docs/state-form.md) without building it in memory. Each value gets a fingerprint, which is the
-//! same however the value is spelled.
+//! Scans a JSON state (docs/state-form.md) without building a tree. Each value gets a fingerprint that is independent
+//! of its formatting.
 
 use std::ops::Range;
 
-/// Lists and objects inside each other, at 40 bytes each. A deeper state counts as no JSON.
+/// The maximum nesting depth, at 40 bytes per level. A deeper state is not treated as JSON.
 pub(super) const MAX_DEPTH: usize = 1 << 19;
 
-/// How the mark of a marked state begins.
+/// The prefix of a marked state's mark.
 const MARK: &[u8] = br#"{"~#state":"#;
 
-/// What stands before the number of a reference in an escaped key.
+/// The text that precedes a reference's number in an escaped key.
 const ESCAPED_REF: &[u8] = br#"~#ref\":"#;
 
-/// Its number depends on the order in which a writer has met the objects.
+/// The hash of all references. Their numbers are ignored, because they depend on the writer's traversal order.
 const REF: u64 = Hash::of(b"~#ref");
 
 /// In a marked state, the order of the lists under these keys means nothing.
@@ -32,10 +32,10 @@ pub(super) struct Value {
     pub(super) print: Fingerprint,
 }
 
-/// Neither of them depends on the order of members.
+/// Two hashes of a value, both independent of the order of object members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Fingerprint {
-    /// Without regard to the order of list items.
+    /// The hash that also ignores the order of list items.
     pub(super) content: u64,
     pub(super) ordered: u64,
 }
@@ -50,7 +50,7 @@ pub(super) struct Part {
 
 #[derive(Debug, Clone)]
 pub(super) struct Key {
-    /// Without its quotes.
+    /// The span of the key, excluding its quotes.
     pub(super) span: Range<usize>,
     pub(super) hash: u64,
 }
@@ -65,7 +65,7 @@ impl From<Key> for Value {
 }
 
 impl<'a> Json<'a> {
-    /// None if the state has another form.
+    /// Scans a state, or returns `None` if it is neither plain nor marked JSON.
     pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut plain = Scanner::new(bytes, 0, false);
         let state = plain.value()?;
@@ -87,7 +87,7 @@ impl<'a> Json<'a> {
         })
     }
 
-    /// The first letter of a value.
+    /// Returns the first byte of a value.
     pub(super) fn opening(&self, value: &Value) -> u8 {
         self.bytes[value.span.start]
     }
@@ -106,13 +106,13 @@ impl<'a> Json<'a> {
         Some((key.strip_prefix(b"~#")?, member))
     }
 
-    /// The items of a list. Another value has none.
+    /// Iterates over the items of a list. Yields nothing for other values.
     pub(super) fn items(&self, of: &Value) -> impl Iterator<Item = Value> + use<'a> {
         let parts = (self.opening(of) == b'[').then(|| self.parts(of));
         parts.into_iter().flatten().map(|it| it.value)
     }
 
-    /// Those of a list or an object.
+    /// Iterates over the items of a list or the members of an object.
     pub(super) fn parts(&self, of: &Value) -> impl Iterator<Item = Part> + use<'a> {
         let is_object = self.opening(of) == b'{';
         let inside = &self.bytes[..of.span.end - 1];
@@ -140,15 +140,15 @@ struct Scanner<'a> {
     is_marked: bool,
 }
 
-/// A list or an object whose end has not come yet.
+/// A list or object that is not yet closed.
 #[derive(Debug)]
 struct Open {
     closing: u8,
     is_ordered: bool,
-    /// That of the member which is being read.
+    /// The key hash of the current member.
     key: u64,
     count: u64,
-    /// A sum does not depend on the order of its terms.
+    /// The sum of the parts' hashes. Addition makes it independent of their order.
     sum: Fingerprint,
 }
 
@@ -180,7 +180,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Without recursion, for a guest chooses how deep it is.
+    /// Scans one value. This is iterative because the guest controls the nesting depth.
     fn value(&mut self) -> Option<Value> {
         self.peek()?;
         let (start, mut open) = (self.at, Vec::<Open>::new());
@@ -212,7 +212,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The list or object that begins here, if one does. `under`: its key, in a marked state.
+    /// Opens the list or object that starts here, if any. In a marked state, `under` is its key.
     fn begin(&mut self, under: Option<u64>) -> Option<Open> {
         let closing = match self.peek()? {
             b'[' => b']',
@@ -265,7 +265,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// From behind its first quote. `has_refs`: it is an escaped key.
+    /// Hashes a string, starting after its opening quote. `has_refs` is true for an escaped key.
     fn text(&mut self, has_refs: bool) -> Option<u64> {
         let mut hash = Hash::NEW;
         loop {
@@ -303,7 +303,7 @@ impl<'a> Scanner<'a> {
                 hash.add(letter.encode_utf8(&mut [0; 4]).as_bytes());
                 self.at += 6 * letter.len_utf16() - 2;
             }
-            // A lone surrogate is like no letter: UTF-8 has no byte 0xff.
+            // A lone surrogate cannot collide with a character, because UTF-8 never contains 0xff.
             Err(_) => {
                 hash.add(&[0xff]);
                 hash.add(&first.to_be_bytes());
@@ -313,7 +313,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// By its exact value: `10`, `10.0` and `1e1` are one number.
+    /// Hashes a number by its exact value, so that `10`, `10.0` and `1e1` are equal.
     fn number(&mut self) -> Option<u64> {
         let mut hash = Hash::NEW;
         hash.add(&[self.skips(b"-").into()]);
@@ -342,7 +342,7 @@ impl<'a> Scanner<'a> {
         Some(hash.0)
     }
 
-    /// At least one.
+    /// Consumes one or more digits.
     fn digits(&mut self) -> Option<&'a [u8]> {
         let rest = self.rest();
         let count = rest.iter().take_while(|it| it.is_ascii_digit()).count();
@@ -360,14 +360,14 @@ impl<'a> Scanner<'a> {
         Some(byte)
     }
 
-    /// Goes over the next byte if it is one of these.
+    /// Consumes the next byte if it is in `one_of`.
     fn skips(&mut self, one_of: &[u8]) -> bool {
         let is_there = self.rest().first().is_some_and(|it| one_of.contains(it));
         self.at += usize::from(is_there);
         is_there
     }
 
-    /// The next byte behind blanks.
+    /// Skips whitespace and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
         while self.skips(b" \t\r\n") {}
         self.rest().first().copied()
@@ -382,7 +382,7 @@ fn code_unit(bytes: &[u8]) -> Option<u16> {
     u16::from_str_radix(str::from_utf8(bytes.get(..4)?).ok()?, 16).ok()
 }
 
-/// FNV-1a. It is to find accidents: whoever forges a collision hides a fault of his own plugin.
+/// FNV-1a. It need not resist attacks, because a forged collision only hides a bug in the author's own plugin.
 #[derive(Debug)]
 struct Hash(u64);
 
@@ -403,7 +403,7 @@ impl Hash {
     }
 }
 
-/// One hash of two, mixed as SplitMix64 does it, so that sums of them do not cancel.
+/// Combines two hashes with the SplitMix64 mixer, so that sums of the results do not cancel.
 fn pair(first: u64, second: u64) -> u64 {
     let mix = |number: u64| {
         let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -1,4 +1,4 @@
-//! The calls of a round trip, and what follows from them.
+//! Runs the guest calls of a round trip and evaluates their results.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -23,36 +23,36 @@ use super::finding::{Objection, Unverified};
 use super::json::Json;
 use crate::{Section, SnapshotReader};
 
-/// A name that no plugin has a field of.
+/// A field name that no plugin uses.
 const UNKNOWN_FIELD: &[u8] = b"coracle_unknown_field";
 
-/// Fields of which it is tried whether another plugin ignores them. Each takes a restore.
+/// The maximum number of fields tested for being ignored by another plugin. Each test needs a restore.
 const MAX_PROBES: usize = 8;
 
 /// The fuel with which a rehearsal converts a sample of the rows. The upgrade itself checks them all.
 const SAMPLE_FUEL: u64 = 200_000_000;
 
-/// What a round trip has shown; `Ok` if the state is verified.
+/// The result of a round trip, which is `Ok` if the state is verified.
 pub type Finding = Result<(), Objection>;
 
-/// One round trip. It has one instance at a time, and three states at most.
+/// A save-and-restore check. It holds at most one instance and three states at a time.
 pub struct RoundTrip<'a> {
     machines: &'a dyn Machines,
     allowance: Allowance<'a>,
     /// The plugin that is to restore the state, unless it is the one that wrote it.
     successor: Option<Digest>,
-    /// Bytes of the states that it has.
+    /// The size of the states held in memory.
     pub(super) held: u64,
-    /// In the place of the fsm's own.
+    /// Overrides the fsm's limits.
     limits: Option<Limits>,
-    /// Of the calls that have succeeded.
+    /// The resources needed by the successful calls.
     needs: Needs,
     /// The rows of the state that is restored next.
     pub(super) rows: Option<Rows>,
     pub(super) conversion: Conversion,
 }
 
-/// What restores a state, and what that sees.
+/// The spec and environment with which a state is restored.
 #[derive(Debug)]
 pub(super) struct Setting {
     pub(super) spec: MachineSpec,
@@ -62,7 +62,7 @@ pub(super) struct Setting {
 }
 
 impl<'a> RoundTrip<'a> {
-    /// With a `successor` it is the rehearsal of an upgrade to that plugin.
+    /// Creates a round trip. With a `successor`, it is a dry run of an upgrade to that plugin.
     pub fn new(
         machines: &'a dyn Machines,
         successor: Option<Digest>,
@@ -83,7 +83,7 @@ impl<'a> RoundTrip<'a> {
         }
     }
 
-    /// Sets other limits than the fsm's, to find out what a state needs that does not fit its own.
+    /// Overrides the fsm's limits, to measure the needs of a state that exceeds them.
     #[must_use]
     pub fn under(self, limits: Limits) -> Self {
         let limits = Some(limits);
@@ -103,7 +103,7 @@ impl<'a> RoundTrip<'a> {
     /// Verifies the state in a snapshot file.
     ///
     /// # Errors
-    /// Why it is not verified.
+    /// Returns the reason if the state is not verified.
     pub fn of_file(mut self, reader: &mut dyn SnapshotReader) -> Finding {
         let header = SnapshotHeader::decode(reader.header());
         let header = header.map_err(|error| Unverified::Host(error.to_string()))?;
@@ -113,8 +113,8 @@ impl<'a> RoundTrip<'a> {
         let state = self.read(reader)?;
         let setting = self.setting(&header.spec, header.environment);
         let restored = self.restore(vec![&state], &setting)?;
-        // An imaged fsm has a file without an image only from an upgrade, a restore or a rollback. Another plugin may have
-        // written it, and the fsm's state is what this one has made of it.
+        // An imaged fsm's file lacks an image only after an upgrade, restore or rollback. Another plugin may have
+        // written it, so verify the state as the current plugin saves it.
         if self.successor.is_none() && header.image.is_none() && restored.is_imaged() {
             drop(state);
             (self.held, self.rows) = (0, restored.rows().cloned());
@@ -124,7 +124,7 @@ impl<'a> RoundTrip<'a> {
         self.judge(&state, restored, &setting)
     }
 
-    /// The logical form in a file, whose rows it takes.
+    /// Reads a file's portable snapshot, and loads its rows into `self.rows`.
     pub(super) fn read(&mut self, reader: &mut dyn SnapshotReader) -> Result<Vec<u8>, Objection> {
         self.rows = read_rows(self.machines.store(), reader).map_err(Stop::from)?;
         self.keep(|buffer| {
@@ -138,12 +138,12 @@ impl<'a> RoundTrip<'a> {
         })
     }
 
-    /// Verifies the state that an imaged fsm has now. One that sleeps is loaded for this alone, and sleeps on.
+    /// Verifies an imaged fsm's current state. A sleeping fsm is loaded separately and stays asleep.
     ///
-    /// `now`: nanoseconds since the Unix epoch, as an entry would have them.
+    /// `now` is in nanoseconds since the Unix epoch.
     ///
     /// # Errors
-    /// Why it is not verified.
+    /// Returns the reason if the state is not verified.
     pub fn of_running(
         self,
         context: &WorkerContext,
@@ -153,7 +153,7 @@ impl<'a> RoundTrip<'a> {
         self.measure_running(context, fsm, now).0
     }
 
-    /// [`of_running`](Self::of_running), with what the calls have needed that succeeded.
+    /// Like [`of_running`](Self::of_running), but also returns the resources that the successful calls needed.
     pub fn measure_running(
         mut self,
         context: &WorkerContext,
@@ -187,7 +187,7 @@ impl<'a> RoundTrip<'a> {
             .and(base.for_successor(&setting.spec, &environment));
         match (self.write(fork, &environment), successor) {
             (Ok(state), _) => self.verify(&state, &setting),
-            // What the upgrade would do instead.
+            // Fall back to replaying the log, as the upgrade would.
             (Err(Objection::Failed(_)), Some(base)) => {
                 let (mut new, _) = base.start(context, group, false)?;
                 new.replay(context, group, target.applied, &target.call_records)?;
@@ -223,7 +223,7 @@ impl<'a> RoundTrip<'a> {
         })
     }
 
-    /// Compares a state with what an instance writes that has restored it.
+    /// Compares `state` with the snapshot of an instance that has restored it.
     fn judge(&mut self, state: &[u8], restored: Instance, setting: &Setting) -> Finding {
         let again = self.write_again(restored, setting)?;
         if state == again {
@@ -240,8 +240,9 @@ impl<'a> RoundTrip<'a> {
         ignored.map_or(Ok(()), |path| Err(Unverified::Ignored { path }.into()))
     }
 
-    /// The first field that a plugin has made nothing of. One that it converts, or drops on purpose, is gone too. So the
-    /// plugin is given the field under an unknown name: if that changes nothing, it did not know the real one either.
+    /// Returns the first field that the plugin silently ignores. Converted or deliberately dropped fields also vanish,
+    /// so each candidate is given an unknown name. If the result is unchanged, the plugin did not know the real name
+    /// either.
     fn ignored(
         &mut self,
         first: &Json<'_>,
@@ -256,8 +257,8 @@ impl<'a> RoundTrip<'a> {
                 return Ok(Some(path));
             }
         }
-        // Some plugins keep whatever they are given. Then a renamed field stands empty beside the old one, which a new
-        // state does not have.
+        // Some plugins keep unknown fields. A renamed field then appears empty next to the old field, which a newly
+        // initialised state lacks.
         if lost(second, first, 1).is_empty() {
             return Ok(None);
         }
@@ -280,8 +281,7 @@ impl<'a> RoundTrip<'a> {
         Ok(None)
     }
 
-    /// Returns true if a state with an unknown name in the place of this key is restored, and what is written then passes
-    /// the test.
+    /// Renames `key` to an unknown name. Returns true if that state restores and its new snapshot passes `test`.
     fn probe(
         &mut self,
         state: &[u8],
@@ -347,8 +347,8 @@ impl std::fmt::Debug for RoundTrip<'_> {
     }
 }
 
-/// An instance that is what the live one is. Like a query instance it takes nothing over that the live one may need, and repeats
-/// entries with slack; then it gets the limits under which the live one would write its state.
+/// Creates a copy of the live instance. Like a query instance, it takes no resources from the live one and replays
+/// entries under relaxed limits. It then gets the fsm's regular limits.
 pub(in super::super) fn fork(
     context: &WorkerContext,
     group: GroupId,
@@ -364,7 +364,7 @@ pub(in super::super) fn fork(
     Ok(fork)
 }
 
-/// Two states that one plugin has written, before and after a restore.
+/// Compares two states that one plugin saved before and after a restore.
 pub(in super::super) fn compare(first: &[u8], second: &[u8]) -> Finding {
     let both = Json::read(first).zip(Json::read(second));
     let (first, second) = both.ok_or(Unverified::OtherBytes)?;
@@ -378,7 +378,7 @@ pub(in super::super) fn compare(first: &[u8], second: &[u8]) -> Finding {
     }
 }
 
-/// Path and key of the first members that the second state lacks, one for each name, at most so many steps deep.
+/// Returns the path and key span of the first members that `second` lacks, one per name, at most `steps` deep.
 fn lost(first: &Json<'_>, second: &Json<'_>, steps: usize) -> Vec<(String, Range<usize>)> {
     let (mut lost, mut names) = (Vec::new(), BTreeSet::new());
     difference::find(first, second, |it| {
@@ -391,7 +391,7 @@ fn lost(first: &Json<'_>, second: &Json<'_>, steps: usize) -> Vec<(String, Range
     lost
 }
 
-/// None if the guest has refused or failed.
+/// Maps a guest's refusal or failure to `None`.
 fn unless_failed<T>(result: Result<T, Objection>) -> Result<Option<T>, Objection> {
     match result {
         Err(Objection::Failed(_)) => Ok(None),

@@ -6,13 +6,13 @@ use super::fields::{MAX_STEPS, has_long_key, without};
 use super::json::{Json, Value};
 use crate::rollback::Field;
 
-/// The setting with which an SDK refuses a state by a report, and not by a sentence.
+/// The setting that makes an SDK refuse a state with a structured report instead of a message.
 pub(super) const SETTING: &str = "coracle.unknown_field";
 
-/// A step at which a field was reported under so many keys is taken for a map. Fewer may be the members of a struct.
+/// The number of distinct keys at which a path step is treated as a map. Fewer could be the members of a struct.
 pub(super) const KEYS_OF_A_MAP: usize = 8;
 
-/// What an SDK has said of a state that it refuses.
+/// An SDK's structured report on a state that it refuses.
 #[derive(Debug)]
 pub(super) struct Report<'a> {
     /// The hash of each key. `None` is an item of a list, or an entry of a map.
@@ -22,7 +22,7 @@ pub(super) struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
-    /// Reads a refusal. None if it is no report, such as the sentence of a plugin that does not know the setting.
+    /// Parses a refusal. Returns `None` if it is not a report, for example from a plugin that predates the setting.
     pub(super) fn read(refusal: &'a [u8]) -> Option<Self> {
         let json = Json::read(refusal).filter(|it| it.opening(&it.state) == b'{')?;
         let member = json.parts(&json.state).next()?;
@@ -53,7 +53,7 @@ impl<'a> Report<'a> {
 
 type Steps = Vec<Option<Vec<u8>>>;
 
-/// The steps in the JSON for those of a path, the last first. `room`: how many they may be.
+/// Translates a reported path into at most `room` JSON steps, in reverse order.
 fn locate(json: &Json<'_>, value: &Value, path: &[Option<u64>], room: usize) -> Option<Steps> {
     let Some((step, rest)) = path.split_first() else {
         return Some(Steps::new());
@@ -85,21 +85,21 @@ fn locate_in_tag(
     path: &[Option<u64>],
     room: usize,
 ) -> Option<Steps> {
-    // The name of a class, and the pairs of a map, make lists in the JSON that are none in the value.
+    // Class names and map pairs add a list level to the JSON that the value does not have.
     match word {
         b"class" | b"as" | b"map" => locate(json, content, &[&[None][..], path].concat(), room),
         _ => locate(json, content, path, room),
     }
 }
 
-/// Adds a field to those that are dropped. One that was reported in many entries of a map stands for all of them.
+/// Adds a field to `dropped`. A field reported in many entries of a map is generalised to all entries.
 pub(super) fn add(dropped: &mut Vec<Field>, new: Field, state: &[u8]) {
     let json = Json::read(state);
     dropped.push(new.clone());
     let mut alike = Vec::from_iter(dropped.iter_mut().filter(|it| is_alike(it, &new)));
     for step in 1..new.0.len().saturating_sub(1) {
         let keys = BTreeSet::from_iter(alike.iter().map(|it| it.0[step].clone()));
-        // A report with such a key would be cut.
+        // A report with such a long key would be truncated.
         let is_long = |json: &Json<'_>| has_long_key(json, &json.state, &new.0[..step]);
         if keys.contains(&None) || json.as_ref().is_some_and(is_long) || keys.len() >= KEYS_OF_A_MAP
         {
@@ -110,7 +110,7 @@ pub(super) fn add(dropped: &mut Vec<Field>, new: Field, state: &[u8]) {
     dropped.retain(|it| seen.insert(it.0.clone()));
 }
 
-/// Makes one field of those that are alike, unless that would also drop something of the state that is left without them.
+/// Merges similar fields with wildcards, unless that would also drop data from the remaining state `left`.
 pub(super) fn merged(dropped: &[Field], left: &[u8]) -> Vec<Field> {
     let mut merged = Vec::<Field>::new();
     for field in dropped {

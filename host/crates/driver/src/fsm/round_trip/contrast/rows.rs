@@ -9,7 +9,7 @@ use super::super::gaps::{self, UNCOMPARED, shown};
 use super::super::json::Json;
 use crate::fsm::tally::Tally;
 
-/// Bytes of rows that one comparison reads, of both sides together.
+/// The maximum size of the rows that one comparison reads from both sides.
 pub(super) const MAX_COMPARED_BYTES: u64 = 256 << 20;
 
 /// Bytes of rows that are read at once.
@@ -48,14 +48,14 @@ pub(super) fn compare(
             let counts = both
                 .each_ref()
                 .map(|it| Some(format!("{} rows", it.count(name))));
-            // It has to be seen, since the count is too low then.
+            // Always show this, because the count of differences is now too low.
             found.add_shown((format!("{}{UNCOMPARED}", shown(name.as_bytes())), counts));
         }
     }
     Ok(())
 }
 
-/// Each side numbers its layouts itself. So the same bytes may be of other versions, and mean something else.
+/// Compares a table's layout versions. Each side numbers its own layouts, so equal bytes may differ in meaning.
 fn compare_layouts(name: &str, [first, second]: [&Row; 2], found: &mut Found) {
     if let Some((first, second)) = Json::read(first.value()).zip(Json::read(second.value())) {
         gaps::walk(&first, &second, &mut |gap| {
@@ -71,7 +71,7 @@ fn compare_layouts(name: &str, [first, second]: [&Row; 2], found: &mut Found) {
     }
 }
 
-/// Answers whether it has come to the end.
+/// Compares one table's rows. Returns false if the budget ran out.
 fn compare_table(
     name: &str,
     both: &[Rows; 2],
@@ -106,7 +106,7 @@ fn compare_table(
     }
 }
 
-/// The first place within two rows at which they differ, and what they have there.
+/// Returns the path and values of the first difference between two rows.
 fn difference(
     rows: &[Option<Row>; 2],
     counts_layouts: bool,
@@ -139,7 +139,7 @@ fn difference(
     }
 }
 
-/// Goes through one table.
+/// A paging cursor over one table.
 struct Cursor {
     rows: Rows,
     page: VecDeque<(Vec<u8>, Row)>,
