@@ -1,4 +1,4 @@
-//! What a node gives to backups, and the schedule by which it takes them itself.
+//! Serves data for backups, and takes scheduled backups.
 
 pub(super) mod inventory;
 pub(super) mod runner;

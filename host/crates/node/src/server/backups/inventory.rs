@@ -1,4 +1,4 @@
-//! The part of the directory that goes into a backup, as far as its taker may see it.
+//! The directory metadata that goes into a backup, restricted to what the caller may read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::settings::Settings;
 
-/// Draws inventories up.
+/// Builds backup inventories.
 #[derive(Debug)]
 pub(crate) struct Inventories {
     known: Arc<Known>,
@@ -117,7 +117,7 @@ impl Inventories {
             inventory.features.remove(Feature::Operations.name());
             inventory.features.remove(Feature::Progress.name());
         } else {
-            // Nothing else tells that a plugin without rows may import the store or declare tables.
+            // Only these features show that a plugin without rows may import the store or declare tables.
             let used = [Feature::Store, Feature::SchemaChanges, Feature::Rows]
                 .into_iter()
                 .filter(|feature| directory.uses(*feature));
@@ -147,7 +147,7 @@ impl Inventories {
     }
 }
 
-/// What is asked for, or else all that the token is good for.
+/// Authorizes and returns the requested scope, which defaults to the token's scope.
 fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
     let scope = match (of.tenant, of.fsm) {
         (None, None) => access.scope.clone(),
@@ -196,7 +196,7 @@ fn record(fsm: &Fsm) -> FsmRecord {
     }
 }
 
-/// The links with an end among these groups. None is called open, since only the states can tell.
+/// Returns the links with an end in `groups`. None is marked open, because that depends on the saved states.
 pub(super) fn links(directory: &DirectoryState, groups: &BTreeSet<GroupId>) -> Vec<LinkRecord> {
     let mut all = BTreeSet::new();
     for &group in groups {
@@ -250,7 +250,7 @@ fn rules(
     (rules != PlacementRecord::default()).then_some(rules)
 }
 
-/// Whether what was set for a tenant goes into the backup.
+/// Returns true if the backup includes the tenant's settings.
 fn has_tenant(scope: &Scope, access: &AccessToken, name: &str) -> bool {
     scope.tenant().is_none_or(|it| it == name)
         && access.allows(Role::Read, &Scope::Tenant(name.to_owned()))
@@ -262,7 +262,7 @@ fn plugins(
     scope: &Scope,
     access: &AccessToken,
 ) -> BTreeMap<Hash, PluginRecord> {
-    // The directory hears of an upgrade after the fsm, and of the plan for it before.
+    // The directory records an upgrade only after the fsm has applied it, so include the planned plugin too.
     let used = fsms
         .iter()
         .flat_map(|(_, it)| it.planned.into_iter().chain([it.plugin]));

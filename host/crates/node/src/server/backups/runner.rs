@@ -1,4 +1,4 @@
-//! Does what the driver's [`Scheduler`] wants.
+//! Performs the steps that the driver's [`Scheduler`] requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,13 +26,13 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::Failure;
 
-/// The time between two looks at the schedule.
+/// The interval at which the scheduler is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long an entry of the directory may take to be applied.
+/// The timeout for applying a directory entry.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Characters of an error that the directory keeps.
+/// The maximum length of an error message stored in the directory.
 const MAX_ERROR_CHARS: usize = 600;
 
 /// Takes the backups that are due.
@@ -47,7 +47,7 @@ pub(crate) struct Runner {
     verifying: Arc<Turn<()>>,
 }
 
-/// What the steps of one run hand on to each other.
+/// The state shared by the steps of one backup run.
 #[derive(Debug, Default)]
 struct Opened {
     repository: Option<Repository>,
@@ -92,7 +92,7 @@ impl Runner {
                     () = replaced => break,
                 };
                 scheduler.report(report);
-                // A failure of the directory is not repeated at once.
+                // Wait for the next poll before retrying a failed directory operation.
                 if scheduler.is_idle() {
                     break;
                 }
@@ -165,7 +165,7 @@ impl Runner {
     }
 
     async fn take(&self, schedule: &BackupSchedule, opened: &mut Opened) -> Report {
-        // The one that is open remembers what a full disk did not take.
+        // Reuse the open repository, which remembers the writes that failed on a full disk.
         let repository = match opened.repository.clone() {
             Some(repository) => repository,
             None => match reopen(schedule).await {

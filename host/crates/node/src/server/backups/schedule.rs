@@ -1,4 +1,4 @@
-//! The schedule of backups, as the cluster's admin sets and sees it.
+//! Admin operations on the backup schedule.
 
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -101,7 +101,7 @@ impl Schedules {
         Ok(self.status())
     }
 
-    /// As this node knows it, which takes no leader.
+    /// Returns the status from the local copy of the directory, so it works without a leader.
     pub(crate) fn status(&self) -> BackupStatus {
         let (directory, mut status) = (self.known.directory(), BackupStatus::default());
         let Some(backups) = &directory.backups else {
@@ -175,13 +175,14 @@ fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError
     })
 }
 
-/// Opens the repository of a schedule with this node's key and credentials, and begins it if there is none.
+/// Opens the schedule's repository with this node's key and credentials, creating it if necessary.
 async fn open(schedule: &directory::BackupSchedule) -> Result<Repository, OpenError> {
     let (location, key) = location_and_key(schedule).await?;
     Ok(Repository::create(&location, key).await?)
 }
 
-/// Opens the repository only if it is there. A folder that is not mounted on this node must not be taken for a new one.
+/// Opens an existing repository. A directory that is not mounted on this node must not be initialized as a new
+/// repository.
 pub(super) async fn reopen(schedule: &directory::BackupSchedule) -> Result<Repository, OpenError> {
     let (location, key) = location_and_key(schedule).await?;
     match Repository::open(&location, key).await {

@@ -19,8 +19,8 @@ use crate::metrics::Metrics;
 use crate::server::library::Library;
 use crate::server::library::machines::Sandboxes;
 
-/// An fsm is started only if the guests have so many times its size left, lest it take what a command needs: its image,
-/// and an instance that counts twice.
+/// An fsm is verified only if the free guest memory is this multiple of its size, so that commands are not starved.
+/// Verification needs the image and an instance, which counts twice.
 const HEADROOM: u64 = 4;
 
 struct OnNode {
@@ -30,7 +30,7 @@ struct OnNode {
     is_wanted: Arc<AtomicBool>,
 }
 
-/// Tells the thread when nobody waits any more.
+/// Cancels the verification thread when dropped.
 struct Waiting(Arc<AtomicBool>);
 
 impl Drop for Waiting {
@@ -39,7 +39,7 @@ impl Drop for Waiting {
     }
 }
 
-/// Why a trial has given no verdict.
+/// The reason that a trial restore produced no verdict.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoVerdict {
     #[error("cannot start a thread: {0}")]
@@ -48,14 +48,14 @@ pub(super) enum NoVerdict {
     Ended,
 }
 
-/// Restores a backup on trial. A guest cannot be interrupted, so its thread keeps the `turn` until it has ended.
+/// Runs a trial restore of a backup. A guest cannot be interrupted, so the thread holds the `turn` lock until it exits.
 pub(super) async fn verify(
     library: &Arc<Library>,
     (contents, id): (Arc<Contents>, String),
     turn: OwnedMutexGuard<()>,
 ) -> Result<Verdict, NoVerdict> {
     let waiting = Waiting(Arc::new(AtomicBool::new(true)));
-    // The times of guests' calls are to show what commands wait for.
+    // Use throwaway metrics, so that verification does not distort the latencies of guest calls.
     let unread = Arc::new(Metrics::new());
     let mut scratch = OnNode {
         library: Arc::clone(library),
@@ -93,7 +93,7 @@ impl Scratch for OnNode {
         }
         let (plugins, digest) = (&self.library.plugins, fsm.header.spec.plugin);
         let pages = fsm.header.image.as_ref().map_or(0, |it| it.pages);
-        // Rows go to the disk.
+        // Rows need disk space instead of memory.
         let rows = fsm.header.rows.as_ref().map_or(0, plain_bytes);
         if rows > 0 && self.library.room.check(rows, 0).is_err() {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! The cluster, as the schedule reads it on one of its nodes.
+//! The backup source through which a scheduled backup reads the cluster from within a node.
 
 use std::sync::Arc;
 use std::time::Duration;

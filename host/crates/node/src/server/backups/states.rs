@@ -1,4 +1,4 @@
-//! The state of any fsm for a backup, wherever it runs.
+//! Provides an fsm's state for a backup, from this node or another.
 
 mod budget;
 mod cuts;
@@ -42,10 +42,10 @@ use crate::server::repair::divergence::Divergence;
 use crate::server::router::Router;
 use crate::server::rpc::bulk::Bulk;
 
-/// Pieces that wait for their reader.
+/// The maximum number of pieces buffered for the reader.
 const MAX_WAITING_PIECES: usize = 2;
 
-/// The time between two checks whether all replicas have lost a file.
+/// The interval between checks for a file that all replicas have lost.
 const STANDSTILL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long the other replicas may take to reach a small snapshot's state.
@@ -54,24 +54,24 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(30);
 /// A snapshot file on this node.
 type Own = (LogId, Digest);
 
-/// A snapshot, and its file if that is this node's.
+/// An open snapshot, either local or copied from another node.
 struct Opened {
     layers: Layers,
-    /// A second reader, for a look at its links.
+    /// A second reader, used to inspect the snapshot's links.
     file: Box<dyn SnapshotReader>,
     own: Option<Own>,
-    /// Where that of another node lies.
+    /// The temporary directory that holds a copy from another node.
     scratch: Option<TempDir>,
 }
 
-/// A snapshot that exists.
+/// A snapshot that is available on this node or another.
 enum Taken {
     Opened(Opened),
-    /// Another node has one at this index or later. The error says why this node has none.
+    /// Another node has a snapshot at this index or later. The error explains why this node does not.
     Elsewhere(Index, NotOpened),
 }
 
-/// Why a node has not given a snapshot.
+/// The reason that a node could not provide a snapshot.
 #[derive(Debug, thiserror::Error)]
 enum NotOpened {
     #[error("the fsm does not run here")]
@@ -98,7 +98,7 @@ enum NotOpened {
     Nowhere(Vec<String>),
 }
 
-/// Opens snapshots for backups, and has them taken if need be.
+/// Opens snapshots for backups, taking new ones when necessary.
 #[derive(Debug)]
 pub(crate) struct States {
     known: Arc<Known>,
@@ -111,7 +111,7 @@ pub(crate) struct States {
     transfers: Arc<Transfers>,
     couriers: Arc<Couriers>,
     divergence: Arc<Divergence>,
-    /// The groups whose newest snapshot here was found damaged, until the next try of the backup.
+    /// The groups whose newest local snapshot is corrupt. The next backup attempt clears the entry.
     damaged: Mutex<BTreeSet<GroupId>>,
 }
 
@@ -138,9 +138,10 @@ impl States {
         })
     }
 
-    /// The [`pieces`] of a snapshot with all that was acknowledged by now. Later snapshots do not disturb them.
+    /// Streams the [`pieces`] of a snapshot that includes every acknowledged write. Later snapshots do not affect the
+    /// stream.
     ///
-    /// If they break off at damage, the next call has a new snapshot taken, or else gives another node's.
+    /// If the stream fails on corruption, the next call takes a new snapshot or falls back to another node's.
     pub(crate) async fn pieces(
         self: &Arc<Self>,
         fsm: &str,
@@ -156,9 +157,9 @@ impl States {
         .await
     }
 
-    /// A snapshot with all that was acknowledged by now, unless the fsm cannot give one.
+    /// Finds or takes a snapshot that includes every acknowledged write.
     ///
-    /// `may_fetch`: there is time to copy one from another node, which may spare the fsm a new one.
+    /// Set `may_fetch` if there is time to copy a snapshot from another node, which may avoid taking a new one.
     async fn current(
         &self,
         (fsm, group): (&str, GroupId),
@@ -181,7 +182,8 @@ impl States {
         }
     }
 
-    /// Ends if no replica has a file that the fsm needs. It would hold the rest of the backup up for minutes.
+    /// Completes if every replica has lost a file that the fsm needs. Waiting for that fsm would stall the backup for
+    /// minutes.
     async fn lost_everywhere(&self, group: GroupId) -> &'static str {
         loop {
             sleep(STANDSTILL_INTERVAL).await;
@@ -211,7 +213,7 @@ impl States {
         let deadline = budget.deadline();
         let confirmed = self.router.confirm(group, false, deadline).await;
         let acknowledged = confirmed.map_err(|it| it.of(fsm, &self.known.hints))?;
-        // An existing snapshot is tried first, so that an fsm that sleeps and has not changed sleeps on.
+        // Try an existing snapshot first, to avoid waking a sleeping fsm that has not changed.
         if !self.damaged().contains(&group)
             && let Ok(opened) = self.open(group, acknowledged, may_fetch, budget).await
             && !self.lacks_image(group, &opened.layers)
@@ -236,7 +238,7 @@ impl States {
         }
     }
 
-    /// Opens a snapshot that was taken, and copies it to this node if need be.
+    /// Opens the snapshot `taken`, copying it to this node if necessary.
     async fn bring(
         &self,
         (fsm, group): (&str, GroupId),
@@ -305,7 +307,7 @@ impl States {
         !is_logical && header.is_none_or(|it| it.image.is_none())
     }
 
-    /// A snapshot at this index or later: this node's, or else another's.
+    /// Opens a snapshot at index `at_least` or later, preferring a local one.
     async fn open(
         &self,
         group: GroupId,
@@ -371,7 +373,7 @@ impl States {
         Err(NotOpened::Nowhere(reasons))
     }
 
-    /// Copies a node's snapshot into a folder that goes with its reader, or at the next start.
+    /// Copies a snapshot from `node` into a temporary directory, which is deleted with the reader or at the next start.
     async fn fetch(
         &self,
         node: NodeId,
@@ -386,7 +388,8 @@ impl States {
         let mut coming = self.peers.fetch(node, &wanted).await?;
         let room = &self.library.room;
         room.check(coming.length(), 0).map_err(NotOpened::NoRoom)?;
-        // The copies of a cut lie here together, and the disk does not show yet those that are on their way.
+        // All copies of a cut are stored at the same time, and the free disk space does not yet reflect those in
+        // flight.
         let all = budget.count_copy(group, coming.length());
         room.check_copy(all, 0).map_err(NotOpened::NoRoomForCut)?;
         budget.add(coming.length());
@@ -397,7 +400,7 @@ impl States {
         while let Some(bytes) = coming.read().await? {
             file = on_disk(move || file.write(&bytes).map(|()| file)).await?;
         }
-        // Damage has to show while another node can still be asked.
+        // Detect corruption now, while it is still possible to try another node.
         let checked = move || {
             let (digest, header) = file.finish(None)?;
             let last = SnapshotHeader::decode(&header)?.last;
@@ -412,7 +415,8 @@ impl States {
         self.compared(node, opened, budget).await
     }
 
-    /// Cuts a snapshot into pieces on a thread that makes way for commands, as a saver does. That slows whoever reads the pieces too.
+    /// Splits a snapshot into pieces on a background thread that yields to commands, like a saver. This also throttles
+    /// the reader.
     fn stream(
         self: &Arc<Self>,
         group: GroupId,

@@ -1,4 +1,4 @@
-//! What opening the snapshots of one request may take. Each copy from another node adds to its time, and takes room.
+//! The time and disk budget for opening one request's snapshots. Each remote copy extends the deadline and uses space.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use tokio::time::{Duration, Instant, timeout, timeout_at};
 use crate::api::ApiError;
 use crate::backup::pieces::Kind;
 
-/// How long a step that ends at the deadline has to give its own reason. Signs of life come at this interval too.
+/// The extra time after the deadline in which a step can report its own error. Also the keepalive interval.
 const GRACE: Duration = Duration::from_millis(250);
 
 pub(super) type Pieces = BoxStream<'static, Bytes>;
@@ -32,21 +32,21 @@ impl Budget {
         self.asked + time_for_bytes(self.bytes.load(Ordering::Relaxed))
     }
 
-    /// A file of so many bytes is on its way.
+    /// Extends the deadline for a transfer of `bytes`.
     pub(super) fn add(&self, bytes: u64) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Answers the bytes of all copies. This one takes the place of one of its group that has failed.
+    /// Records a copy, replacing any failed copy of the same group. Returns the total size of all copies.
     pub(super) fn count_copy(&self, group: GroupId, bytes: u64) -> u64 {
         let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
         copies.insert(group, bytes);
         copies.values().copied().fold(0, u64::saturating_add)
     }
 
-    /// The pieces that `open` gives. If it has got more time than was `asked`, signs of life come before them.
+    /// Returns the pieces from `open`, preceded by keepalives if the deadline was extended beyond `asked`.
     ///
-    /// None comes earlier, because older command lines do not know that kind of piece.
+    /// No keepalive is sent before `asked`, because older command lines do not know that kind of piece.
     pub(super) async fn answer<F>(
         asked: Instant,
         open: impl FnOnce(Self) -> F,
@@ -89,7 +89,7 @@ impl Budget {
     }
 }
 
-/// An error that comes after the answer has begun.
+/// Encodes an error that occurs after the response has started.
 pub(super) fn failed(error: &ApiError) -> Pieces {
     stream::iter([Kind::Failed.encode(error.to_string().as_bytes())]).boxed()
 }

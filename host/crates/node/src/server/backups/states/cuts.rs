@@ -1,4 +1,4 @@
-//! One try at a consistent cut of linked fsms. The pause of their couriers makes it likely, and the check makes it safe.
+//! Attempts a consistent cut of linked fsms. Pausing their couriers makes success likely; a check ensures safety.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,23 +20,23 @@ use crate::server::backups::inventory::links;
 use crate::server::couriers::MAX_PAUSE;
 use crate::server::library::transfers::blocking;
 
-/// The fsms of one cut. The files of all are open at once.
+/// The maximum number of fsms in a cut. All their files are open at once.
 const MAX_CUT_FSMS: usize = 4096;
 
-/// Fsms that write a snapshot at a time. A checkpoint is answered only with its file.
+/// The maximum number of fsms that write a snapshot concurrently. A checkpoint completes only once its file is written.
 const MAX_WRITING: usize = 256;
 
-/// Snapshots that are copied at a time. Replicas that catch up need transfers too.
+/// The maximum number of concurrent snapshot copies. This leaves transfer capacity for lagging replicas.
 const MAX_FETCHING: usize = 4;
 
-/// Couriers that are asked to pause at a time.
+/// The maximum number of concurrent pause requests.
 const MAX_PAUSING: usize = 64;
 
-/// The time in which [`MAX_PAUSING`] fsms get a checkpoint into their logs. Writing its file may take longer.
+/// The time allowed for [`MAX_PAUSING`] fsms to log a checkpoint. Writing the files may take longer.
 const PAUSE_PER_BATCH: Duration = Duration::from_secs(5);
 
 impl States {
-    /// The pieces of the links that are open among these fsms, and then those of each state.
+    /// Streams the open links among `fsms`, followed by each fsm's state.
     pub(crate) async fn cut(
         self: &Arc<Self>,
         fsms: Vec<String>,
@@ -122,7 +122,7 @@ impl States {
         budget: &Budget,
     ) -> Result<Vec<Opened>, ApiError> {
         let at_most = MAX_PAUSE.min(PAUSE_PER_BATCH * groups.len().div_ceil(MAX_PAUSING) as u32);
-        // A courier that does not come to rest must not use up the pause of the others. The check may pass without it.
+        // A courier that stays busy must not use up the other couriers' pause. The check may pass anyway.
         let by = budget.deadline().min(Instant::now() + at_most / 2);
         let (mut pauses, mut takes) = (Vec::new(), Vec::new());
         for (at, (fsm, &group)) in fsms.iter().zip(groups).enumerate() {
@@ -136,7 +136,7 @@ impl States {
             .buffer_unordered(MAX_PAUSING)
             .collect()
             .await;
-        // No checkpoint waits for a large fsm before it, or for a copy: the pause would be over by then.
+        // Checkpoints must not queue behind a large fsm or a copy, or the pause would expire first.
         let all: BTreeMap<usize, Taken> = stream::iter(takes)
             .buffer_unordered(MAX_WRITING)
             .try_collect()

@@ -11,12 +11,12 @@ use crate::api::ApiError;
 use crate::server::operations::outcome::is_restore;
 use crate::server::replicas::halfway;
 
-/// The last restore that was committed for each of some groups.
+/// The last committed restore of each group in a list.
 type LastRestores = Vec<Option<OperationId>>;
 
 impl States {
-    /// Waits until none of these groups has a restore to complete. Their snapshots belong together if
-    /// [`last_restores`] still returns the same after they were taken.
+    /// Waits until none of `groups` has a pending restore. Their snapshots are consistent if [`last_restores`] is
+    /// unchanged after they are taken.
     pub(super) async fn wait_for_restores(
         &self,
         groups: &[GroupId],
