@@ -1,4 +1,4 @@
-//! The way to the node, which runs consensus for all groups.
+//! The interface to the driver's `Node`, which runs consensus for all groups.
 
 pub(super) mod event_trace;
 pub(super) mod fitness;
@@ -26,28 +26,28 @@ use crate::server::queue::Queue;
 use crate::server::rpc::reply::from_answer;
 use crate::server::rpc::{Failure, Reply, Why};
 
-/// Events from peers and clients that may wait; more are refused (peers repeat, clients are told).
+/// The maximum number of queued events from peers and clients. Beyond it, peers must retry and clients get an error.
 const MAX_OUTSIDE_EVENTS: usize = 16_384;
 
-/// With more clients waiting, the requests that have come already are read before the thread is woken, once for all.
+/// Above this many waiting clients, requests that have already arrived are queued first and share one wakeup.
 const CROWD: usize = 24;
 
-/// How long a completion may wait for a timer's turn. After a commit, that of its notice is due within this.
+/// How long a completion may wait for a timer to trigger a turn. The commit notice timer fires within this time.
 const MAX_DELAY: Duration = Duration::from_millis(2);
 
-/// Bytes of messages from peers that may wait; above, more are refused. One batch always fits.
+/// The maximum size of the queued peer messages. One batch is always accepted.
 const MAX_WAITING_BYTES: usize = 64 << 20;
 
-/// An event, or a look at the node.
+/// An event for the node, or a closure that inspects the node.
 #[expect(clippy::large_enum_variant, reason = "nearly every item is an event")]
 enum Item {
     Event(Event),
-    /// Messages of a peer, and their size.
+    /// Messages from a peer, and their size in bytes.
     Received(Vec<Envelope>, usize),
     Look(Box<dyn FnOnce(&Node) + Send>),
 }
 
-/// The way to the node: events go in, and answers come back to those who wait for them.
+/// A handle that queues events for the node and routes answers to the waiting callers.
 #[derive(Clone)]
 pub(super) struct Inbox {
     node: NodeId,
@@ -55,18 +55,18 @@ pub(super) struct Inbox {
     turns: Arc<Turns>,
     received: Arc<Received>,
     waiters: Arc<Waiters>,
-    /// A task is about to wake the thread.
+    /// True while a task is about to wake the consensus thread.
     rings: Arc<AtomicBool>,
-    /// The disk has no room for the commands of other leaders.
+    /// True if the disk is too full to accept commands from other leaders.
     is_full: Arc<AtomicBool>,
 }
 
-/// Bytes of messages from peers that wait.
+/// The total size of the queued peer messages, in bytes.
 #[derive(Debug, Default)]
 struct Received(AtomicUsize);
 
 impl Received {
-    /// Counts them, unless that would be too many.
+    /// Reserves `bytes`. Returns false if that would exceed the limit.
     fn add(&self, bytes: usize) -> bool {
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
         let fits = before == 0 || before + bytes <= MAX_WAITING_BYTES;
@@ -94,19 +94,19 @@ impl Inbox {
         }
     }
 
-    /// Adds a completion of something the node asked for.
+    /// Queues the completion of an action that the node requested.
     pub(super) fn push(&self, event: Event) {
         self.items.push(Item::Event(event));
     }
 
-    /// Adds a completion that can wait for the next turn, whoever causes that.
+    /// Queues a completion for the next turn. Wakes the consensus thread only if the queue is long.
     pub(super) fn leave(&self, event: Event) {
         if let Err(item) = self.items.leave(Item::Event(event), MAX_CARRIED) {
             self.items.push(item);
         }
     }
 
-    /// Adds a completion that is urgent only for clients that wait. Without any, a turn that is due soon will do.
+    /// Queues a completion that is urgent only if clients are waiting. Otherwise it may wait for an imminent turn.
     pub(super) fn push_soon(&self, event: Event) {
         match self.waiters.len() {
             0 => self.items.push_within(Item::Event(event), MAX_DELAY),
@@ -114,26 +114,26 @@ impl Inbox {
         }
     }
 
-    /// Adds completions of what the node asked for, and may take their turn.
+    /// Queues completions, and runs the turn on the calling thread if possible.
     ///
-    /// Threads that run guests must not call this: with their low priority they would keep the node from others.
+    /// Threads that run guests must not call this: they would hold the node's lock at low priority.
     pub(super) fn carry(&self, events: impl IntoIterator<Item = Event>) {
         self.items.leave_all(events.into_iter().map(Item::Event));
         self.turn_and_send();
     }
 
-    /// May take a turn, and sends its messages once the node is free again.
+    /// Runs a turn if possible, and sends its messages after releasing the node's lock.
     fn turn_and_send(&self) {
         coracle_transport::carry(|| self.turns.carry(self));
     }
 
-    /// Adds an event from outside; false if too many wait.
+    /// Queues an external event. Returns false if the queue is full.
     pub(super) fn offer(&self, event: Event) -> bool {
         let offered = self.items.offer(Item::Event(event), MAX_OUTSIDE_EVENTS);
         offered.is_ok()
     }
 
-    /// Adds an event that ends in an answer, and waits for that.
+    /// Queues an event and waits for its answer.
     pub(super) async fn ask<T: Reply>(
         &self,
         deadline: tokio::time::Instant,
@@ -142,7 +142,7 @@ impl Inbox {
         T::from_wire(from_answer(self.ask_driver(deadline, event).await?)?)
     }
 
-    /// Asks the node, and returns the answer as the driver gives it.
+    /// Queues an event and returns the driver's answer unconverted.
     pub(super) async fn ask_driver(
         &self,
         deadline: tokio::time::Instant,
@@ -157,7 +157,7 @@ impl Inbox {
         self.wait_for_driver(deadline, leave).await
     }
 
-    /// Waits for an answer of the node or of a worker. `ask` says whether the question was taken.
+    /// Waits for an answer from the node or a worker. `ask` submits the request and returns true if it was accepted.
     pub(super) async fn wait_for<T: Reply>(
         &self,
         deadline: tokio::time::Instant,
@@ -184,8 +184,8 @@ impl Inbox {
         }
     }
 
-    /// Causes a turn. A lone client takes it itself; several gain more by sharing one. For a crowd one task wakes the
-    /// thread, behind the tasks whose requests have come already.
+    /// Triggers a turn. A single client runs the turn inline, while several share one on the consensus thread. Above
+    /// `CROWD` clients, the wakeup is deferred until the runnable tasks have queued their requests.
     fn ring(&self) {
         match self.waiters.len() {
             0 | 1 => return self.turn_and_send(),
@@ -202,33 +202,33 @@ impl Inbox {
         }
     }
 
-    /// Hands an answer to whoever waits for it.
+    /// Delivers an answer to its waiter.
     pub(super) fn answer(&self, waiter: WaiterId, answer: Answer) {
         self.waiters.answer(waiter, answer);
     }
 
-    /// Ends every wait for an answer: the node has stopped.
+    /// Fails all waiters because the node has stopped.
     pub(super) fn abandon(&self) {
         self.waiters.abandon();
     }
 
-    /// How many wait for an answer.
+    /// Returns the number of callers waiting for an answer.
     pub(super) fn waiting(&self) -> usize {
         self.waiters.len()
     }
 
-    /// Whether the commands of other leaders are taken. If not, they are lost as in the network, and sent again: a node
-    /// that falls behind still votes and hears what is removed, while one whose log fails stops.
+    /// Sets whether commands from other leaders are accepted. If not, they are dropped and the leader resends them. A
+    /// lagging node still votes and learns of removals, whereas a failed log write would stop the node.
     pub(super) fn take_commands(&self, has_room: bool) {
         self.is_full.store(!has_room, Ordering::Relaxed);
     }
 
-    /// Whether they are not.
+    /// Returns true if commands from other leaders are dropped for lack of disk space.
     pub(super) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// Adds messages of a peer; false if too many, or too many bytes of them, wait.
+    /// Queues messages from a peer. Returns false if the queue's count or size limit is reached.
     pub(super) fn receive(&self, mut envelopes: Vec<Envelope>) -> bool {
         if self.is_full() {
             envelopes.retain(|envelope| !brings_commands(envelope));
@@ -247,26 +247,27 @@ impl Inbox {
         is_taken
     }
 
-    /// Looks at the node between two turns; `None` if it stopped or is overloaded.
+    /// Inspects the node between turns. Returns `None` if the node has stopped or is overloaded.
     pub(super) async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Node) -> T + Send + 'static,
     ) -> Option<T> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let item = Item::Look(Box::new(move |node| {
-            // The one who asked may have gone.
+            // The caller may have been cancelled.
             let _ = sender.send(look(node));
         }));
         self.items.offer(item, MAX_OUTSIDE_EVENTS).ok()?;
         receiver.await.ok()
     }
 
-    /// How the replica of a group is; `None` also if there is none here.
+    /// Returns the status of the local replica, or `None` if there is none or the node is unavailable.
     pub(super) async fn status(&self, group: GroupId) -> Option<GroupStatus> {
         self.look(move |node| node.status(group)).await.flatten()
     }
 
-    /// Group 0 on this node, if it is here; the outer `None` says that the node stops.
+    /// Returns the status of group 0, if it is hosted here. The outer `None` means that the node is stopping or
+    /// overloaded.
     pub(super) async fn system_status(&self) -> Option<Option<GroupStatus>> {
         self.look(|node| node.status(GroupId::SYSTEM)).await
     }
@@ -280,7 +281,7 @@ fn brings_commands(envelope: &Envelope) -> bool {
         let payloads = entries.iter().map(|it| payload::decode(&it.payload));
         payloads.flatten().map(|it| it.body)
     };
-    // Commands that were on their way when the disks filled up must not stand before what makes room.
+    // Commands that were in flight when the disks filled up must not block the entries that free space.
     envelope.group != GroupId::SYSTEM
         && bodies().any(|it| matches!(it, Body::Commands(_)))
         && !bodies().any(|it| matches!(it, Body::Checkpoint | Body::Retire))
@@ -292,7 +293,7 @@ impl fmt::Debug for Inbox {
     }
 }
 
-/// The running thread.
+/// A handle to the consensus thread.
 #[derive(Debug)]
 pub(super) struct Consensus {
     inbox: Inbox,
@@ -311,7 +312,7 @@ impl Consensus {
         })
     }
 
-    /// Ends it before the next turn.
+    /// Stops the thread before its next turn.
     pub(super) fn stop(&mut self) {
         self.inbox.items.abandon();
         if let Some(thread) = self.thread.take() {

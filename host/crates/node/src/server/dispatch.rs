@@ -1,4 +1,4 @@
-//! Does what a turn of the node wants done. Runs under the lock of the node and never blocks.
+//! Dispatches the output of a node's turn. It runs under the node's lock and never blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use crate::server::library::machines::Sandboxes;
 use crate::server::library::transfers::Transfer;
 use crate::server::peers::Peers;
 
-/// Carries a node's wishes to where they are done.
+/// Routes the node's actions to the log, the transport and the workers.
 pub(crate) struct Dispatch {
-    /// The last entry that each log had at the start. What an earlier run has told of is not told again.
+    /// The last index of each log at startup. Events up to that index are not published again.
     pub(crate) inherited: BTreeMap<GroupId, Index>,
     pub(crate) fsms: Arc<Fsms>,
     pub(crate) engine: Arc<Engine>,
@@ -69,7 +69,7 @@ impl Dispatch {
         for group in out.removed.drain(..) {
             self.remove(group);
         }
-        // Before the writes: one of them may be the end of the same group.
+        // Start workers before queuing the writes, because one of those may remove the same group.
         for group in out.started.drain(..) {
             match self.log.floor(group) {
                 Some(floor) => {
@@ -113,10 +113,10 @@ impl Dispatch {
             self.configured(group, &configuration);
         }
         for stranger in out.strangers.drain(..) {
-            // One that is lost is told again while its leader goes on asking.
+            // A dropped notice is repeated as long as the leader keeps contacting the replica.
             let _ = self.strangers.try_send(stranger);
         }
-        // What is no member any more is found by reconciling, which the announcement starts.
+        // The announcement triggers reconciliation, which finds the evicted replicas.
         for (group, _) in out.evicted.drain(..) {
             self.reports.known.note_change(group);
             self.reports.known.announce();
@@ -218,7 +218,7 @@ impl Dispatch {
             let what = Happening::SnapshotInstalled { index };
             self.reports.known.tell(group, what);
         }
-        // The worker may be busy for long with later entries, which this read need not see.
+        // Answer directly, because the worker may be busy with later entries that this read does not need.
         if let Task::Read { waiter, index } = task
             && let Some(status) = self.reports.known.worker(group)
             && status.state == fsm::WorkerState::Running
@@ -258,7 +258,7 @@ impl Dispatch {
     fn transfer(&self, transfer: Transfer) {
         match self.transfers.try_send(transfer) {
             Ok(()) => {}
-            // The core asks again when it hears this.
+            // Report the failure, so that the Raft core retries.
             Err(TrySendError::Full(Transfer::Send(send))) => {
                 self.reports.inbox.push(Event::SnapshotSent {
                     group: send.group,

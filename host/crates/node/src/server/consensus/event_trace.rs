@@ -1,5 +1,4 @@
-//! The trace of a node that `coracle start --trace-events FILE` asks for: what it does, for a
-//! specification of Raft to judge.
+//! Writes the trace of `coracle start --trace-events FILE`, for validation against a Raft specification.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
@@ -8,20 +7,19 @@ use std::path::Path;
 use coracle_driver::{Event, NodeConfig, Outbox, Recovered, Tracer};
 use tracing::error;
 
-/// A file that lines are appended to, over all lives of the node. They are handed to the kernel
-/// before anything that follows from them leaves the node, so a killed process loses none that
-/// another node may know of.
+/// An append-only trace file that spans restarts. Lines are written to the kernel before their effects leave the node,
+/// so killing the process loses no event that another node may have observed.
 #[derive(Debug)]
 pub(crate) struct EventTrace {
     file: File,
     tracer: Tracer,
-    /// Lines of the turn under way.
+    /// The buffered lines of the current turn.
     lines: String,
     failed: bool,
 }
 
 impl EventTrace {
-    /// Goes on with the file of an earlier life, or begins one.
+    /// Opens the trace file for appending, creating it if necessary.
     pub(crate) fn open(
         path: &Path,
         config: &NodeConfig,
@@ -32,7 +30,7 @@ impl EventTrace {
             .append(true)
             .open(path)?;
         let (lines, end) = whole_lines(&file)?;
-        // The last life was killed while it wrote a line.
+        // Remove any partial line left by a killed process.
         file.set_len(end)?;
         file.seek(SeekFrom::End(0))?;
         let mut trace = Self {
@@ -46,13 +44,13 @@ impl EventTrace {
         Ok(trace)
     }
 
-    /// The node is about to take these.
+    /// Records the events that the node is about to process.
     pub(crate) fn takes(&mut self, events: &[Event]) {
         let (tracer, lines) = (&mut self.tracer, &mut self.lines);
         events.iter().for_each(|event| tracer.takes(event, lines));
     }
 
-    /// The node's turn came to this, of which nothing has left it.
+    /// Records a turn's output. Must be called before that output is dispatched.
     pub(crate) fn turned(&mut self, outbox: &Outbox) {
         self.tracer.turned(outbox, &mut self.lines);
         self.flush();
@@ -70,7 +68,7 @@ impl EventTrace {
     }
 }
 
-/// How many lines there are, and where the last of them ends.
+/// Returns the number of complete lines, and the offset at which the last one ends.
 fn whole_lines(file: &File) -> io::Result<(u64, u64)> {
     let mut reader = BufReader::new(file);
     let (mut lines, mut end) = (0, 0);

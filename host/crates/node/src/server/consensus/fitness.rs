@@ -1,5 +1,4 @@
-//! Whether this node must not lead, and why. Whoever finds a reason says it here; consensus, the log, `status` and `/readyz`
-//! have it from here.
+//! Collects the reasons why this node must not lead, and reports them to consensus, the log, `status` and `/readyz`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,9 +13,9 @@ use crate::server::consensus::Inbox;
 #[derive(Debug)]
 pub(crate) struct Fitness {
     inbox: Inbox,
-    /// Each with a sentence for people, which says what to do.
+    /// The active reasons, each with a message that tells the operator what to do.
     reasons: watch::Sender<BTreeMap<Unfit, String>>,
-    /// The node gives its leaderships up, because it stops or an operator wants that.
+    /// True if the node is giving up its leaderships, for shutdown or at an operator's request.
     draining: AtomicBool,
 }
 
@@ -29,9 +28,9 @@ impl Fitness {
         }
     }
 
-    /// A reason holds, in these words, or does not. It may be said as often as it is looked at.
+    /// Sets a reason, or clears it if `detail` is `None`. This call is idempotent.
     pub(crate) fn set(&self, why: Unfit, detail: Option<String>) {
-        // Under the lock, so that consensus hears of changes in their order.
+        // Notify consensus under the lock, so that it sees the changes in order.
         self.reasons.send_if_modified(|reasons| {
             let (reason, on) = (why.name(), detail.is_some());
             if on != reasons.contains_key(&why) {
@@ -49,7 +48,7 @@ impl Fitness {
         });
     }
 
-    /// Returns what was set before.
+    /// Sets the draining flag and returns its previous value.
     pub(crate) fn set_draining(&self, on: bool) -> bool {
         self.draining.swap(on, Ordering::Relaxed)
     }
@@ -58,7 +57,7 @@ impl Fitness {
         self.draining.load(Ordering::Relaxed)
     }
 
-    /// Whether this node wants no leadership: it is drained or unfit.
+    /// Returns true if this node is draining or unfit to lead.
     pub(crate) fn is_unwilling(&self) -> bool {
         self.is_draining() || !self.reasons.borrow().is_empty()
     }
@@ -67,21 +66,21 @@ impl Fitness {
         self.reasons.borrow().contains_key(&why)
     }
 
-    /// Ends once there is any reason.
+    /// Waits until the node is unfit to lead.
     pub(crate) async fn until_unfit(&self) {
         let mut reasons = self.reasons.subscribe();
         // The sender lives for as long as `self`.
         let _ = reasons.wait_for(|reasons| !reasons.is_empty()).await;
     }
 
-    /// For `status`.
+    /// Returns the active reasons, for `status`.
     pub(crate) fn reasons(&self) -> Vec<UnfitReason> {
         let reasons = self.reasons.borrow();
         let told = |(why, detail): (&Unfit, &String)| UnfitReason::new(why.name(), detail);
         reasons.iter().map(told).collect()
     }
 
-    /// For `/readyz`: one that fails for each reason.
+    /// Returns a failing `/readyz` check for each active reason.
     pub(crate) fn checks(&self) -> impl Iterator<Item = Check> {
         self.reasons().into_iter().map(|it| Check {
             name: it.reason,

@@ -16,21 +16,21 @@ use crate::server::consensus::fitness::Fitness;
 use crate::server::consensus::log_batches::Batches;
 use crate::server::queue::Queue;
 
-/// Writes in one transaction; the rest wait for the next.
+/// The maximum number of writes in one transaction.
 const MAX_BATCH: usize = 4096;
 
-/// How often the writer looks at the free space while nothing is written.
+/// The interval between checks of the free disk space while the log is idle.
 const SPACE_CHECK: Duration = Duration::from_secs(1);
 
-/// What the log's owner can say besides what the trait says.
+/// A log that also manages its disk space.
 pub(crate) trait Store: Log {
-    /// How much room its disk has.
+    /// Returns the level of free disk space.
     fn room(&self) -> Level;
-    /// Gives room back if it is short.
+    /// Reclaims disk space if it is low.
     fn tend(&mut self) -> Result<(), LogError>;
 }
 
-/// The writes that wait for the thread, or that it is at.
+/// The log writes that are queued or in progress.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     queue: Queue<Write>,
@@ -48,7 +48,7 @@ impl Backlog {
         }
     }
 
-    /// Takes all of these.
+    /// Moves all of `writes` into the queue.
     pub(crate) fn add(&self, writes: &mut Vec<Write>, metrics: &Metrics) {
         let bytes: usize = writes.iter().map(Write::bytes).sum();
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -71,7 +71,7 @@ impl Backlog {
     }
 }
 
-/// The running thread.
+/// A handle to the log thread.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     backlog: Arc<Backlog>,
@@ -79,7 +79,7 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Starts it. An error of the log raises the alarm: the node must stop.
+    /// Starts the log thread. A log error raises the alarm, which stops the node.
     pub(in crate::server) fn start<S: Store + 'static>(
         store: S,
         backlog: Arc<Backlog>,
@@ -102,13 +102,13 @@ impl LogWriter {
         })
     }
 
-    /// Writes what is waiting and closes the log.
+    /// Flushes the queued writes and closes the log.
     pub(crate) fn stop(&mut self) {
         self.backlog.queue.close();
         self.join();
     }
 
-    /// Leaves the log as a crash would: what waits is never written.
+    /// Stops the thread and discards the queued writes, as a crash would.
     pub(crate) fn abandon(&mut self) {
         self.backlog.queue.abandon();
         self.join();
@@ -169,7 +169,7 @@ fn run<S: Store>(
                 })
             }));
         }
-        // Before anybody hears that there is less room: the log itself may have some to give.
+        // Try to reclaim space from the log before reporting a shortage.
         let before = std::mem::replace(&mut room, store.room());
         if room > before || tended.elapsed() >= SPACE_CHECK {
             if let Err(error) = store.tend() {

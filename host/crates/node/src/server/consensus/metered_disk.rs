@@ -1,4 +1,4 @@
-//! A disk that measures how long it takes to make something durable.
+//! Measures fsync latency.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use coracle_driver::{Disk, File};
 
 use crate::metrics::Metrics;
 
-/// Another disk, measured.
+/// A disk wrapper that records the duration of each file sync.
 #[derive(Debug)]
 pub(crate) struct MeteredDisk<D> {
     disk: D,

@@ -1,8 +1,8 @@
-//! The turns of the node, and which thread takes them.
+//! Runs the node's turns, and chooses the thread for each.
 //!
-//! Waking a thread costs more than a short turn. So whoever brings an event and finds the node free *carries* it: it
-//! takes the turn itself. The consensus thread takes all others: those with timers, with reads of the log, with many
-//! events, or with one that concerns all groups. Items leave the queue only under the node's lock, so they keep their order.
+//! Waking a thread costs more than a short turn. A thread that submits an event and finds the node idle therefore
+//! *carries* the turn: it runs the turn inline. The consensus thread runs the turns that involve timers, log reads,
+//! many events, or an event for all groups. Items are dequeued only under the node's lock, which preserves their order.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,15 +17,15 @@ use crate::server::alarm::Alarm;
 use crate::server::clock::Clock;
 use crate::server::time::Time;
 
-/// Events and messages in a carried turn. Its thread has other work, such as the packets of all peers.
+/// The maximum number of events and messages in an inline turn. The calling thread has other work, such as peer I/O.
 pub(super) const MAX_CARRIED: usize = 8;
 
 /// The shortest sleep of the consensus thread before a timer.
 const MIN_SLEEP: Duration = Duration::from_micros(100);
-/// The longest sleep of the consensus thread, and so the longest wait of an event for which nobody was woken.
+/// The longest sleep of the consensus thread. This bounds the delay of an event queued without a wakeup.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
-/// The node, and what a turn needs.
+/// The node and the resources needed to run a turn.
 pub(in crate::server) struct Polled {
     pub(in crate::server) node: Node,
     pub(in crate::server) clock: Clock,
@@ -33,17 +33,17 @@ pub(in crate::server) struct Polled {
     pub(in crate::server) metrics: Arc<Metrics>,
     pub(in crate::server) alarm: Alarm,
     pub(in crate::server) trace: Option<EventTrace>,
-    /// Does what a turn wants done. It must not block.
+    /// Performs the actions that a turn produces. It must not block.
     pub(in crate::server) dispatch: Box<dyn FnMut(&mut Outbox) + Send>,
 }
 
-/// The lock of the node, which is empty before the start and after the stop. After a panic nobody takes a turn.
+/// The lock around the node. It holds `None` before startup and after shutdown. No turn runs once it is poisoned.
 #[derive(Default)]
 pub(super) struct Turns(Mutex<Option<Running>>);
 
 struct Running {
     polled: Polled,
-    /// When the consensus thread wakes by itself.
+    /// The next scheduled wakeup of the consensus thread.
     wakes_at: coracle_proto::Instant,
     items: Vec<Item>,
     events: Vec<Event>,
@@ -57,7 +57,7 @@ enum Taker {
 }
 
 impl Turns {
-    /// The life of the consensus thread.
+    /// Runs the main loop of the consensus thread.
     pub(super) fn run(&self, polled: Polled, inbox: &Inbox) {
         let _guard = polled.alarm.guard();
         self.set(Some(Running {
@@ -70,7 +70,7 @@ impl Turns {
         while self.take(inbox).is_some_and(|it| inbox.items.wait(it)) {}
     }
 
-    /// Drops the node, once a turn that is being carried has ended.
+    /// Drops the node, after waiting for any inline turn to finish.
     pub(super) fn end(&self) {
         self.set(None);
     }
@@ -79,7 +79,7 @@ impl Turns {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = running;
     }
 
-    /// Takes a turn on the consensus thread, and says how long that may sleep then.
+    /// Runs a turn on the consensus thread, and returns how long the thread may sleep.
     fn take(&self, inbox: &Inbox) -> Option<Duration> {
         let mut running = self.0.lock().ok()?;
         let running = running.as_mut()?;
@@ -98,7 +98,8 @@ impl Turns {
         Some(sleep)
     }
 
-    /// Takes a turn for what waits on the caller's thread, or else wakes the consensus thread. It never waits for the node.
+    /// Runs a turn on the calling thread if possible, or else wakes the consensus thread. Never waits for the node's
+    /// lock.
     pub(super) fn carry(&self, inbox: &Inbox) {
         if self.try_carry(inbox).is_none() {
             inbox.items.rouse();
@@ -151,7 +152,7 @@ impl Running {
             trace.turned(&self.out);
         }
         (polled.dispatch)(&mut self.out);
-        // After the turn, so that they see what was left without waking anybody.
+        // Inspect after the turn, so that the closures see the effect of events queued without a wakeup.
         for look in looks {
             look(&polled.node);
         }
@@ -159,7 +160,7 @@ impl Running {
     }
 }
 
-/// How many of the waiting items a carrier takes: all if they make a short turn, else none.
+/// Returns the number of items to process inline: all if they make a short turn, otherwise none.
 fn carriable(items: &VecDeque<Item>) -> usize {
     let left = items.iter().try_fold(MAX_CARRIED, |left, item| match item {
         Item::Received(envelopes, _) => left.checked_sub(envelopes.len().max(1)),

@@ -7,28 +7,28 @@ use std::sync::{Arc, Mutex, PoisonError};
 use coracle_driver::task::{Answer, NotApplied, WaiterId};
 use tokio::sync::oneshot;
 
-/// Clients that may wait at once on one node; more are refused as busy.
+/// The maximum number of waiting clients per node. Further clients are refused as busy.
 const MAX_WAITERS: usize = 65_536;
 
-/// The clients that wait for an answer of the driver, by the id that it knows them by.
+/// The table of clients waiting for an answer from the driver.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     next: AtomicU64,
     waiting: Mutex<HashMap<WaiterId, oneshot::Sender<Answer>>>,
 }
 
-/// A client's place in the table; leaves it when dropped.
+/// A client's entry in the waiter table, which is removed on drop.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     pub(crate) id: WaiterId,
     answer: oneshot::Receiver<Answer>,
     table: Arc<Waiters>,
-    /// Whoever has ended its wait has taken it out of the table.
+    /// True if the wait has completed, which has already removed the entry.
     has_left: bool,
 }
 
 impl Waiters {
-    /// Takes a place.
+    /// Registers a waiter. Fails if the table is full.
     pub(crate) fn enter(self: &Arc<Self>) -> Result<Waiter, NotApplied> {
         let id = WaiterId(self.next.fetch_add(1, Ordering::Relaxed) + 1);
         let (sender, answer) = oneshot::channel();
@@ -45,7 +45,7 @@ impl Waiters {
         })
     }
 
-    /// Hands an answer over. Nobody may be there any more: a client that timed out has left.
+    /// Delivers an answer, or discards it if the client has timed out.
     pub(crate) fn answer(&self, waiter: WaiterId, answer: Answer) {
         let sender = self
             .waiting
@@ -53,12 +53,12 @@ impl Waiters {
             .unwrap_or_else(PoisonError::into_inner)
             .remove(&waiter);
         if let Some(sender) = sender {
-            // The receiver is dropped between its timeout and its leaving the table.
+            // A waiter that times out drops its receiver just before it leaves the table.
             let _ = sender.send(answer);
         }
     }
 
-    /// Ends every wait: the node stops.
+    /// Fails all waiters because the node is stopping.
     pub(crate) fn abandon(&self) {
         self.waiting
             .lock()
@@ -66,7 +66,7 @@ impl Waiters {
             .clear();
     }
 
-    /// How many wait.
+    /// Returns the number of waiters.
     pub(crate) fn len(&self) -> usize {
         self.waiting
             .lock()
@@ -76,7 +76,7 @@ impl Waiters {
 }
 
 impl Waiter {
-    /// The answer, or `None` if the node stopped.
+    /// Waits for the answer. Returns `None` if the node has stopped.
     pub(crate) async fn wait(mut self) -> Option<Answer> {
         let answer = (&mut self.answer).await.ok();
         self.has_left = true;
