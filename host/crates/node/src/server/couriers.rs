@@ -1,4 +1,4 @@
-//! Keeps a courier at work for each linked fsm that this node leads (docs/design-messages.md).
+//! Runs a courier (outbox relay) for each linked fsm that this node leads (docs/design-messages.md).
 
 mod carrier;
 pub(super) mod ends;
@@ -33,10 +33,10 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, request};
 use crate::server::storage::fill_random;
 
-/// The longest pause of a courier. Whoever has asked for it may be gone.
+/// The maximum pause of a courier, in case the requester never resumes it.
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-/// How long a leader may take to hear that a pause is over.
+/// The timeout for telling a leader to resume its courier.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a drain waits for its last entries, once no request is in flight.
@@ -45,7 +45,7 @@ const DRAIN_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// With this much time, [`Couriers::drain`] outlasts every request and leaves time for the leader change.
 pub(crate) const FULL_DRAIN: Duration = Duration::from_secs(RESPONSE_TIMEOUT.as_secs() * 3 / 2);
 
-/// The couriers of this node, and the way to those of others.
+/// Manages this node's couriers, and forwards requests to couriers on other nodes.
 #[derive(Debug)]
 pub(crate) struct Couriers {
     known: Arc<Known>,
@@ -53,13 +53,14 @@ pub(crate) struct Couriers {
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     alarm: Alarm,
-    /// The last entry of group 0 that `coracle recover` has forced. An earlier route could end its holds.
+    /// The last entry of group 0 that `coracle recover` forced. Routes from before it could release links that the
+    /// recovery holds.
     forced_until: Index,
     pub(crate) carrier: Arc<Carrier>,
     tasks: Mutex<BTreeMap<GroupId, CourierTask>>,
 }
 
-/// A courier begins nothing until this is dropped, its time is over, or another node leads.
+/// A guard that keeps a courier from starting work until it is dropped, the pause expires, or the leader changes.
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Pause(Option<(Arc<Couriers>, request::PauseCourier)>);
@@ -71,7 +72,7 @@ impl Drop for Pause {
         {
             let end = request::PauseCourier { for_ms: 0, ..pause };
             runtime.spawn(async move {
-                // If this fails, the pause runs out.
+                // If this fails, the pause expires by itself.
                 tokio::select! {
                     _ = couriers.ask_pause(end, Instant::now() + RESUME_TIMEOUT) => {}
                     () = couriers.alarm.stopped() => {}
@@ -95,7 +96,7 @@ impl Couriers {
         })
     }
 
-    /// Follows the leaderships and the directory.
+    /// Reconciles the couriers whenever a leadership or the directory changes.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
             let mut groups = self.known.link_news.take().await;
@@ -110,10 +111,10 @@ impl Couriers {
         }
     }
 
-    /// Starts, wakes or ends the courier of a group.
+    /// Starts, wakes or stops a group's courier.
     ///
-    /// Within a term one ends only if its fsm has no route. So the next serves later generations, and needs none of its
-    /// knowledge.
+    /// Within a term, a courier stops only if its fsm has no route. Its successor therefore serves later generations
+    /// and needs none of its state.
     fn reconcile(&self, group: GroupId) {
         let mut tasks = self.tasks();
         let is_linked = || self.known.directory().is_linked(group) || self.fsms.has_links(group);
@@ -126,7 +127,7 @@ impl Couriers {
         tasks.extend(started.map(|it| (group, it)));
     }
 
-    /// The linked fsms that this node leads, also those that sleep.
+    /// Returns the linked fsms that this node leads, including sleeping ones.
     pub(crate) fn led(&self) -> Vec<GroupId> {
         self.tasks().keys().copied().collect()
     }
@@ -168,7 +169,7 @@ impl Couriers {
         Some(guard)
     }
 
-    /// The links of an fsm as the replica here has them, if it has any. It wakes nothing and asks nobody.
+    /// Returns the local replica's view of an fsm's links, if any, without waking the fsm or contacting a peer.
     pub(crate) fn links_here(&self, group: GroupId) -> Option<FsmLinks> {
         let directory = self.known.directory();
         if !directory.is_linked(group) && !self.fsms.has_links(group) {
@@ -183,7 +184,7 @@ impl Couriers {
         ))
     }
 
-    /// The ends in a view, with their last errors if this node leads.
+    /// Returns the link ends in `view`, with their last errors if this node is the leader.
     pub(crate) fn ends(&self, group: GroupId, view: &LinkView) -> Ends {
         let errors = self.tasks().get(&group).map(CourierTask::last_errors);
         Ends {
@@ -192,7 +193,7 @@ impl Couriers {
         }
     }
 
-    /// Has the leader of a group log an entry. The feature must be in use.
+    /// Proposes a link entry at the group's leader. The required feature must be in use.
     pub(crate) async fn propose(
         &self,
         group: GroupId,
@@ -209,7 +210,7 @@ impl Couriers {
             .index)
     }
 
-    /// Pauses the courier of a group, wherever it is. Returns once none of its entries is on the way into a log.
+    /// Pauses a group's courier on its leader. Returns once the courier has no log entry in flight.
     pub(crate) async fn pause(
         self: &Arc<Self>,
         group: GroupId,
@@ -226,7 +227,7 @@ impl Couriers {
             id: u64::from_le_bytes(id),
             for_ms: u32::try_from(at_most.as_millis()).unwrap_or(u32::MAX),
         };
-        // First, because a request that fails may have paused it.
+        // Create the guard first, because even a failed request may have paused the courier.
         let pause = Pause(Some((Arc::clone(self), request.clone())));
         self.ask_pause(request, deadline).await?;
         Ok(pause)
@@ -241,14 +242,14 @@ impl Couriers {
         self.router.at_leader(request, deadline, here).await
     }
 
-    /// This node must lead.
+    /// Pauses or resumes the local courier. This node must lead the group.
     pub(crate) async fn pause_here(
         &self,
         request::PauseCourier { group, id, for_ms }: request::PauseCourier,
         deadline: Instant,
     ) -> Result<(), Failure> {
         self.replicas.check_leads(group)?;
-        // It may have been elected a moment ago.
+        // A newly elected leader may not have started its courier yet.
         self.reconcile(group);
         let length = Duration::from_millis(for_ms.into()).min(MAX_PAUSE);
         let deadline = deadline.min(Instant::now() + length);

@@ -1,4 +1,5 @@
-//! One try of a request to a hook (docs/hooks.md). Only the courier repeats it, because it must know what may have arrived.
+//! Makes one delivery attempt to a hook (docs/hooks.md). Only the courier retries, because it must know what may have
+//! arrived.
 
 mod connection;
 mod error;
@@ -30,19 +31,19 @@ use self::payload::Payload;
 use self::pool::Pool;
 use self::slots::Slots;
 
-/// The requests that a node has under way at most.
+/// The maximum number of hook requests in flight per node.
 const MAX_HOOK_REQUESTS: usize = 1024;
 
-/// Requests take at most one in so many of the files that the process may open, or dead servers would starve the log.
+/// Limits requests to one per this many allowed file descriptors, so that unresponsive servers cannot starve the log.
 const FILES_PER_REQUEST: u64 = 8;
 
-/// One tenant gets at most one in so many of the requests of a node.
+/// A tenant's request limit is the node's limit divided by this.
 const TENANT_SHARES: usize = 8;
 
-/// One server gets at most one in so many of the requests of a tenant.
+/// A server's request limit is the tenant's limit divided by this.
 const SERVER_SHARES: usize = 4;
 
-/// One connection may be idle for every so many requests that a node allows.
+/// The limit on idle connections is the node's request limit divided by this.
 const REQUESTS_PER_IDLE: usize = 4;
 
 /// Sends the requests of all hooks whose fsms this node leads.
@@ -57,7 +58,7 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    /// `listeners`: what this node has bound, which may differ from what it announces.
+    /// Creates the hook client. `listeners` are this node's bound addresses, which may differ from its advertised ones.
     pub(crate) fn new(listeners: Vec<SocketAddr>) -> Self {
         let files = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
         let requests = (files / FILES_PER_REQUEST).min(MAX_HOOK_REQUESTS as u64);
@@ -76,10 +77,10 @@ impl Hooks {
         }
     }
 
-    /// Sends a message to the hook of a link, at most once. Each of its steps has a timeout.
+    /// Sends a message to a link's hook, at most once. Every step has a timeout.
     ///
-    /// `latest` is called just before the request leaves. It gives the directory anew, because the earlier steps can
-    /// take a minute.
+    /// `latest` is called just before sending. It returns the current directory, because the earlier steps can take a
+    /// minute.
     pub(crate) async fn request(
         &self,
         directory: &DirectoryState,
@@ -114,7 +115,7 @@ impl Hooks {
         let payload = Payload::of(message)?;
         let addresses = self.guard.addresses(directory, tenant, &hook.url).await?;
         let server = format!("{tenant} {}", hook.url);
-        // The narrowest comes first, so that those who wait for a dead server hold nothing that others need.
+        // Acquire the narrowest limit first, so that requests queued for a dead server hold no shared slot.
         let _slots = (
             self.by_server.take(&server).await?,
             self.by_tenant.take(tenant).await?,
@@ -122,7 +123,7 @@ impl Hooks {
         );
         let mut connection = match self.pool.take(&server, &addresses) {
             Some(connection) => connection,
-            // A handshake takes kilobytes, which the requests that wait need not carry.
+            // Box the handshake, which would add kilobytes to the future of every waiting request.
             None => Box::pin(self.connector.connect(&hook.url, &addresses)).await?,
         };
         if !is_current() {

@@ -1,4 +1,4 @@
-//! Links on behalf of clients. A change is one write to the directory, which the couriers then follow.
+//! Serves client requests for links. A change is one write to the directory, which the couriers then follow.
 
 mod error;
 mod gap;
@@ -32,7 +32,7 @@ use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
 use crate::server::rpc::Failure;
 
-/// The first and the longest delay between two looks whether a sender has followed its route.
+/// The initial and maximum delay between checks that a sender has applied its route.
 const LOOK_DELAYS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
 
 /// Makes, changes and removes links.
@@ -81,7 +81,7 @@ impl Links {
         Ok(self.reader.show(name.fsm, group, deadline).await.0)
     }
 
-    /// Removes a link for whoever deploys its receiver, `fsm`.
+    /// Removes a link on behalf of a caller who may deploy its receiver, `fsm`.
     pub(crate) async fn unlink_sender(
         &self,
         fsm: &str,
@@ -92,7 +92,7 @@ impl Links {
         let group = self.group_of(fsm, deadline).await?;
         let sender = self.known.directory().fsm(name.fsm).map(|it| it.group);
         let route = sender.and_then(|it| self.route(it, name));
-        // Without a route to here, the sender's queue of that name may be for anybody.
+        // Without a route to this fsm, the sender's queue of that name may belong to another receiver.
         let route = route.filter(|it| it.receiver == Receiver::Fsm(group));
         if let Some(sender) = sender.filter(|_| route.is_some()) {
             self.remove(name, (sender, route), give_up, deadline)
@@ -111,7 +111,7 @@ impl Links {
         give_up: bool,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        // Giving up takes the route away also if the sender is beyond repair.
+        // Giving up removes the route even if the sender is unrecoverable.
         if !give_up || route.is_none() {
             let ends = self.reader.ends(sender, halfway(deadline)).await;
             if !give_up {
@@ -121,7 +121,7 @@ impl Links {
                 return Err(LinkError::Missing.of(name));
             }
         }
-        // Giving up needs no word from the sender: one entry removes the route, and the courier closes the queue.
+        // Giving up needs no reply from the sender: one entry removes the route, and the courier closes the queue.
         let needs_sender = !give_up || self.is_restored_queue(name, sender, deadline).await;
         let mut closed = Ok(());
         if needs_sender && matches!(self.operations.enable(deadline).await?, Support::Enabled) {
@@ -144,7 +144,7 @@ impl Links {
             }
         }
         if let Some(Receiver::Fsm(receiver)) = route.map(|route| route.receiver) {
-            // Otherwise its courier ends it, or it stays in its listing as held.
+            // Best effort: on failure, the receiver's courier ends the link, or it remains listed as held.
             let _later = self.end(receiver, name.sender(), soon(deadline)).await;
         }
         closed.map_err(|obstacle| LinkError::NotClosed(obstacle).of(name))
@@ -195,7 +195,7 @@ impl Links {
         Ok(())
     }
 
-    /// Has a queue without a route closed. Where it can, the courier does that, because it first settles what it knows.
+    /// Closes a queue that has no route. The courier does so if it can, because it first settles the known outcomes.
     async fn close(
         &self,
         name: LinkName<'_>,
@@ -211,7 +211,7 @@ impl Links {
         Ok(())
     }
 
-    /// Waits while the courier has a queue to close. It leaves alone those that a restore has left without a generation.
+    /// Waits until the courier has closed the queue. The courier ignores restored queues without a generation.
     async fn wait_closed(
         &self,
         name: LinkName<'_>,
@@ -227,7 +227,7 @@ impl Links {
         self.wait_for(name, sender, is_over, deadline).await
     }
 
-    /// Has a receiver forget a link whose route is gone. Answers whether it has known it.
+    /// Removes the receiving end of a link that has no route. Returns true if that end existed.
     async fn end(
         &self,
         receiver: GroupId,
@@ -238,7 +238,7 @@ impl Links {
         let Some(generation) = ends.incoming(&sender).map(|it| it.generation) else {
             return Ok(false);
         };
-        // Somebody may have linked again.
+        // The link may have been created again.
         self.router.catch_up(deadline).await?;
         let routes = self.known.directory().routes(receiver);
         if routes
@@ -273,7 +273,7 @@ impl Links {
             .await
     }
 
-    /// Has the sender log an entry about a link, which must have a queue or answers.
+    /// Proposes an entry about a link to the sender's log. The link must have a queue or pending answers.
     async fn propose(
         &self,
         name: LinkName<'_>,
@@ -289,7 +289,7 @@ impl Links {
         Ok(self.reader.show(name.fsm, group, deadline).await.0)
     }
 
-    /// Looks at a sender until it is as wanted, or says what holds the link up. It leaves time to tell the client.
+    /// Polls a sender until `is_wanted` holds, or returns the obstacle. Gives up early enough to answer the client.
     async fn wait_for(
         &self,
         name: LinkName<'_>,
@@ -312,7 +312,7 @@ impl Links {
         }
     }
 
-    /// This node's copy of the directory is current afterwards.
+    /// Catches up the local directory, and resolves an fsm's name.
     async fn group_of(&self, fsm: &str, deadline: Instant) -> Result<GroupId, Failure> {
         self.router.catch_up(deadline).await?;
         self.router.group_of(fsm, deadline).await

@@ -28,24 +28,25 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::{Entered, from_answer};
 use crate::server::rpc::{Failure, Why, request};
 
-/// How long an entry or a parcel may take to be applied. Either may come twice, and a pause has to wait for it.
+/// The timeout for applying an entry or parcel. It is short because duplicates are harmless and a pause must wait for
+/// it.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How long a request to a hook waits for its turn. Failing instead would double the delay before the next try.
+/// How long a hook request waits for admission. Failing instead would double the retry delay.
 const HOOK_ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause between two checks whether the tenant of a hook has tokens again.
+/// The interval at which a hook request checks its tenant's token bucket.
 const HOOK_ADMISSION_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a request to a hook costs its tenant beside one unit for each byte. A unit is about a nanosecond.
+/// The fixed fuel cost of a hook request, in addition to one unit per byte. A unit is about a nanosecond.
 const HOOK_REQUEST_FUEL: u64 = 100_000;
 
-/// How long whoever has closed a link is left to remove its route. Also the pause between two tries to do that instead.
+/// How long an unlink has to remove its own route before the courier does so. Also the retry delay of that cleanup.
 const REMOVAL_GRACE: Duration = Duration::from_secs(2);
 
 const TAKES_NO_COMMANDS: &str = "the fsm takes no commands; `coracle status` shows why";
 
-/// How an action has ended.
+/// The result of a courier action.
 #[derive(Debug)]
 pub(super) enum Completion {
     Proposed(Ticket, Result<(), String>),
@@ -55,7 +56,7 @@ pub(super) enum Completion {
     Removals,
 }
 
-/// The way into the logs of both ends, and to hooks.
+/// Proposes entries to the logs of senders and receivers, and sends requests to hooks.
 #[derive(Debug)]
 pub(crate) struct Carrier {
     known: Arc<Known>,
@@ -80,7 +81,8 @@ impl Carrier {
         })
     }
 
-    /// `routes`: those with which the courier of the group was polled. `draining` cancels requests that have not left.
+    /// Performs one action. `routes` must be those that the courier was polled with. `draining` cancels unsent hook
+    /// requests.
     pub(super) async fn perform(
         self: Arc<Self>,
         group: GroupId,
@@ -123,10 +125,10 @@ impl Carrier {
         }
     }
 
-    /// Removes those of these routes whose queues the sender has closed for good.
+    /// Removes those `routes` whose queues the sender has permanently closed.
     ///
-    /// A removal closes the queue before it removes the route, and may be interrupted in between. The link then carries
-    /// nothing, but its two ends disagree, so that no backup would find a cut.
+    /// An unlink closes the queue before it removes the route, and may be interrupted in between. The link then carries
+    /// nothing, but its ends disagree, which would prevent backups from finding a cut.
     pub(super) async fn finish_removals(
         self: Arc<Self>,
         sender: GroupId,
@@ -171,7 +173,7 @@ impl Carrier {
         Ok(())
     }
 
-    /// This node must lead.
+    /// Proposes a link entry. This node must lead the group.
     pub(crate) async fn propose_here(
         &self,
         request::ProposeLink { group, entry }: request::ProposeLink,
@@ -179,14 +181,14 @@ impl Carrier {
     ) -> Result<Entered, Failure> {
         self.check_running(group)?;
         match &entry {
-            // A copy of the directory that is behind would bring a removed link back.
+            // Catch up first, because a stale directory could resurrect a removed link.
             LinkEntry::Open { link, route } | LinkEntry::OpenHook { link, route, .. } => {
                 Box::pin(self.router.catch_up(deadline)).await?;
                 if self.known.directory().link(group, link).map(|it| it.route) != Some(*route) {
                     return Err(route_changed());
                 }
             }
-            // The worker charges the answers that they fire.
+            // The count is zero because the worker charges for the callbacks that the receipts trigger.
             LinkEntry::Receipts { receipts, .. } => {
                 let log_bytes = Some(receipts.iter().map(|it| it.answer.size()).sum());
                 self.throttle
@@ -207,7 +209,7 @@ impl Carrier {
             .await
     }
 
-    /// This node must lead the receiver.
+    /// Proposes a parcel to the receiver's log. This node must lead the receiver.
     pub(crate) async fn deliver_here(
         &self,
         request::Deliver { group, mut parcel }: request::Deliver,
@@ -215,7 +217,7 @@ impl Carrier {
     ) -> Result<ParcelReply, Failure> {
         self.check_running(group)?;
         let _permit = if let Parcel::Delivery { header, commands } = &mut parcel {
-            // The courier sends again what gets no answer.
+            // Truncating is safe, because the courier resends unanswered messages.
             let most = self.batch_limit(group);
             commands.truncate(most);
             header.span.digests.truncate(most);
@@ -243,7 +245,7 @@ impl Carrier {
         })
     }
 
-    /// Refuses where an entry of the host would be logged in vain, or would meet no state and so hold its link.
+    /// Fails if a host entry would have no effect, or would find no state and so cause its link to be held.
     fn check_running(&self, group: GroupId) -> Result<(), Failure> {
         self.replicas.check_leads(group)?;
         self.replicas.check_serving(group)?;
@@ -265,7 +267,7 @@ impl Carrier {
             .unwrap_or(usize::MAX)
     }
 
-    /// If it fails, nothing has left. Sets `has_left` before the first byte of the request leaves.
+    /// Sends a message to a hook. An error means that nothing was sent. Sets `has_left` before sending the first byte.
     async fn request(
         &self,
         group: GroupId,
@@ -275,7 +277,7 @@ impl Carrier {
         has_left: &AtomicBool,
     ) -> Result<Attempt, Failure> {
         let deadline = Instant::now() + HOOK_ADMISSION_TIMEOUT;
-        // Otherwise it would not hear that a host was taken off the list.
+        // An isolated node would not learn that a host was removed from the allowlist.
         let in_touch = self
             .known
             .until(deadline, || self.known.is_in_touch().then_some(()));
@@ -315,7 +317,8 @@ fn route_changed() -> Failure {
     Failure::not_applied(Code::Conflict, "the link was changed meanwhile")
 }
 
-/// The last error of a link, for a failure at one of its ends. Monitors see it, so it has no text of a machine.
+/// Formats a failure at one end as the link's last error. The monitor role can read it, so it omits text from the
+/// guest.
 pub(crate) fn error_at(end: &str, failure: &Failure) -> String {
     match &failure.why {
         Why::Ended { cause } if cause == AWAITS_RESTORE => format!("at the {end}: {cause}"),

@@ -1,4 +1,4 @@
-//! The ends of links that one fsm has, without their messages. They travel as JSON, so that they can grow.
+//! Summaries of an fsm's link ends, without the messages. They are sent as JSON so that fields can be added.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::server::time::NANOS_PER_MILLI;
 
-/// All maps are by the name of the link.
+/// The link ends of one fsm. All maps are keyed by link name.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Ends {
-    /// The last entry that is applied.
+    /// The index of the last applied entry.
     pub(crate) index: Index,
     pub(crate) outgoing: BTreeMap<String, SendingEnd>,
     pub(crate) incoming: Vec<ReceivingEnd>,
-    /// How many are pending, and how many of those are dormant.
+    /// The number of pending answers, and how many of those are dormant.
     pub(crate) answers: BTreeMap<String, (u64, u64)>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) answer_bytes: BTreeMap<String, u64>,
@@ -35,11 +35,11 @@ pub(crate) struct Ends {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EndedLinks {
     pub(crate) outgoing: Option<u64>,
-    /// By the sender's name within its tenant.
+    /// The generations of incoming links, keyed by the sender's name within its tenant.
     pub(crate) incoming: BTreeMap<String, u64>,
 }
 
-/// See [`Outgoing`].
+/// A summary of an [`Outgoing`] queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SendingEnd {
     pub(crate) generation: u64,
@@ -57,7 +57,7 @@ pub(crate) struct SendingEnd {
     pub(crate) retry_not_found_ms: Option<u64>,
 }
 
-/// See [`Incoming`](coracle_driver::links::Incoming).
+/// A summary of an [`Incoming`](coracle_driver::links::Incoming) end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReceivingEnd {
     pub(crate) sender: Sender,
@@ -68,7 +68,7 @@ pub(crate) struct ReceivingEnd {
 }
 
 impl Ends {
-    /// `time`: nanoseconds since the Unix epoch.
+    /// Summarizes `view` at `time`, in nanoseconds since the Unix epoch.
     pub(super) fn of(view: &LinkView, time: u64) -> Self {
         let outgoing = view.links.all_outgoing();
         let incoming = view.links.all_incoming().map(|(sender, it)| ReceivingEnd {
@@ -104,7 +104,7 @@ impl Ends {
         self.outgoing.get(link).map_or(0, |it| it.backlog)
     }
 
-    /// The links that have a queue or answers, each once.
+    /// Returns the distinct names of the links that have a queue or pending answers.
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         let closed = self
             .answers

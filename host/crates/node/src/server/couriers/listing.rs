@@ -1,4 +1,4 @@
-//! Joins the routes of an fsm and its own ends, in the words of the interface.
+//! Combines an fsm's routes and link ends into the API's link listing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use coracle_proto::GroupId;
 
 use super::ends::{Ends, SendingEnd};
 
-/// The whole name of the fsm that is called `local` in the tenant of `fsm`.
+/// Qualifies the fsm name `local` with the tenant of `fsm`.
 pub(crate) fn whole_name(fsm: &str, local: &str) -> String {
     match fsm.split_once('/') {
         Some((tenant, _)) => format!("{tenant}/{local}"),
@@ -17,7 +17,7 @@ pub(crate) fn whole_name(fsm: &str, local: &str) -> String {
     }
 }
 
-/// Each link that has a route, an end or answers.
+/// Lists every link that has a route, an end or pending answers.
 pub(crate) fn list(directory: &DirectoryState, fsm: &str, group: GroupId, ends: &Ends) -> FsmLinks {
     let routed = directory.links_of(group).map(|(name, _)| name);
     let names: BTreeSet<&String> = routed.chain(ends.names()).collect();
@@ -53,7 +53,7 @@ fn show_route(shown: &mut OutgoingLink, directory: &DirectoryState, link: &Link)
 fn show_queue(shown: &mut OutgoingLink, queue: &SendingEnd) {
     match queue.state {
         links::LinkState::Held { reason, .. } => show_hold(shown, reason),
-        // It has lost its route, and its courier is about to close it.
+        // The queue has no route, so the courier is about to close it.
         _ if shown.state == LinkState::Closed => {}
         links::LinkState::Opening { .. } => shown.state = LinkState::Opening,
         links::LinkState::Open => shown.state = LinkState::Open,

@@ -7,15 +7,15 @@ use coracle_proto::Instant;
 
 use crate::server::rpc::Why;
 
-/// The pauses that one courier has at a time.
+/// The maximum number of concurrent pauses per courier.
 const MAX_PAUSES: usize = 64;
 
-/// When each ends, by its id.
+/// The expiry time of each pause, by id.
 #[derive(Debug, Default)]
 pub(super) struct Pauses(BTreeMap<u64, Instant>);
 
 impl Pauses {
-    /// Begins a pause, or ends it if it has no length. Answers when the last of all ends.
+    /// Starts a pause, or ends it if `length` is zero. Returns the time at which the last pause expires.
     pub(super) fn set(&mut self, now: Instant, id: u64, length: Duration) -> Result<Instant, Why> {
         self.0.retain(|its, end| *its != id && *end > now);
         if self.0.len() >= MAX_PAUSES {

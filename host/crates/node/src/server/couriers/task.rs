@@ -20,7 +20,7 @@ use crate::server::fsms::Fsms;
 use crate::server::known::Known;
 use crate::server::rpc::Why;
 
-/// Dropping it ends the task, and all actions that are under way.
+/// A handle to a courier's task. Dropping it aborts the task and all actions in flight.
 #[derive(Debug)]
 pub(super) struct CourierTask {
     pub(super) term: Term,
@@ -81,7 +81,7 @@ impl Drop for DrainGuard {
     }
 }
 
-/// What only the task has.
+/// The state that is private to the courier's task.
 struct Poller {
     group: GroupId,
     shared: Arc<Shared>,
@@ -92,11 +92,11 @@ struct Poller {
     forced_until: Index,
     worker: watch::Receiver<Arc<WorkerStatus>>,
     polled: watch::Sender<()>,
-    /// The entry of group 0 that the routes are of.
+    /// The directory index from which the routes were computed.
     routes_at: Option<Index>,
-    /// [`Carrier::finish_removals`] is among the actions.
+    /// True while [`Carrier::finish_removals`] is running.
     is_removing: bool,
-    /// The actions under way, which the courier bounds for each link.
+    /// The actions in flight. The courier limits their number per link.
     actions: JoinSet<Completion>,
 }
 
@@ -146,7 +146,8 @@ impl CourierTask {
         self.shared.wake.notify_one();
     }
 
-    /// Begins or ends a pause at once. The future waits until the courier is quiet, and gives none if it has ended.
+    /// Starts or ends a pause immediately. The future waits until the courier is quiet, and returns `None` if it has
+    /// stopped.
     pub(super) fn pause(
         &self,
         id: u64,
@@ -198,9 +199,9 @@ impl Shared {
 }
 
 impl State {
-    /// The routes to fsms for which the courier fails to get a queue, such as those that are half removed.
+    /// Returns the routes to fsms whose queue the courier cannot open, such as partly removed ones.
     ///
-    /// The route of a hook is left to a person. It has a secret that nothing gives back, and no backup minds it.
+    /// Hook routes are left to the operator: their secret cannot be recovered, and they do not block backups.
     fn unopened(&self, view: &LinkView) -> Vec<(String, Route)> {
         let routes = self.routes.outgoing.iter().filter(|(link, route)| {
             !route.receiver.is_hook()
@@ -241,7 +242,7 @@ impl Poller {
             Ok(Completion::Delivered(ticket, reply)) => courier.delivered(now, &ticket, reply),
             Ok(Completion::Tried(ticket, attempt)) => courier.tried(now, &ticket, attempt),
             Ok(Completion::Removals) => self.is_removing = false,
-            // Its link would stand still for the rest of the term.
+            // Stop the node, or the action's link would stall for the rest of the term.
             Err(error) if error.is_panic() => {
                 let reason = format!(
                     "the courier of group {} panicked: this is a bug",
@@ -253,7 +254,7 @@ impl Poller {
         }
     }
 
-    /// Begins what is due. Answers how long it may rest if nothing happens.
+    /// Starts the actions that are due, and returns the time until the courier's next deadline.
     fn poll(&mut self) -> Option<Duration> {
         // A worker publishes before it answers, so this has the effect of each completed proposal.
         let view = self.fsms.links(self.group)?;

@@ -26,13 +26,13 @@ use super::network::{Network, Stream};
 use super::reads_on::ReadsOn;
 use crate::server::storage::fill_random;
 
-/// How long TCP may take to connect to one address. TLS gets as long again.
+/// The timeout for a TCP connection to one address. The TLS handshake has the same timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The addresses of IPv4 that one try dials, and those of IPv6. Either family may be out of reach as a whole.
+/// The maximum number of addresses dialled per attempt and IP family. Either family may be entirely unreachable.
 const MAX_DIALS: usize = 2;
 
-/// From the first byte of a request to the last of its response.
+/// The timeout from the first byte of a request to the last byte of its response.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a connection may take to become free after a response. A server that left the request unread never frees it.
@@ -47,7 +47,7 @@ const MAX_HEADERS: usize = 100;
 #[derive(Debug)]
 pub(super) struct Connector {
     network: Arc<dyn Network>,
-    /// Made when it is first needed, since most nodes have no hook.
+    /// Loaded on first use, since most nodes have no hook.
     tls: OnceCell<Arc<ClientConfig>>,
 }
 
@@ -57,7 +57,7 @@ impl Connector {
         Self { network, tls }
     }
 
-    /// To one of these addresses. Each try begins anywhere among them, so that a broken one does not get them all.
+    /// Connects to one of `addresses`, starting at a random one so that a broken address does not get every attempt.
     pub(super) async fn connect(
         &self,
         url: &HookUrl,
@@ -87,7 +87,7 @@ impl Connector {
         addresses: &[SocketAddr],
     ) -> Result<(SocketAddr, Box<dyn Stream>), TryError> {
         let (mut dials, mut first_error) = ([0; 2], None);
-        // A counter could fall in step with the tries of other hooks.
+        // A shared counter could synchronize with the attempts of other hooks.
         let mut random = [0];
         let start = fill_random(&mut random).map_or(0, |()| usize::from(random[0]));
         let (before, rest) = addresses.split_at(start % addresses.len().max(1));
@@ -151,12 +151,12 @@ pub(super) struct Connection {
     pub(super) address: SocketAddr,
     sender: SendRequest<Full<Bytes>>,
     driver: AbortHandle,
-    /// No response was cut short.
+    /// False once a response has been truncated.
     is_reusable: bool,
 }
 
 impl Connection {
-    /// Sends one request, and answers its [`Attempt::Response`].
+    /// Sends one request and returns its [`Attempt::Response`].
     pub(super) async fn exchange(
         &mut self,
         request: Request<Full<Bytes>>,
@@ -212,7 +212,8 @@ impl Drop for Connection {
     }
 }
 
-/// A body without a length ends with its connection, and many servers close that without the `close_notify` of TLS.
+/// Returns true if `error` is the normal end of a body without a length. Many servers close without a TLS
+/// `close_notify`.
 fn is_end_of_body(headers: &HeaderMap, error: &hyper::Error) -> bool {
     let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
     cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)

@@ -1,4 +1,4 @@
-//! Why a try has no response, and whether its request may have arrived.
+//! Errors of a delivery attempt, classified by whether the request may have arrived.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,10 +9,11 @@ use coracle_driver::directory::HookUrl;
 use coracle_driver::links::Attempt;
 use rustls::CertificateError;
 
-/// The bytes of a reason. One may quote the server's certificate, which can be long.
+/// The maximum length of a reason. It may quote the server's certificate, which can be long.
 const MAX_REASON_BYTES: usize = 1024;
 
-/// Monitors see these texts, so none has a path, a secret, or anything of a message.
+/// The failure of a delivery attempt. The monitor role can read these texts, so they omit URL paths, secrets and
+/// message data.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TryError {
     #[error("the message is not a method's name with arguments in JSON")]
@@ -60,7 +61,8 @@ pub(super) enum TryError {
 }
 
 impl TryError {
-    /// Why a handshake of TLS has failed. rustls has no variant for a certificate of the wrong kind, such as an authority's.
+    /// Classifies a TLS handshake error. rustls has no dedicated variant for the wrong kind of certificate, such as a
+    /// CA's.
     pub(super) fn of_handshake(error: io::Error) -> Self {
         let cause = error.get_ref();
         match cause.and_then(|it| it.downcast_ref::<rustls::Error>()) {

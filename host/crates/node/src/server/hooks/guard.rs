@@ -1,4 +1,5 @@
-//! Which addresses a hook may reach, so that no tenant uses a node as its way into the operator's network.
+//! Restricts the addresses that a hook may reach, so that tenants cannot access the operator's network through a node
+//! (SSRF).
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,10 +13,10 @@ use super::resolver::Resolver;
 use crate::address;
 use crate::bootstrap::PORT_DISTANCE;
 
-/// The addresses of one name that are looked at.
+/// The maximum number of resolved addresses considered per name.
 const MAX_ADDRESSES: usize = 32;
 
-/// The networks of IPv4 that are not global unicast, with the bits of their prefixes.
+/// The IPv4 networks that are not global unicast, with their prefix lengths.
 const SPECIAL_V4: [([u8; 4], u32); 15] = [
     ([0, 0, 0, 0], 8),
     ([10, 0, 0, 0], 8),
@@ -34,10 +35,10 @@ const SPECIAL_V4: [([u8; 4], u32); 15] = [
     ([224, 0, 0, 0], 3),
 ];
 
-/// Global unicast in IPv6, by the first 32 bits.
+/// The IPv6 global unicast range, as its first 32 bits and prefix length.
 const GLOBAL_V6: (u32, u32) = (0x2000_0000, 3);
 
-/// The exceptions within that: protocols such as Teredo, 6to4, and two networks for documentation.
+/// The exceptions within `GLOBAL_V6`: protocol assignments such as Teredo, 6to4, and two documentation ranges.
 const SPECIAL_V6: [(u32, u32); 4] = [
     (0x2001_0000, 23),
     (0x2002_0000, 16),
@@ -45,10 +46,10 @@ const SPECIAL_V6: [(u32, u32); 4] = [
     (0x3fff_0000, 20),
 ];
 
-/// Behind this prefix, a network without IPv4 reaches the servers that have nothing else.
+/// The NAT64 prefix, through which an IPv6-only network reaches IPv4 servers.
 const NAT64: [u16; 6] = [0x64, 0xff9b, 0, 0, 0, 0];
 
-/// The tenant for which lookups of the nodes' names count. No real one has this name.
+/// The pseudo-tenant that is charged for lookups of node names. No real tenant has this name.
 const CLUSTER: &str = "";
 
 #[derive(Debug)]
@@ -67,7 +68,7 @@ impl Guard {
         }
     }
 
-    /// The addresses that this try may use, at least one. Nothing resolves the name again.
+    /// Returns the permitted addresses of `url`, at least one. The caller must not resolve the name again.
     pub(super) async fn addresses(
         &self,
         directory: &DirectoryState,
@@ -75,7 +76,7 @@ impl Guard {
         url: &HookUrl,
     ) -> Result<Vec<SocketAddr>, TryError> {
         let hosts = directory.hook_hosts(tenant);
-        // This comes before the lookup, because a name alone can carry data out.
+        // Check before resolving, because a DNS lookup alone can exfiltrate data.
         if !hosts.iter().any(|it| it.covers(url)) {
             let (tenant, host) = (tenant.to_owned(), format!("{}:{}", url.host(), url.port()));
             return Err(TryError::Unlisted { tenant, host });
@@ -156,7 +157,7 @@ impl Guard {
     }
 }
 
-/// Where packets to this address end up.
+/// Returns the effective destination of `ip`, unwrapping NAT64 and IPv4-mapped addresses.
 fn destination(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V6(ip) if ip.segments().starts_with(&NAT64) => {

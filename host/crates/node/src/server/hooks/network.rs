@@ -1,4 +1,4 @@
-//! All that hooks ask of the system, so that tests of the guard reach no network.
+//! Abstracts the system calls of hooks, so that tests of the guard need no network.
 
 use std::fmt::Debug;
 use std::io;
@@ -22,7 +22,7 @@ pub(super) trait Network: Debug + Send + Sync {
     /// Whether this machine has the address.
     fn is_local(&self, ip: IpAddr) -> bool;
 
-    /// The file with the authorities that sign the certificates of servers.
+    /// Returns the path of the CA bundle that verifies server certificates.
     fn roots_file(&self) -> PathBuf;
 }
 
@@ -44,7 +44,8 @@ impl Network for SystemNetwork {
 
     fn is_local(&self, ip: IpAddr) -> bool {
         use io::ErrorKind::{HostUnreachable, InvalidInput, NetworkUnreachable};
-        // With `ip_nonlocal_bind`, Linux binds any address. What cannot be found out counts as local.
+        // With `ip_nonlocal_bind`, Linux binds any address, so check the route too. If in doubt, treat the address as
+        // local.
         UdpSocket::bind((ip, 0)).is_ok_and(|bound| {
             is_source(&bound).unwrap_or_else(|error| {
                 !matches!(
@@ -65,7 +66,7 @@ impl Network for SystemNetwork {
 fn is_source(bound: &UdpSocket) -> io::Result<bool> {
     let address = bound.local_addr()?;
     if address.is_ipv4() {
-        // IPv4 has no route from a foreign address. Left to choose, it would take the first one of the interface.
+        // IPv4 has no route from a non-local address. An unbound socket would just pick the interface's first address.
         return bound.connect(address).map(|()| true);
     }
     let unbound = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?;

@@ -1,4 +1,4 @@
-//! A message as a signed request of Standard Webhooks.
+//! Encodes a message as a signed Standard Webhooks request.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::error::TryError;
 
-/// A message that makes a valid body. It copies nothing, since many may wait for a slot.
+/// A validated message. It borrows its data, since many requests may be waiting for a slot.
 #[derive(Debug)]
 pub(super) struct Payload<'a> {
     message: &'a Queued,
@@ -23,7 +23,7 @@ pub(super) struct Payload<'a> {
 }
 
 impl<'a> Payload<'a> {
-    /// The arguments must be one value of JSON, or a guest could write members beside `data`.
+    /// Validates a message. The arguments must be a single JSON value, or a guest could inject members next to `data`.
     pub(super) fn of(message: &'a Queued) -> Result<Self, TryError> {
         let call = str::from_utf8(&message.command).map_err(|_| TryError::Malformed)?;
         let (method, arguments) = call.split_once(' ').unwrap_or((call, ""));
@@ -41,7 +41,7 @@ impl<'a> Payload<'a> {
         })
     }
 
-    /// The body, which has the same bytes at each try: servers compare those that come with one idempotency key.
+    /// Builds the body. It is identical on every attempt, because servers compare bodies that share an idempotency key.
     fn body(&self) -> Vec<u8> {
         let sent = UNIX_EPOCH + Duration::from_nanos(self.message.time);
         let (method, sent) = (

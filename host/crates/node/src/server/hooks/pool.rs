@@ -1,4 +1,4 @@
-//! The idle connections of hooks. A try gets one only for an address that it has checked itself.
+//! Pools idle hook connections. An attempt reuses a connection only if it has validated the address itself.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use super::connection::Connection;
 
-/// Shorter than that of common servers. A request that meets the server's close may have arrived, for all we know.
+/// How long an idle connection is kept. This is below common server timeouts, because a request that races with the
+/// server's close has an unknown outcome.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -20,9 +21,10 @@ pub(super) struct Pool {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The oldest first.
+    /// The idle connections, oldest first.
     idle: VecDeque<Idle>,
-    /// A task closes those that have expired. It ends with the last, so a node without requests is not woken.
+    /// True while a task is closing expired connections. It exits once the pool is empty, so that an idle node is not
+    /// woken.
     is_swept: bool,
 }
 
@@ -40,7 +42,7 @@ impl Pool {
         Arc::new(Self { limit, state })
     }
 
-    /// The one that was used last.
+    /// Takes the most recently used connection to `server` at one of `addresses`.
     pub(super) fn take(&self, server: &str, addresses: &[SocketAddr]) -> Option<Connection> {
         let mut state = self.unexpired();
         let at = state.idle.iter().rposition(|it| {

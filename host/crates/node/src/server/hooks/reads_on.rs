@@ -8,9 +8,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::network::Stream;
 
-/// A stream that discards what the server no longer takes, because hyper stops reading once a write has failed.
+/// A stream that discards writes after the server has closed, because hyper stops reading once a write fails.
 ///
-/// Reading then gives the response, or finds the connection closed.
+/// A read then returns either the response or the closed connection.
 pub(super) struct ReadsOn(pub(super) Box<dyn Stream>);
 
 impl AsyncRead for ReadsOn {

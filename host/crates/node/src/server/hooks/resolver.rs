@@ -1,4 +1,4 @@
-//! Looks up names on few threads. Attempts share a lookup that is under way or has just succeeded.
+//! Resolves names with bounded concurrency. Attempts share a lookup that is in flight or has just succeeded.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,19 +12,20 @@ use super::error::TryError;
 use super::network::Network;
 use super::slots::Slots;
 
-/// The lookups that a node has under way at most. Each holds a thread of the pool that also reads files.
+/// The maximum number of concurrent lookups per node. Each occupies a thread of the blocking pool, which also reads
+/// files.
 const MAX_HOOK_LOOKUPS: usize = 64;
 
-/// The lookups that one tenant has under way at most.
+/// The maximum number of concurrent lookups per tenant.
 pub(super) const MAX_TENANT_LOOKUPS: usize = 8;
 
-/// Longer than the five seconds after which the system asks its second name server.
+/// The timeout of a lookup. It exceeds the five seconds after which the system tries its second name server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long a result is reused. A lookup can take several queries, because the system tries each search domain.
 const CACHE_TIME: Duration = Duration::from_secs(1);
 
-/// The most results that are kept.
+/// The maximum number of cached results.
 const MAX_CACHED: usize = 4096;
 
 /// A tenant and a name.
@@ -65,7 +66,8 @@ impl Resolver {
         }
     }
 
-    /// A task of its own holds the slots, because the thread stays busy when a try gives up.
+    /// Starts or joins a lookup. A separate task holds the slots, because the thread stays busy even if the caller
+    /// times out.
     fn lookup(self: &Arc<Self>, key: Key) -> Lookup {
         let mut running = self.running();
         let lookup = running.entry(key).or_insert_with_key(|key| {

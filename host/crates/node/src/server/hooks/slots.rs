@@ -1,4 +1,4 @@
-//! A limit on what is under way for each key, such as a tenant.
+//! A concurrency limit for each key, such as a tenant.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -9,13 +9,13 @@ use tokio::time::timeout;
 
 use super::error::TryError;
 
-/// How long a try waits for a slot. The courier bounds how many wait.
+/// The timeout for acquiring a slot. The courier bounds the number of waiters.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Slots {
     limit: usize,
-    /// What is counted, for the error.
+    /// The name of the limited resource, for error messages.
     what: &'static str,
     by_key: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
@@ -30,7 +30,7 @@ impl Slots {
         }
     }
 
-    /// Takes a slot of a key. Callers that wait get theirs in the order in which they came.
+    /// Acquires a slot for `key`. Waiters are served in FIFO order.
     pub(super) async fn take(&self, key: &str) -> Result<OwnedSemaphorePermit, TryError> {
         let Self { limit, what, .. } = *self;
         match timeout(SLOT_TIMEOUT, self.semaphore(key).acquire_owned()).await {
@@ -44,7 +44,7 @@ impl Slots {
         if let Some(semaphore) = by_key.get(key).and_then(Weak::upgrade) {
             return semaphore;
         }
-        // Unused keys go before the map would grow.
+        // Remove unused keys before the map grows.
         if by_key.len() == by_key.capacity() {
             by_key.retain(|_, it| it.strong_count() > 0);
         }

@@ -1,4 +1,4 @@
-//! Why a link is not changed as asked, and what to do about it.
+//! Errors from changing a link, and their remedies.
 
 use coracle_client::{Code, Outcome, exact_code};
 use coracle_driver::directory::tenant_of;
@@ -10,7 +10,7 @@ use crate::api::ApiError;
 use crate::server::couriers::error_at;
 use crate::server::rpc::Failure;
 
-/// Why a sender has not followed its route in time.
+/// The reason that a sender has not applied its route in time.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Obstacle {
     #[error("{}", error_at("sender", .0))]
@@ -28,7 +28,7 @@ impl From<Failure> for Obstacle {
     }
 }
 
-/// Why a link is not changed as asked. Each sentence follows the name of its link.
+/// An error from changing a link. Each message is appended to the link's name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     #[error("does not exist")]
@@ -80,7 +80,7 @@ pub(super) enum LinkError {
 }
 
 impl LinkError {
-    /// The error for whoever has asked about this link.
+    /// Converts this error to an API error about the link `name`.
     pub(super) fn of(self, name: LinkName<'_>) -> ApiError {
         let error = ApiError::new(self.code(), format!("{} {self}", name.words()))
             .with_hint(self.hint(name));

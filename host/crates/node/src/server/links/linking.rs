@@ -1,4 +1,4 @@
-//! Makes a link, or takes it into another generation. All that can refuse it comes before the write.
+//! Creates a link, or starts a new generation of it. All validation happens before the write.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -30,7 +30,8 @@ use crate::server::rpc::request::LinkEnds;
 use crate::server::rpc::{Failure, Why};
 
 impl Links {
-    /// Succeeds only once the link is open, or resized for a receiver that is away. Unless it was forced, nothing is lost or doubled.
+    /// Creates or updates a link. Succeeds only once the link is open, or resized while its receiver is down. Unless
+    /// forced, no message is lost or duplicated.
     pub(crate) async fn link(
         &self,
         caller: &Caller,
@@ -100,7 +101,8 @@ impl Links {
         Ok(self.reader.show(name.fsm, sender, deadline).await.0)
     }
 
-    /// The period is stored with the queue, so that snapshots and backups contain it.
+    /// Sets how long a hook retries after a 404. The period is stored with the queue, so that snapshots and backups
+    /// contain it.
     async fn set_retry_period(
         &self,
         name: LinkName<'_>,
@@ -137,7 +139,7 @@ impl Links {
         }
     }
 
-    /// Where it is to lead, with the name if that is an fsm.
+    /// Resolves the link's target. Also returns the receiver's name if it is an fsm.
     fn target(
         &self,
         caller: &Caller,
@@ -241,7 +243,7 @@ impl Links {
                     ..LinkEnds::of(receiver)
                 };
                 match is_resize(new, &own) {
-                    // A queue needs more room just when its receiver is away.
+                    // Do not require a reply: a queue most needs to grow while its receiver is down.
                     true => self.reader.ask(request, soon(deadline)).await.ok(),
                     false => Some(self.reader.ask(request, deadline).await?),
                 }
@@ -251,7 +253,7 @@ impl Links {
         Ok((own, other))
     }
 
-    /// Writes the route, and waits for what the sender makes of it. Returns the generation.
+    /// Writes the route, and waits until the sender has opened or held the link. Returns the generation.
     async fn open(
         &self,
         name: LinkName<'_>,
@@ -295,7 +297,7 @@ fn refusal(refusal: LinkRefusal) -> ApiError {
     Failure::from(Why::Directory(Refusal::Link(refusal))).into()
 }
 
-/// Refuses a URL that no try could reach.
+/// Refuses a URL that the tenant's allowlist can never permit.
 fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
     let port = url.port();
     if !hosts.iter().any(|it| it.covers(url)) {
@@ -311,14 +313,15 @@ fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
     }
 }
 
-/// Whether a queue without a route may be that of a copy. Even an empty one would carry the copy's later messages.
+/// Returns true if a queue without a route may belong to a restored copy. Even an empty queue would carry the copy's
+/// later messages.
 fn may_be_copy(name: LinkName<'_>, new: &NewLink, own: &Ends, other: Option<&Ends>) -> bool {
     let is_known = other.is_some_and(|it| it.incoming(&name.sender()).is_some());
     let resends = new.resumption == Resumption::Resend && own.backlog(name.link) > 0;
     resends || (own.outgoing.contains_key(name.link) && !is_known)
 }
 
-/// Whether a request only gives another size to a queue that follows its route and is not held.
+/// Returns true if a request only resizes a queue that matches its route and is not held.
 fn is_resize(new: &NewLink, own: &Ends) -> bool {
     new.resumption == Resumption::Exact
         && own.outgoing.get(&new.link).is_some_and(|queue| {
@@ -328,7 +331,7 @@ fn is_resize(new: &NewLink, own: &Ends) -> bool {
         })
 }
 
-/// The quota counts the sizes of queues, so none may shrink below what it holds.
+/// Refuses to shrink a queue below its contents, because the quota counts the configured size.
 fn check_size(new: &NewLink, route: Option<Route>, own: &Ends) -> Result<(), LinkError> {
     let Some(queue) = own.outgoing.get(&new.link) else {
         return Ok(());
@@ -343,7 +346,8 @@ fn check_size(new: &NewLink, route: Option<Route>, own: &Ends) -> Result<(), Lin
     }
 }
 
-/// The directory counts only routes. Ends that a restore has left, and the answers of closed links, take memory too.
+/// Enforces the link count limits. The directory counts only routes, but restored ends and closed links' answers also
+/// use memory.
 fn check_room(
     name: LinkName<'_>,
     own: &Ends,
@@ -369,7 +373,7 @@ fn check_room(
     }
 }
 
-/// Refuses what the two logs would answer with a hold. Answers whether both ends have the route's generation open.
+/// Refuses a change that would leave the link held. Returns true if both ends have the route's generation open.
 fn check_resumption(
     name: LinkName<'_>,
     new: &NewLink,
@@ -390,7 +394,7 @@ fn check_resumption(
     let is_taken =
         other.is_none() || end.is_some_and(|it| !it.is_held && it.generation >= queue.generation);
     match queue.state {
-        // Messages flow, so the two looks are no cut.
+        // Messages are flowing, so the two reads do not form a consistent cut and cannot be compared.
         LinkState::Open if is_taken => Ok(new.expected == Some(queue.generation)),
         LinkState::Opening { .. } => Ok(false),
         _ if other.is_some_and(|it| it.continues) => Ok(false),
@@ -398,7 +402,7 @@ fn check_resumption(
     }
 }
 
-/// Whether a generation that was chosen at the sender's index `seen` is open or held. None while that is undecided.
+/// Returns whether a generation chosen at the sender's index `seen` is open (true), held (false) or undecided (`None`).
 fn has_opened(ends: &Ends, link: &str, generation: u64, seen: Index) -> Option<bool> {
     let queue = ends.outgoing.get(link)?;
     let has_followed = queue.generation >= generation;

@@ -1,4 +1,4 @@
-//! How people name a link.
+//! The user-facing name of a link.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ impl<'a> LinkName<'a> {
         Self { fsm, link }
     }
 
-    /// The link as its receiver names it.
+    /// Returns the key under which the receiver knows the link.
     pub(super) fn sender(self) -> Sender {
         let local = self.fsm.split_once('/').map_or(self.fsm, |it| it.1);
         Sender {
@@ -26,7 +26,7 @@ impl<'a> LinkName<'a> {
         }
     }
 
-    /// The link as a sentence names it.
+    /// Formats the name for use in a message.
     pub(super) fn words(self) -> String {
         format!("link {} of {}", self.link, self.fsm)
     }

@@ -26,13 +26,13 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::Observed;
 use crate::server::rpc::{Failure, Why, request};
 
-/// How long a leader is waited for if the request can go on without its answer.
+/// The timeout for a leader whose reply is optional.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The leaders that one request asks at a time.
+/// The maximum number of leaders that one request queries concurrently.
 const MAX_LOOKS: usize = 32;
 
-/// The deadline for such a leader.
+/// Returns the deadline for a leader whose reply is optional.
 pub(super) fn soon(deadline: Instant) -> Instant {
     halfway(deadline).min(Instant::now() + LOOK_TIMEOUT)
 }
@@ -59,7 +59,7 @@ impl LinkReader {
     }
 
     pub(crate) async fn list(&self, fsm: &str, deadline: Instant) -> Result<FsmLinks, Failure> {
-        // Without a leader of group 0, the routes that this node has will do, unless it has none or the ends disagree with them.
+        // If group 0 has no leader, use the local routes, unless there are none or they disagree with the ends.
         let caught_up = self.router.catch_up(soon(deadline)).await;
         let group = self.router.group_of(fsm, deadline).await?;
         match self.show(fsm, group, deadline).await {
@@ -69,7 +69,7 @@ impl LinkReader {
         }
     }
 
-    /// The links of an fsm as far as they can be found out, and the failure if its own leader has not answered.
+    /// Returns a best-effort listing of an fsm's links, and the error if its own leader did not reply.
     pub(super) async fn show(
         &self,
         fsm: &str,
@@ -94,7 +94,8 @@ impl LinkReader {
         (all, failure)
     }
 
-    /// Has the sender's log decide that a link is empty, because a command may send right behind any look.
+    /// Closes a link if it is empty. The sender's log decides, because a command may send a message right after any
+    /// read.
     pub(super) async fn close_if_empty(
         &self,
         name: LinkName<'_>,
@@ -113,9 +114,8 @@ impl LinkReader {
         }
     }
 
-    /// Closes the links between an fsm that is to be removed and others. Their routes go with the fsm.
-    ///
-    /// Returns how many it has closed.
+    /// Closes the links between an fsm that is being removed and other fsms, and returns their number. Their routes are
+    /// removed with the fsm.
     pub(crate) async fn close_all(
         &self,
         fsm: &str,
@@ -126,12 +126,12 @@ impl LinkReader {
         if directory.fsm(fsm).is_none_or(|it| it.retiring) {
             return Ok(0);
         }
-        // First, so that a refusal seldom leaves some of them closed.
+        // Check first, so that a refusal rarely leaves some links closed.
         self.check_no_backlog(fsm, group, deadline).await?;
         let incoming = BTreeSet::from_iter(directory.links_to(group));
         let outgoing =
             BTreeSet::from_iter(directory.links_of(group).map(|it| (group, it.0.as_str())));
-        // A link to itself is in both.
+        // The symmetric difference excludes links from the fsm to itself.
         let (links, mut closed) = (Vec::from_iter(&incoming ^ &outgoing), 0);
         for (sender, link) in links {
             let (Some((from, _)), Some(wanted)) =
@@ -156,7 +156,7 @@ impl LinkReader {
     ) -> Result<(), ApiError> {
         let directory = self.known.directory();
         let own = self.ends(group, soon(deadline)).await;
-        // An fsm that is beyond repair can go once its routes have.
+        // An unrecoverable fsm can be removed once it has no routes.
         let routed = directory.links_of(group).map(|(link, _)| link);
         for link in routed.chain(own.iter().flat_map(Ends::names)) {
             check_empty(LinkName::new(fsm, link), &own)?;
@@ -227,7 +227,7 @@ impl LinkReader {
         serde_json::from_str(&json).map_err(|_| Why::Nonsense.into())
     }
 
-    /// This node must lead.
+    /// Returns a group's link ends as JSON. This node must be the leader.
     pub(crate) async fn ends_here(
         &self,
         request::LinkEnds {
@@ -271,7 +271,7 @@ pub(crate) fn check_removed(operation: &Operation) -> Result<(), ApiError> {
     failure_of(operation).map_or(Ok(()), |failure| Err(failure.into()))
 }
 
-/// The error of a removal of an fsm that has failed after it had closed so many of its links.
+/// Amends the error of an fsm removal that failed after closing `closed` links.
 pub(crate) fn after_closing(error: ApiError, fsm: &str, closed: usize) -> ApiError {
     match closed {
         0 => error,
@@ -302,7 +302,8 @@ fn show_unknown(all: &mut FsmLinks, failure: &Failure) {
     }
 }
 
-/// Adds what another fsm says. An idle sender does not hear that its receiver holds a link, and no receiver hears the reverse.
+/// Merges the ends of the fsm `other` into a listing. An idle sender does not learn that its receiver holds a link, and
+/// a receiver never learns that its sender does.
 fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
     for link in all
         .outgoing
@@ -337,7 +338,7 @@ fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
     }
 }
 
-/// Whether a link seems to come or go, which is also how it looks with an outdated directory.
+/// Returns true if a link appears to be opening or closing, which a stale directory can also cause.
 fn is_changing(all: &FsmLinks) -> bool {
     let outgoing = all.outgoing.iter().map(|it| it.state);
     let mut states = outgoing.chain(all.incoming.iter().map(|it| it.state));

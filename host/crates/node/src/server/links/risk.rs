@@ -1,23 +1,24 @@
-//! What it would cost to go on with a held link.
+//! Estimates the messages that resuming a held link may lose or duplicate.
 
 use std::fmt;
 
 use crate::server::couriers::ends::{ReceivingEnd, SendingEnd};
 
-/// How two ends differ that form no consistent cut, in messages.
+/// The difference, in messages, between two ends that do not form a consistent cut.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Risk {
     /// The receiver is a hook, or does not know the link.
     Unknown { backlog: u64 },
     Counted {
-        /// Queued, and the receiver could not tell that it has had them.
+        /// Queued messages that the receiver has applied but can no longer deduplicate.
         doubled: u64,
-        /// Settled at the sender, and no longer applied at the receiver.
+        /// Messages that the sender has settled but that the receiver's state lacks.
         lost: u64,
-        /// Applied, and unknown to the sender: the fewest and the most. It may have given their numbers to new ones.
+        /// The minimum and maximum number of applied messages unknown to the sender, which may have reused their
+        /// numbers.
         forgotten: (u64, u64),
     },
-    /// The numbers fit, and the messages that had them do not.
+    /// The sequence numbers are consistent, but the ends remember different messages.
     OtherHistory { settled: u64, applied: u64 },
 }
 
@@ -34,7 +35,7 @@ impl Risk {
             return Self::OtherHistory { settled, applied };
         }
         Self::Counted {
-            // Otherwise the receiver still has their outcomes, and repeats those.
+            // Unacknowledged messages are not duplicated, because the receiver returns their stored outcomes.
             doubled: if settled < end.acknowledged {
                 ahead.min(queue.backlog)
             } else {
