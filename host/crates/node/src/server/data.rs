@@ -1,4 +1,4 @@
-//! What clients give to fsms and ask of them.
+//! The data path: commands, queries and events of fsms.
 
 pub(super) mod commands;
 pub(super) mod feeds;

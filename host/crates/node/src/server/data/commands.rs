@@ -1,4 +1,4 @@
-//! Commands on their way to the leader and back: one by one, or as the runs of a session.
+//! Routes commands to the leader and returns their outcomes, individually or as runs of a session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::server::rpc::reply::{Applied, Ran, RunReply};
 use crate::server::rpc::{Failure, Reply, Why, request};
 use crate::server::storage::fill_random;
 
-/// The pause between two checks that this node still leads, while a waiting command is tried.
+/// The interval between leadership checks while a waiting command is attempted.
 const LEADERSHIP_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies the commands of clients.
@@ -142,7 +142,8 @@ impl Commands {
         )))
     }
 
-    /// The index since which a new session exists, if the fsm can have one; this node must lead.
+    /// Returns the start index for a new session, or `None` if the fsm does not support sessions. This node must be the
+    /// leader.
     pub(crate) async fn open_here(
         &self,
         request::OpenSession { group }: request::OpenSession,
@@ -192,7 +193,7 @@ impl Commands {
         let ran = self.router.propose(group, run, deadline, here).await;
         let Ran { each, withheld } = ran.inspect_err(|it| metered.fail(it))?;
         metered.end(each.iter().map(Ending::from));
-        // Only the first failure is worth a measurement: a batch may have hundreds.
+        // Measure memory only for the first failure, because a batch may have hundreds.
         let (mut answers, mut is_first) = (Vec::with_capacity(each.len()), true);
         for (at, reply) in each.into_iter().enumerate() {
             let failure = match answer(reply) {
@@ -223,8 +224,8 @@ impl Commands {
         })
     }
 
-    /// The error for a command. If that has run out of memory, a fork shows how much it needs: the ceiling would be bad
-    /// advice for a node's memory and a tenant's quota.
+    /// Converts a command's failure to an API error. If the command ran out of memory, a fork measures how much it
+    /// needs, because recommending the maximum would waste node memory and tenant quota.
     async fn explain(
         &self,
         (fsm, group): (&str, GroupId),
@@ -266,8 +267,8 @@ impl Commands {
         request::Try(apply): request::Try,
         deadline: Instant,
     ) -> Result<Applied, Failure> {
-        // The deadline includes the wait. A deposed leader whose disk hangs or whose line is cut learns no outcome by then, and
-        // the key lets the next leader tell it.
+        // The deadline includes the client's wait. A deposed leader with a stalled disk or network would not learn the
+        // outcome by then. With a key, the next leader can report it.
         let (group, has_key) = (apply.group, apply.key.is_some());
         let deposed = async {
             sleep(LEADERSHIP_LOOK_INTERVAL).await;
@@ -327,8 +328,8 @@ impl Commands {
         self.known.fsm_has(group, Gate::Sessions) == Some(true)
     }
 
-    /// The name of whoever gives a command, unless a replica might not be able to read it. Consensus leaves it out for a
-    /// plugin that does not ask: only that knows which plugin the entry will meet.
+    /// Returns `caller`, unless some replica might be unable to decode it. Consensus omits the caller for plugins that
+    /// do not use it, because only consensus knows which plugin will apply the entry.
     async fn if_readable(
         &self,
         group: GroupId,
@@ -339,7 +340,8 @@ impl Commands {
         Ok(caller.filter(|_| is_readable))
     }
 
-    /// Whether the fsm has what is behind a gate. Until it is created only a leader waits for that; another node refuses.
+    /// Returns whether `gate` is enabled for the fsm. If the fsm is still being created, the leader waits and other
+    /// nodes fail.
     async fn has_gate(
         &self,
         group: GroupId,
@@ -406,7 +408,7 @@ impl Commands {
         deadline: Instant,
     ) -> Result<T, Failure> {
         self.replicas.check_serving(group)?;
-        // They count at the leader, however often they come by here on their way.
+        // Count commands only at the leader, so that forwarding does not count them twice.
         let leads = self.known.leader(group) == Some(self.node);
         let work = Work {
             group,
@@ -418,7 +420,7 @@ impl Commands {
     }
 }
 
-/// Keys are of any length; the session table keeps a hash.
+/// Hashes a key of any length to the fixed size that the session table stores.
 fn hash_key(key: &str) -> [u8; 16] {
     let hash = Sha256::digest(key.as_bytes());
     let mut short = [0; 16];
@@ -426,8 +428,8 @@ fn hash_key(key: &str) -> [u8; 16] {
     short
 }
 
-/// With a checksum in the last bits. A name that is mistyped, or is another principal's, would be a new session, in which
-/// everything is applied again. Whoever forges it harms only himself.
+/// Embeds a checksum in the low bits of a session id. Otherwise a mistyped id, or another principal's, would start a
+/// new session and apply every command again. Forging the checksum affects only the forger.
 fn sealed(caller: &Caller, mut session: SessionId) -> SessionId {
     let last_bits = u128::from(u32::MAX);
     session.nonce &= !last_bits;

@@ -1,4 +1,4 @@
-//! The events of fsms, page by page: from this node's replica, or from the leader if that cannot serve.
+//! Serves pages of fsm events from the local replica, falling back to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, request};
 
-/// Requests for events that this node has open at leaders. Further readers take turns with these.
+/// The maximum number of event requests in flight to leaders. Further readers queue.
 const MAX_REMOTE: usize = 128;
 
 /// How long a request for events waits at a leader.
@@ -35,19 +35,19 @@ pub(crate) struct Feeds {
     fsms: Arc<Fsms>,
     pulses: Arc<Pulses>,
     remote: Semaphore,
-    /// The node is stopping, and its readers should go to another.
+    /// True once the node is stopping and readers should switch to another node.
     closed: watch::Sender<bool>,
 }
 
-/// What a reader of a group waits for.
+/// The parameters of a long poll for a group's events.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reading<'a> {
     pub(crate) group: GroupId,
     pub(crate) start: Start,
     pub(crate) topics: &'a [String],
-    /// A page without events will do once its `stirred` is above this.
+    /// An empty page is returned once its `stirred` index exceeds this value.
     pub(crate) stirred: Index,
-    /// Or at this time.
+    /// The time after which an empty page is returned.
     pub(crate) until: Instant,
 }
 
@@ -73,7 +73,7 @@ impl Feeds {
         *self.closed.borrow()
     }
 
-    /// The next events of an fsm for a client.
+    /// Returns the next page of an fsm's events for a client.
     pub(crate) async fn events(
         &self,
         fsm: &str,
@@ -82,7 +82,7 @@ impl Feeds {
     ) -> Result<Page, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         let start = match wanted.start {
-            // This replica may be far behind.
+            // Use the leader's read index, because this replica may be far behind.
             Start::Now => Start::Index(self.router.confirm(group, false, deadline).await?),
             start => start,
         };
@@ -96,13 +96,14 @@ impl Feeds {
         self.read(reading, deadline).await
     }
 
-    /// The next page. One without events also says that there were none: so the replica must know of a leader.
+    /// Reads the next page. An empty page asserts that no events occurred, so it requires a known leader.
     pub(crate) async fn read(
         &self,
         mut reading: Reading<'_>,
         deadline: Instant,
     ) -> Result<Page, Failure> {
-        // It is of the fsm that had the name before, or of the one from whose snapshot this one was made.
+        // An index below the base belongs to an earlier fsm of this name, or to the fsm that this one was restored
+        // from.
         let base = || self.known.directory().base_of(reading.group);
         if matches!(reading.start, Start::Index(index) if index > 0 && index < base()) {
             return Err(Why::Reset.into());
@@ -130,7 +131,7 @@ impl Feeds {
         }
     }
 
-    /// Answers another node; this one must lead.
+    /// Serves an event request from another node. This node must be the leader.
     pub(crate) async fn read_at_leader(
         &self,
         request: request::Events,
@@ -168,7 +169,7 @@ impl Feeds {
         self.router.at_leader(request, deadline, here).await
     }
 
-    /// Reads the next page from the replica here. Returns `None` unless that is settled and runs.
+    /// Reads the next page from the local replica. Returns `None` unless the replica is settled and running.
     async fn read_here(
         &self,
         mut reading: Reading<'_>,
@@ -218,7 +219,7 @@ impl Feeds {
         }
     }
 
-    /// Waits until this replica has applied whatever any other has.
+    /// Waits until this replica has applied the leader's read index.
     async fn catch_up(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         let point = self.router.confirm(group, false, deadline).await?;
         self.replicas.wait_applied(group, point, deadline).await
@@ -253,7 +254,7 @@ impl Reading<'_> {
 
 fn why(unread: Unread, status: &WorkerStatus) -> Why {
     match unread {
-        // An entry that the leader does not have is of another history.
+        // An entry that the leader does not have belongs to a different history.
         Unread::Reset | Unread::Behind(_) => Why::Reset,
         Unread::Compacted => Why::Compacted,
         Unread::NoMethods => Why::NoMethods,

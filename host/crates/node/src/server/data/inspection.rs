@@ -84,7 +84,7 @@ impl Inspector {
         Ok(json)
     }
 
-    /// A leader of an earlier release only reports that the request is malformed.
+    /// Replaces the "malformed request" error from a leader of an earlier release with a clearer one.
     fn explain_old_leader(&self, group: GroupId, failure: Failure) -> Failure {
         if failure.code() == Code::BadRequest
             && let Some(leader) = self.router.last_leader(group)
@@ -98,7 +98,7 @@ impl Inspector {
         failure
     }
 
-    /// This node must lead the fsm, unless the request names a view.
+    /// Serves an inspection locally. This node must lead the fsm, unless the request names a view.
     pub(crate) async fn inspect_here(
         &self,
         request::Inspect { group, inspection }: request::Inspect,

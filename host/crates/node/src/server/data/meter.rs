@@ -1,5 +1,5 @@
-//! Times commands and queries at the node that their client has asked. Only that node knows the principal and the whole wait,
-//! and it sees a request once, however many leaders it is brought to.
+//! Times commands and queries on the node that received them from the client. Only that node knows the principal and
+//! the total latency, and it counts a request once even if it is forwarded to several leaders.
 
 use std::iter::repeat;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::server::rpc::Failure;
 use crate::server::rpc::reply::RunReply;
 use crate::server::settings::Settings;
 
-/// Slow commands that wait for their record; more are only counted.
+/// The maximum number of slow commands queued for recording. Further ones are only counted.
 pub(crate) const MAX_UNRECORDED: usize = 4096;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct Meter {
     slow: mpsc::Sender<Slow>,
 }
 
-/// What became of a call.
+/// The outcome of a call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Ending {
     pub(crate) problem: Option<Code>,
@@ -39,7 +39,7 @@ pub(crate) struct Ending {
     pub(crate) replayed: bool,
 }
 
-/// Commands of one request that were slow.
+/// The slow commands of one request.
 #[derive(Debug)]
 pub(crate) struct Slow {
     pub(crate) group: GroupId,
@@ -52,19 +52,19 @@ pub(crate) struct Slow {
     pub(crate) time: u64,
 }
 
-/// Who has sent commands; queries leave no record, and need no name.
+/// The kind of a request. Only commands carry a principal, because slow queries are not recorded.
 #[derive(Clone, Copy)]
 pub(super) enum Sent<'a> {
     CommandsBy(&'a str),
     Queries,
 }
 
-/// A request in progress. It also counts if its client gives up.
+/// A request in progress. It is counted even if the client cancels it.
 pub(super) struct Metered<'a> {
     meter: &'a Meter,
     group: GroupId,
     sent: Sent<'a>,
-    /// Empty once they are counted.
+    /// The calls of the request. Empty once they have been counted.
     bodies: &'a [Bytes],
     began: Instant,
 }
@@ -99,12 +99,13 @@ impl Meter {
 }
 
 impl Metered<'_> {
-    /// All calls have ended in this way.
+    /// Records the same failure for all calls.
     pub(super) fn fail(&mut self, failure: &Failure) {
         self.end(repeat(failure.into()));
     }
 
-    /// The first calls have ended in these ways; the client sends the others again. Neighbours that are alike count at once.
+    /// Records the outcomes of the leading calls; the client resends the rest. Adjacent calls with the same method and
+    /// outcome are counted together.
     pub(super) fn end(&mut self, endings: impl IntoIterator<Item = Ending>) {
         let (meter, group, took) = (self.meter, self.group, self.began.elapsed());
         let (kind, slow_for) = match self.sent {
@@ -126,7 +127,7 @@ impl Metered<'_> {
             while calls.next_if_eq(&call).is_some() {
                 count += 1;
             }
-            // Only a name from the schema is shown. Any other word is a client's data.
+            // Use only method names from the schema as labels. Anything else is client data.
             let method = word.and_then(|it| Some(&schema.as_ref()?.method(it)?.name));
             counted
                 .of(method.map_or("", String::as_str), kind)

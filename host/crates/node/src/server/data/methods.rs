@@ -1,4 +1,4 @@
-//! What is known of an fsm with methods: its schema, and its timers.
+//! Looks up the schema and the timers of an fsm with methods.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,17 +21,17 @@ use crate::server::rpc::reply::Described;
 use crate::server::rpc::{Failure, Why, request};
 use crate::server::time::NANOS_PER_MILLI;
 
-/// Schemas of fsms on other nodes that are remembered. Beyond that all are forgotten.
+/// The maximum number of cached schemas of remote fsms. A full cache is cleared.
 const MAX_FETCHED: usize = 512;
 
 /// How long a fetched schema is used. The directory does not show an upgrade that was undone meanwhile.
 const FETCHED_LIFETIME: Duration = Duration::from_secs(60);
 
-/// A schema that a leader has given.
+/// A cached schema, fetched from a leader.
 #[derive(Debug)]
 struct Fetched {
     schema: Arc<Schema>,
-    /// What [`Methods::listed_plugin`] was before the leader was asked.
+    /// The value of [`Methods::listed_plugin`] before the fetch.
     plugin: Option<Digest>,
     at: Instant,
 }
@@ -57,7 +57,7 @@ impl Methods {
         })
     }
 
-    /// The schema of an fsm. Unless it must be `current`, the one that this node has will do, which may lack an upgrade.
+    /// Returns an fsm's schema. Unless `current` is set, this may be a local copy that predates an upgrade.
     pub(crate) async fn schema(
         &self,
         fsm: &str,
@@ -89,7 +89,7 @@ impl Methods {
         Ok(schema)
     }
 
-    /// The plugin of an fsm by the directory, unless that is behind or announces another, as it does before each upgrade.
+    /// Returns the fsm's plugin according to the directory, or `None` if the directory lags or an upgrade is planned.
     fn listed_plugin(&self, group: GroupId) -> Option<Digest> {
         let directory = self.known.directory();
         let (_, fsm) = directory.fsm_of(group)?;
@@ -108,7 +108,7 @@ impl Methods {
         self.fetched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The schema that this node has last seen of a group, without asking anybody.
+    /// Returns the last locally known schema of a group, without contacting a peer.
     pub(crate) fn last_schema(&self, group: GroupId) -> Option<Arc<Schema>> {
         if let Some(status) = self.known.worker(group) {
             return status.schema.clone();
@@ -122,7 +122,7 @@ impl Methods {
         Ok(timers_of(fsm, &timers))
     }
 
-    /// The timers of an fsm, with the reasons of the traps that the replica here has seen.
+    /// Returns an fsm's timers, with the reasons for any traps that the local replica has seen.
     pub(crate) async fn explained_timers(
         &self,
         fsm: &str,
@@ -162,7 +162,7 @@ impl Methods {
             .await
     }
 
-    /// This node must lead.
+    /// Returns an fsm's schema and timer status. This node must be the leader.
     pub(crate) async fn describe_here(
         &self,
         request::Describe { group }: request::Describe,
@@ -179,7 +179,7 @@ impl Methods {
     }
 }
 
-/// The timers of an fsm in the words of the interface.
+/// Converts an fsm's timer status to its API form.
 pub(crate) fn timers_of(fsm: &str, status: &TimerStatus) -> FsmTimers {
     let mut timers = FsmTimers::default();
     fsm.clone_into(&mut timers.fsm);

@@ -1,7 +1,7 @@
-//! Whether a replica that serves watchers and waiters keeps up. Silence is an answer to them, so it must be true.
+//! Checks that a replica serving watchers and waiters is current, because they interpret silence as "no events".
 //!
-//! A follower whose disk hangs or whose line is cut sees nothing of what it lacks. So while an fsm has readers here, its
-//! leader is asked once a second how far its events go. That question wakes no group.
+//! A follower with a stalled disk or network cannot tell that it is missing entries. While an fsm has local readers,
+//! this node therefore polls the leader's event position once a second. The poll does not wake the group.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +21,7 @@ use crate::server::rpc::{Failure, Why, request};
 /// The interval at which the leader is asked, and at which a reader checks the answer.
 pub(super) const PULSE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Readers are sent away once no leader has answered for so long.
+/// How long the leader may be silent before readers get an error.
 pub(super) const LEADER_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Pulses {
 #[derive(Debug, Clone, Copy)]
 struct Pulse {
     asked: Instant,
-    /// When the first question was asked that no answer has followed.
+    /// The time of the oldest unanswered poll.
     silent_since: Option<Instant>,
 }
 
@@ -47,7 +47,7 @@ impl Pulses {
         })
     }
 
-    /// Refuses a reader of a replica that is behind, with an error that sends it to another node.
+    /// Fails if the replica lags or its leader is silent, so that the reader switches to another node.
     pub(super) fn check(self: &Arc<Self>, status: &WorkerStatus) -> Result<(), Failure> {
         let now = Instant::now();
         let silent_since = self.ask_if_due(status.group, now);
@@ -61,16 +61,16 @@ impl Pulses {
         }
     }
 
-    /// Asks the leader if that is due. Answers since when none has answered.
+    /// Polls the leader if a poll is due. Returns the time of the oldest unanswered poll.
     fn ask_if_due(self: &Arc<Self>, group: GroupId, now: Instant) -> Option<Instant> {
         let mut groups = self.groups();
-        // Of a group that nobody has read for a while, nothing is known.
+        // The state of a group without recent readers is stale.
         let is_recent = |pulse: &Pulse| now - pulse.asked < LEADER_SILENCE_TIMEOUT;
         let silent_since = match groups.get(&group).copied().filter(is_recent) {
             Some(pulse) if now - pulse.asked < PULSE_INTERVAL => return pulse.silent_since,
             Some(pulse) => pulse.silent_since.or(Some(now)),
             None => {
-                // Only when a group is added, or each would go through all others every second.
+                // Prune only when adding a group, to avoid quadratic work every second.
                 groups.retain(|_, pulse| is_recent(pulse));
                 Some(now)
             }
@@ -104,7 +104,7 @@ impl Pulses {
                     self.known.lag.confirm(group, indexes, Instant::now());
                 }
                 Err(failure) if !is_answer(&failure) => return None,
-                // The reader hears from its own replica that the fsm has no events.
+                // If the fsm has no events, the local replica reports that to the reader.
                 _ => {}
             }
         }

@@ -1,4 +1,4 @@
-//! Queries: which state answers, and what makes it fresh enough.
+//! Serves queries: chooses the replica that answers, and ensures that its state is fresh enough.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,19 +25,20 @@ use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Hints, Why, reply, request};
 
-/// Queries of one batch that are brought to the leader at once, each by itself. Their replies may be large.
+/// The maximum number of queries of a batch forwarded to the leader at once. Each is a separate request, because
+/// replies may be large.
 ///
-/// `minBatchAnswers` in the library for Go must be greater, or its queries would queue up for such batches.
+/// `minBatchAnswers` in the Go client must be greater, or its queries would queue up behind such batches.
 const FORWARDED_AT_ONCE: usize = 4;
 
-/// The time that a follower gets to learn what its leader has committed. After that the leader answers.
+/// The timeout for a follower to obtain a read index. After it, the query is forwarded to the leader.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time that the leader gets to answer a stale query in place of a replica here. Without a leader, the client needs
-/// the rest of its time to find a replica.
+/// The timeout for forwarding a stale query to the leader when no local replica can answer. If there is no leader, the
+/// client needs its remaining time to find a replica.
 const STAND_IN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a state has made of the first queries of a batch.
+/// The results of the leading queries of a batch.
 #[derive(Debug)]
 struct Answered {
     each: Vec<Found>,
@@ -45,7 +46,7 @@ struct Answered {
     term: Option<u64>,
     /// The node whose state has answered.
     node: NodeId,
-    /// How old that state may be.
+    /// An upper bound on the age of the state that answered.
     staleness: Option<Duration>,
 }
 
@@ -136,7 +137,7 @@ impl Queries {
         Ok(Barrier { node, index })
     }
 
-    /// Answers the first of these queries, as a rule all.
+    /// Answers a prefix of the batch, normally all of it.
     async fn answer(
         &self,
         fsm: &str,
@@ -235,7 +236,7 @@ impl Queries {
         }
     }
 
-    /// The index from which on this node's state may answer; none if the leader has to.
+    /// Returns the index that the local replica must apply before answering, or `None` if the leader must answer.
     async fn point_here(
         &self,
         group: GroupId,
@@ -266,8 +267,8 @@ impl Queries {
         Ok(Some(point.max(options.min_index.unwrap_or(0))))
     }
 
-    /// Returns the index that a stale query needs. If the state here is older than it may be, one
-    /// question to the leader makes it fresh, for all that ask within the bound.
+    /// Returns the index that a stale query needs. If the local state exceeds the staleness bound, one request to the
+    /// leader refreshes it for all queries within that bound.
     async fn stale_point(
         &self,
         group: GroupId,
@@ -306,7 +307,7 @@ impl Queries {
         .into()
     }
 
-    /// Answers a query that was brought to the leader.
+    /// Answers a query that was forwarded to the leader.
     pub(crate) async fn query_here(
         &self,
         query: request::Query,
@@ -325,7 +326,7 @@ impl Queries {
         Ok(reply::Queried { index, reply })
     }
 
-    /// Gives queries to this node's query instance, once it has applied `min_index`.
+    /// Runs queries on the local query instance, once `min_index` is applied.
     async fn run(
         &self,
         group: GroupId,
@@ -345,7 +346,7 @@ impl Queries {
         self.replicas.check_filled(group)?;
         self.wake(group, deadline).await;
         let mut each = self.fsms.query(group, batch, min_index, deadline).await?;
-        // Of a replica that has gone meanwhile, "not yet" could not be told from a refusal.
+        // If the replica was removed meanwhile, "not yet" cannot be distinguished from a refusal.
         let status = self.known.worker(group).ok_or(Why::NotHosted)?;
         if status.schema.is_none() {
             let failures = each.iter_mut().filter_map(|it| it.as_mut().err());
@@ -354,7 +355,7 @@ impl Queries {
         Ok(each)
     }
 
-    /// Wakes an fsm that sleeps, or its reader would load the image for itself alone.
+    /// Wakes a sleeping fsm, so that its reader does not load a separate copy of the image.
     async fn wake(&self, group: GroupId, deadline: Instant) {
         let sleeps = |status: &Arc<WorkerStatus>| {
             status.mode == Mode::Asleep && status.state == WorkerState::Running
@@ -363,22 +364,23 @@ impl Queries {
             && let Some(mut status) = self.known.watch_worker(group)
             && self.fsms.tell(group, Task::Wake).is_none()
         {
-            // If it does not wake, the query says why.
+            // If the fsm does not wake, the query reports why.
             let _awake = timeout_at(deadline, status.wait_for(|it| !sleeps(it))).await;
         }
     }
 }
 
-/// Tells "not yet" and a bad call from a refusal. Only the refusals of a machine with methods have an index.
+/// Distinguishes "not yet" and bad calls from refusals. Only refusals from a machine with methods have an index.
 ///
-/// The node that was asked does this, and not the leader: one of an earlier release would fail a whole batch for either.
+/// The receiving node does this instead of the leader, because a node of an earlier release would fail the whole batch
+/// for either.
 fn tell_apart(failure: &mut Failure) {
     let (Why::Refused { reply }, Some(seen)) = (&failure.why, failure.index) else {
         return;
     };
     let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
     *failure = match coracle_contract::Ending::of_query(reply.clone().into()) {
-        // The events of the entry that it has seen are no news, and would wake it over and over.
+        // Skip the entry that the query has already seen, or its events would wake the query repeatedly.
         coracle_contract::Ending::NotYet(topic) => Failure {
             index: Some(seen.saturating_add(1)),
             ..Why::NotYet { topic: text(topic) }.into()
@@ -391,7 +393,7 @@ fn tell_apart(failure: &mut Failure) {
     };
 }
 
-/// What the guest has made of the first queries. Any other failure is the node's, and worth another try.
+/// Converts the guest's results to answers, up to the first failure of the node, which the client can retry.
 fn answers(
     caller: &Caller,
     (fsm, hints): (&str, &Hints),

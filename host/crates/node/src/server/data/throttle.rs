@@ -1,4 +1,4 @@
-//! Has commands and queries wait for their tenant's share, as the driver's `Shares` decides.
+//! Throttles commands and queries to their tenant's share, as decided by the driver's `Shares`.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::server::parts::Parts;
 use crate::server::rpc::{Failure, Why};
 use crate::server::settings::Settings;
 
-/// What all commands and queries pass before they run here.
+/// Admission control for all commands and queries that run on this node.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     known: Arc<Known>,
@@ -71,7 +71,7 @@ impl Throttle {
         }
     }
 
-    /// The first commands or queries of a batch, which are served now.
+    /// Returns the prefix of a batch that fits the tenant's batch limit and the command size limit.
     pub(crate) fn at_once(&self, fsm: &str, bodies: Arc<[Bytes]>) -> Result<Arc<[Bytes]>, Failure> {
         let most = batch_limit(&self.known.directory(), tenant_of(fsm));
         let limit = self.settings.get().limits.command_bytes;

@@ -1,5 +1,5 @@
-//! Commands that wait at this node. For each fsm that has any, one task reads its events and wakes them, as the driver's
-//! `Room` decides.
+//! Wakes commands that wait for events. One task per fsm reads the events, and the driver's `Room` decides when to
+//! retry each command.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
 
-/// The interval at which the task of an fsm checks that anybody still waits, and that there still is a leader.
+/// The interval at which an fsm's task checks that it still has waiters and a leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a read of events may take beyond its wait, to find the leader.
@@ -40,14 +40,14 @@ pub(crate) struct Waits {
 /// The commands that wait for one fsm. The value exists as long as the task of that fsm.
 #[derive(Debug, Default)]
 struct Waiters {
-    /// Decides who is woken when.
+    /// Decides when to wake each waiter.
     room: Room,
     senders: BTreeMap<WaiterId, oneshot::Sender<Result<(), Failure>>>,
     /// Tells the task that a waiter was added.
     arrived: Arc<Notify>,
 }
 
-/// Removes a waiter when it is dropped, also if its client hangs up.
+/// Removes a waiter on drop, including when its client disconnects.
 struct WaiterGuard<'a> {
     waits: &'a Waits,
     group: GroupId,
@@ -75,8 +75,8 @@ impl Waits {
         })
     }
 
-    /// Waits for a command that the entry `since` has told to wait for a topic. Answers whether it is to try again; if
-    /// not, nothing has happened by `until`.
+    /// Waits for an event on `topic`, for a command that returned "not yet" at index `since`. Returns true if the
+    /// command should be retried, and false if `until` has passed.
     pub(crate) async fn wait(
         self: &Arc<Self>,
         fsm: &str,
@@ -129,7 +129,7 @@ impl Waits {
         receiver
     }
 
-    /// Reads the events of an fsm for its waiters. A read that fails ends all waits: their clients try again, here or elsewhere.
+    /// Reads an fsm's events for its waiters. A failed read fails all waiters, whose clients then retry on any node.
     async fn follow(self: Arc<Self>, group: GroupId, arrived: Arc<Notify>) {
         while let Some(read) = self.next_read(group) {
             let page = tokio::select! {
@@ -157,7 +157,8 @@ impl Waits {
         }
     }
 
-    /// The read that the waiters need next, if any. Without waiters it removes their entry, and returns `None`.
+    /// Returns the next read that the waiters need, if any. Without waiters, removes the group and returns the outer
+    /// `None`.
     fn next_read(&self, group: GroupId) -> Option<Option<Read>> {
         let mut by_group = self.by_group();
         let waiters = by_group.get_mut(&group).filter(|it| !it.room.is_empty());
@@ -196,7 +197,7 @@ impl Waits {
         page.map(Some)
     }
 
-    /// Wakes each waiter at the time that it was given, until the future is dropped.
+    /// Wakes each waiter at its scheduled time, until the future is dropped.
     async fn wake_on_time(&self, group: GroupId) -> std::convert::Infallible {
         loop {
             let now = self.clock.now();
@@ -214,7 +215,7 @@ impl Waits {
 }
 
 impl Waiters {
-    /// Wakes the waiters that are due. Returns when the next one is.
+    /// Wakes the waiters that are due, and returns the next wakeup time.
     fn wake_due(&mut self, now: coracle_proto::Instant) -> Option<coracle_proto::Instant> {
         for id in self.room.poll(now) {
             let _gone = self.senders.remove(&id).map(|sender| sender.send(Ok(())));
@@ -223,7 +224,7 @@ impl Waiters {
     }
 }
 
-/// Whether events were missed, of which any may have been the one that is waited for.
+/// Returns true if the failure means that events were missed, possibly including an awaited one.
 fn is_gap(failure: &Failure) -> bool {
     matches!(failure.why, Why::Reset | Why::Compacted)
 }

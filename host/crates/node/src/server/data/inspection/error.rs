@@ -1,4 +1,4 @@
-//! Why rows or timers cannot be read.
+//! Errors from reading rows or timers.
 
 use coracle_client::Code;
 use coracle_contract::rows::StoreError;

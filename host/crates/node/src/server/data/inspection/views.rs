@@ -21,7 +21,7 @@ const MAX_TENANT_VIEWS: usize = 4;
 const VIEW_IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const MAX_VIEW_AGE: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// Clients abandon views without notice. At a limit, a tenant's new view replaces one that it has not used for so long.
+/// The idle time after which a tenant at its limit may replace a view. Clients abandon views without notice.
 const REPLACEABLE_AFTER: Duration = Duration::from_secs(15);
 
 /// How long a view outlives its last page, in case the client has to request that page again.
@@ -95,7 +95,7 @@ impl Views {
         Ok(id)
     }
 
-    /// Returns the entry that had to make room, for the caller to drop without the lock.
+    /// Inserts a view. Returns any evicted entry, so that the caller can drop it outside the lock.
     fn insert(
         &self,
         id: u64,
