@@ -1,4 +1,4 @@
-//! What fsms run, and their states as files: plugins, creation, upgrades, snapshots and restores.
+//! Deployment of fsms: plugins, creation, upgrades, snapshots and restores.
 
 pub(super) mod cancellation;
 pub(super) mod catalog;

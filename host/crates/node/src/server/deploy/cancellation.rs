@@ -25,7 +25,7 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Done, Failure, Why, request};
 
-/// How long a cancellation that has begun goes on, whatever its client does.
+/// The timeout of a started cancellation, independent of the client's deadline.
 const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(600);
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -105,7 +105,7 @@ impl Cancellations {
         self.lifecycle.wait_gone(group, deadline).await
     }
 
-    /// Refuses what needs no word of the fsm's leader.
+    /// Checks the preconditions that do not require the fsm's leader.
     fn check_may_go(&self, group: GroupId) -> Result<(), Failure> {
         let directory = self.known.directory();
         if !directory.is_for_restore(group) {
@@ -120,7 +120,7 @@ impl Cancellations {
         Ok(())
     }
 
-    /// Ends a group that has no state; this node must lead it.
+    /// Retires and removes a group that has no state. This node must lead the group.
     pub(crate) async fn cancel_here(
         self: &Arc<Self>,
         request::CancelRestore { group }: request::CancelRestore,
@@ -134,11 +134,11 @@ impl Cancellations {
         if !is_retired && !self.known.awaits_restore(&status) {
             return Err(refusal(HAS_STATE));
         }
-        // The turn holds off no restore of a leader in between.
+        // The turn is a local lock, so it does not exclude a restore by an intervening leader.
         if self.known.term(group) != term {
             return Err(Why::NotLeader.into());
         }
-        // It goes on when its client has given up, or a retired fsm would keep the name.
+        // Continue even if the client gives up, or the retired fsm would keep its name.
         let this = Arc::clone(self);
         let task = tokio::spawn(async move {
             let (_turn, deadline) = (turn, Instant::now() + CANCELLATION_TIMEOUT);
@@ -159,7 +159,8 @@ impl Cancellations {
         }
     }
 
-    /// Asks until the deadline, where the router alone would give up on a directory without a leader.
+    /// Removes a retired fsm from the directory. Retries until the deadline, because the router gives up if there is no
+    /// leader.
     async fn remove(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         loop {
             let here = |it| self.remove_here(it, deadline);
@@ -171,7 +172,7 @@ impl Cancellations {
         }
     }
 
-    /// Has the directory retire the fsm of a group; this node must lead group 0.
+    /// Retires the group's fsm in the directory. This node must lead group 0.
     pub(crate) async fn remove_here(
         &self,
         request::RemoveRetired { group }: request::RemoveRetired,
@@ -181,7 +182,7 @@ impl Cancellations {
             .confirm_lead(GroupId::SYSTEM, deadline)
             .await?;
         let directory = self.known.directory();
-        // The entry goes by name. That of an fsm which is retiring may be another's by the time it is applied.
+        // The entry identifies the fsm by name, and a retiring fsm's name may be reused before the entry is applied.
         let Some((name, _)) = directory.fsm_of(group).filter(|it| !it.1.retiring) else {
             return Ok(());
         };

@@ -1,4 +1,4 @@
-//! The plugins of the cluster: uploads, signatures, and how far the nodes are with compiling them.
+//! The cluster's plugins: uploads, signatures and compilation progress.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ use crate::server::rpc::{Failure, Why, request};
 use crate::server::security::tokenless::Tokenless;
 use crate::signature::{Signature, SignatureError};
 
-/// How long a node may take to say how far it is with a plugin. Whoever asks wants to show that now.
+/// The timeout for a node's staging status. It is short because the status feeds a progress display.
 const STAGING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause between two checks for a stalled log while a plugin is staged.
 const STALL_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The plugins as clients see them.
+/// Serves client requests for plugins.
 #[derive(Debug)]
 pub(crate) struct Catalog {
     node: NodeId,
@@ -71,18 +71,18 @@ impl Catalog {
     ) -> Result<PluginInfo, ApiError> {
         let (size, id) = (bytes.len() as u64, Digest(digest.0));
         if let Some(tenant) = caller.access.scope.tenant() {
-            // Before it is compiled for nothing.
+            // Check the quota before spending time on compilation.
             let room = self.known.directory().room_for_plugin(tenant, &id);
             room.map_err(|full| Failure::from(Why::Directory(full)))?;
         }
         self.library.check_room(&id, size)?;
         let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
         let tenant = caller.access.scope.tenant();
-        // What the cluster's admin uploads is for everybody.
+        // Plugins uploaded with a cluster-wide token are available to all tenants.
         let owner = tenant.or(Some(""));
         let added = self.library.add_plugin(id, bytes, owner).await?;
         if added.imports_methods() {
-            // An older node refuses to stage it, so no fsm gets such a plugin past this.
+            // Older nodes refuse to stage such a plugin, so no fsm can bypass this check.
             self.features
                 .use_feature_soon(Feature::Methods, deadline)
                 .await?;
@@ -123,9 +123,9 @@ impl Catalog {
                 tenant: tenant.to_owned(),
             },
         };
-        // The other nodes would remove what the directory does not know.
+        // Register first, because nodes delete plugins that the directory does not list.
         self.router.record(command, deadline).await?;
-        // If others upload much meanwhile, it may be forgotten again before all nodes have compiled it.
+        // Read this now, because other uploads may evict the plugin before all nodes have compiled it.
         let info = self.known_plugin(&caller, &id)?;
         self.library
             .stage_everywhere(id, Some(GroupId::SYSTEM), deadline)
@@ -148,7 +148,7 @@ impl Catalog {
             .await
     }
 
-    /// Notes a signature that was verified, or for which the cluster's admin vouches.
+    /// Records a signature that was verified, or that the cluster's admin vouches for.
     pub(crate) async fn note_signer(
         &self,
         caller: Caller,
@@ -217,7 +217,7 @@ impl Catalog {
         let plugin = Digest(digest.0);
         let mut staging = self.staging_everywhere(plugin).await;
         let directory = self.known.directory();
-        // That of another tenant looks like one that nobody has.
+        // Report another tenant's plugin as missing, to hide its existence.
         if directory.plugins.contains_key(&plugin) && !may_use(&caller, &directory, &plugin) {
             for node in staging
                 .nodes
@@ -263,18 +263,18 @@ impl Catalog {
         Staged { stage, seconds }
     }
 
-    /// Has a plugin here, because a peer is about to use it.
+    /// Stages a plugin on this node at the request of a peer that is about to use it.
     pub(crate) async fn stage_here(
         &self,
         request::Stage { plugin, from }: request::Stage,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        // What this node's copy of the directory does not know yet would be removed again.
+        // Catch up first, or the plugin would be deleted as unknown to the local directory.
         self.router.catch_up(deadline).await?;
         let directory = self.known.directory();
         let bytes = directory.plugins.get(&plugin).map_or(0, |it| it.bytes);
         self.library.check_room(&plugin, bytes)?;
-        // Whoever asks waits for all nodes, and the disk of this one may never answer.
+        // The requester waits for all nodes, so fail if this node's disk stalls.
         let stalls = async {
             while !self.known.lag.is_stalled() {
                 tokio::time::sleep(STALL_LOOK_INTERVAL).await;

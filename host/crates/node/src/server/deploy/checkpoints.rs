@@ -18,13 +18,13 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
 use crate::server::rpc::{Failure, request};
 
-/// What is left of the time of a request for its answer.
+/// The time reserved before a request's deadline for sending the response.
 const LAST_MOMENT: Duration = Duration::from_millis(100);
 
-/// How long a worker may take to find room for a snapshot. It tries once a second.
+/// How long a worker may wait for disk space for a snapshot. It retries once a second.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Has the leader of an fsm put a checkpoint into its log.
+/// Proposes checkpoints at an fsm's leader.
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
     known: Arc<Known>,
@@ -59,7 +59,7 @@ impl Checkpoints {
             ),
             false => None,
         };
-        // Otherwise the leader may run an older release, whose checkpoints all have the logical form.
+        // The leader of an fsm without images may run an older release, whose checkpoints are all portable.
         let is_logical = self.known.fsm_has(group, Gate::Images) == Some(false);
         let router = &self.router;
         let taken = if wanted.export && !is_logical {
@@ -102,7 +102,7 @@ impl Checkpoints {
         group: GroupId,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        // Only nodes that can take images can read the other entry.
+        // Only nodes that support images can decode an `Export` entry.
         let entry = match self.known.fsm_has(group, Gate::Images) {
             Some(true) => Body::Export,
             _ => Body::Checkpoint,
@@ -110,7 +110,7 @@ impl Checkpoints {
         self.snapshot_here(group, entry, deadline).await
     }
 
-    /// Takes a snapshot by this entry. A worker that finds no room would keep its client waiting until there is some.
+    /// Takes a snapshot by proposing `entry`. Fails early if the worker is waiting for disk space.
     async fn snapshot_here(
         &self,
         group: GroupId,
@@ -136,8 +136,8 @@ impl Checkpoints {
         }
     }
 
-    /// Waits until this node has a snapshot that the leader has: whoever asked for it may want to fetch it here. One that
-    /// is behind for another reason is not waited for.
+    /// Waits until this node has saved the snapshot too, so that the client can download it here. Returns early if the
+    /// replica is lagging or not running.
     async fn wait_saved(&self, group: GroupId, index: Index, deadline: Instant) {
         let status = self.known.watch_worker(group);
         if let Some(mut status) = status {

@@ -1,4 +1,4 @@
-//! Creates fsms at the leader of group 0. What they have in common is done once, and their entries share the log's syncs.
+//! Creates fsms at the leader of group 0. The fsms of a batch share their preparation and the log's syncs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,10 +28,10 @@ use crate::server::rpc::request::CreateFsms;
 use crate::server::rpc::{Failure, Why, request};
 use crate::server::settings::Settings;
 
-/// How long the other nodes may take to say what they remember of a name.
+/// The timeout for asking peers for the last index used under a name.
 const LAST_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where a new fsm runs, and above which index its log begins. It travels as JSON.
+/// The placement of a new fsm and the base index of its log. It is sent as JSON.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CreationPlan {
     pub(super) nodes: Vec<NodeId>,
@@ -65,7 +65,7 @@ impl Creator {
         })
     }
 
-    /// Answers a request that every release can send.
+    /// Creates a single fsm, for the request format that every release supports.
     pub(crate) async fn create_one(
         &self,
         fsm: request::CreateFsm,
@@ -90,7 +90,8 @@ impl Creator {
     ) -> Result<Created, Failure> {
         self.check(&request, deadline).await?;
         let plugin = request.fsm.plugin;
-        // Other uploads may make the directory forget it meanwhile, and a late one register it again without its bytes.
+        // Hold the file: other uploads may evict the plugin from the directory, and a delayed entry may then register
+        // it again.
         let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
         self.library
             .stage_everywhere(plugin, None, deadline)
@@ -101,7 +102,7 @@ impl Creator {
             self.starts.settle(&mut each, deadline).await;
         }
         match &each[..] {
-            // The router tries again where that may help.
+            // Return a single failure as the request's error, so that the router can retry it.
             [Err(failure)] => Err(failure.clone()),
             _ => Ok(Created(each)),
         }
@@ -149,7 +150,7 @@ impl Creator {
         ))
     }
 
-    /// The placement that was asked for and its first voters, if a new fsm could commit there now.
+    /// Returns the requested placement and its initial voters, if a new fsm could commit there now.
     pub(super) async fn usable_placement(
         &self,
         wanted: &PlaceFsm,
@@ -174,7 +175,7 @@ impl Creator {
             .then_some((Placement::Nodes(nodes), voters))
     }
 
-    /// Refuses what no node should compile the plugin for.
+    /// Validates a request before any node compiles the plugin.
     async fn check(&self, request: &CreateFsms, deadline: Instant) -> Result<(), Failure> {
         let (fsm, system) = (&request.fsm, GroupId::SYSTEM);
         let (tenant, plugin) = (tenant_of(&fsm.name), fsm.plugin);
@@ -207,7 +208,8 @@ impl Creator {
         Ok(())
     }
 
-    /// The command for each name. One that exists is asked for with its first nodes, whatever the cluster's are now.
+    /// Builds a directory command for each name. An existing fsm keeps its original nodes, even if the cluster has
+    /// changed.
     async fn commands(
         &self,
         request: &CreateFsms,
@@ -256,7 +258,7 @@ impl Creator {
         Ok(request.names().map(command).collect())
     }
 
-    /// Refuses if one of the fsms could never commit.
+    /// Chooses the nodes for each fsm. Fails if an fsm would span too few zones to commit.
     async fn choose(&self, names: &[String], count: u8) -> Result<Vec<Vec<NodeId>>, Failure> {
         let chosen = self.mover.choose(names, count).await?;
         let zones = self
@@ -277,7 +279,8 @@ impl Creator {
         Ok(chosen)
     }
 
-    /// A group is named after its creating entry; asked for the same again, the directory answers the group that exists.
+    /// Proposes a creation and returns the group id, which is the entry's index. A repeated request returns the
+    /// existing group.
     async fn propose(
         &self,
         command: &DirectoryCommand,
@@ -292,7 +295,7 @@ impl Creator {
         ))
     }
 
-    /// How far a removed fsm of each name had come, as far as the nodes that answer remember.
+    /// Returns, for each name, the highest index of a removed fsm that any responding node remembers.
     async fn last_indexes(
         &self,
         directory: &DirectoryState,
@@ -342,7 +345,7 @@ impl Creator {
             .collect()
     }
 
-    /// The voters of the cluster: learners and witnesses follow once the group has a leader.
+    /// Returns the cluster's voters. Learners and witnesses are added once the group has a leader.
     fn first_voters(&self) -> Vec<NodeId> {
         let voters = self.known.directory().members.with_role(NodeRole::Voter);
         if voters.is_empty() {

@@ -9,13 +9,13 @@ use coracle_contract::{FILL_INDEXES, Schema};
 type Declarations = BTreeMap<String, Declaration>;
 
 struct Declaration {
-    /// The text for people, which names its types.
+    /// The display text, which refers to types by name.
     shown: String,
-    /// The text with its types written out, which differs if one of them does.
+    /// The text with all types expanded, so that it changes whenever a type does.
     compared: String,
 }
 
-/// The changes of methods, of topics and of types. A plugin without a schema has none of them.
+/// Returns the changes to methods, topics and types. A plugin without a schema declares none.
 pub(super) fn changes(old: Option<&Schema>, new: Option<&Schema>) -> [Vec<MethodChange>; 3] {
     let [old, new] = [old, new].map(|it| it.map(declarations).unwrap_or_default());
     [0, 1, 2].map(|kind| changed(&old[kind], &new[kind]))

@@ -1,4 +1,4 @@
-//! What another plugin makes otherwise, as text for plans.
+//! Formats the differences in behaviour between two plugins, for plans.
 
 use coracle_client::{Differences, OtherAnswer, OtherValue, Replayed};
 use coracle_contract::{Message, printable};
@@ -8,10 +8,10 @@ use coracle_proto::Index;
 
 use crate::server::time::NANOS_PER_MILLI;
 
-/// Bytes of a guest's text that are shown or kept.
+/// The maximum length of guest text that is shown or stored.
 const MAX_TEXT_BYTES: usize = 200;
 
-/// The replay of the entries above one index and through another.
+/// Summarizes a replay of the entries in `after + 1..=through`.
 pub(super) fn replayed(
     (after, through): (Index, Index),
     found: &Comparison,
@@ -59,7 +59,7 @@ pub(super) fn values(found: &Tally<String, String>) -> Differences {
     listed(found, |it| (None, it.at.clone()), String::clone)
 }
 
-/// A line for each kind of difference that a rollback by this replay makes, beside the answers.
+/// Describes each kind of difference that a rollback by replay would cause, other than changed answers.
 pub(super) fn losses(replay: &Replayed) -> Vec<String> {
     let kinds = [
         ("values of the state", &replay.state),
@@ -75,7 +75,7 @@ pub(super) fn losses(replay: &Replayed) -> Vec<String> {
     lines.chain(unknown).collect()
 }
 
-/// Why nobody can accept a rollback by this replay.
+/// Returns why a rollback by replay is impossible even if losses are accepted, if it is.
 pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
     let sends = replay.sends.iter().filter_map(|found| {
         let first = found.examples.first()?;
@@ -157,7 +157,7 @@ fn outcome(outcome: Option<&Outcome>) -> String {
     }
 }
 
-/// The beginning of anybody's bytes, as harmless text.
+/// Truncates untrusted bytes and converts them to printable text.
 pub(super) fn short(bytes: impl AsRef<[u8]>) -> String {
     let bytes = bytes.as_ref();
     let (first, rest) = bytes.split_at(bytes.len().min(MAX_TEXT_BYTES));

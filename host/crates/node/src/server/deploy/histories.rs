@@ -1,4 +1,4 @@
-//! The history of an fsm as its clients see it, and which ways back it closes.
+//! Reports an fsm's history, and the rollback options that the history rules out.
 
 use std::sync::Arc;
 
@@ -25,10 +25,10 @@ use crate::server::rpc::{Failure, request};
 use crate::server::settings::Settings;
 use crate::server::time::NANOS_PER_MILLI;
 
-/// How long other nodes may take to say whether they keep a state. A history is shown without them too.
+/// The timeout for asking peers whether they retain a state. The history is shown even if they do not reply.
 const KEEPERS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is said of a way that nothing is known to close.
+/// The reason shown for a rollback option that has not been tested.
 const UNTRIED: &str = "there was no time or no node for a trial; `coracle fsm rollback` makes one";
 
 impl From<Closed> for Failure {
@@ -58,7 +58,7 @@ impl Histories {
         })
     }
 
-    /// The history as far as this node has heard. No way back is tried, so none is called open.
+    /// Returns the history from the local directory. Rollback options are not tested, so none is reported as open.
     pub(crate) async fn show_stale(
         &self,
         caller: &Caller,
@@ -101,7 +101,7 @@ impl Histories {
         Ok(shown)
     }
 
-    /// The nodes that could compute a replay from this upgrade, ascending.
+    /// Returns the nodes that can replay from this upgrade, in ascending order.
     pub(super) async fn keepers(
         &self,
         group: GroupId,
@@ -131,7 +131,7 @@ fn soon(deadline: Instant) -> Instant {
     halfway(deadline).min(Instant::now() + KEEPERS_TIMEOUT)
 }
 
-/// A way in the words of the driver.
+/// Converts a rollback option to the driver's type.
 pub(super) fn way_of(way: Way) -> rollback::Way {
     match way {
         Way::Replay => rollback::Way::Replay,

@@ -37,10 +37,10 @@ use crate::server::rpc::reply::Created;
 use crate::server::rpc::{Failure, Why, request};
 use crate::server::settings::Settings;
 
-/// How long a replica may take to show that it is current. Otherwise the directory says what its fsm runs.
+/// The timeout for confirming that the local replica is current. After it, the directory's information is used.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The limits of a new fsm, with the room for timers that every release gives.
+/// Returns the default limits of a new fsm, with the smaller `timer_bytes` that every release supports.
 fn with_few_timers() -> Limits {
     Limits {
         timer_bytes: Limits::default().timer_bytes,
@@ -48,14 +48,15 @@ fn with_few_timers() -> Limits {
     }
 }
 
-/// Whether these are the limits of a snapshot or a backup. They leave `timer_bytes` out if it is that of [`Limits::default`].
+/// Returns true if `given` looks like the limits of a snapshot or backup. Those omit `timer_bytes` if it equals that of
+/// [`Limits::default`].
 fn are_saved(given: &BTreeMap<String, u64>) -> bool {
     let always_stored = Vec::<u64>::from(Limits::default()).len();
     let mut limits = Limits::default().by_name().take(always_stored);
     limits.all(|(name, _)| given.contains_key(name))
 }
 
-/// The fsms from their creation to their removal.
+/// Manages fsms from creation to removal.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     known: Arc<Known>,
@@ -105,7 +106,7 @@ impl Lifecycle {
             .await?;
         let former = self.limits_on(Limits::default(), &spec)?;
         let created = match self.send(request.clone(), deadline).await {
-            // The leader's ceilings count, and those of release 0.2.0 are below these defaults.
+            // The leader's maximums apply, and those of release 0.2.0 are below the current defaults.
             Err(failure)
                 if request.fsm.limits != former
                     && failure.code() == Code::BadRequest
@@ -119,7 +120,7 @@ impl Lifecycle {
         let group = created
             .and_then(Created::only)
             .map_err(|it| it.of(&name, &self.known.hints))?;
-        // It exists, however far this node is.
+        // The creation has succeeded, even if this node has not caught up.
         self.wait_hosted(group, halfway(deadline)).await;
         Ok(match self.known.directory().fsm_of(group) {
             Some((_, fsm)) => self.fsm_info(&name, fsm, true),
@@ -162,7 +163,7 @@ impl Lifecycle {
         Ok(all)
     }
 
-    /// What to ask of the leader of group 0 for these names, which are of one tenant.
+    /// Builds the creation request for the leader of group 0. All `names` must belong to one tenant.
     async fn request(
         &self,
         names: &[String],
@@ -183,7 +184,7 @@ impl Lifecycle {
                 self.placements.check_count(name, count)?;
             }
         }
-        // A request may be repeated, if it comes to the same limits. The first may have met other defaults.
+        // A retry succeeds only with the same limits, and the first attempt may have used different defaults.
         let possible = [
             on(Limits::default())?,
             on(new_fsm_limits())?,
@@ -211,8 +212,8 @@ impl Lifecycle {
         limits.map_err(|error| ApiError::new(Code::BadRequest, format!("limits: {error}")))
     }
 
-    /// More room for timers needs the feature `methods`, without which there are none. It also counts as a tenant's memory, so
-    /// a quota would be enough for fewer fsms than it was meant for.
+    /// Chooses the built-in default limits. The larger `timer_bytes` requires the feature `methods`. It is not used
+    /// under a memory quota, which would then admit fewer fsms than intended.
     async fn built_in_limits(
         &self,
         name: &str,
@@ -252,7 +253,7 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Sends a creation in the oldest form that holds all of it.
+    /// Sends a creation request in the oldest format that can express it.
     async fn send(
         &self,
         request: request::CreateFsms,
@@ -306,7 +307,7 @@ impl Lifecycle {
         name: String,
         deadline: Instant,
     ) -> Result<Removed, ApiError> {
-        // The request names no group, so this node must not take an earlier fsm of the name for the one that goes.
+        // The request has only a name, so catch up to avoid resolving it to an earlier fsm.
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&name, deadline).await?;
         let lost = self.lost_nodes().await;
@@ -346,7 +347,8 @@ impl Lifecycle {
             .is_none_or(|(_, fsm)| fsm.retiring)
     }
 
-    /// Removes an fsm whose majority is lost for good. No queue from or to it can drain, so its links are given up.
+    /// Removes an fsm that has permanently lost its majority. Its links are abandoned, because their queues cannot
+    /// drain.
     async fn remove_lost(
         &self,
         name: String,
@@ -418,7 +420,7 @@ impl Lifecycle {
         Ok(Removed { name })
     }
 
-    /// Waits until the name of a group is free, and its replica here has ended.
+    /// Waits until the group's name is free and its local replica has stopped.
     pub(super) async fn wait_gone(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         let is_gone = || {
             let listed = self.known.directory().fsm_of(group).is_some();
@@ -428,7 +430,7 @@ impl Lifecycle {
         Ok(gone.ok_or(Why::Unfinished)?)
     }
 
-    /// Has the directory retire an fsm; the stewards do the rest. This node must lead group 0.
+    /// Retires an fsm in the directory; the stewards do the rest. This node must lead group 0.
     pub(crate) async fn remove_here(
         &self,
         request::RemoveFsm { name }: request::RemoveFsm,
@@ -454,7 +456,7 @@ impl Lifecycle {
         };
         let fsms = directory.fsms.iter().filter(|(name, _)| may_read(name));
         let infos = fsms.map(|(name, fsm)| async {
-            // Only where the replica and the directory differ is it worth asking a leader which of them is behind.
+            // Ask the leader only if the replica and the directory disagree.
             let spec = self.known.worker(fsm.group).and_then(|it| it.spec.clone());
             let listed = (fsm.plugin, directory.limits_of(fsm));
             let agrees = spec.is_none_or(|it| (it.plugin, it.limits) == listed);
@@ -480,7 +482,7 @@ impl Lifecycle {
         Ok(self.router.awaits_restore(group, deadline).await)
     }
 
-    /// False if the leader of an fsm has more than the replica here applies in a moment.
+    /// Returns false if the local replica fails to reach the leader's read index within a short timeout.
     async fn may_be_current(&self, group: GroupId, deadline: Instant) -> bool {
         let leader = self.known.leader(group);
         if leader.is_none_or(|it| it == self.known.node) || !self.replicas.keeps_up(group) {
@@ -504,7 +506,7 @@ impl Lifecycle {
             None if self.known.is_elsewhere(&self.known.directory(), fsm) => FsmState::Elsewhere,
             None => FsmState::Starting,
         };
-        // The directory hears of an upgrade a moment later than the replicas, and long before one that is behind.
+        // The directory learns of an upgrade just after a current replica, but long before a lagging one.
         let current = worker.filter(|_| may_be_current && self.replicas.keeps_up(fsm.group));
         let spec = current.and_then(|status| status.spec.clone());
         let limits = match &spec {

@@ -299,7 +299,7 @@ impl Migrations {
     }
 }
 
-/// The refusal of a change that would discard the pending operation.
+/// Returns the error for a change that would discard the pending operation.
 pub(super) fn in_progress(known: &Known, group: GroupId, pending: &Operation) -> Failure {
     let (name, plugin) = (
         known.name_of(group).unwrap_or_default(),
@@ -322,7 +322,7 @@ pub(super) fn fills_own_indexes(schema: &Schema) -> bool {
     schema.tables.is_none() && schema.method(FILL_INDEXES.as_bytes()).is_some()
 }
 
-/// The work on a replica's tables. Returns `None` if the plugin declares no tables, or incompatible ones.
+/// Plans the work on a replica's tables. Returns `None` if the plugin declares no tables, or incompatible ones.
 pub(super) fn table_plan(
     status: &WorkerStatus,
     plugin: Digest,

@@ -15,7 +15,7 @@ pub(super) struct Outlook<'a> {
 }
 
 impl<'a> Outlook<'a> {
-    /// The prospects of a code rollback, given the catalogs of the old and the new plugin.
+    /// Predicts the losses and restrictions of a code rollback, given the catalogs of the old and the new plugin.
     pub(super) fn code(self, old: &Catalog, new: &Catalog) -> WayBack {
         let tables = rollback_outlook(old, new, self.old_declares_tables());
         let writes = tables
@@ -35,7 +35,8 @@ impl<'a> Outlook<'a> {
         way
     }
 
-    /// The prospects of a rollback by replay. Rows do not matter, because the replay starts from the old rows.
+    /// Predicts the restrictions of a rollback by replay. Rows do not matter, because the replay starts from the old
+    /// rows.
     pub(super) fn replay(self, is_linked: bool) -> WayBack {
         let mut way = WayBack::new(Way::Replay, None);
         way.closes_when.extend(self.awaited_answers());
@@ -129,7 +130,7 @@ impl<'a> Outlook<'a> {
     }
 }
 
-/// The host passes the answer to a message in the argument `answer`.
+/// Returns true if the method can take the argument `answer`, in which the host passes a message's outcome.
 fn may_be_callback(method: &Method) -> bool {
     method
         .params

@@ -1,4 +1,4 @@
-//! What another plugin would make of an fsm, found out beside it on the node that was asked.
+//! Predicts the effect of an upgrade, using a copy of the fsm's state on the node that received the request.
 
 mod outline;
 
@@ -40,7 +40,7 @@ const PLAN_FUEL: u64 = 4_000_000_000;
 /// Counts the calls in a file that a plugin has no method for.
 type Count = fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<String, u64>, String>;
 
-/// The rehearsal of an upgrade and of its rollback.
+/// The result of a dry run of an upgrade and its rollback.
 #[derive(Debug)]
 pub(super) struct ThereAndBack {
     there: Option<Handover>,
@@ -117,7 +117,7 @@ impl Plans {
                     ) =>
                 {
                     let problem = error.problem();
-                    // Only a call that has failed has details, and its hint is of a limit.
+                    // Only a failed call has details, and its hint concerns a limit.
                     plan.refusal = Some(
                         match problem
                             .hint
@@ -213,7 +213,7 @@ impl Plans {
         Ok(plan)
     }
 
-    /// The group of an fsm and what it runs, once this node has applied all that was acknowledged.
+    /// Returns an fsm's group and spec, once this node has applied every acknowledged write.
     pub(super) async fn current(
         &self,
         name: &str,
@@ -232,7 +232,7 @@ impl Plans {
         ))
     }
 
-    /// Stages a plugin here, and answers its methods.
+    /// Stages a plugin on this node, and returns its schema.
     pub(super) async fn schema(&self, plugin: Digest) -> Result<Option<Arc<Schema>>, Failure> {
         let staged = self
             .library
@@ -241,7 +241,7 @@ impl Plans {
         Ok(staged.schema().cloned())
     }
 
-    /// Rehearses an upgrade and its rollback. The plugin must be staged here.
+    /// Performs a dry run of an upgrade and its rollback.
     pub(super) async fn there_and_back(
         &self,
         name: &str,
@@ -284,7 +284,7 @@ impl Plans {
         })
     }
 
-    /// Works on the state that an fsm has now.
+    /// Runs `work` on a copy of the fsm's current state.
     pub(super) async fn relay<T: Send + 'static>(
         &self,
         group: GroupId,
@@ -300,7 +300,7 @@ impl Plans {
         done.await?
     }
 
-    /// Says why a change to `spec` would be refused for a duration in a pending timer or callback.
+    /// Returns the reason, if a duration in a pending timer or callback would prevent a change to `spec`.
     pub(super) async fn misread_duration(
         &self,
         group: GroupId,
@@ -318,7 +318,7 @@ impl Plans {
         tables.map_or(0, |it| it.timers.pending + it.timers.dormant)
     }
 
-    /// The timers of an fsm for which a plugin has no method. Only a snapshot shows them, so one is taken if there are any timers.
+    /// Counts the timers for which `plugin` has no method. This takes a snapshot if the fsm has any timers.
     pub(super) async fn stranded_timers(
         &self,
         (name, group): (&str, GroupId),
@@ -336,7 +336,7 @@ impl Plans {
             .await
     }
 
-    /// What a plugin lacks for the links of an fsm or for the answers to its messages, as the rest of a sentence.
+    /// Describes what `plugin` lacks to handle the fsm's links or pending answers. The text continues "the plugin ...".
     pub(super) async fn stranded_answers(
         &self,
         (name, group): (&str, GroupId),
@@ -395,12 +395,12 @@ impl Plans {
     }
 }
 
-/// Whether a rehearsal has left rows unconverted or unindexed.
+/// Returns true if a dry run left rows unconverted or unindexed.
 pub(super) fn is_sampled(handover: &Handover) -> bool {
     handover.unconverted_rows > 0 || handover.catalog.has_filling_index()
 }
 
-/// Why no probation goes back to a plugin that would begin these fields anew. They were renamed or dropped.
+/// Explains why an automatic rollback is refused if it would reset fields that the upgrade renamed or dropped.
 pub(super) fn lost_for_good(reset: &[String]) -> Option<String> {
     (!reset.is_empty()).then(|| {
         format!(

@@ -1,4 +1,4 @@
-//! Carries out what the driver decides about probations.
+//! Executes the driver's decisions about probations (automatic-rollback windows).
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::server::rpc::{Failure, Why};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long one try of a rollback may take.
+/// The timeout of one rollback attempt.
 const TRY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Watches the fsms on probation that this node leads.
@@ -55,7 +55,7 @@ impl Probations {
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut judge, started) = (probations::Probations::default(), Instant::now());
         let mut errands = JoinSet::new();
-        // A directory in which no fsm is on probation.
+        // The last directory version without probations, which need not be scanned again.
         let mut calm = None;
         loop {
             sleep(INTERVAL).await;

@@ -1,4 +1,5 @@
-//! Has another plugin apply the commands of an fsm, beside it: the latest for a plan, and all since an upgrade for a rollback.
+//! Replays commands with another plugin on a copy of an fsm: recent ones for a plan, or all since an upgrade for a
+//! rollback.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,19 +30,19 @@ use crate::server::parts::Parts;
 use crate::server::replicas::halfway;
 use crate::server::rpc::Failure;
 
-/// Bytes of the log that are read at once.
+/// The maximum size of one log read.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The replay of a plan ends after so long, and shows how far it has come.
+/// The time limit of a plan's replay. After it, the plan reports partial results.
 const PLAN_TIME: Duration = Duration::from_secs(20);
 
-/// How often the replay of a rollback goes on with entries that have come meanwhile, before it pauses the writes.
+/// The number of catch-up rounds that a rollback's replay runs before pausing writes.
 const MAX_ROUNDS: usize = 4;
 
-/// The replay of a rollback.
+/// The parameters of a rollback's replay.
 #[derive(Debug)]
 pub(super) struct Backward {
-    /// The snapshot that the upgrade has left.
+    /// The snapshot retained at the upgrade.
     pub(super) snapshot: SnapshotRef,
     pub(super) old: Digest,
     /// The last entry to replay. Without one, the replay goes as far as the log.
@@ -50,18 +51,18 @@ pub(super) struct Backward {
     pub(super) is_wanted: bool,
 }
 
-/// The entry after which a replay begins, its snapshot unless the fsm begins there, and the store of that.
+/// The start of a replay: the preceding index, its snapshot (`None` at the fsm's creation), and the snapshot's store.
 type Start<'a> = (Index, Option<SnapshotRef>, &'a SnapshotFiles);
 
-/// A replay under way.
+/// A replay in progress.
 struct Run<'a> {
     rerun: Rerun,
     log: &'a dyn LogReader,
     group: GroupId,
     allowance: Allowance<'a>,
-    /// The replay has applied the entries above the first index, through the second.
+    /// The range of replayed entries, with an exclusive start and an inclusive end.
     range: (Index, Index),
-    /// The snapshot stores of the two plugins. The other plugin has the second.
+    /// The snapshot stores of the running plugin and the other plugin, in that order.
     scratch: [(SnapshotFiles, TempDir); 2],
 }
 
@@ -86,7 +87,7 @@ impl Replays {
         })
     }
 
-    /// What a new plugin makes of the commands that the log still has for the one that `runs`.
+    /// Replays, with the plugin `new`, the commands in the log that the plugin `runs` has applied.
     pub(super) async fn forward(
         self: &Arc<Self>,
         group: GroupId,
@@ -108,8 +109,8 @@ impl Replays {
         .await
     }
 
-    /// What the old plugin makes of the commands since an upgrade, and the digest of its state then.
-    /// The caller keeps the pause until the entry of the rollback is decided.
+    /// Replays the commands since an upgrade with the old plugin. Returns the comparison, the digest of the resulting
+    /// state, and a write pause that the caller must hold until the rollback entry is decided.
     pub(super) async fn backward(
         self: &Arc<Self>,
         group: GroupId,
@@ -158,7 +159,7 @@ impl Replays {
         .await
     }
 
-    /// Gives up what this node keeps of a group in damaged files, and answers whether there was any.
+    /// Discards the group's retained states whose files are corrupt. Returns true if there were any.
     pub(super) async fn finds_damage(self: &Arc<Self>, group: GroupId) -> bool {
         let this = Arc::clone(self);
         let found = spawn_blocking(move || this.library.kept.remove_damaged(group, &this.inbox));
@@ -177,13 +178,13 @@ impl Replays {
             .beside(group, deadline, move |it| work(&this, it))
             .await;
         if matches!(done, Ok(Err(_))) {
-            // Or each further try would begin with the same file.
+            // Discard corrupt files, or every retry would start from the same one.
             self.finds_damage(group).await;
         }
         done.unwrap_or_else(|why| Err(why.into())).map_err(|error| {
             let code = match error.downcast_ref() {
                 Some(SoloError::Guest(_)) => Code::Conflict,
-                // Another node may have more memory, or a sound file.
+                // Another node may have more memory or an intact file.
                 _ => Code::Unavailable,
             };
             Failure::not_applied(
@@ -197,7 +198,7 @@ impl Replays {
         self.known.worker(group).map_or(0, |it| it.applied)
     }
 
-    /// The earliest place after which no upgrade or restore has succeeded: a snapshot, or the beginning of the fsm.
+    /// Finds the earliest start that no successful upgrade or restore follows: a snapshot, or the fsm's creation.
     fn beginning(&self, group: GroupId, runs: Digest, through: Index) -> anyhow::Result<Start<'_>> {
         let (files, kept) = (&self.library.files, &self.library.kept);
         let floor = self.library.log.floor(group).context("the fsm is gone")?;
@@ -207,7 +208,8 @@ impl Replays {
                 Some(Body::Create(spec)) if spec.plugin != runs => base = None,
                 Some(body) if body.creates_from_upload() => base = None,
                 Some(body) if body.restored_upload().is_some() => after = entry.index,
-                // New limits, or the upgrade itself: all places before that are of another plugin.
+                // This is a change of limits, or the upgrade itself. Starts before the upgrade are excluded by their
+                // plugin.
                 Some(Body::Activate(spec)) if spec.plugin == runs => {}
                 Some(Body::Activate(_) | Body::Rollback(_)) => {
                     after = entry.index;
@@ -233,7 +235,7 @@ impl Replays {
                 places.push((index, Some(header.reference(digest)), store));
             }
         }
-        // What no snapshot follows has failed.
+        // A change that no snapshot follows must have failed, so the last start is still valid.
         let place = places.iter().find(|it| it.0 >= after).or(places.last());
         place
             .cloned()
@@ -292,7 +294,7 @@ impl Run<'_> {
     }
 }
 
-/// Gives the entries above one index and through another to `take`, for as long as that answers true.
+/// Passes the entries in `after + 1..=through` to `take`, until it returns false.
 pub(super) fn read_log(
     log: &dyn LogReader,
     group: GroupId,

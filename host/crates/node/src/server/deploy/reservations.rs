@@ -33,7 +33,7 @@ impl Reservations {
         }
     }
 
-    /// Runs for as long as the node does.
+    /// Periodically releases stale reservations, until the node stops.
     pub(crate) async fn run(self) {
         let (mut scanned, mut groups) = (Weak::new(), Vec::new());
         loop {

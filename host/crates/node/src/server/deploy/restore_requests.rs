@@ -291,7 +291,8 @@ impl RestoreRequests {
     }
 }
 
-/// The key includes the request, so that a client's key never stands for another restore.
+/// Derives an operation's idempotency key. It includes the request, so that a reused client key never matches another
+/// restore.
 fn operation_key(client_key: &str, request: &RestoreFsms) -> u128 {
     let digest = access::digest(&serde_json::json!([client_key, request]).to_string());
     u128::from_le_bytes(std::array::from_fn(|at| digest.0[at]))

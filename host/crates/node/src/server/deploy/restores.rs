@@ -1,7 +1,7 @@
-//! Restoring an fsm from a file that a user has brought, at the leader of its group.
+//! Restores an fsm from an uploaded file, at the leader of its group.
 //!
-//! A file with only an image fits no plugin but its own. For another one the leader converts it first. The log then names
-//! an ordinary file with the logical form, so the other replicas need neither the old plugin nor this release.
+//! An image-only file can be loaded only by the plugin that wrote it. For any other plugin, the leader first converts
+//! it. The log then names a portable snapshot, so the other replicas need neither the old plugin nor this release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,10 +37,11 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
 use crate::server::rpc::{Failure, Why, request};
 
-/// Outcomes that a receiver can have kept beyond the last one of each link: its limit, a delivery above that, and a reserve.
+/// The maximum size of a receiver's retained outcomes, excluding each link's last: its limit, one more delivery, and a
+/// margin.
 const MAX_KEPT_BYTES: u64 = 48 << 20;
 
-/// An upload that an entry may name.
+/// An upload that is durable on a majority, so that a log entry may refer to it.
 struct DistributedUpload {
     image: Digest,
     fills_indexes: bool,
@@ -267,7 +268,7 @@ impl Restores {
                 (image, Some(turn))
             }
             Ok(_) => (brought, None),
-            // Unless it is of an earlier release, the worker says what is wrong with the header.
+            // Convert a file from an earlier release. For any other bad header, the worker reports the error.
             Err(_) => (library.present_image(brought).await?, None),
         };
         let held = library.uses.hold(Attachment::Image(image)).await;
@@ -339,7 +340,7 @@ impl Restores {
         Ok(used.is_ok())
     }
 
-    /// This file if the fsm can load its image, or else a converted one. No upgrade comes between for as long as the turn is kept.
+    /// Returns `image` if the fsm can load it, or else a converted file. The returned guard excludes upgrades.
     async fn fitting(
         &self,
         group: GroupId,
@@ -355,7 +356,7 @@ impl Restores {
         let Some(runs) = self.revisions.spec_of(group).filter(is_foreign) else {
             return Ok((image, turn));
         };
-        // Its plugin may have been uploaded a moment ago.
+        // The file's plugin may have been uploaded a moment ago.
         self.router.catch_up(deadline).await?;
         let directory = self.known.directory();
         let (fsm, _) = directory.fsm_of(group).ok_or(Why::NotHosted)?;
@@ -364,7 +365,7 @@ impl Restores {
         library.check_brought(&tenant)?;
         let _plugin = library.uses.hold(Attachment::Plugin(plugin)).await;
         library.stage_here(plugin, &self.known.all_nodes()).await?;
-        // Whoever has made the file chose what its header says.
+        // The header is untrusted, so override its limits and epoch.
         header.spec.limits = runs.limits;
         header.spec.epoch = library.plugins.engine.newest();
         let conversion = Conversion {
@@ -382,7 +383,7 @@ impl Restores {
     }
 }
 
-/// Refuses a plugin to which the fsm could not be upgraded. One of another tenant looks like one that nobody has.
+/// Refuses a plugin to which the fsm could not be upgraded. Another tenant's plugin is reported as unknown.
 fn check_may_run(directory: &DirectoryState, fsm: &str, plugin: Digest) -> Result<(), Failure> {
     if !directory.may_use(tenant_of(fsm), &plugin) {
         let words = format!(

@@ -1,4 +1,4 @@
-//! Carries out what the driver decides about the states that are kept for rollbacks.
+//! Executes the driver's decisions about the states retained for rollbacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use crate::server::rpc::Failure;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What an entry counts beside its payload, for its record on the disk and its place in the index.
+/// The size charged per entry in addition to its payload, for its disk record and index slot.
 const ENTRY_OVERHEAD: u64 = 128;
 
-/// Looks after what this node keeps for rollbacks.
+/// Measures and expires the states that this node retains for rollbacks.
 #[derive(Debug)]
 pub(crate) struct Retention {
     known: Arc<Known>,
@@ -57,7 +57,8 @@ impl Retention {
 
     /// Polls the retention for as long as the node runs.
     pub(crate) async fn run(mut self) {
-        // A directory in which nothing is kept or pending, if the last poll found nothing here either.
+        // The last directory version with nothing retained or pending, including on this node. It need not be scanned
+        // again.
         let mut calm = None;
         loop {
             sleep(INTERVAL).await;
@@ -161,7 +162,7 @@ fn unshared_bytes(library: &Library, group: GroupId, upgrade: Index) -> anyhow::
     Ok(unshared.map(|file| file.bytes).sum())
 }
 
-/// The bytes of a stretch without table files, which [`unshared_bytes`] measures.
+/// Returns the size of a stretch, excluding the table files that [`unshared_bytes`] measures.
 fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<u64> {
     let (kept, group) = (&library.kept, stretch.group);
     let file = kept

@@ -1,4 +1,4 @@
-//! Puts upgrades, restores and rollbacks into the log of a group that this node leads: one at a time, and each into the history.
+//! Proposes upgrades, restores and rollbacks at a group's leader, one at a time, and records them in the history.
 
 use std::sync::Arc;
 
@@ -31,10 +31,10 @@ use crate::server::rpc::reply::Entered;
 use crate::server::rpc::{Failure, Why};
 use crate::server::settings::Settings;
 
-/// How long a change that has begun is waited for, whatever its client does.
+/// The timeout of a started change, independent of the client's deadline.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long the directory may take to note a step of a history.
+/// The timeout for recording a history step in the directory.
 pub(super) const NOTE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Changes what groups run, and writes their histories.
@@ -64,7 +64,7 @@ impl Revisions {
         })
     }
 
-    /// Whether histories are kept. Something that is `worth` one brings the feature into use if it can, and else goes without.
+    /// Returns true if histories are recorded. If `worth` is set, first tries to enable the feature.
     pub(super) async fn are_noted(&self, worth: bool, deadline: Instant) -> bool {
         if worth
             && self.settings.file.snapshot.rollback_ms > 0
@@ -75,11 +75,11 @@ impl Revisions {
         self.known.directory().uses(Feature::History)
     }
 
-    /// Makes a change when its turn has come. It is given what the group runs, how far its log is committed, and a
-    /// deadline of its own.
+    /// Runs `change` under the group's lock, passing it the current spec, the commit index and its own deadline.
     ///
-    /// It goes on when its client has given up. Otherwise a tenant could ask for 300 MB, hang up while that entry is on its way,
-    /// and ask for something that fails: the second change would see the old 10 MB, and have the directory count those.
+    /// The change continues if the client gives up. Otherwise a tenant could request 300 MB, disconnect while that
+    /// entry is in flight, and then request a change that fails. The second change would see the old 10 MB and record
+    /// them in the directory.
     pub(super) async fn change<F>(
         &self,
         group: GroupId,
@@ -94,7 +94,7 @@ impl Revisions {
         self.change_in(turn, group, name, deadline, change).await
     }
 
-    /// Makes a [`change`](Self::change) for a caller that has the turn already.
+    /// Runs a [`change`](Self::change) for a caller that already holds the group's lock.
     pub(super) async fn change_in<F>(
         &self,
         turn: OwnedMutexGuard<()>,
@@ -162,7 +162,7 @@ impl Revisions {
         self.replace_plan(group, plugin, deadline).await
     }
 
-    /// The plan that is replaced may be the directory's only record of the running plugin.
+    /// Sets the fsm's planned plugin. First records the running plugin, because the old plan may be its only record.
     async fn replace_plan(
         &self,
         group: GroupId,
@@ -207,8 +207,8 @@ impl Revisions {
             .await
     }
 
-    /// Passes the result of a change of plugin on. If it was refused, its plan is taken back, or the plugin would count as
-    /// used until the next upgrade, also in its tenant's quota.
+    /// Returns `changed`, after withdrawing the plan if the change was refused. Otherwise the plugin would count as in
+    /// use, and toward the tenant's quota, until the next upgrade.
     pub(super) async fn end_plan(
         &self,
         (group, plugin): (GroupId, Digest),
@@ -216,7 +216,7 @@ impl Revisions {
         deadline: Instant,
     ) -> Result<Entered, Failure> {
         let is_refused = matches!(&changed, Err(it) if it.outcome() == Outcome::NotApplied);
-        // The refusal is still to reach its client in time.
+        // Leave time for the refusal to reach the client.
         let until = halfway(deadline).min(Instant::now() + NOTE_TIMEOUT);
         if is_refused && let Err(failure) = self.withdraw_plan(group, plugin, until).await {
             warn!(%group, %plugin, %failure, "the plugin of a refused change is released later");
@@ -224,7 +224,8 @@ impl Revisions {
         changed
     }
 
-    /// No command of the directory ends a plan, but one for the plugin that runs comes to the same.
+    /// Withdraws the plan for `plugin`. The directory has no command for that, so this plans the plugin that is still
+    /// needed.
     pub(super) async fn withdraw_plan(
         &self,
         group: GroupId,
@@ -265,7 +266,7 @@ impl Revisions {
         planned == Some(plugin)
     }
 
-    /// What a group runs here, or is to run if it waits for its restore.
+    /// Returns the local replica's spec, or its intended spec if it is waiting for a restore.
     pub(super) fn spec_of(&self, group: GroupId) -> Option<MachineSpec> {
         let status = self.known.worker(group)?;
         if !self.known.awaits_restore(&status) {
@@ -282,7 +283,8 @@ impl Revisions {
         })
     }
 
-    /// The newest engine epoch that all nodes run. One that is down has the feature `restores`, and so the first with images.
+    /// Returns the newest engine epoch that all nodes support. A node that is down has the feature `restores`, so it
+    /// supports at least the first epoch with images.
     fn common_epoch(&self) -> Option<u32> {
         let own = || epochs().iter().map(|epoch| epoch.number);
         let assumed = own().find(|it| Gate::Images.is_open_in(*it));
@@ -292,7 +294,7 @@ impl Revisions {
         own().rfind(|epoch| Some(*epoch) == assumed || said.iter().all(|it| it.contains(epoch)))
     }
 
-    /// A revision that is to follow the entry `seen`.
+    /// Creates a revision that will follow the entry `seen`.
     pub(super) fn draft(
         &self,
         kind: RevisionKind,
@@ -332,7 +334,7 @@ impl Revisions {
         entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        // Its plan was made before its turn, so another change may have taken that back.
+        // The plan was recorded before this change took the lock, so another change may have withdrawn it.
         if revision.from != revision.to {
             self.ensure_planned(group, revision.to, deadline).await?;
         }
@@ -349,7 +351,7 @@ impl Revisions {
             return propose.await;
         }
         let (revising, begin) = Revising::begin(revision, term);
-        // The note of a deposed leader would take the place of its successor's.
+        // A deposed leader's record would overwrite its successor's.
         self.replicas.check_leads(group)?;
         self.note(group, begin).await?;
         let entered = match revising.may_propose(self.known.term(group)) {
@@ -401,7 +403,7 @@ impl Revisions {
         self.settle(group, deadline).await
     }
 
-    /// Completes the history of a revision that was left pending. The caller has the turn.
+    /// Completes the history of a revision that was left pending. The caller must hold the group's lock.
     async fn settle(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         if !self.known.directory().uses(Feature::History) {
             return Ok(());
@@ -412,7 +414,7 @@ impl Revisions {
         let Some(history) = history.filter(|it| it.pending.is_some()) else {
             return Ok(());
         };
-        // Or else it is that of a later leader, who is still at it.
+        // Without this check, the pending revision could belong to a newer leader that is still working on it.
         self.replicas.confirm_lead(group, deadline).await?;
         let found = self.known.worker(group).zip(self.spec_of(group));
         let (status, spec) = found.ok_or(Why::NotHosted)?;

@@ -1,5 +1,5 @@
-//! The two ways back from an upgrade. The node that was asked prepares one entry, and the leader proposes it. Until that
-//! entry nothing has changed, so a crash at any step loses nothing.
+//! Rolls back an upgrade, by code or by replay. The node that received the request prepares one entry, and the leader
+//! proposes it. Nothing changes before that entry, so a crash at any step loses nothing.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -38,19 +38,19 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
 use crate::server::rpc::{Done, Failure, Why, request};
 
-/// Dropped fields and timers that the history names for one rollback.
+/// The maximum number of dropped fields and timers that the history lists for one rollback.
 const MAX_DROPPED: usize = 16;
 
-/// How long couriers may take to come to rest. A sender without a leader delivers nothing either.
+/// The timeout for pausing couriers. A sender without a leader cannot be paused, but delivers nothing anyway.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a probation waits for the tables of its rollback. Each timeout uses up one of its tries.
+/// How long a probation waits for its rollback to convert the tables. Each timeout counts as one attempt.
 const PROBATION_WAIT: Duration = Duration::from_secs(24 * 3600);
 
-/// Why a way back is gone beside the fsm.
+/// The reason for running a rollback on a copy of the fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Only whether it works is wanted. The fsm's log gets no entry for it.
+    /// Only tests whether the rollback works. Nothing is written to the fsm's log.
     Trial,
     Plan,
     /// The entry of the rollback is going to be proposed.
@@ -125,7 +125,8 @@ impl Rollbacks {
         if order.way != Way::Replay {
             return done.await;
         }
-        // The other way stays open to a tenant whose bad upgrade has used its fuel up.
+        // Only a replay is throttled, so a tenant whose bad upgrade has exhausted its fuel can still roll back the
+        // code.
         self.known
             .usage
             .check(tenant_of(name))
@@ -144,10 +145,11 @@ impl Rollbacks {
         }
     }
 
-    /// Keeps deliveries and receipts out of an fsm's log, where they would overtake each replay. One that still comes is noticed.
+    /// Pauses deliveries and receipts to an fsm, which would invalidate every replay. Any that still arrive are
+    /// detected.
     async fn pause_couriers(&self, name: &str, deadline: Instant) -> Vec<Pause> {
         let (directory, mut groups) = (self.known.directory(), BTreeSet::new());
-        // Without an upgrade to undo, nobody is held up.
+        // Pause nothing unless there is an upgrade to undo.
         if let Some(group) = directory.fsm(name).map(|it| it.group)
             && directory.is_linked(group)
             && undoable(&directory, group, way_of(Way::Replay), None).is_ok()
@@ -234,7 +236,7 @@ impl Rollbacks {
         Ok(done)
     }
 
-    /// Goes the way beside the fsm.
+    /// Runs the rollback on a copy of the fsm, and returns its plan and log entry.
     pub(super) async fn prepare(
         &self,
         name: &str,
@@ -357,7 +359,8 @@ impl Rollbacks {
         Ok(back.dropped)
     }
 
-    /// Closes both ways while the old plugin lacks the method of an answer. That may be a refund, so nobody can accept its loss.
+    /// Refuses any rollback while the old plugin lacks a pending answer's callback. The callback may be a refund, so
+    /// its loss cannot be accepted.
     async fn check_answers(
         &self,
         fsm: (&str, GroupId),
@@ -383,12 +386,13 @@ impl Rollbacks {
         }
     }
 
-    /// Whether the state that a replay would begin with is damaged here. It is given up then.
+    /// Discards the local starting state of a replay if it is corrupt, and returns true in that case.
     pub(super) async fn finds_damage(&self, group: GroupId) -> bool {
         self.replays.finds_damage(group).await
     }
 
-    /// This node's file is damaged, or it has joined or caught up by a snapshot after the upgrade. The client goes on to another.
+    /// Returns the error that sends the client to a node with the retained state. This node lacks it if its file was
+    /// corrupt, or if it joined or installed a snapshot after the upgrade.
     async fn not_kept(&self, group: GroupId, upgrade: Index, deadline: Instant) -> Failure {
         let nodes = self.histories.keepers(group, upgrade, deadline).await;
         let nodes: Vec<_> = nodes.iter().map(|node| format!("n{node}")).collect();
@@ -427,7 +431,7 @@ impl Rollbacks {
             .stage_everywhere(plugin, Some(group), deadline)
             .await?;
         if let StateAfter::Replayed { image, after } = asked.entry.state {
-            // Before a large file travels in vain.
+            // Check early, to avoid transferring a large file for nothing.
             let applied = self.known.worker(group).map_or(0, |it| it.applied);
             self.check_quiet(group, (after, applied)).await?;
             self.library
@@ -507,7 +511,7 @@ impl Rollbacks {
         }
     }
 
-    /// Refuses a replay unless all that has followed it are elections, changes of members and snapshots.
+    /// Refuses a replay unless it was followed only by elections, membership changes and snapshots.
     async fn check_quiet(&self, group: GroupId, range: (Index, Index)) -> Result<(), Failure> {
         let (log, mut is_quiet) = (self.library.log.clone(), true);
         let read = blocking(move || {
@@ -519,7 +523,7 @@ impl Rollbacks {
         });
         match read.await {
             Ok(true) => Ok(()),
-            // Entries that are gone may have been commands.
+            // Compacted entries may have been commands.
             _ => Err(overtaken(range.0)),
         }
     }

@@ -1,4 +1,4 @@
-//! The snapshots and the log of this node, as its clients read them.
+//! Serves this node's snapshots and log to clients.
 
 mod downloads;
 
@@ -25,7 +25,7 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
 
-/// Bytes of entries that a client gets at once, unless a single one has more.
+/// The maximum size of a page of log entries. A single entry may exceed it.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// A snapshot file that is open.
@@ -82,7 +82,8 @@ impl Snapshots {
         })
     }
 
-    /// One whole file. If the snapshot links its rows, that has another length and digest than the list says.
+    /// Opens a snapshot as one self-contained file. If the snapshot links table files, its length and digest differ
+    /// from the listing.
     pub(crate) async fn open(
         &self,
         fsm: String,
@@ -111,7 +112,7 @@ impl Snapshots {
         if self.known.worker(group).is_none() && self.replicas.is_elsewhere(group) {
             return Err(self.replicas.not_hosted(group));
         }
-        // While it is undecided, an operator may want a copy of each before he chooses.
+        // Refuse only an outvoted replica. If a divergence is undecided, the operator may want a copy of each state.
         if let Some(why) = self.known.quarantine(group).filter(|it| it.is_outvoted()) {
             return Err(Why::Ended {
                 cause: why.to_string(),
@@ -121,7 +122,7 @@ impl Snapshots {
         let files = self.library.files.clone();
         let list = blocking(move || files.list(group)).await;
         let list = list.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
-        // A replica that moves here may not have got the snapshot of the others yet.
+        // A replica that is moving here may not have received a snapshot yet.
         if list.is_empty() && fsm.placement != Placement::All && !self.replicas.is_settled(group) {
             return Err(self.replicas.not_hosted(group));
         }
@@ -181,7 +182,7 @@ impl Snapshots {
     }
 }
 
-/// Entries `from..=through`, as far as they fit; or the index of the first that is still there.
+/// Reads a page of the entries `from..=through`. If `from` was compacted, the inner error is the first available index.
 fn page(
     log: &Reader,
     group: GroupId,
@@ -193,14 +194,14 @@ fn page(
     match log.entries(group, from, through, PAGE_BYTES) {
         Err(LogError::Compacted { .. }) => match first() {
             first if from < first => Ok(Err(first)),
-            // They are not there yet.
+            // The entries have not been written yet.
             _ => Ok(Ok(Vec::new())),
         },
         read => read.map(Ok),
     }
 }
 
-/// What a client is told of a file; nothing if this build cannot read its header.
+/// Describes a snapshot file for clients. Returns `None` if this build cannot decode its header.
 fn info(file: &FileInfo) -> Option<SnapshotInfo> {
     let header = SnapshotHeader::decode(&file.header).ok()?;
     Some(SnapshotInfo {

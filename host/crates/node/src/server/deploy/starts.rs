@@ -23,7 +23,7 @@ use crate::server::rpc::{Failure, Why, request};
 /// How long one node waits for its replicas to start, before another is asked.
 const START_WAIT: Duration = Duration::from_secs(2);
 
-/// The pause between two rounds of asking.
+/// The delay between polling rounds.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 type Outcome = Result<GroupId, Failure>;
@@ -46,7 +46,7 @@ impl Starts {
         })
     }
 
-    /// Turns the outcomes of creations into those of the starts. This node must lead group 0.
+    /// Waits for the created fsms to start, and updates their outcomes. This node must lead group 0.
     pub(super) async fn settle(&self, each: &mut [Outcome], deadline: Instant) {
         let groups = each.iter().flatten().copied().collect();
         let started = &self.wait(groups, deadline).await;
@@ -67,7 +67,7 @@ impl Starts {
         join_all(Vec::from_iter(settled)).await;
     }
 
-    /// What has become of those groups of which that is known by the deadline.
+    /// Returns the start outcomes that are known by the deadline.
     async fn wait(&self, mut open: Vec<GroupId>, deadline: Instant) -> BTreeMap<GroupId, Outcome> {
         let mut ended = BTreeMap::new();
         for round in 0.. {
@@ -93,7 +93,7 @@ impl Starts {
         ended
     }
 
-    /// The node to ask about a group: this one if it has a replica, or else each of its voters in turn.
+    /// Chooses the node to ask about a group: this node if it is a voter, or else the group's voters in rotation.
     fn informant(&self, group: GroupId, round: usize) -> NodeId {
         let (own, directory) = (self.known.node, self.known.directory());
         let voters = directory.fsm_of(group).map(|(_, fsm)| fsm.present().voters);
@@ -130,7 +130,7 @@ impl Starts {
             .collect()
     }
 
-    /// What has become of the first entries of these groups on this node.
+    /// Returns the outcome of each group's first entry on this node.
     pub(crate) async fn started_here(&self, groups: &[GroupId], deadline: Instant) -> Created {
         let (mut each, until) = (Vec::new(), deadline.min(Instant::now() + START_WAIT));
         for &group in groups {
@@ -158,7 +158,7 @@ impl Starts {
         Created(each)
     }
 
-    /// Frees the name of an fsm that has not started, for the next attempt. Past the deadline that goes on by itself.
+    /// Removes an fsm that failed to start, freeing its name for a retry. The removal continues after the deadline.
     async fn remove(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         let name = || Some(self.known.directory().fsm_of(group)?.0.to_owned());
         if let Some(name) = name() {

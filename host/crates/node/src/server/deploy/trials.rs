@@ -1,4 +1,4 @@
-//! Tries the ways back for whoever reads a history. All nodes ask the same one, which remembers what it has found.
+//! Tests rollback options for history requests. All nodes ask the same node, which caches the results.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,10 +23,10 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::Observed;
 use crate::server::rpc::{Failure, request};
 
-/// How long the trial of one way may take. A rollback of the same fsm waits that long at most.
+/// The timeout for testing one option. It also bounds how long a trial can delay a rollback of the same fsm.
 const TRIAL_TIME: Duration = Duration::from_secs(5);
 
-/// In the place of a guest's words, for those who may only read the fsm.
+/// The text that replaces the guest's error message for callers with only read access.
 const FAILS: &str = "it fails on a copy; the reason requires the role `deploy`";
 
 const SAMPLED: &str = "a sample of the rows passed, but only the rollback itself checks all rows";
@@ -39,7 +39,7 @@ pub(crate) struct Trials {
     histories: Arc<Histories>,
     plans: Arc<Plans>,
     rollbacks: Arc<Rollbacks>,
-    /// Whoever comes second finds the result of the first.
+    /// Serializes the trials of a group, so that a concurrent request reuses the first result.
     turns: Turns,
     made: Mutex<trials::Trials>,
     started: Instant,
@@ -65,7 +65,7 @@ impl Trials {
         })
     }
 
-    /// The current history of an fsm, after a trial of each way that it does not close.
+    /// Returns an fsm's current history, after testing each rollback option that the history allows.
     pub(crate) async fn history(
         &self,
         caller: &Caller,
@@ -139,7 +139,7 @@ impl Trials {
         Observed(json.expect("invariant: plain data encodes"))
     }
 
-    /// Tries one way, or recalls an earlier trial. Returns `None` if the trial cannot begin.
+    /// Tests one rollback option, or returns a cached result. Returns `None` if the trial cannot start.
     async fn trial(&self, asked: request::TryWay) -> Option<Tried> {
         let request::TryWay {
             group,
@@ -160,7 +160,7 @@ impl Trials {
         };
         let (began, directory) = (self.started.elapsed(), self.known.directory());
         let known = self.made().poll(began, &directory, trial);
-        // A file can be damaged without any entry.
+        // Recheck the file behind a cached result, because it can become corrupt without any new entry.
         let rests_on_file = way == rollback::Way::Replay
             && matches!(known, Some(Tried::Open | Tried::OpenUntil(_)));
         if known.is_some() && !(rests_on_file && self.rollbacks.finds_damage(group).await) {

@@ -1,5 +1,5 @@
-//! Whose turn it is to change what a group runs. Two at a time would each begin from what was there before, and the second
-//! would undo the first.
+//! Per-group locks that serialize changes. Concurrent changes would start from the same spec, so the second would undo
+//! the first.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -14,7 +14,7 @@ use crate::server::rpc::{Failure, Why};
 pub(crate) struct Turns(std::sync::Mutex<BTreeMap<GroupId, Arc<Mutex<()>>>>);
 
 impl Turns {
-    /// Waits for the turn at a group. It lasts until the guard is dropped.
+    /// Acquires a group's lock. Fails with `busy` at the deadline.
     pub(super) async fn turn(
         &self,
         group: GroupId,

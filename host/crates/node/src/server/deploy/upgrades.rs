@@ -1,5 +1,5 @@
-//! Another plugin or other limits for a running fsm, at the leader of its group. Both are the same entry, which says
-//! all that its state machine runs with from then on.
+//! Changes the plugin or limits of a running fsm, at its leader. Both changes use the same log entry, which carries the
+//! complete new spec.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -137,7 +137,7 @@ impl Upgrades {
         here.or_else(|| Some(self.known.directory().fsm_of(group)?.1.plugin))
     }
 
-    /// Refuses a probation that could not do what it promises.
+    /// Validates a probation, and refuses it if its automatic rollback could not work.
     async fn probation(
         &self,
         upgrade: &request::Upgrade,
@@ -230,7 +230,7 @@ impl Upgrades {
             .await?;
         // A competing request can replace the plan while this one stages its plugin.
         let held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
-        // From now on it stays on every node that has it.
+        // The plan keeps the nodes from deleting the plugin.
         self.revisions.plan(group, plugin, deadline).await?;
         let migrations = Arc::clone(&self.migrations);
         let upgrade = move |current, seen, deadline| async move {
@@ -252,7 +252,7 @@ impl Upgrades {
             .await
     }
 
-    /// Has an fsm go on under other limits from its next entry on; if it cannot, it keeps those it has.
+    /// Changes an fsm's limits from its next entry on. On failure, the old limits remain.
     pub(crate) async fn limit_here(
         self: &Arc<Self>,
         request::SetLimits {
@@ -314,7 +314,7 @@ impl Upgrades {
         {
             warn!(%group, %failure, "kept states may be released even if the new limits are refused");
         }
-        // Its tenant answers for the larger ones until it is known which it has.
+        // Charge the tenant for the larger of the old and new limits until the outcome is known.
         let either = Limits {
             memory_bytes: limits.memory_bytes.max(had.memory_bytes),
             snapshot_bytes: limits.snapshot_bytes.max(had.snapshot_bytes),
@@ -341,7 +341,7 @@ impl Upgrades {
             Err(failure) if failure.outcome() == Outcome::NotApplied => had,
             Err(_) => either,
         };
-        // A later index confirms the reservation, and only then do kept states give way to it.
+        // A later index confirms the reservation. Only then are retained states released to make room for it.
         let decided = activated.as_ref().map_or(seen, |entered| entered.index);
         if (has != either || may_release)
             && let Err(failure) = note(has, decided).await

@@ -1,5 +1,5 @@
-//! Checks a state before it is exported or handed to another plugin, on the node that was asked. So it makes no
-//! difference which release the leader runs.
+//! Verifies a state before an export or upgrade. The check runs on the node that received the request, so it does not
+//! depend on the leader's release.
 
 use std::sync::Arc;
 
@@ -31,15 +31,15 @@ const FORCE_UPGRADE: &str =
 const REHEARSE_ELSEWHERE: &str =
     "ask a node on which it runs, or its leader; `coracle upgrade --force` needs no rehearsal";
 
-/// What was found before an export.
+/// The result of the check before an export.
 #[derive(Debug)]
 pub(crate) struct Foreseen {
     verification: Verification,
-    /// The state had this entry at least; none if it was not checked.
+    /// A lower bound on the index of the checked state, or `None` if no check ran.
     after: Option<Index>,
 }
 
-/// Checks that states come back from their snapshots.
+/// Verifies that states survive a round trip through a snapshot.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     node: NodeId,
@@ -64,7 +64,7 @@ impl Verifier {
         })
     }
 
-    /// Does on a fork what an upgrade would do. An error refuses it.
+    /// Performs a dry run of an upgrade on a fork. An error refuses the upgrade.
     pub(crate) async fn rehearse(
         &self,
         (name, group): (&str, GroupId),
@@ -81,7 +81,7 @@ impl Verifier {
         let (finding, _) = self.check_running(group, Some(plugin), deadline).await?;
         // A replica that has moved away meanwhile would let the upgrade pass unverified.
         self.check_hosted(name, group)?;
-        // Force would only have a call that fails here fail in the log.
+        // Suggest `--force` only if the state differs. A call that fails here would also fail in the log.
         let differs = matches!(finding, Err(Objection::Differs { .. }));
         let failure = match judge(finding) {
             Ok(verification) => return Ok(verification),
@@ -98,7 +98,7 @@ impl Verifier {
         Err(hint.into_iter().fold(error, ApiError::with_hint))
     }
 
-    /// Sends the client on to a node that can rehearse an upgrade.
+    /// Fails if the fsm has no local replica for a dry run, so that the client tries another node.
     fn check_hosted(&self, name: &str, group: GroupId) -> Result<(), ApiError> {
         if self.known.worker(group).is_some() {
             return Ok(());
@@ -108,7 +108,7 @@ impl Verifier {
         Err(ApiError::new(Code::Unavailable, text).with_hint(REHEARSE_ELSEWHERE))
     }
 
-    /// The limits with which a round trip would succeed that has ended at one, if they can be measured.
+    /// Returns a hint with sufficient limits for a round trip that exceeded one, if they can be measured.
     async fn measured_hint(
         &self,
         (name, group): (&str, GroupId),
@@ -126,7 +126,7 @@ impl Verifier {
         has_it.then(|| self.known.hints.for_needs(name, short))
     }
 
-    /// Checks the state before its export is proposed. An error refuses that.
+    /// Checks the state before an export is proposed. An error refuses the export.
     pub(crate) async fn before_export(
         &self,
         (name, group): (&str, GroupId),
@@ -149,7 +149,7 @@ impl Verifier {
         Err(hint.into_iter().fold(error, ApiError::with_hint))
     }
 
-    /// Checks the export at this index too, if entries have come in between.
+    /// Checks the exported file too, if other entries were applied after the first check.
     pub(crate) async fn after_export(
         &self,
         name: &str,
@@ -164,7 +164,7 @@ impl Verifier {
         judge(finding).map_err(|failure| refused_export(name, failure, &self.known.hints))
     }
 
-    /// Checks a snapshot that is here, for somebody who may only read the fsm.
+    /// Verifies a local snapshot for a caller who may have only read access.
     pub(crate) async fn verify_file(
         &self,
         name: &str,
@@ -178,13 +178,13 @@ impl Verifier {
             ));
         }
         judge(self.check_file(name, index, deadline).await?).map_err(|failure| {
-            // What the guest has written into its log is not for him.
+            // Omit the guest's log output, which this caller may not read.
             let detail = None;
             refused_export(name, Failure { detail, ..failure }, &self.known.hints)
         })
     }
 
-    /// Checks the state with all that was acknowledged by now. Also returns the applied index before the check, if one ran.
+    /// Checks a state that includes every acknowledged write. If a check ran, also returns the applied index before it.
     async fn check_running(
         &self,
         group: GroupId,
@@ -250,7 +250,7 @@ impl Verifier {
     }
 }
 
-/// What is said of a state that was not checked, because the client did not want that.
+/// Returns the verification result for a check that the client chose to skip.
 pub(super) fn forced() -> Verification {
     Verification::not_verified("it was forced")
 }
@@ -259,7 +259,7 @@ fn unchecked(failure: &Failure) -> Objection {
     Unverified::Host(failure.to_string()).into()
 }
 
-/// A call that fails is told as the log would tell it.
+/// Converts a finding to a result. A failed call is reported as if it had failed in a log entry.
 fn judge(finding: Finding) -> Result<Verification, Failure> {
     match finding {
         Ok(()) => Ok(Verification::verified()),

@@ -46,7 +46,8 @@ impl Lifecycle {
         self.links.is_serving(group, deadline).await
     }
 
-    /// Must precede the removal in the log, so that a run in progress cannot see the removal and still prune.
+    /// Suspends backup pruning. This must precede the removal in the log, so that a running backup cannot see the
+    /// removal and still prune.
     pub(super) async fn suspend_pruning(
         &self,
         lost: &BTreeSet<NodeId>,

@@ -62,7 +62,7 @@ impl Backfills {
         })
     }
 
-    /// Runs for as long as the node does.
+    /// Spawns tasks for pending operations and unneeded retained tables, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut watched, mut tasks) = (BTreeSet::new(), JoinSet::new());
         let mut running = BTreeMap::<GroupId, AbortHandle>::new();
@@ -96,7 +96,8 @@ impl Backfills {
         }
     }
 
-    /// Logs only the codes of failures, because their texts can contain keys and values.
+    /// Drives an operation, and aborts it on a permanent failure. Logs only error codes, because messages can contain
+    /// keys and values.
     async fn drive(self: Arc<Self>, group: GroupId, operation: Operation) {
         let (migrations, id, plugin) = (&self.migrations, operation.id, operation.plugin);
         let _held = migrations
@@ -290,7 +291,7 @@ fn is_transient(failure: &Failure) -> bool {
         )
 }
 
-/// The report of an abort already says that nothing has changed.
+/// Formats a failure as an abort reason. Omits that nothing has changed, which the abort report already says.
 fn reason_of(failure: &Failure) -> String {
     let text = match &failure.why {
         // A failed conversion is reported as a failed `restore`, but its message stands alone.

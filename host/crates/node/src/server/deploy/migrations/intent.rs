@@ -23,7 +23,8 @@ pub(crate) struct Intent {
     pub(crate) by: Author,
 }
 
-/// The position of the variant is the first stored byte. To change the format, append a variant.
+/// The kind of plugin change. The variant index is the first stored byte, so change the format only by appending
+/// variants.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
     Upgrade {

@@ -27,7 +27,8 @@ use crate::server::time::NANOS_PER_MILLI;
 const MIN_POLL_PAUSE: Duration = Duration::from_millis(10);
 const MAX_POLL_PAUSE: Duration = Duration::from_millis(250);
 
-/// A waiting client must still find its switch after a few further changes, such as a rollback by probation.
+/// The number of recent switches reported. A waiting client must still find its own after further changes, such as an
+/// automatic rollback.
 const MAX_SWITCHES: usize = 8;
 
 #[derive(Debug)]
@@ -212,7 +213,8 @@ fn aborted(directory: &DirectoryState, operation: &Operation, reason: &str) -> A
     aborted
 }
 
-/// Without a history, the running plugin and the newest snapshot stand in for the last switch.
+/// Lists the recent plugin switches. Without a history, the running plugin and the newest snapshot stand in for the
+/// last one.
 fn switches(
     directory: &DirectoryState,
     group: GroupId,

@@ -1,7 +1,8 @@
-//! Whole copies of snapshots that link their rows, for clients who download them.
+//! Builds self-contained copies of snapshots that link table files, for download.
 //!
-//! A range needs the length and the digest of the whole file, so that is written first. It has no name, and goes with its
-//! last reader, also in a crash. It outlasts its snapshot, because a download may take longer than many checkpoints.
+//! Range requests need the length and digest of the whole file, so the copy is written first. It is an unnamed file,
+//! which is freed when its last handle closes, even in a crash. It outlives its snapshot, because a download may span
+//! many checkpoints.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,20 +23,20 @@ use crate::server::library::transfers::{Transfers, blocking};
 use crate::server::parts::Parts;
 use crate::server::rpc::Failure;
 
-/// Copies that a node keeps. The one goes that was not asked for the longest.
+/// The maximum number of copies per node. The least recently used is evicted.
 const MAX_COPIES: usize = 8;
 
-/// A copy goes when nobody has asked for it for so long.
+/// The idle time after which a copy is deleted.
 const IDLE_TIME: Duration = Duration::from_secs(300);
 
 type Copies = BTreeMap<(GroupId, Index), WholeCopy>;
 
-/// What a client is told of a file, and its bytes.
+/// A file's description and its reader.
 type Found = (SnapshotInfo, Box<dyn SnapshotReader>);
 
 #[derive(Debug)]
 struct WholeCopy {
-    /// The digest of the snapshot that it was made of.
+    /// The digest of the source snapshot.
     source: DigestHex,
     info: SnapshotInfo,
     file: File,
@@ -48,7 +49,7 @@ pub(super) struct Downloads {
     transfers: Arc<Transfers>,
     folder: PathBuf,
     copies: Mutex<Copies>,
-    /// One is written at a time, so that the look at the room on the disk holds.
+    /// Serializes writes, so that the disk space check remains valid.
     writing: Arc<Turn<()>>,
 }
 
@@ -63,7 +64,7 @@ impl Downloads {
         })
     }
 
-    /// The copy of this entry, if there is one. `source`: the digest of its snapshot, unless that is gone.
+    /// Opens the existing copy for `place`, if any. `source` is the digest of its snapshot, if that still exists.
     pub(super) async fn kept(
         &self,
         place: (GroupId, Index),
@@ -80,7 +81,8 @@ impl Downloads {
         Ok(layers.await.map_err(internal)?.pop().map(|it| (info, it)))
     }
 
-    /// The copy of a snapshot. One that was begun is finished if the client gives up, so that his next try finds it.
+    /// Opens or creates the copy of a snapshot. Writing continues if the client gives up, so that a retry finds the
+    /// copy.
     pub(super) async fn of(self: &Arc<Self>, snapshot: SnapshotInfo) -> Result<Found, Failure> {
         let (place, source) = (
             (GroupId(snapshot.group), snapshot.index),
@@ -94,7 +96,7 @@ impl Downloads {
             index: snapshot.index,
         };
         let (library, digest) = (Arc::clone(&self.library), Digest(snapshot.digest.0));
-        // Before the wait, so that no checkpoint takes its files away.
+        // Open the files before waiting for the lock, so that a checkpoint cannot delete them.
         let whole = blocking(move || {
             Whole::of(
                 library.files.layers(place.0, last, &digest)?,
@@ -132,7 +134,7 @@ impl Downloads {
     }
 
     fn make_room(&self, bytes: u64) -> Result<(), Failure> {
-        // No copy goes for one that cannot fit anyway.
+        // Evict nothing if the new copy would not fit anyway.
         let kept = self.copies().values().map(|it| it.info.bytes).sum();
         self.library.room.check_copy(bytes, kept)?;
         loop {
@@ -170,7 +172,7 @@ impl Downloads {
         Ok(())
     }
 
-    /// Removes the copies whose time is over, and answers how much this one has left.
+    /// Removes expired copies, and returns the remaining lifetime of the copy for `place`.
     fn expire(&self, place: (GroupId, Index)) -> Option<Duration> {
         let mut copies = self.copies();
         copies.retain(|_, it| it.asked.elapsed() < IDLE_TIME);
