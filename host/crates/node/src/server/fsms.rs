@@ -44,23 +44,22 @@ mod record;
 mod savers;
 pub(super) mod workers;
 
-/// Queries that came together, and who asks them.
+/// A batch of queries, and the caller's name.
 pub(super) type Batch = (Arc<[Bytes]>, Option<String>);
 
 /// The index that a query has seen, and its reply.
 pub(super) type Found = Result<(Index, Bytes), Failure>;
 
-/// Fsms that apply commands, answer queries or are saved at the same time. More of them wait for each other.
+/// The maximum number of threads in each pool. Further fsms queue.
 const MAX_THREADS: usize = 512;
 
-/// Tasks that may wait for one worker. The node asks for no more than its own limits allow; this
-/// is far above them.
+/// The capacity of a worker's mailbox. The driver's own limits keep it far below this.
 const MAX_WAITING_TASKS: usize = 1 << 20;
 
-/// Queries that may wait for one fsm's reader.
+/// The maximum number of queries queued for one reader.
 const MAX_WAITING_QUERIES: usize = 4096;
 
-/// Queries of one fsm that run at the same time, if there are so many processors.
+/// The maximum number of concurrent queries per fsm, given enough processors.
 const MAX_LANES: usize = 8;
 
 #[derive(Debug)]
@@ -72,17 +71,17 @@ pub(super) struct Fsms {
     readers: Vec<Pool<ReaderActor>>,
     savers: Arc<Savers>,
     hosted: Mutex<BTreeMap<GroupId, Box<Hosted>>>,
-    /// Those that had an image at the last sweep.
+    /// The fsms that had an image at the last sweep.
     awake: watch::Sender<Vec<Awake>>,
-    /// Looked up once: the system reads several files for it.
+    /// The number of processors. It is cached because the lookup reads several files.
     processors: usize,
 }
 
-/// What is known of an fsm without waiting for its worker.
+/// The state of a hosted fsm that is accessible without its worker.
 #[derive(Debug)]
 struct Hosted {
     published: Published,
-    /// Each lane gets a copy when it is first used.
+    /// The reader that is cloned for each lane on first use.
     reader: ReaderActor,
     lanes: Vec<Load>,
     idle: Idle,
@@ -90,7 +89,7 @@ struct Hosted {
 }
 
 impl Fsms {
-    /// None runs yet.
+    /// Creates the pools, without any fsm.
     pub(super) fn new(alarm: &Alarm) -> Self {
         let threads = |name, limit, urgency| Threads {
             name,
@@ -115,7 +114,7 @@ impl Fsms {
         }
     }
 
-    /// Begins to run the fsm of a group.
+    /// Starts running a group's fsm.
     pub(super) fn add(self: &Arc<Self>, group: GroupId, worker: WorkerActor, reader: ReaderActor) {
         let hosted = Hosted {
             published: worker.published(),
@@ -137,13 +136,13 @@ impl Fsms {
         self.workers(group).add(group, worker);
     }
 
-    /// Why the last timers of an fsm have failed here.
+    /// Returns the recent timer traps of the local replica.
     pub(super) fn traps(&self, group: GroupId) -> Vec<Trap> {
         let published = self.hosted().get(&group).map(|it| it.published.clone());
         published.map_or_else(Vec::new, |it| it.traps())
     }
 
-    /// Runs it no more.
+    /// Stops running a group's fsm.
     pub(super) fn remove(&self, group: GroupId) {
         let _hosted = self.hosted().remove(&group);
         self.workers(group).remove(group);
@@ -151,7 +150,7 @@ impl Fsms {
         self.savers.remove(group);
     }
 
-    /// Gives the worker of a group something to do; gives it back if the group is not here.
+    /// Sends a task to a group's worker. Returns the task if the group is not hosted here or its mailbox is full.
     pub(super) fn tell(&self, group: GroupId, task: Task) -> Option<Task> {
         match self
             .workers(group)
@@ -189,27 +188,27 @@ impl Fsms {
         Ok(answer.map_err(|_| Why::NotHosted)?)
     }
 
-    /// What the replica of a group says of its chain at this index.
+    /// Returns the local replica's report on its outcome chain at `index`.
     pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<Testimony> {
         self.hosted().get(&group)?.published.testimony(index)
     }
 
-    /// The events of the fsm of a group.
+    /// Returns the event feed of a group's fsm.
     pub(super) fn feed(&self, group: GroupId) -> Option<Feed> {
         Some(self.hosted().get(&group)?.published.feed().clone())
     }
 
-    /// The links of the fsm of a group, if it runs here.
+    /// Returns the links of a group's fsm, if it is running here.
     pub(super) fn links(&self, group: GroupId) -> Option<Arc<LinkView>> {
         self.hosted().get(&group)?.published.links()
     }
 
-    /// The links of the fsm of a group, if it runs here or only waits for space.
+    /// Returns the links of a group's fsm, if it is running here or only waiting for space.
     pub(super) fn links_for_inspection(&self, group: GroupId) -> Option<Arc<LinkView>> {
         self.hosted().get(&group)?.published.links_for_inspection()
     }
 
-    /// Whether it has any, or answers that are pending.
+    /// Returns true if a group's fsm has links or pending answers.
     pub(super) fn has_links(&self, group: GroupId) -> bool {
         let hosted = self.hosted();
         hosted
@@ -217,12 +216,12 @@ impl Fsms {
             .is_some_and(|it| it.published.has_links())
     }
 
-    /// Why the fsm of a group cannot be exported, if this node has found that.
+    /// Returns the reason that a group's fsm cannot be exported, if this node has found one.
     pub(super) fn flaw(&self, group: GroupId) -> Option<Flaw> {
         self.hosted().get(&group)?.record.flaw().cloned()
     }
 
-    /// What the state of the fsm of a group has needed when this node last checked it.
+    /// Returns the resources that a group's state needed in its last local check.
     pub(super) fn needs(&self, group: GroupId) -> Option<Needs> {
         self.hosted().get(&group)?.record.growth.needs()
     }
@@ -240,13 +239,13 @@ impl Fsms {
         self.hosted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether no processor is left for one more.
+    /// Returns true if workers and readers occupy all processors.
     pub(super) fn are_busy(&self) -> bool {
         let readers: usize = self.readers.iter().map(Pool::working).sum();
         self.workers.working() + readers >= self.processors
     }
 
-    /// The first lane that has not much to do, or else the one with the least.
+    /// Picks the first lightly loaded lane, adding one if allowed, or else the least loaded lane.
     fn lane(&self, group: GroupId) -> Option<(&Pool<ReaderActor>, Counted)> {
         let mut all = self.hosted();
         let hosted = all.get_mut(&group)?;
@@ -272,7 +271,7 @@ impl Fsms {
         Some((&self.readers[lane], hosted.lanes[lane].count()))
     }
 
-    /// Answers the first of these queries, at least one, from a state that has applied `min_index`.
+    /// Answers a non-empty prefix of `queries` from a state that has applied `min_index`.
     pub(super) async fn query(
         &self,
         group: GroupId,
@@ -300,7 +299,7 @@ impl Fsms {
         }
     }
 
-    /// Stops the threads after what they are doing now.
+    /// Stops the threads after their current work.
     pub(super) fn stop(&self) {
         self.system.stop();
         self.workers.stop();

@@ -1,4 +1,4 @@
-//! Writes the bundle of a replica that has diverged: what it was given and what came out, for `coracle replay`.
+//! Writes the bundle (diagnostic dump) of a diverged replica: its inputs and outcome chain, for `coracle replay`.
 
 use std::fs;
 use std::io::Write as _;
@@ -21,17 +21,17 @@ use crate::files::{create_private_folder, private_file, write_private};
 use crate::server::library::plugins::Plugins;
 use crate::server::library::room::Room;
 
-/// Bundles that a node keeps; the oldest one goes.
+/// The maximum number of bundles per node. The oldest is deleted first.
 const MAX_BUNDLES: usize = 16;
-/// Bytes of entries in one. They are in memory twice while it is written.
+/// The maximum size of the entries in a bundle. They are held in memory twice while it is written.
 const MAX_ENTRY_BYTES: usize = 128 << 20;
-/// Bytes of a snapshot that are copied at once.
+/// The buffer size for copying a snapshot.
 const PIECE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Bundles {
     pub(crate) node: NodeId,
-    /// Locked while one is written: many fsms may diverge at once.
+    /// The directory of the bundles. It is locked during a write, because many fsms may diverge at once.
     pub(crate) folder: Mutex<PathBuf>,
     pub(crate) log: Reader,
     pub(crate) files: SnapshotFiles,
@@ -40,7 +40,7 @@ pub(crate) struct Bundles {
 }
 
 impl Bundles {
-    /// Writes one, and says where.
+    /// Writes a bundle and returns its path.
     pub(super) fn write(
         &self,
         status: &WorkerStatus,
@@ -78,7 +78,7 @@ impl Bundles {
         Ok(path)
     }
 
-    /// The longest history of this plugin that is still here: the snapshot with which it begins, if any, and its entries.
+    /// Returns the longest available history of `plugin`: the starting snapshot, if any, and the entries after it.
     fn history(
         &self,
         group: GroupId,
@@ -152,7 +152,7 @@ impl Bundles {
     }
 }
 
-/// Removes the bundles that are in the way, and the oldest ones.
+/// Deletes the paths `in_the_way` and the oldest bundles, to make room for a new bundle.
 fn make_room(folder: &Path, in_the_way: [&PathBuf; 2]) -> std::io::Result<()> {
     let mut bundles = Vec::new();
     for entry in fs::read_dir(folder)? {

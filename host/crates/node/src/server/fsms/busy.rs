@@ -1,21 +1,21 @@
-//! Tells the entries that a tenant pays for from those that a replica only repeats or catches up on.
+//! Distinguishes new entries, which are charged to the tenant, from those applied during replay or catch-up.
 
 use std::time::{Duration, Instant};
 
-/// An entry that was older than this when its worker got busy is not counted.
+/// The maximum age of a charged entry, measured when its worker became busy.
 const RECENT: Duration = Duration::from_secs(10);
 
-/// A worker that has applied nothing for so long is not busy.
+/// The idle time that ends a worker's busy period.
 const BREAK: Duration = Duration::from_secs(1);
 
-/// From when to when a worker has last applied entries without a break.
+/// The start and end of a worker's latest busy period.
 #[derive(Debug, Default)]
 pub(super) struct Busy(Option<(Instant, Instant)>);
 
 impl Busy {
-    /// Notes a turn, and returns the age up to which its last entry is charged.
+    /// Records a turn, and returns the age up to which its last entry is charged.
     ///
-    /// Entries grow old while they run or wait for others. With a fixed age, the slowest ones would cost their tenant nothing.
+    /// Entries age while they run or wait in the queue, so a fixed threshold would make the slowest entries free.
     pub(super) fn note(&mut self, began: Instant, ended: Instant) -> Duration {
         let since = match self.0 {
             Some((since, until)) if began.saturating_duration_since(until) < BREAK => since,

@@ -1,4 +1,5 @@
-//! Runs the round trips of states on threads of their own: for exports and upgrades, and by itself from time to time.
+//! Checks on dedicated threads that states survive a snapshot round trip: before exports and upgrades, and
+//! periodically.
 
 mod measure;
 
@@ -28,26 +29,26 @@ use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::library::machines::Sandboxes;
 
-/// Checks that clients wait for at a time. Each takes a thread, and memory of guests.
+/// The maximum number of concurrent checks for clients. Each uses a thread and guest memory.
 const MAX_CHECKS: usize = 8;
 
-/// A check in the background begins only if the guests have so many times its fsm's memory left, lest it take what a
-/// command needs: two states, and an instance that counts twice.
+/// A background check starts only if the free guest memory is this multiple of the fsm's memory, so that commands are
+/// not starved. A check needs two states and an instance, which counts twice.
 const HEADROOM: u64 = 6;
 
-/// What is checked.
+/// The state to check.
 #[derive(Debug)]
 pub(crate) enum Subject {
-    /// The state that an fsm has now, in its own plugin or in this one.
+    /// The fsm's current state, restored by the given plugin or else by its own.
     Running(Option<Digest>),
     File(Box<dyn SnapshotReader>),
 }
 
-/// What work beside an fsm is given.
+/// The context for work on a copy of an fsm.
 pub(crate) struct Beside<'a> {
     pub(crate) context: &'a WorkerContext,
     pub(crate) published: &'a Published,
-    /// It also fails once nobody waits any more.
+    /// Reserves guest memory. It also fails once the caller has stopped waiting.
     pub(crate) allowance: Allowance<'a>,
 }
 
@@ -60,7 +61,7 @@ pub(crate) struct Checks {
     engine: Arc<Engine>,
     metrics: Arc<Metrics>,
     places: Arc<Semaphore>,
-    /// No fsm has more than one place.
+    /// Per-fsm locks, which limit each fsm to one permit.
     turns: Mutex<BTreeMap<GroupId, Arc<Turn<()>>>>,
 }
 
@@ -71,7 +72,7 @@ impl Checks {
         library: &Library,
         metrics: Arc<Metrics>,
     ) -> Self {
-        // The times of guests' calls are to show what commands wait for, and these stand behind everything else.
+        // Use throwaway metrics, so that low-priority checks do not distort the latencies of guest calls.
         let unread = Arc::new(Metrics::new());
         let sandboxes = Sandboxes::new(Arc::clone(&library.plugins), unread);
         let context = WorkerContext {
@@ -94,7 +95,7 @@ impl Checks {
         }
     }
 
-    /// For a client. What has not ended by the deadline is not verified.
+    /// Runs a check for a client. A check that misses the deadline counts as unverified.
     pub(crate) async fn check(
         self: &Arc<Self>,
         group: GroupId,
@@ -105,7 +106,7 @@ impl Checks {
             .await?
     }
 
-    /// Calls guests for a client, in the place of a check and at its tenant's cost.
+    /// Runs `work` for a client under the concurrency limits of checks, and charges the fsm's tenant.
     pub(crate) async fn beside<T: Send + 'static>(
         self: &Arc<Self>,
         group: GroupId,
@@ -145,7 +146,8 @@ impl Checks {
         }
     }
 
-    /// Whether a check in the background begins now. It is for the leader, and for a node that has a warning to take back.
+    /// Records the start of a background check and returns true, if one should start now. Only the leader, or a node
+    /// with a warning that it may need to clear, runs these checks.
     fn begins(&self, group: GroupId, idle: Duration, interval: Duration) -> bool {
         let status = self.known.worker(group);
         let Some((stamp, status)) = status.and_then(|it| Some((Stamp::of(&it)?, it))) else {
@@ -177,7 +179,8 @@ impl Checks {
         used.saturating_add(HEADROOM * memory_bytes) <= limit
     }
 
-    /// A guest cannot be interrupted, so its thread keeps what is `held` if nobody waits any more.
+    /// Runs `work` on a new background thread. A guest cannot be interrupted, so the thread keeps `held` even if the
+    /// caller gives up.
     async fn apart<T: Send + 'static>(
         self: &Arc<Self>,
         group: GroupId,
@@ -198,7 +201,7 @@ impl Checks {
                 warn!(%error, "the urgency of a thread cannot be changed");
             }
             let done = checks.run((group, &published), work, || answer.is_closed());
-            // A nanosecond is worth a unit of fuel, as for a worker.
+            // Charge one unit of fuel per nanosecond, as a worker does.
             let took = (processor_time() + time_beside()).as_nanos();
             let (known, fuel) = (&checks.known, u64::try_from(took).unwrap_or(u64::MAX));
             known.usage.charge(group, (0, fuel));
@@ -297,12 +300,12 @@ impl Checks {
     }
 }
 
-/// Whether a round trip is in the plugin that runs. What another makes of the state says nothing of exports.
+/// Returns true if a round trip uses the running plugin. Only then does it predict the result of an export.
 fn is_own(successor: Option<Digest>, status: &WorkerStatus) -> bool {
     successor.is_none() || successor == status.spec.as_ref().map(|it| it.plugin)
 }
 
-/// Whether a round trip has come through all its calls, so that their needs are known.
+/// Returns true if a round trip completed all its calls, so that its resource needs are known.
 fn is_measured(finding: &Finding) -> bool {
     use Unverified::{Ignored, OtherBytes, Reordered};
     matches!(

@@ -5,7 +5,7 @@ use tracing::warn;
 
 use crate::server::known::Known;
 
-/// Every replica logs, because the leader may fail before it applies the entry.
+/// Logs recently dropped work. Every replica does so, because the leader may fail before it applies the entry.
 pub(super) fn log(known: &Known, published: &Published, status: &WorkerStatus) {
     let (messages, timers) = (status.totals.dropped_messages, status.totals.dropped_timers);
     if messages.count == 0 && timers.count == 0 {

@@ -1,4 +1,4 @@
-//! What the state of an fsm has needed in its last round trip, and whether it may have come near a limit since.
+//! Tracks the resources that a state needed in its last round trip, and whether it may have approached a limit since.
 
 use std::time::Duration;
 
@@ -7,20 +7,21 @@ use coracle_driver::fsm::{Needs, WorkerStatus};
 
 use crate::server::rpc::hints::{NEAR_PERCENT, near, percent};
 
-/// An early check begins so many times the length of the last one after that began, so that checks never fill a processor.
+/// The minimum spacing of early checks, as a multiple of the last check's duration. It keeps checks from saturating a
+/// processor.
 const PAUSE_PER_CHECK: u32 = 4;
 
 /// The shortest time between a check and an early one.
 const MIN_PAUSE: Duration = Duration::from_secs(5);
 
-/// How much the memory must have grown for an early check in any case.
+/// The memory size, relative to the last check, that always triggers an early check.
 const MUCH_MEMORY_PERCENT: u64 = 150;
 
-/// How much the memory must have grown for an early check of a state that may be near a limit by now.
+/// The memory size, relative to the last check, that triggers an early check if the state may be near a limit.
 const MORE_MEMORY_PERCENT: u64 = 106;
 
-/// How much the number of commands must have grown for an early check. Without more memory, a state may outgrow a small
-/// `snapshot_bytes`, or fill what an upgrade has left free.
+/// The command count, relative to the last check, that can trigger an early check. Without using more memory, a state
+/// may outgrow a small `snapshot_bytes`, or fill the memory that an upgrade left free.
 const MORE_COMMANDS_PERCENT: u64 = 125;
 
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ pub(super) struct Growth {
     took: Duration,
 }
 
-/// What is known of a state without a round trip.
+/// The indicators of a state's size that are available without a round trip.
 #[derive(Debug, Clone, Copy)]
 struct Size {
     memory_bytes: u64,
@@ -52,7 +53,7 @@ impl Growth {
         self.measured.map(|(needs, _)| needs)
     }
 
-    /// A check of a large state takes minutes, so the warning cannot wait for the next measurement.
+    /// Estimates the current needs. A check of a large state takes minutes, so a warning cannot wait for the next one.
     pub(super) fn expected_needs(&self, status: &WorkerStatus) -> Option<Needs> {
         Some(extrapolate(
             self.measured?,
@@ -70,7 +71,8 @@ impl Growth {
         both.is_some_and(|(needs, spec)| near(needs, &spec.limits).next().is_some())
     }
 
-    /// The longest time between the last check and the next. A state may pass a limit long before the usual one is due.
+    /// Returns the maximum time between checks. A growing state may exceed a limit long before the regular check is
+    /// due.
     pub(super) fn interval(&self, status: &WorkerStatus) -> Duration {
         let both = self.measured.zip(status.spec.as_ref());
         match both.is_some_and(|(then, spec)| is_outdated(then, Size::of(status), &spec.limits)) {
@@ -103,7 +105,7 @@ fn is_outdated((needs, then): (Needs, Size), now: Size, limits: &Limits) -> bool
         percent(needed.saturating_mul(grown) / 100, limit) >= NEAR_PERCENT
     };
     if near(needs, limits).next().is_some() {
-        // An operator may have mended it, or the value that was advised may have become too small.
+        // An operator may have fixed the problem, or the recommended limit may have become too small.
         return now.beginnings != then.beginnings || memory >= MUCH_MEMORY_PERCENT;
     }
     memory >= MUCH_MEMORY_PERCENT

@@ -1,4 +1,4 @@
-//! What is given back when an fsm has had nothing to do for a while.
+//! Releases the resources of idle fsms.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,40 +16,40 @@ use crate::server::known::Known;
 use crate::server::known::workers::Subscriber;
 use crate::server::settings::Settings;
 
-/// How often the fsms that are in use are looked at.
+/// The interval between sweeps of the active fsms.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Query instances that nobody has asked for so long are dropped.
+/// The idle time after which query instances are dropped.
 const QUERY_INSTANCE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An fsm is idle for `snapshot.sleep_after_ms` for each so many bytes of its memory before it sleeps: a large one takes
-/// longer to wake.
+/// An fsm sleeps after being idle for `snapshot.sleep_after_ms` per this many bytes of memory, because a large fsm
+/// wakes more slowly.
 const SLEEP_BYTES: u64 = 16 << 20;
 
-/// So many fsms fall asleep or leave before the small pieces of memory that they have had are given back.
+/// The number of fsms that must sleep or leave before the allocator is trimmed.
 const TRIM_AFTER: usize = 256;
 
-/// Memory is also given back this long after the last of a series of replicas has left, however short the series.
+/// The allocator is also trimmed this long after the most recent replica has left.
 const TRIM_DELAY: Duration = Duration::from_secs(3);
 
 /// An fsm that has an image, and for how long it has applied nothing.
 pub(super) type Awake = (GroupId, Duration);
 
-/// What a look at them has found.
+/// The result of one sweep.
 #[derive(Debug, Default)]
 struct Sweep {
-    /// Those whose query instances are to go.
+    /// The fsms whose query instances should be dropped.
     unused: Vec<Published>,
     awake: Vec<Awake>,
-    /// So many were told to sleep, or have left this node.
+    /// The number of fsms that were put to sleep or have left this node.
     sleepers: usize,
     has_departures: bool,
-    /// Those that have something to give back later, even if nothing happens until then.
+    /// The fsms that still hold resources, and must be swept again even without activity.
     unfinished: BTreeSet<GroupId>,
 }
 
 impl Fsms {
-    /// Has fsms that are idle give their memory back, again and again.
+    /// Periodically releases the memory of idle fsms.
     pub(in crate::server) async fn sweep(
         self: Arc<Self>,
         known: Arc<Known>,
@@ -131,10 +131,10 @@ impl Fsms {
     }
 }
 
-/// For how long an fsm has had nothing to do.
+/// The idle times of an fsm.
 #[derive(Debug, Default)]
 pub(super) struct Idle {
-    /// The next sweep looks at it even without news.
+    /// True if the next sweep visits this fsm even without a change notification.
     pub(super) is_swept: bool,
     applied: Index,
     without_entries: Duration,
@@ -146,7 +146,7 @@ impl Idle {
         self.without_queries = Duration::ZERO;
     }
 
-    /// An interval has passed. Says whether the query instances are to go.
+    /// Advances the idle times by one interval. Returns true if the query instances should be dropped.
     fn pass(&mut self, applied: Index) -> bool {
         self.without_entries = match std::mem::replace(&mut self.applied, applied) == applied {
             true => self.without_entries + INTERVAL,
@@ -156,7 +156,7 @@ impl Idle {
         self.without_queries == QUERY_INSTANCE_TIMEOUT
     }
 
-    /// What the worker is to do now, if it is imaged and awake. `sleep_after`: zero for never.
+    /// Returns the task that is due for an imaged, awake worker. A `sleep_after` of zero disables sleeping.
     fn task(&self, sleep_after: Duration, memory_bytes: u64) -> Option<Task> {
         let times = u32::try_from(memory_bytes / SLEEP_BYTES).unwrap_or(u32::MAX);
         let idle = self.without_entries.min(self.without_queries);

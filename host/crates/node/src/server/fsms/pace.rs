@@ -1,8 +1,8 @@
-//! Spreads the writing of a snapshot over time where it would take a processor from the commands.
+//! Throttles snapshot writing when it competes with commands for a processor.
 //!
-//! A low priority is not enough for that. A command goes through several threads, and each of them may have to wait for
-//! the end of a saver's turn. Linux's policy for idle work would not make them wait, but a thread cannot leave it again,
-//! and any guest that computes could starve it while it holds a lock.
+//! A low priority is not enough: a command passes through several threads, and each may have to wait for a saver's time
+//! slice to end. Linux's idle scheduling policy avoids that, but a thread cannot leave it again, and a busy guest could
+//! starve the thread while it holds a lock.
 
 use std::time::{Duration, Instant};
 
@@ -10,24 +10,23 @@ use coracle_proto::Index;
 
 use super::pool::processor_time;
 
-/// So much work is done at a time. It is longer than a turn, so that it shows whether others want the processor.
+/// The processor time between pauses. It exceeds a time slice, so that contention becomes measurable.
 const STRETCH: Duration = Duration::from_millis(4);
 
-/// A saver that is in the way takes so many times as long as its work. Three of them then take a twentieth of two
-/// processors.
+/// The slowdown factor of a saver under contention. Three savers then use about 5% of two processors.
 const SPREAD: u32 = 32;
 
-/// A single pause is no longer, because the worker may begin to wait for the file meanwhile.
+/// The maximum length of a pause, because the worker may start waiting for the file meanwhile.
 const MAX_PAUSE: Duration = Duration::from_millis(125);
 
 /// The pace of one saver while it writes one file.
 #[derive(Debug)]
 pub(crate) struct Pace {
-    /// When the stretch began, by the clock and by this thread's processor time.
+    /// The start of the current stretch, in elapsed time and in this thread's processor time.
     began: (Instant, Duration),
-    /// What its fsm had applied when the last stretch ended.
+    /// The fsm's applied index at the end of the last stretch.
     applied: Index,
-    /// Whether it had to wait for a processor in the last stretch.
+    /// True if the saver had to wait for a processor in the last stretch.
     was_crowded: bool,
 }
 
@@ -40,7 +39,7 @@ impl Pace {
         }
     }
 
-    /// Sleeps if it is time to. `applied`: asks the fsm.
+    /// Sleeps if a pause is due. `applied` returns the fsm's applied index.
     pub(crate) fn keep(&mut self, applied: impl FnOnce() -> Index) {
         let took = self.began.0.elapsed();
         if took < STRETCH {
@@ -53,14 +52,15 @@ impl Pace {
         }
     }
 
-    /// Waits for something else than a processor, which says nothing of how crowded those are.
+    /// Runs a blocking `wait`, and excludes its duration from the measurement of contention.
     pub(crate) fn aside<T>(&mut self, wait: impl FnOnce() -> T) -> T {
         let (since, result) = (Instant::now(), wait());
         self.began.0 += since.elapsed();
         result
     }
 
-    /// The pause behind a stretch. A single one without waiting may be luck.
+    /// Returns the pause after a stretch. Throttling ends only after two uncontended stretches, because one may be
+    /// chance.
     fn pause(&mut self, worked: Duration, took: Duration, applied: Index) -> Duration {
         let is_crowded = took > worked + worked / 4;
         let was_crowded = std::mem::replace(&mut self.was_crowded, is_crowded);

@@ -1,7 +1,8 @@
-//! Threads that run state machines. Each fsm is an actor: its messages are handled in order by one thread
-//! at a time. A thread is started whenever an fsm has something to do and no thread is free, so that a guest
-//! that computes for long keeps nobody waiting in a queue: the operating system shares the processors among
-//! the threads, in slices of some milliseconds.
+//! A thread pool that runs state machines as actors.
+//!
+//! One thread at a time handles an actor's messages, in order. The pool starts a thread whenever an actor has work and
+//! none is idle. A long-running guest therefore blocks no other fsm, because the operating system time-slices the
+//! threads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -16,31 +17,29 @@ use tracing::warn;
 
 use crate::server::alarm::Alarm;
 
-/// A thread that had nothing to do for so long ends, and gives back the memory of its stack.
+/// The idle time after which a thread exits and frees its stack.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An actor that has kept a processor busy for longer than this at a time stands behind the others, until it has
-/// been quicker than that so many times in a row.
+/// An actor whose turn uses more processor time than this runs at a lower priority, until it has had `QUICK_AGAIN`
+/// short turns in a row.
 const LONG: Duration = Duration::from_millis(10);
 const QUICK_AGAIN: u8 = 32;
 
-/// The time that threads get to end what they are doing when the node stops. A guest may compute for much longer; it ends
-/// with the process.
+/// How long shutdown waits for the threads. A guest that runs longer ends with the process.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Something that handles messages one batch at a time.
+/// An object that handles its messages one batch at a time.
 pub(crate) trait Actor: Send + 'static {
-    /// What it is told.
+    /// The type of the actor's messages.
     type Message: Send;
-    /// Whether this message is not worth a turn, and stays in the mailbox until another one comes.
+    /// Returns true if the message can stay in the mailbox until another message schedules the actor.
     fn can_wait(_: &Self::Message) -> bool {
         false
     }
 
-    /// Handles some of what is waiting. True: run again even without new messages.
+    /// Handles some of the queued messages. Returns true to run again even without new messages.
     fn handle(&mut self, messages: &mut VecDeque<Self::Message>) -> bool;
-    /// It was taken out of the pool: whoever still waits for it, in a message or elsewhere, is to
-    /// be told. It is dropped afterwards.
+    /// Called after the actor is removed from the pool, before it is dropped. It must notify all remaining waiters.
     fn end(&mut self, messages: VecDeque<Self::Message>);
 }
 
@@ -50,31 +49,31 @@ pub(crate) struct Pool<A: Actor> {
     crew: Arc<Crew<A>>,
 }
 
-/// How the threads of a pool are.
+/// The configuration of a pool's threads.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Threads {
     pub(crate) name: &'static str,
-    /// The most there are.
+    /// The maximum number of threads.
     pub(crate) limit: usize,
-    /// Bytes of each one's stack.
+    /// The stack size of each thread, in bytes.
     pub(crate) stack: usize,
     pub(crate) urgency: Urgency,
 }
 
-/// The threads, and the actors that have something to do.
+/// The threads of a pool and their run queue.
 struct Crew<A: Actor> {
     ready: Mutex<Ready<A>>,
     changed: Condvar,
     threads: Threads,
     alarm: Alarm,
-    /// Actors that run now.
+    /// The number of actors currently running.
     working: AtomicUsize,
 }
 
 struct Ready<A: Actor> {
     slots: VecDeque<Arc<Slot<A>>>,
     threads: usize,
-    /// Threads that wait for a slot.
+    /// The number of threads waiting for work.
     idle: usize,
     stopped: bool,
 }
@@ -84,7 +83,7 @@ struct Slot<A: Actor> {
     actor: Mutex<Turns<A>>,
 }
 
-/// An actor, and how many quick turns it owes the others.
+/// An actor, and the number of short turns that it needs to regain its normal priority.
 struct Turns<A> {
     actor: A,
     owed: u8,
@@ -92,7 +91,7 @@ struct Turns<A> {
 
 struct Mailbox<M> {
     messages: VecDeque<M>,
-    /// Among those that are ready, or in the hands of a thread.
+    /// True while the actor is in the run queue or running.
     scheduled: bool,
     removed: bool,
 }
@@ -102,7 +101,7 @@ impl<A: Actor> Crew<A> {
         self.ready.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has an actor run, on a thread that is free or on a new one.
+    /// Schedules an actor on an idle thread or a new one.
     fn push(self: &Arc<Self>, slot: Arc<Slot<A>>) {
         let mut ready = self.ready();
         ready.slots.push_back(slot);
@@ -115,7 +114,7 @@ impl<A: Actor> Crew<A> {
         ready.threads += 1;
         drop(ready);
         if let Err(error) = self.spawn() {
-            // Those that there are take it over.
+            // The existing threads will run the actor.
             warn!(%error, "cannot start a thread for state machines");
             self.ready().threads -= 1;
             self.changed.notify_one();
@@ -138,7 +137,7 @@ impl<A: Actor> Crew<A> {
         spawned.map(drop)
     }
 
-    /// The next actor to run; none if the thread is to end.
+    /// Waits for the next actor to run. Returns `None` if the thread should exit.
     fn next(&self) -> Option<Arc<Slot<A>>> {
         let mut ready = self.ready();
         ready.idle += 1;
@@ -162,7 +161,7 @@ impl<A: Actor> Crew<A> {
         slot
     }
 
-    /// Ends the threads after what they are doing now, if that is soon.
+    /// Tells the threads to exit after their current work, and waits up to `STOP_TIMEOUT`.
     fn stop(&self) {
         let mut ready = self.ready();
         ready.stopped = true;
@@ -174,7 +173,7 @@ impl<A: Actor> Crew<A> {
 }
 
 impl<A: Actor> Pool<A> {
-    /// A pool without threads: they come with the work.
+    /// Creates an empty pool. Threads are started on demand.
     pub(crate) fn new(threads: Threads, alarm: &Alarm) -> Self {
         let ready = Ready {
             slots: VecDeque::new(),
@@ -212,7 +211,7 @@ impl<A: Actor> Pool<A> {
         self.crew.push(slot);
     }
 
-    /// Takes a group's actor out. It ends on a thread of the pool, after what it is doing now.
+    /// Removes a group's actor. Its `end` method runs on a pool thread, after its current work.
     pub(crate) fn remove(&self, group: GroupId) {
         let slot = self
             .actors
@@ -230,8 +229,8 @@ impl<A: Actor> Pool<A> {
         }
     }
 
-    /// Tells a group's actor something, unless `limit` messages are waiting; gives it back if so,
-    /// or if there is no such actor.
+    /// Sends a message to a group's actor. Returns the message if the actor does not exist or has `limit` messages
+    /// queued.
     pub(crate) fn tell(
         &self,
         group: GroupId,
@@ -271,12 +270,12 @@ impl<A: Actor> Pool<A> {
             .collect()
     }
 
-    /// How many actors run now.
+    /// Returns the number of actors currently running.
     pub(crate) fn working(&self) -> usize {
         self.crew.working.load(Ordering::Relaxed)
     }
 
-    /// Stops the threads after what they are doing now.
+    /// Stops the threads after their current work, and drops the actors.
     pub(crate) fn stop(&self) {
         self.crew.stop();
         self.actors
@@ -294,7 +293,7 @@ impl<A: Actor> fmt::Debug for Pool<A> {
     }
 }
 
-/// Lets an actor run on this thread, which is as urgent as `urgency` says.
+/// Runs one turn of an actor. `urgency` tracks this thread's current priority.
 fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Option<Urgency>) {
     let (mut messages, removed) = {
         let mut mailbox = slot.mailbox.lock().unwrap_or_else(PoisonError::into_inner);
@@ -310,7 +309,7 @@ fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Opt
     crew.working.fetch_sub(1, Ordering::Relaxed);
     drop(turns);
     let mut mailbox = slot.mailbox.lock().unwrap_or_else(PoisonError::into_inner);
-    // What it left over stays before what came meanwhile.
+    // Put unhandled messages back in front of those that arrived meanwhile.
     for message in messages.into_iter().rev() {
         mailbox.messages.push_front(message);
     }
@@ -327,7 +326,7 @@ fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Opt
 }
 
 impl<A: Actor> Turns<A> {
-    /// Lets the actor handle messages; whether it wants to go on at once.
+    /// Runs the actor at the appropriate priority. Returns true if it should run again immediately.
     fn take(
         &mut self,
         messages: &mut VecDeque<A::Message>,
@@ -354,7 +353,7 @@ impl<A: Actor> Turns<A> {
     }
 }
 
-/// What this thread has used so far. Time in which others had the processor does not count.
+/// Returns the processor time that this thread has used.
 pub(in crate::server) fn processor_time() -> Duration {
     let used = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(used.tv_sec as u64, used.tv_nsec as u32)

@@ -1,4 +1,4 @@
-//! Quarantines on the disk, so that a restart does not end them.
+//! Persists quarantines across restarts.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,18 +11,18 @@ use coracle_proto::GroupId;
 
 use crate::files::{self, PRIVATE_FILE};
 
-/// In the data folder; it holds quarantines and bundles.
+/// The subdirectory of the data directory that holds quarantines and bundles.
 pub(crate) const FOLDER: &str = "diverged";
 
 #[derive(Debug)]
 pub(crate) struct Quarantines {
     data: PathBuf,
-    /// Those of the last run, until their workers start.
+    /// The quarantines loaded at startup, until their workers take them.
     found: Mutex<BTreeMap<GroupId, Quarantine>>,
 }
 
 impl Quarantines {
-    /// Reads those of these groups.
+    /// Loads the stored quarantines of `groups`.
     pub(crate) fn open(data: &Path, groups: impl Iterator<Item = GroupId>) -> anyhow::Result<Self> {
         let mut found = BTreeMap::new();
         for group in groups {
@@ -50,7 +50,7 @@ impl Quarantines {
             .remove(&group)
     }
 
-    /// Durable when it returns.
+    /// Durably stores a group's quarantine.
     pub(super) fn keep(&self, group: GroupId, quarantine: &Quarantine) -> io::Result<()> {
         files::create_private_folder(&self.data.join(FOLDER))?;
         fs::File::open(&self.data)?.sync_all()?;

@@ -1,5 +1,5 @@
-//! The driver's readers as actors of the pools. An fsm has one in each *lane*, and uses further lanes only while the
-//! first ones have much to do: each of them has a query instance that is fed all commands.
+//! Runs the driver's readers as pool actors. An fsm has one reader per *lane*, and uses further lanes only under load,
+//! because each lane's query instance must apply every command.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,35 +16,35 @@ use super::pool::{Actor, processor_time};
 use crate::server::clock::Clock;
 use crate::server::known::Known;
 
-/// Queries one fsm may answer before another has its turn.
+/// The maximum number of query batches per turn of a reader.
 const QUERIES_PER_TURN: usize = 64;
 
-/// After so long, or so many bytes of replies, queries that came together are answered as far as they have got.
+/// The time limit of a batch. At this limit or at `BATCH_REPLY_BYTES`, the batch returns the replies it has.
 const BATCH_TIME: Duration = Duration::from_millis(10);
 const BATCH_REPLY_BYTES: usize = 1 << 20;
 
-/// A lane with more than this before it has much to do.
+/// The expected wait above which a lane counts as busy.
 pub(super) const MUCH: Duration = Duration::from_millis(5);
 
-/// What one lane of an fsm has to do.
+/// The load of one lane of an fsm.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Load(Arc<Mutex<Backlog>>);
 
 #[derive(Debug, Default)]
 struct Backlog {
     queries: u32,
-    /// The processor time of those that were answered lately, on average.
+    /// The moving average of the processor time per batch.
     each: Duration,
-    /// When the one began that is being answered.
+    /// The start time of the running batch.
     began: Option<Instant>,
 }
 
-/// Counts for a lane for as long as this lives.
+/// A guard that counts toward a lane's load until it is dropped.
 #[derive(Debug)]
 pub(super) struct Counted(Load);
 
 impl Load {
-    /// How long one more query would have to wait. One that has run for long will go on for as long again.
+    /// Estimates the wait of a new query. A running query is assumed to need as long again as it has taken so far.
     pub(super) fn wait(&self) -> Duration {
         let backlog = self.backlog();
         let running = backlog.began.map(|it| it.elapsed()).unwrap_or_default();
@@ -76,7 +76,7 @@ impl Drop for Counted {
     }
 }
 
-/// Queries on their way to a reader.
+/// A batch of queries sent to a reader.
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(super) lane: Counted,
@@ -143,7 +143,7 @@ impl ReaderActor {
             let now = self.reader.status();
             let mut used = (results.len() as u64, now.fuel - before.fuel);
             if now.failed_queries > before.failed_queries {
-                // Nobody knows the fuel of a query that trapped. A nanosecond is worth a unit and more.
+                // The fuel of a trapped query is unknown, so charge at least one unit per nanosecond.
                 used.1 = used
                     .1
                     .max(u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX));
@@ -165,6 +165,6 @@ impl Actor for ReaderActor {
         false
     }
 
-    // Whoever asked learns it by the end of its channel.
+    // Dropping the queries closes their channels, which notifies the callers.
     fn end(&mut self, _: VecDeque<Query>) {}
 }

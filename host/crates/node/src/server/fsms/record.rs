@@ -1,4 +1,4 @@
-//! What this node has found of one fsm's state, and when it is to look again.
+//! Records the results of an fsm's state checks, and schedules the next check.
 
 use std::time::{Duration, Instant};
 
@@ -8,13 +8,13 @@ use coracle_proto::Index;
 use super::growth::Growth;
 use crate::events::Newer;
 
-/// A check waits until commands have paused for so long: those right behind it would have to wait for the next one.
+/// The idle time that a check waits for, so that it covers a whole burst of commands.
 const SETTLED: Duration = Duration::from_secs(6);
 
-/// But no longer than this.
+/// The maximum time that a check waits for the fsm to become idle.
 const MAX_DELAY: Duration = Duration::from_secs(30);
 
-/// Letters of a reason. A guest chooses them, and a status has those of all fsms.
+/// The maximum number of characters in a reason. The guest controls the text, and a status includes one for every fsm.
 const MAX_REASON_LETTERS: usize = 512;
 
 /// Why an export would be refused.
@@ -24,7 +24,8 @@ pub(crate) struct Flaw {
     pub(crate) reason: String,
 }
 
-/// Tells two states of an fsm apart. Its index would not: elections and snapshots are entries too.
+/// Identifies a version of an fsm's state. The log index is unsuitable, because elections and snapshots also advance
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stamp {
     beginnings: u64,
@@ -32,7 +33,7 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
-    /// None for an fsm to which nothing has happened since its creation.
+    /// Returns the current stamp, or `None` if the fsm has not changed since its creation.
     pub(super) fn of(status: &WorkerStatus) -> Option<Self> {
         let totals = &status.totals;
         let (beginnings, commands) = (totals.beginnings, totals.ok + totals.refused);
@@ -51,7 +52,7 @@ pub(super) struct Record {
     lacks_snapshot: bool,
     /// When the last check in the background began.
     began: Option<Instant>,
-    /// Since when the next one waits for a pause of the commands.
+    /// When the next check started waiting for the fsm to become idle.
     waits: Option<Instant>,
     pub(super) growth: Growth,
 }
@@ -61,7 +62,7 @@ impl Record {
         self.flaw.as_ref()
     }
 
-    /// Whether a check in the background is due. `idle`: for how long the fsm has applied nothing.
+    /// Returns true if a background check is due. `idle` is the time since the fsm last applied an entry.
     pub(super) fn is_due(
         &mut self,
         stamp: Stamp,
@@ -75,7 +76,7 @@ impl Record {
         if self.checked == Some(stamp) || (self.lacks_snapshot && !is_replaced) {
             return false;
         }
-        // An operator has tried to mend it, and is not to be warned for another hour if that has worked.
+        // An operator has attempted a fix, so recheck now instead of warning for another interval.
         if is_replaced && self.flaw.is_some() {
             return true;
         }
@@ -86,12 +87,12 @@ impl Record {
         idle >= SETTLED || waited >= MAX_DELAY.min(interval)
     }
 
-    /// A check in the background begins. Whatever comes of it, it is not repeated at once.
+    /// Records the start of a background check, so that it is not repeated immediately, whatever its result.
     pub(super) fn begin(&mut self, stamp: Stamp, now: Instant) {
         (self.checked, self.began, self.waits) = (Some(stamp), Some(now), None);
     }
 
-    /// Takes in what any check has found of the state at this index. Answers what is news.
+    /// Records the result of a check at `index`. Returns an event if the fsm became exportable or unexportable.
     pub(super) fn note(
         &mut self,
         stamp: Option<Stamp>,
@@ -100,7 +101,7 @@ impl Record {
     ) -> Option<Newer> {
         use Unverified::{Host, NotRunning, Repeated};
         if let Err(Objection::Unverified(Host(_) | NotRunning | Repeated)) = finding {
-            // Nothing was learnt, so it is worth another try without a change.
+            // The check was inconclusive, so retry even if the state does not change.
             self.checked = None;
             return None;
         }

@@ -1,4 +1,4 @@
-//! The driver's savers as actors of a pool whose threads stand behind all others.
+//! Runs the driver's savers as actors on a pool of lowest-priority threads.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -17,9 +17,9 @@ use crate::metrics::Metrics;
 pub(super) type Savers = Pool<SaverActor>;
 
 impl Savers {
-    /// An image of a group waits to be written.
+    /// Notifies a group's saver that an image is ready to be written.
     pub(super) fn tell_due(&self, group: GroupId) {
-        // One message is enough for all that wait, and a group that is gone has none.
+        // Errors are harmless: one queued message covers all images, and a removed group has none.
         let _needless = self.tell(group, (), 1);
     }
 }

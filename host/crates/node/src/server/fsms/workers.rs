@@ -31,10 +31,10 @@ use crate::server::library::removed::RemovedFsms;
 use crate::server::library::skip_holds::{RESUMED_HOLD, SkipHolds};
 use crate::server::settings::Settings;
 
-/// Entries one fsm may apply before another has its turn on the thread.
+/// The maximum number of entries that a worker applies per turn.
 const ENTRIES_PER_TURN: usize = 64;
 
-/// Where a worker's reports go.
+/// The components that receive a worker's reports.
 #[derive(Debug, Clone)]
 pub(crate) struct Reports {
     pub(crate) inbox: Inbox,
@@ -51,7 +51,7 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    /// To the parts of this node, which hosts these groups.
+    /// Connects to the node's components, and loads the quarantines of the hosted `groups`.
     pub(crate) fn to(
         (inbox, alarm): (&Inbox, &Alarm),
         known: &Arc<Known>,
@@ -102,11 +102,11 @@ pub(crate) struct WorkerActor {
     worker: Worker,
     pub(super) reports: Reports,
     times: Histogram,
-    /// What it has of the memory for guests, beside its instance.
+    /// The worker's share of guest memory, excluding its instance.
     memory: Share,
-    /// Entries it had applied after its last turn.
+    /// The number of entries applied as of the last turn.
     entries: u64,
-    /// The last entry that an earlier run of the node may have applied, and told of.
+    /// The last entry that may have been applied and reported before the node restarted.
     inherited: Index,
     applied: Index,
     busy: Busy,
@@ -155,8 +155,8 @@ impl WorkerActor {
         self.worker.saver()
     }
 
-    /// Keeps and tells a change of the quarantine. It does so before the steward sees it, because healing removes the
-    /// files that a bundle is made of.
+    /// Persists and reports a quarantine change. This must happen before the steward sees it, because healing deletes
+    /// the files needed for the bundle.
     fn note_quarantine(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let (group, reports) = (self.group, &self.reports);
         let (was, is) = (before.quarantine(), now.quarantine());
@@ -189,7 +189,7 @@ impl WorkerActor {
         });
     }
 
-    /// Remembers where an fsm with methods has ended. Nobody can create the next one of its name before.
+    /// Records the final index of a retired fsm with methods, before its name can be reused.
     fn note_removal(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let has_ended = before.tables.is_some() && now.state == WorkerState::Retired;
         if has_ended
@@ -200,7 +200,7 @@ impl WorkerActor {
         }
     }
 
-    /// An fsm may have links without routes, and then the directory does not start its courier.
+    /// Notifies the couriers when the fsm gains or loses links. The directory does not do so for links without routes.
     fn note_links(&mut self, now: &WorkerStatus) {
         let has_links = now.tables.is_some() && self.published().has_links();
         if std::mem::replace(&mut self.has_links, has_links) != has_links {
@@ -208,7 +208,7 @@ impl WorkerActor {
         }
     }
 
-    /// Keeps what a rollback needs of new snapshots. Whoever sees their entries as applied finds that done.
+    /// Retains new snapshots that a rollback may need. This must finish before their entries are published as applied.
     fn keep_snapshots(&self, reports: &[Report]) {
         let (group, to) = (self.group, &self.reports);
         for report in reports {
@@ -237,7 +237,7 @@ impl WorkerActor {
                 let progress = Progress::NextTimer(Some(due.max(self.throttled_until())));
                 self.reports.inbox.push(Event::Worker { group, progress });
             }
-            // Only a leader acts on it at once, and group 0, whose mark must be written.
+            // The applied index is urgent only on a leader, and for group 0, which must persist it.
             Report::Progress(progress @ Progress::Applied(_)) if group != GroupId::SYSTEM => {
                 let event = Event::Worker { group, progress };
                 match self.reports.known.leads(group) {
@@ -267,7 +267,7 @@ impl WorkerActor {
         }
     }
 
-    /// How much log stays below a new snapshot depends on them.
+    /// Reports the size of the rows, which determines how much log is retained before a new snapshot.
     fn report_row_bytes(&self) {
         let group = self.group;
         if let Some(status) = self
@@ -281,7 +281,7 @@ impl WorkerActor {
         }
     }
 
-    /// Until when its timers wait because its tenant has used a rate up, in nanoseconds since the Unix epoch.
+    /// Returns the time until which the tenant's rate limit delays timers, in nanoseconds since the Unix epoch.
     fn throttled_until(&self) -> u64 {
         let known = &self.reports.known;
         let directory = known.directory();
@@ -295,8 +295,8 @@ impl WorkerActor {
         })
     }
 
-    /// Counts for its tenant what the fsm has used since `before`. What happened long ago and is only repeated does
-    /// not count: the node has just started.
+    /// Charges the tenant for the fsm's usage since `before`. Old entries that are replayed after a restart are not
+    /// charged.
     fn count(
         &mut self,
         before: Option<&WorkerStatus>,
@@ -316,7 +316,8 @@ impl WorkerActor {
             return;
         }
         let commands = now.commands.saturating_sub(before.commands);
-        // The engine's count of a call that trapped is too low. What a high limit allows beyond this shows in the time.
+        // The engine undercounts a trapped call, so charge its limit, up to the default. Processor time covers any
+        // excess.
         let each = spec.limits.command_fuel.min(Limits::default().command_fuel);
         let failed = now.failed.saturating_sub(before.failed);
         let fuel =
@@ -326,7 +327,7 @@ impl WorkerActor {
                 .saturating_mul(each)
                 .max(now.fuel_of_failed.saturating_sub(before.fuel_of_failed)),
         );
-        // Starts, snapshots and rebuilds have no fuel here. A nanosecond is worth a unit and more.
+        // Starts, snapshots and rebuilds report no fuel here, so charge at least one unit per nanosecond.
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let fuel = fuel.max(took);
         self.reports
@@ -352,7 +353,7 @@ impl WorkerActor {
         self.reports.known.tell(self.group, what);
     }
 
-    /// Tells those who follow what has become of the fsm since `before`.
+    /// Publishes events for the fsm's changes since `before`.
     fn tell_changes(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let plugin = |status: &WorkerStatus| status.spec.as_ref().map(|spec| spec.plugin);
         let native = |plugin: &Digest| *plugin == MachineSpec::NATIVE;
@@ -387,7 +388,7 @@ impl WorkerActor {
 impl Actor for WorkerActor {
     type Message = Mail;
 
-    /// Who waits for an entry is of no interest before that entry is to be applied.
+    /// Defers the registration of waiters, which matters only once their entry is applied.
     fn can_wait(mail: &Mail) -> bool {
         matches!(mail, Mail::Task(Task::Expect { .. }))
     }
@@ -410,13 +411,13 @@ impl Actor for WorkerActor {
         let options = self.reports.settings.worker_options();
         self.worker.set_options(options);
         let (began, before_run) = (Instant::now(), processor_time());
-        // No answer waits for the entries behind its own.
+        // End the turn at the next answer, so that it does not wait for later entries.
         let entries = match self.worker.until_an_answer() {
             // A command's entry gets a turn of its own, so that its time and fuel are known.
             Some(entries @ 2..) if self.reports.metrics.timeline.follows(self.group) => entries - 1,
             entries => entries.unwrap_or(ENTRIES_PER_TURN),
         };
-        // What is new gets a turn of its own, so that it is told.
+        // Apply replayed and new entries in separate turns, so that events are published for the new ones.
         let repeated = self.inherited.saturating_sub(self.applied);
         let repeated = usize::try_from(repeated).ok().filter(|it| *it > 0);
         let entries = entries.min(repeated.unwrap_or(entries));
@@ -457,7 +458,7 @@ impl Actor for WorkerActor {
         self.keep_snapshots(&reports);
         self.note_links(&status);
         super::dropped::log(&self.reports.known, &self.published(), &status);
-        // First what can be seen, then the answers: who was answered may look at once.
+        // Publish the status before the answers, because a client may read it immediately.
         self.reports
             .known
             .set_worker(self.group, Arc::clone(&status));

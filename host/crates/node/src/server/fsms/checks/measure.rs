@@ -1,4 +1,4 @@
-//! Finds out what a call needs that has ended at a limit, by making it again on a fork with wider limits.
+//! Measures the needs of a call that exceeded a limit, by repeating it on a fork with higher limits.
 
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant as StdInstant};
@@ -12,15 +12,16 @@ use super::{Beside, Checks, is_measured, is_own};
 use crate::api::Message;
 use crate::config::new_fsm_limits;
 
-/// A measurement has so many times an fsm's memory and fuel, as a query instance has. With the ceilings, a call without end
-/// would take all of them.
+/// The factor by which a measurement raises the memory and fuel limits, as for a query instance. Using the maximums
+/// would let a runaway call consume them in full.
 const WIDER: u64 = 4;
 
 /// The longest time that the error of a command waits for a measurement.
 const COMMAND_MEASURE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Checks {
-    /// What the state of an fsm needs, whose round trip has ended at this limit. `successor`: the plugin that was to restore it.
+    /// Measures the needs of a state whose round trip exceeded the limit `hit`. `successor` is the plugin that restores
+    /// it.
     pub(crate) async fn needs(
         self: &Arc<Self>,
         group: GroupId,
@@ -31,7 +32,8 @@ impl Checks {
         self.beside(group, deadline, measure).await.ok()?
     }
 
-    /// The memory that a command needs. None also if the fsm has a check under way, so that failures never queue up.
+    /// Measures the memory that a command needs. Returns `None` while the fsm is being checked, so that failures never
+    /// queue up.
     pub(crate) async fn memory_for(
         self: &Arc<Self>,
         group: GroupId,
@@ -63,7 +65,8 @@ impl Checks {
         turns.get(&group).is_some_and(|it| it.try_lock().is_err())
     }
 
-    /// If the wider limits are too small as well, all that is known is that it cannot have more than the ceilings.
+    /// Returns the closure that performs a measurement. If a raised limit is still too low, it reports that limit's
+    /// maximum.
     pub(super) fn measuring(
         self: &Arc<Self>,
         group: GroupId,
@@ -107,13 +110,13 @@ impl Checks {
             .memory_bytes
             .saturating_mul(WIDER)
             .max(usual.memory_bytes);
-        // No guest can be interrupted, and one that never ends takes minutes already with the default.
+        // Cap the fuel: guests cannot be interrupted, and an infinite loop already takes minutes with the default.
         let fuel = |value: u64, usual: u64| value.saturating_mul(WIDER).min(usual).max(value);
         Limits {
             memory_bytes: memory.min(ceilings.memory_bytes).max(limits.memory_bytes),
             command_fuel: fuel(limits.command_fuel, usual.command_fuel),
             state_fuel_per_mib: fuel(limits.state_fuel_per_mib, usual.state_fuel_per_mib),
-            // The memory bounds it.
+            // The memory limit already bounds the snapshot's size.
             snapshot_bytes: limits.snapshot_bytes.max(ceilings.snapshot_bytes),
             ..*limits
         }
