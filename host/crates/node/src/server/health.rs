@@ -1,4 +1,4 @@
-//! How this node and the cluster are: `/readyz`, what a node tells another of itself, and `coracle health`.
+//! Node and cluster health: `/readyz`, the reports that nodes exchange, and `coracle health`.
 
 pub(super) mod availability;
 mod backups;
@@ -54,46 +54,46 @@ use crate::server::rpc::reply::{HealthJson, Unwilling};
 use crate::server::rpc::request;
 use crate::server::settings::Settings;
 
-/// How long another node may take to say how it is.
+/// The timeout for a peer's health report.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause between two checks of the log, and of the replicas that stand still.
+/// The interval between checks for a stalled log and for stuck replicas.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node gives its leaderships and its watchers up once a write to its log takes so long.
+/// The duration of a log write after which the node gives up its leaderships and disconnects its watchers.
 const LOG_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A node should be restarted once a write to its log takes so long.
+/// The duration of a log write after which the node should be restarted.
 const LOG_HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The time after the start in which a replica that stands still is this node's fault, until the others say otherwise.
+/// The period after startup in which a stuck replica counts as a local fault, unless a survey shows otherwise.
 const START_GRACE: Duration = Duration::from_secs(10);
 
-/// What a node says of itself. It travels as JSON, so that it can grow, and has no text of any guest.
+/// A node's health report. It is sent as JSON so that fields can be added, and contains no text from guests.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Report {
-    /// The node wants no leadership.
+    /// The node is draining or unfit to lead.
     pub(super) unwilling: bool,
-    /// The checks of `/readyz` that fail, but for those of fsms.
+    /// The failing `/readyz` checks, excluding those of fsms.
     failing: Vec<Check>,
-    /// By group, also those of tenants.
+    /// The replicas that are not serving, by group, for all tenants.
     troubles: BTreeMap<u64, Trouble>,
     /// See [`Monitor::halted_here`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     halted: BTreeMap<u64, u64>,
-    /// The groups of which it knows no leader.
+    /// The groups without a known leader.
     leaderless: BTreeSet<u64>,
     unexportable: BTreeSet<u64>,
-    /// The groups that it leads and that wait for their first state.
+    /// The groups that the node leads and that are waiting for their first restore.
     unfilled: BTreeSet<u64>,
-    /// The groups that it leads and that have dormant timers.
+    /// The groups that the node leads and that have dormant timers.
     dormant: BTreeSet<u64>,
     at_limits: AtLimits,
-    /// What is wrong with the links of the fsms that it leads.
+    /// The link problems of the fsms that the node leads.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     links: Vec<Finding>,
-    /// The node's disk has too little room to lead an fsm, or even to follow one.
+    /// The node has too little disk space to lead an fsm. With `is_full`, it cannot follow one either.
     is_short: bool,
     is_full: bool,
     /// The node refuses clients, because it has lost contact with the leader of the directory.
@@ -103,7 +103,7 @@ pub(crate) struct Report {
     work: WorkReport,
     zone: Option<String>,
     commit_zones: usize,
-    /// What is wrong with its time, though it is ready.
+    /// A time problem that does not affect readiness.
     time: Option<TimeTrouble>,
 }
 
@@ -130,16 +130,16 @@ enum Trouble {
     Stuck,
 }
 
-/// The nodes that have answered.
+/// The reports of the nodes that responded.
 pub(super) type Survey = BTreeMap<NodeId, Report>;
 
 impl Report {
-    /// Whether its replica of a group would serve as the leader.
+    /// Returns true if the node's replica of `group` could serve as the leader.
     pub(super) fn could_lead(&self, group: GroupId) -> bool {
         !self.unwilling && !self.troubles.contains_key(&group.0)
     }
 
-    /// What its replica of a group waits for another node to give it.
+    /// Describes the missing file that the node's replica of `group` needs from a peer, if any.
     pub(super) fn lost_file(&self, group: GroupId) -> Option<&'static str> {
         match self.troubles.get(&group.0)? {
             Trouble::NoPlugin => Some("its plugin"),
@@ -149,21 +149,21 @@ impl Report {
     }
 }
 
-/// The fsms of which this node may have something to say. With all others, all is well here.
+/// The fsms that may have a problem on this node. All others are healthy here.
 struct Notable {
     directory: Arc<DirectoryState>,
     groups: BTreeSet<GroupId>,
 }
 
 impl Notable {
-    /// By name.
+    /// Returns the notable fsms by name.
     fn fsms(&self) -> BTreeMap<&str, &Fsm> {
         let groups = self.groups.iter();
         groups.filter_map(|it| self.directory.fsm_of(*it)).collect()
     }
 }
 
-/// Says how this node is, and asks the others.
+/// Reports this node's health, and collects the reports of its peers.
 #[derive(Debug)]
 pub(crate) struct Monitor {
     node: NodeId,
@@ -181,7 +181,7 @@ pub(crate) struct Monitor {
     mover: Arc<Mover>,
     stuck: Mutex<Stuck>,
     samples: Mutex<Samples>,
-    /// A group stays on it while it [is notable](Self::is_notable).
+    /// The groups to examine. A group remains while it [is notable](Self::is_notable).
     agenda: Mutex<Agenda>,
     started: Instant,
 }
@@ -214,7 +214,7 @@ impl Monitor {
         })
     }
 
-    /// Whether the process works at all.
+    /// Returns the liveness checks.
     pub(crate) fn live(&self) -> Vec<Check> {
         let stall = self.backlog.stall();
         let wrong = match self.alarm.is_raised() {
@@ -225,7 +225,7 @@ impl Monitor {
         vec![check("log", wrong)]
     }
 
-    /// Whether this node should get requests.
+    /// Returns the readiness checks, which decide whether this node should receive requests.
     pub(crate) fn readiness(&self) -> Vec<Check> {
         let mut checks = self.own_checks();
         let notable = self.notable();
@@ -238,7 +238,7 @@ impl Monitor {
             {
                 continue;
             }
-            // A plugin is fetched in a moment, as a rule.
+            // Fetching a plugin is normally quick, so it counts only if the replica lags.
             let why = match status.state {
                 WorkerState::WaitingForPlugin { .. } => self.behind(&status),
                 _ if stands_still(&status) => Some(describe(&status.state)),
@@ -256,7 +256,7 @@ impl Monitor {
         checks
     }
 
-    /// Looks at the fsms that were notable, and at those that have changed.
+    /// Returns the notable fsms, examining only those that were notable before or have changed.
     fn notable(&self) -> Notable {
         let mut agenda = self.agenda.lock().unwrap_or_else(PoisonError::into_inner);
         agenda.groups.extend(self.known.lag.take_doubted());
@@ -268,8 +268,8 @@ impl Monitor {
         }
     }
 
-    /// Whether `/readyz` or a report may name an fsm before there is news of it. They see no other, so whatever they say of
-    /// fsms needs a condition here.
+    /// Returns true if `/readyz` or a report may mention the fsm before its next change notification. They see only
+    /// notable fsms, so every problem that they report needs a condition here.
     fn is_notable(&self, directory: &DirectoryState, group: GroupId) -> bool {
         let Some((name, fsm)) = directory.fsm_of(group).filter(|(_, fsm)| !fsm.retiring) else {
             return false;
@@ -288,7 +288,7 @@ impl Monitor {
             || !AtLimits::among([(name, fsm)], &self.known, &self.fsms).is_empty()
     }
 
-    /// The notable replicas of the default tenant. No other tenant decides whether clients reach this node.
+    /// Returns the default tenant's notable replicas. Other tenants do not affect readiness.
     fn own_replicas<'a>(&self, notable: &'a Notable) -> Vec<(&'a str, &'a Fsm, Arc<WorkerStatus>)> {
         let own = notable.fsms().into_iter();
         let own = own.filter(|(name, _)| tenant_of(name) == DEFAULT_TENANT);
@@ -296,7 +296,7 @@ impl Monitor {
             .collect()
     }
 
-    /// Finds a log that is stalled, for as long as the node runs.
+    /// Watches for a stalled log until the node stops.
     pub(crate) async fn watch_log(self: Arc<Self>) {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -311,11 +311,11 @@ impl Monitor {
         }
     }
 
-    /// Asks the other nodes about the replicas that stand still here, for as long as the node runs.
+    /// Asks peers about the replicas that are stuck here, until the node stops.
     pub(crate) async fn watch_stuck(self: Arc<Self>) {
         let mut changes = self.known.changes();
         loop {
-            // This also keeps news from piling up on a node that nobody asks.
+            // This also drains the change notifications on a node that gets no health requests.
             let notable = self.notable();
             let mut stuck = self.own_replicas(&notable);
             stuck.retain(|(.., status)| stands_still(status));
@@ -390,9 +390,9 @@ impl Monitor {
             _ if self.known.awaits_restore(&status) => Some(Trouble::Starting),
             FsmState::Running => self.behind(&status).map(|_| Trouble::Behind),
             FsmState::Retired | FsmState::Elsewhere => None,
-            // It cannot store the next entry, so no majority can count on it.
+            // The replica cannot store the next entry, so it does not count toward a majority.
             FsmState::Starting if self.known.lag.lacks_snapshot(&status) => Some(Trouble::Behind),
-            // One that ran before is rebuilt after a failed command, in a moment.
+            // A replica that has run before is only being rebuilt after a failed command, which is quick.
             FsmState::Starting if status.applied > 0 && status.spec.is_some() => {
                 self.behind(&status).map(|_| Trouble::Starting)
             }
@@ -413,7 +413,8 @@ impl Monitor {
         }
     }
 
-    /// A follower may not have applied the upgrade yet that has woken them.
+    /// Returns true if this node leads the group and it has dormant timers. A follower may not have applied the upgrade
+    /// that woke them.
     fn leads_with_dormant_timers(&self, group: GroupId) -> bool {
         let status = self.known.worker(group);
         let tables = status.as_ref().and_then(|it| it.tables.as_ref());
@@ -422,7 +423,7 @@ impl Monitor {
     }
 
     fn report(&self) -> Report {
-        // First, so that a node that says it has caught up also names the replicas that have not.
+        // Run these checks first, so that a node that reports having caught up also lists its lagging replicas.
         let failing: Vec<Check> = self.own_checks().into_iter().filter(|it| !it.ok).collect();
         let notable = self.notable();
         let fsms = notable.fsms().into_values();
@@ -434,7 +435,7 @@ impl Monitor {
         let troubles = groups
             .iter()
             .filter_map(|it| Some((it.0, self.trouble(*it)?)));
-        // A backlog grows old without news, so the agenda would miss it.
+        // A backlog ages without any change notification, so the agenda would miss it.
         let (mut work, mut linked) = (self.work_report(&notable), Vec::new());
         for group in self.couriers.led() {
             if let Some(links) = self.couriers.links_here(group) {
@@ -485,13 +486,13 @@ impl Monitor {
         }
     }
 
-    /// What this node tells another of itself.
+    /// Returns this node's health report for a peer.
     pub(crate) fn tell_health(&self) -> HealthJson {
         let json = serde_json::to_string(&self.report()).expect("invariant: plain data encodes");
         HealthJson(json)
     }
 
-    /// Asks all nodes how they are.
+    /// Collects the health reports of all nodes.
     pub(crate) async fn survey(&self, deadline: Instant) -> Survey {
         let deadline = deadline.min(Instant::now() + SURVEY_TIMEOUT);
         let nodes = self.known.serving_nodes().into_iter();
@@ -504,7 +505,7 @@ impl Monitor {
         if node == self.node {
             return Some(self.report());
         }
-        // Nothing of this stays, so the feature need not be in use, and the node can still go back to an earlier release.
+        // Reports are not persisted, so the feature need not be in use and a downgrade remains possible.
         let named = self.peers.introduction(node)?.features;
         if named.contains(Feature::Monitor.name()) {
             let HealthJson(json) = self.peers.ask(node, request::Health, deadline).await.ok()?;
@@ -547,7 +548,7 @@ impl Monitor {
         health
     }
 
-    /// What an upgraded cluster could take up now. It is healthy without.
+    /// Suggests features that an upgraded cluster can now enable. The cluster is healthy without them.
     fn advice(&self, directory: &DirectoryState, nodes: &[NodeId]) -> Vec<Finding> {
         let can_enable = |feature: Feature| {
             let mut introductions = nodes.iter().map(|node| self.peers.introduction(*node));

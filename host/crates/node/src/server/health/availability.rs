@@ -111,7 +111,7 @@ impl Voters {
             .filter(|node| !self.witnesses.contains(node))
     }
 
-    /// `wanted` is the configured number of replicas, if the fsm has one.
+    /// Computes an fsm's availability. `wanted` is the configured number of replicas, if the fsm has one.
     fn availability(&self, name: &str, wanted: Option<usize>, survey: &Survey) -> FsmAvailability {
         let reports = self.replicas().filter_map(|node| survey.get(node));
         let working = Vec::from_iter(
@@ -191,7 +191,8 @@ impl Voters {
     }
 }
 
-/// How many of these voters may fail before too few zones are left. Any of them may come to lead, with its own rule.
+/// Returns how many voters may fail before too few zones remain. The strictest setting counts, because any voter may
+/// become leader.
 fn spare_in_zones(voters: &[&Report]) -> Result<usize, Lack> {
     let mut zones = BTreeMap::<&str, usize>::new();
     for zone in voters.iter().filter_map(|report| report.zone.as_deref()) {

@@ -1,4 +1,4 @@
-//! What `coracle health` says of the schedule of backups. Where they go, and why they fail, is for admins only.
+//! Health findings for scheduled backups. They omit the location and the errors, which only admins may see.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use coracle_client::{Condition, Finding, Health};
 use coracle_driver::directory::{Backups, DirectoryState, Verification};
 use coracle_driver::features::Feature;
 
-/// A backup is overdue after two intervals and so long, since the next one takes its time too.
+/// A backup is overdue after two intervals plus this time, which allows the next run to finish.
 const GRACE_SECONDS: u64 = 600;
 
-/// `now`: seconds since 1970.
+/// Adds the backup findings. `now` is in seconds since the Unix epoch.
 pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
     let Some(backups) = &directory.backups else {
         health.findings.extend(directory.needs_backup_review().then(|| {

@@ -1,4 +1,4 @@
-//! What `coracle health` says of fsms that are at their limits, or near them.
+//! Health findings for fsms at or near their limits.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use crate::server::known::Known;
 use crate::server::rpc::Hints;
 use crate::server::rpc::hints::{near, percent};
 
-/// Fsms of each kind that a node names. Each has values of its own, and so a finding.
+/// The maximum number of fsms that a node reports per kind. Each fsm has its own values, so it needs its own finding.
 const MAX_NAMED: usize = 8;
 
-/// Tables are nearly full at so much of `store_bytes`.
+/// The percentage of `store_bytes` at which tables count as nearly full.
 const FULL_PERCENT: u64 = 80;
 
-/// What one node has found, by the names of the fsms.
+/// One node's limit findings, by fsm name.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct AtLimits {
@@ -35,7 +35,7 @@ impl AtLimits {
         self.commands.is_empty() && self.states.is_empty() && self.rows.is_empty()
     }
 
-    /// What the replicas here show of these fsms.
+    /// Collects the findings for the local replicas of the `named` fsms.
     pub(super) fn among<'a>(
         named: impl IntoIterator<Item = (&'a str, &'a Fsm)>,
         known: &Known,
@@ -49,7 +49,7 @@ impl AtLimits {
             let Some(spec) = &status.spec else {
                 continue;
             };
-            // A follower may not have applied yet what has mended it.
+            // Only the leader reports, because a follower may not have applied the fix yet.
             let leads = known.leader(fsm.group) == Some(known.node);
             let commands =
                 leads.then(|| of_commands(name, status.totals.last_commands, &spec.limits, hints));
@@ -72,7 +72,7 @@ impl AtLimits {
     }
 }
 
-/// Adds what the nodes have found, once for each fsm.
+/// Adds the findings of all nodes, deduplicated by fsm.
 pub(super) fn add(health: &mut Health, survey: &Survey) {
     let mut all = AtLimits::default();
     for report in survey.values() {

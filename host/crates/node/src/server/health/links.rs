@@ -1,4 +1,4 @@
-//! What `coracle health` says of links that do not move.
+//! Health findings for stalled links.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,13 +7,13 @@ use coracle_client::{Condition, Finding, FsmLinks, Health, IncomingLink, LinkSta
 
 use super::Survey;
 
-/// Findings about links that a node names.
+/// The maximum number of link findings per node.
 const MAX_NAMED: usize = 16;
 
-/// A backlog is named once its oldest message has waited so long. The alert has the same.
+/// The age of the oldest message at which a backlog is reported. The alert uses the same value.
 const OLD_BACKLOG: Duration = Duration::from_secs(300);
 
-/// The shorter grace period that applies while deliveries fail. The alert has the same.
+/// The shorter grace period that applies while deliveries fail. The alert uses the same value.
 const FAILING_BACKLOG: Duration = Duration::from_secs(60);
 
 /// Whether the oldest message of a link has exceeded its grace period.
@@ -26,7 +26,7 @@ pub(super) fn is_stuck(link: &OutgoingLink) -> bool {
     Duration::from_millis(link.age_ms.unwrap_or(0)) >= grace
 }
 
-/// What is wrong with the links of the fsms that a node leads. `locked` names the members of operations in progress.
+/// Returns the link problems of the fsms that a node leads. `locked` names the members of operations in progress.
 pub(super) fn findings(
     led: impl Iterator<Item = FsmLinks>,
     locked: &BTreeSet<&str>,
@@ -52,7 +52,7 @@ pub(super) fn findings(
         let incoming = links.incoming.iter().map(|it| of_receiver(fsm, it));
         found.extend(outgoing.chain(incoming).flatten().enumerate());
     }
-    // The first of each fsm come first, so that one with many links hides no other.
+    // Interleave the fsms, so that one with many links does not crowd out the others.
     found.sort_by_key(|(turn, _)| *turn);
     let rest = found.len().saturating_sub(MAX_NAMED);
     let rest = (rest > 0).then(|| {
@@ -63,7 +63,7 @@ pub(super) fn findings(
     named.chain(rest).collect()
 }
 
-/// Adds what the leaders have found.
+/// Adds the link findings that the leaders have reported.
 pub(super) fn add(health: &mut Health, survey: &Survey) {
     for finding in survey.values().flat_map(|it| &it.links) {
         health.condition = health.condition.max(finding.condition);

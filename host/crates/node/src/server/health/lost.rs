@@ -12,14 +12,14 @@ use coracle_proto::quorum::majority;
 use super::verdict::listed;
 use super::{Survey, Trouble};
 
-/// What the advice for an fsm depends on. Fsms with the same situation share a finding.
+/// The facts that determine the advice for an fsm. Fsms with the same situation share a finding.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Situation {
     /// The nodes whose replicas are halted or damaged. A restart may repair the most recent replica.
     to_restart: Vec<NodeId>,
     /// The unreachable voters that could still be started.
     down: Vec<NodeId>,
-    /// Those among them whose removal has not begun.
+    /// The nodes in `down` whose removal has not begun.
     staying: Vec<NodeId>,
     /// If no replica survives, the removed nodes whose data folders may still hold a replica.
     to_salvage: Vec<NodeId>,
@@ -192,7 +192,8 @@ impl Situation {
     }
 }
 
-/// A run without an error has saved every fsm that existed when it began.
+/// Returns the newest backup that includes the fsm. A run without an error has saved every fsm that existed when it
+/// began.
 fn newest_backup(directory: &DirectoryState, fsm: &Fsm) -> Option<String> {
     let mut runs = directory.backups.as_ref()?.runs.iter();
     let run = runs.find(|run| run.outcome.error.is_none() && run.start.index > fsm.group.0)?;

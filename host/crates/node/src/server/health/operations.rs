@@ -1,4 +1,4 @@
-//! What `coracle health` says about operations in progress.
+//! Health findings for operations in progress.
 
 use coracle_client::{Condition, Finding, Health};
 use coracle_driver::directory::DirectoryState;
@@ -6,7 +6,7 @@ use coracle_driver::operations::OperationPhase;
 
 use crate::server::operations::outcome::describe;
 
-/// An operation makes commands wait, so the cluster is degraded until the operation ends.
+/// Adds a finding for each active operation. The cluster counts as degraded, because an operation makes commands wait.
 pub(super) fn add(health: &mut Health, directory: &DirectoryState) {
     for operation in directory.active_operations() {
         let remedy = match operation.phase {

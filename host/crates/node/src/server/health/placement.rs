@@ -1,4 +1,4 @@
-//! What `coracle health` says of replicas that move, or are missing.
+//! Health findings for moving or missing replicas.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use coracle_driver::directory::{DirectoryState, MoveReason};
 use super::Survey;
 use super::verdict::listed;
 
-/// What is said once for all fsms of which it is true.
+/// A condition that is reported once for all affected fsms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     /// The fsm has fewer replicas than it should.

@@ -1,4 +1,4 @@
-//! Reads the states that the metrics show.
+//! Collects the node's state for the metrics.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -142,7 +142,7 @@ impl Scraper {
         }
     }
 
-    /// Group 0, and those of these groups that are hosted here.
+    /// Collects the metrics of group 0 and of the `named` groups that are hosted here.
     fn group_scenes(
         &self,
         directory: &DirectoryState,
@@ -164,7 +164,7 @@ impl Scraper {
     /// Whether a voter would store the next entry of a group that this node leads.
     fn stores(&self, raft: &Status, node: NodeId) -> bool {
         let peer = raft.peers.iter().find(|peer| peer.id.node == node);
-        // A group that has fallen silent hears from nobody, and remembers who answered before.
+        // A quiescent group exchanges no messages, so `active` may be stale. Check the connection too.
         let follows = |peer: &PeerStatus| peer.active && peer.state != ProgressState::Snapshot;
         node == self.node || (self.peers.reaches(node) && peer.is_some_and(follows))
     }
@@ -209,8 +209,7 @@ impl Scraper {
     }
 }
 
-/// The first fsms by name: one of each tenant, then a second one of each, and so on, so that no tenant takes the places of
-/// others.
+/// Selects up to `most` fsms in name order, round-robin across tenants so that no tenant crowds out another.
 fn first_fsms(directory: &DirectoryState, most: usize) -> Vec<(String, GroupId)> {
     let mut before: BTreeMap<&str, usize> = BTreeMap::new();
     let fsms = directory.fsms.iter().map(|(name, fsm)| {
@@ -226,7 +225,7 @@ fn first_fsms(directory: &DirectoryState, most: usize) -> Vec<(String, GroupId)>
         .collect()
 }
 
-/// When certificates end. Files that cannot be read have no series.
+/// Returns the expiry times of certificates, skipping unreadable files.
 fn ends(files: &[(&'static str, PathBuf)]) -> Vec<(&'static str, i64)> {
     let ends = files.iter().filter_map(|(name, path)| {
         let pem = crate::text::read(path).ok()?;

@@ -1,4 +1,4 @@
-//! How this node sees the cluster.
+//! Reports this node's view of the cluster.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl Reporter {
         })
     }
 
-    /// Needs no leader.
+    /// Builds the status report. Works without a leader.
     pub(crate) async fn status(&self) -> Result<StatusReport, Failure> {
         let statuses = self
             .inbox
@@ -87,7 +87,7 @@ impl Reporter {
             let timers = &status.tables.as_ref()?.timers;
             let mut timers =
                 (*timers != TimerStatus::default()).then(|| timers_of(name, timers))?;
-            // Whoever monitors a cluster may not read what its machines say.
+            // The monitor role may not read text from guests.
             timers.failures.iter_mut().for_each(|it| it.reason = None);
             Some(timers)
         });

@@ -1,22 +1,23 @@
-//! Whose fault it is that a replica here stands still. It is this node's only if the fsm runs on another: one that is stuck
-//! everywhere must not take all nodes away from the clients of the other fsms.
+//! Decides whether a stuck replica is a local fault, which is the case only if the fsm runs on another node. An fsm
+//! that is stuck everywhere must not make all nodes unready for the clients of other fsms.
 
 use std::collections::BTreeMap;
 
 use coracle_proto::GroupId;
 
-/// What the surveys have shown of the replicas that stand still here.
+/// The survey results for the replicas that are stuck on this node.
 #[derive(Debug, Default)]
 pub(super) struct Stuck {
-    /// In how many surveys in a row each has run on another node.
+    /// The number of consecutive surveys in which each group was running on another node.
     groups: BTreeMap<GroupId, u32>,
 }
 
-/// The others reach the entry that stops all of them a moment later, so one survey is not enough.
+/// The number of surveys that confirm a local fault. One is not enough, because peers may hit the same fatal entry a
+/// moment later.
 const SURVEYS: u32 = 2;
 
 impl Stuck {
-    /// Takes a survey in: all that stand still here, each with whether it runs on another node.
+    /// Records a survey. `found` lists every stuck local replica, and whether its fsm runs on another node.
     pub(super) fn note(&mut self, found: impl Iterator<Item = (GroupId, bool)>) {
         let count = |(group, runs_elsewhere)| {
             let before = self.groups.get(&group).copied().unwrap_or(0);
@@ -32,7 +33,7 @@ impl Stuck {
         self.groups = found.map(count).collect();
     }
 
-    /// Whether a replica stands still only on this node, once that is known.
+    /// Returns whether a replica is stuck only on this node, or `None` if that is not yet known.
     pub(super) fn is_own_fault(&self, group: GroupId) -> Option<bool> {
         match self.groups.get(&group)? {
             0 => Some(false),

@@ -1,4 +1,4 @@
-//! What follows from what the nodes say: whether everything serves, how many more may fail, and what to do.
+//! Derives the cluster's health from the nodes' reports: availability, fault tolerance and remedies.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use coracle_proto::{GroupId, NodeId};
 use super::availability::{Lack, Voters};
 use super::{Survey, TimeTrouble, Trouble};
 
-/// Fsms that one finding names; the others are counted.
+/// The maximum number of fsms named in a finding. The rest are only counted.
 const NAMED: usize = 5;
 
-/// What is said once for all groups of which it is true.
+/// A condition that is reported once for all affected groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Lacks(Lack),
@@ -62,7 +62,7 @@ impl Topic {
     }
 }
 
-/// The first of these names, and how many more there are.
+/// Formats the first few names, followed by the number of omitted ones.
 pub(super) fn listed(names: &[&str]) -> String {
     let named = names[..names.len().min(NAMED)].join(", ");
     match names.len().saturating_sub(NAMED) {
@@ -109,7 +109,8 @@ impl Trouble {
     }
 }
 
-/// `nodes`: those that were asked. `lost`: the advice for fsms without a majority, which requires a working directory.
+/// Computes the cluster's health from a survey of `nodes`. `lost` is the advice for fsms without a majority, which
+/// requires a working directory.
 pub(super) fn judge(
     directory: &DirectoryState,
     nodes: &[NodeId],

@@ -1,5 +1,5 @@
-//! The task that asks leaders how far they are, for [`lag`](crate::server::known::lag). It asks only where something has happened: a question
-//! wakes a group that has fallen silent.
+//! Polls leaders for their read index, for [`lag`](crate::server::known::lag). Only groups with activity are polled,
+//! because a request wakes a quiescent group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,18 +28,18 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// How long a leader may take to answer.
 const READ_POINT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Questions at a time, and in one look once all have had their first answer.
+/// The maximum number of concurrent polls. `IN_ONE_LOOK` limits the repeat polls per round.
 const AT_ONCE: usize = 32;
 const IN_ONE_LOOK: usize = 64;
 
-/// Groups of which one look finds out whether they are silent. Consensus takes no turn meanwhile.
+/// The maximum number of groups checked for quiescence at once. Consensus is blocked during the check.
 const SILENT_IN_ONE_LOOK: usize = 1024;
 
-/// Election timeouts after the start for which a group's leader is waited for. Without one no other node is better off, so
-/// the replica's own log counts then.
+/// The number of election timeouts to wait for a group's leader after startup. Without a leader, no other node is
+/// better off, so the replica's own log is used.
 const LEADERLESS_TIMEOUTS: u32 = 5;
 
-/// How far a replica was when its leader last answered, and who that was in which term.
+/// The replica's applied index, the leader and the term at the last successful poll.
 type Seen = (Index, NodeId, Option<u64>);
 
 /// Finds out which replicas here are behind.
@@ -80,12 +80,12 @@ impl Watcher {
         });
         let groups = watches.each_mut().map(Watch::groups);
         self.known.lag.begin(groups.into_iter().flatten());
-        // Apart, so that the slow fsms of a tenant hold up nothing that `/readyz` waits for.
+        // Run separately, so that a tenant's slow fsms do not delay `/readyz`.
         let [own, tenants] = watches;
         tokio::join!(own.run(), tenants.run());
     }
 
-    /// A leader answers for a read point once it has applied that itself.
+    /// Polls a group's leader for a read index, which the leader returns once it has applied that index.
     async fn ask(&self, group: GroupId, seen: Seen) -> Option<(GroupId, Seen)> {
         let (leader, deadline) = (seen.1, Instant::now() + READ_POINT_TIMEOUT);
         let point = request::ReadPoint {
@@ -104,7 +104,7 @@ impl Watcher {
         Some((group, seen))
     }
 
-    /// What the leaders of the silent ones among these groups would answer. Each said so when it fell silent.
+    /// Returns the position that the leader of each quiescent group announced when the group went quiet.
     async fn silent(&self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
         let mut followed = groups.to_vec();
         followed.retain(|it| !self.known.leads(*it));
@@ -137,15 +137,15 @@ impl Watcher {
 struct Watch<'a> {
     watcher: &'a Watcher,
     of_tenants: bool,
-    /// A group stays on it while it waits for an answer.
+    /// The groups to poll. A group remains until its leader has answered.
     agenda: Agenda,
     seen: BTreeMap<GroupId, Seen>,
-    /// The group that is asked first next time, if there are more questions than one round has.
+    /// The group at which the next round starts, if the polls do not fit into one round.
     next: GroupId,
 }
 
 impl Watch<'_> {
-    /// The groups on the agenda that are to run here, in the order of their turns.
+    /// Returns the groups on the agenda that should run here, in polling order.
     fn groups(&mut self) -> Vec<GroupId> {
         let known = &self.watcher.known;
         let directory = self.agenda.update(known);
@@ -173,7 +173,7 @@ impl Watch<'_> {
             Instant::now() + watcher.settings.get().raft.election_timeout() * LEADERLESS_TIMEOUTS;
         loop {
             let groups = self.groups();
-            // After a burst over many fsms, the questions would go on waking them for minutes.
+            // Skip quiescent groups, or polling would keep waking them for minutes after a burst across many fsms.
             if groups.len() > IN_ONE_LOOK {
                 let silent = watcher.silent(&groups).await;
                 self.seen.extend(silent);
@@ -193,7 +193,7 @@ impl Watch<'_> {
         }
     }
 
-    /// What is asked now. Groups with nothing to ask or wait for leave the agenda.
+    /// Returns this round's polls, and removes the groups that need none from the agenda.
     fn questions(&mut self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
         let known = &self.watcher.known;
         let (mut first, mut again) = (Vec::new(), Vec::new());
