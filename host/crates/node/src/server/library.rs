@@ -1,5 +1,5 @@
-//! Plugins and images: large things that entries of a log name by their digest. They are durable on a
-//! majority before an entry names them, and fetched by whoever lacks one.
+//! Stores plugins and images, the large files that log entries refer to by digest. A file is durable on a majority
+//! before an entry refers to it, and other nodes fetch it on demand.
 
 pub(super) mod arrivals;
 pub(super) mod converter;
@@ -52,11 +52,11 @@ use crate::server::rpc::{Failure, Why, request};
 #[derive(Debug)]
 pub(super) struct Library {
     pub(super) plugins: Arc<Plugins>,
-    /// Images lie beside the snapshots.
+    /// The store of snapshots and uploaded images.
     pub(super) files: SnapshotFiles,
-    /// What is here of both, and when it was last used.
+    /// Tracks the stored plugins and images, and their last use.
     pub(super) uses: Arc<Uses>,
-    /// The entries that name them.
+    /// The log, whose entries refer to plugins and images.
     pub(super) log: Reader,
     pub(super) room: Room,
     pub(super) converter: Arc<Converter>,
@@ -66,15 +66,15 @@ pub(super) struct Library {
     upload_owners: UploadOwners,
     peers: Arc<Peers>,
     known: Arc<Known>,
-    /// Bytes of a plugin that is fetched.
+    /// The maximum size of a fetched plugin.
     max_plugin_bytes: usize,
-    /// Bytes of state that a new fsm may have.
+    /// The maximum state size of a new fsm.
     max_snapshot_bytes: u64,
-    /// Bytes of rows that a new fsm may have.
+    /// The maximum size of a new fsm's rows.
     max_store_bytes: u64,
 }
 
-/// Where a library keeps everything.
+/// The storage components from which a library is opened.
 #[derive(Debug)]
 pub(super) struct Shelf {
     pub(super) disk: Arc<dyn Disk>,
@@ -83,12 +83,12 @@ pub(super) struct Shelf {
     pub(super) log: Reader,
 }
 
-/// Why one node did not give what it was asked for.
+/// The reason that a fetch from one node failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NotFetched {
-    /// It was asked and does not have it.
+    /// The node responded, but has no usable copy.
     Refused(String),
-    /// It could not be asked, or what came was cut off or damaged: another try may help.
+    /// The node was unreachable, or the data was truncated or corrupt. A retry may help.
     Failed(String),
 }
 
@@ -141,7 +141,8 @@ impl Library {
         })
     }
 
-    /// Takes a plugin in: checked, compiled and durable here. `tenant`: who brings it, if the directory cannot know yet.
+    /// Validates, compiles and durably stores a plugin. `tenant` is the uploader, if the directory does not know it
+    /// yet.
     pub(super) async fn add_plugin(
         &self,
         digest: Digest,
@@ -152,14 +153,14 @@ impl Library {
         let (uses, tenant) = (Arc::clone(&self.uses), tenant.map(str::to_owned));
         let added = apart(&self.plugins, move |plugins| {
             let added = plugins.add(digest, &bytes, tenant.as_deref(), &turn);
-            // Also if it failed: something may be here of it.
+            // Track the plugin even after a failure, which may have left files behind.
             uses.note(Attachment::Plugin(digest));
             added
         });
         added.await
     }
 
-    /// Refuses a plugin of a client if there is too little room on the disk.
+    /// Refuses a new plugin if disk space is low.
     pub(super) fn check_room(&self, digest: &Digest, bytes: u64) -> Result<(), Failure> {
         match self.plugins.is_stored(digest) {
             true => Ok(()),
@@ -182,14 +183,14 @@ impl Library {
             removed.transpose()
         });
         match removed.await {
-            // It may have been asked for and never come.
+            // The file may have been requested but never received.
             Ok(None | Some(0)) => {}
             Ok(Some(bytes)) => info!(%what, bytes, "removed: nothing names it any more"),
             Err(reason) => warn!(%what, reason, "could not be removed; the next start tries again"),
         }
     }
 
-    /// Has a plugin durable and compiled here; fetches it from one of `sources` if need be.
+    /// Ensures that a plugin is durable and compiled on this node, fetching it from `sources` if necessary.
     pub(super) async fn stage_here(
         &self,
         digest: Digest,
@@ -224,7 +225,7 @@ impl Library {
         Err(nobody_gave(format!("plugin {digest}"), &tried))
     }
 
-    /// The bytes of a plugin, checked against its digest. If they are damaged or gone here, they come from another node.
+    /// Returns a plugin's bytes, verified against its digest. A corrupt or missing file is fetched from a peer.
     pub(super) async fn plugin_file(&self, digest: Digest) -> Result<Bytes, Failure> {
         match apart(&self.plugins, move |plugins| plugins.stored(digest)).await? {
             Some(bytes) => Ok(bytes),
@@ -232,8 +233,8 @@ impl Library {
         }
     }
 
-    /// Has a plugin durable and compiled on a majority, this node included, and on every other
-    /// node that can be reached. A quorum of `group`, whose log is to name the plugin, suffices too.
+    /// Stages a plugin on this node and all reachable peers. Requires a majority of the nodes, or a quorum of `group`,
+    /// whose log will refer to the plugin.
     pub(super) async fn stage_everywhere(
         &self,
         digest: Digest,
@@ -247,7 +248,7 @@ impl Library {
             from: self.known.node,
         };
         let asked = self.peers.ask_all(&all, stage, deadline, is_answer).await;
-        // It hears us and cannot run the plugin: it would stand still at the entry.
+        // Fail if a reachable node cannot run the plugin, because it would get stuck at the entry.
         let asked = asked.map_err(|(peer, failure)| {
             let (node, why) = (peer.0, Box::new(failure.why));
             Failure::from(Why::CannotStage { node, why })
@@ -261,7 +262,7 @@ impl Library {
     async fn fetch_plugin(&self, source: NodeId, digest: Digest) -> Result<Bytes, NotFetched> {
         let reader = self.peers.fetch(source, &Bulk::Plugin { digest }).await?;
         let bytes = reader.read_all(self.max_plugin_bytes).await?;
-        // A node of 0.2.0 gives its file unchecked.
+        // Nodes of release 0.2.0 send their file without verifying it.
         let is_sound = move || {
             (plugins::digest_of(&bytes) == digest)
                 .then_some(bytes)
@@ -294,7 +295,7 @@ impl fmt::Display for NotFetched {
     }
 }
 
-/// No node gave `what`: it is nowhere only if every one of them was asked.
+/// Returns the error for a file that no node provided. The file counts as lost only if every node responded.
 fn nobody_gave(what: String, tried: &[(NodeId, NotFetched)]) -> Failure {
     let mut whys = tried.iter().map(|(_, why)| why);
     let nowhere = whys.all(|why| matches!(why, NotFetched::Refused(_)));
@@ -308,7 +309,7 @@ fn nobody_gave(what: String, tried: &[(NodeId, NotFetched)]) -> Failure {
     .into()
 }
 
-/// On a thread that may wait for the compiler.
+/// Runs `work` on a blocking thread, where it may wait for the compiler.
 async fn apart<T: Send + 'static>(
     plugins: &Arc<Plugins>,
     work: impl FnOnce(&Plugins) -> Result<T, PluginError> + Send + 'static,

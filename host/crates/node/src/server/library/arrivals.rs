@@ -9,7 +9,7 @@ use coracle_proto::GroupId;
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals(Mutex<BTreeMap<GroupId, Arc<Arrival>>>);
 
-/// Shared by all transfers to one replica.
+/// The progress and cancellation flag shared by all transfers to one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Arrival {
     bytes: AtomicU64,

@@ -1,4 +1,4 @@
-//! Gives the logical form to files that users bring with only an image, on threads of their own.
+//! Converts image-only uploads to portable snapshots, on dedicated threads.
 
 use std::convert::Infallible;
 use std::io;
@@ -21,10 +21,10 @@ use super::uses::Uses;
 use crate::server::library::machines::Sandboxes;
 use crate::server::rpc::{Failure, Why};
 
-/// Files that a node converts at a time. Each takes a thread, and memory of guests.
+/// The maximum number of concurrent conversions per node. Each uses a thread and guest memory.
 const MAX_CONVERSIONS: usize = 4;
 
-/// Between two looks at the room on the disk.
+/// The number of bytes written between disk space checks.
 const ROOM_STEP_BYTES: u64 = 4 << 20;
 
 #[derive(Debug)]
@@ -36,15 +36,14 @@ pub(crate) struct Converter {
     places: Arc<Semaphore>,
 }
 
-/// What is to be converted.
+/// The parameters of a conversion.
 #[derive(Debug)]
 pub(crate) struct Conversion {
     pub(crate) image: Digest,
-    /// The header of the file, with what its plugin is to run under.
+    /// The file's header, with the spec under which its plugin should run.
     pub(crate) header: SnapshotHeader,
     /// The group of the fsm that is to be restored.
     pub(crate) group: GroupId,
-    /// For whom the new file counts.
     /// The key of the tenant whose quota the converted file counts toward.
     pub(crate) tenant: String,
 }
@@ -65,9 +64,10 @@ impl Converter {
         }
     }
 
-    /// Answers the digest of a new image here that any plugin can restore, and gives the fsm's turn back.
+    /// Converts an upload to a file that any plugin can restore. Returns its digest and the fsm's lock.
     ///
-    /// A guest cannot be interrupted. So it keeps the turn if the client gives up, and no fsm has more than one place.
+    /// A guest cannot be interrupted, so its thread keeps the lock if the client gives up. This limits each fsm to one
+    /// conversion.
     pub(crate) async fn convert(
         self: &Arc<Self>,
         conversion: Conversion,
@@ -113,7 +113,7 @@ impl Converter {
         };
         let mut reader = self.files.open_image(&image)?;
         let converted = convert(&sandboxes, header, reader.as_mut(), create)?;
-        // From now on it is removed like an upload, whether or not anybody still waits for it.
+        // Track the file like an upload, so that it is cleaned up even if the client has gone.
         let bytes = self.files.image(&converted)?.bytes;
         let what = Attachment::Image(converted);
         let Ok(()) = self
@@ -138,13 +138,13 @@ fn failure(plugin: Digest, error: ConvertError) -> Failure {
     }
 }
 
-/// A file that leaves as much of the disk free as an upload does. Nobody knows its length beforehand.
+/// A writer for a file of unknown length, which leaves as much disk space free as an upload does.
 #[derive(Debug)]
 struct WithinRoom {
     file: Box<dyn SnapshotWriter>,
     room: Room,
     written: u64,
-    /// So many bytes it may have without another look.
+    /// The length that the file may reach before the next disk space check.
     granted: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Uploads: snapshot files that users bring, to restore fsms from. Log entries and the folder of snapshots call them images.
+//! Uploads: snapshot files that users send for restores. Log entries and the snapshot store call them images.
 
 use std::sync::Arc;
 
@@ -23,14 +23,14 @@ use crate::server::library::{Library, NotFetched, nobody_gave};
 use crate::server::rpc::bulk::Bulk;
 use crate::server::rpc::{Failure, Why, request};
 
-/// Bytes that an image may have beside the state, for its header and remembered commands.
+/// The size allowed in addition to an image's state, for its header and remembered commands.
 const BESIDE_STATE: u64 = 64 << 20;
 
-/// For so many bytes of state, an image may have one more for the heads of its chunks.
+/// The number of state bytes per allowed byte of chunk headers.
 const FRAMES: u64 = 1024;
 
 impl Library {
-    /// Adds to an image that a tenant uploads, or somebody who belongs to none; answers how many bytes are here.
+    /// Adds a part to an upload, and returns the number of bytes received so far. `tenant` is the uploader's, if any.
     pub(crate) async fn add_to_image(
         &self,
         tenant: Option<&str>,
@@ -76,14 +76,14 @@ impl Library {
         added.await.map_err(internal)
     }
 
-    /// Refuses a tenant that has more bytes of images here than its share, converted ones included.
+    /// Fails if the tenant's images on this node, including converted ones, exceed its share.
     pub(crate) fn check_brought(&self, tenant: &str) -> Result<(), Failure> {
         let owner = self.known.directory().tenant_key(tenant);
         self.check_share(Some(tenant), self.uses.brought(&owner), 0, 0)
     }
 
-    /// Refuses so many more bytes of images if that is more than the tenant's snapshots and tables may have, or more than
-    /// half of the room that others leave. `rows`: the bytes of rows that the image announces, whose fsm may not exist yet.
+    /// Refuses `more` image bytes if they exceed the tenant's snapshot and table quotas, or half of the disk space that
+    /// others leave. `rows` is the row size that the image declares, because its fsm may not exist yet.
     fn check_share(
         &self,
         tenant: Option<&str>,
@@ -125,7 +125,7 @@ impl Library {
         Ok(self.room.check(more, used)?)
     }
 
-    /// The most bytes of rows that any fsm may have.
+    /// Returns the maximum size of any fsm's rows.
     fn most_rows(&self) -> u64 {
         let directory = self.known.directory();
         let limits = directory
@@ -135,7 +135,7 @@ impl Library {
         limits.fold(self.max_store_bytes, u64::max)
     }
 
-    /// Refuses an image that is longer than any snapshot with so many bytes of rows could be.
+    /// Refuses an image that is longer than any valid snapshot with `rows` bytes of rows.
     fn check_image(&self, length: u64, rows: u64) -> Result<(), Failure> {
         let directory = self.known.directory();
         // The ceiling may have been lowered since an fsm was created.
@@ -183,7 +183,7 @@ impl Library {
         found.await.map_err(|error| not_finished(image, &error))
     }
 
-    /// Has an image durable here; fetches it from one of `sources` if need be.
+    /// Ensures that an image is durable on this node, fetching it from `sources` if necessary.
     pub(crate) async fn image_here(
         &self,
         image: Digest,
@@ -213,7 +213,8 @@ impl Library {
         Err(nobody_gave(format!("upload {image}"), &tried))
     }
 
-    /// Whether only nodes with the feature `store` can read an image that is here. A lower layer may have rows that are gone.
+    /// Returns true if reading a local image requires the feature `store`. All layers count, since a lower one may hold
+    /// deleted rows.
     pub(crate) async fn needs_store(&self, image: Digest) -> Result<bool, Failure> {
         let files = self.files.clone();
         let headers = blocking(move || files.image_layer_headers(&image))
@@ -223,7 +224,7 @@ impl Library {
         Ok(headers.any(|it| it.rows.is_some() || it.spec.limits.need_store()))
     }
 
-    /// The links in an image that is here. None also if they cannot be read, for which the worker refuses the file.
+    /// Returns the links in a local image. Unreadable links give `None`, and the worker then refuses the file.
     pub(crate) async fn links_in(&self, image: Digest) -> Option<LinkView> {
         let files = self.files.clone();
         let read = blocking(move || {
@@ -237,7 +238,7 @@ impl Library {
         read.await.ok().flatten()
     }
 
-    /// The image that an entry names for one that is here: another one, if it is of an earlier release.
+    /// Returns the digest that a log entry should use for `image`, converting a file from an earlier release first.
     pub(crate) async fn present_image(&self, image: Digest) -> Result<Digest, Failure> {
         let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
         let present = blocking(move || {
@@ -247,7 +248,7 @@ impl Library {
         present.await.map_err(internal)
     }
 
-    /// Has an image durable on a majority of the nodes that run an fsm, this node included.
+    /// Makes an image durable on a majority of the fsm's nodes, including this one.
     pub(crate) async fn image_everywhere(
         &self,
         group: GroupId,
@@ -269,9 +270,11 @@ impl Library {
         Ok(())
     }
 
-    /// The voters of an fsm that runs on some nodes only. Other nodes would discard an image that no log of theirs names.
+    /// Returns the voters of an fsm that runs on only some nodes. Other nodes would discard an image that none of their
+    /// logs refer to.
     ///
-    /// None also if a witness votes: the fsm then goes on without a majority of those that keep images.
+    /// Returns `None` if a witness votes, because the fsm can then commit without a majority of the nodes that store
+    /// images.
     fn placed_voters(&self, group: GroupId) -> Option<Vec<NodeId>> {
         let (directory, status) = (self.known.directory(), self.known.worker(group)?);
         let is_placed = directory.fsm_of(group)?.1.placement != Placement::All;
@@ -287,7 +290,7 @@ impl Library {
         let failed = |failure: Failure| NotFetched::Failed(failure.to_string());
         let length = reader.length();
         self.check_image(length, self.most_rows()).map_err(failed)?;
-        // A large one may take longer than one call of the leader, so each goes on from the last.
+        // Resume any earlier attempt, because a large image may take longer than one request from the leader.
         let files = self.files.clone();
         let had = blocking(move || files.add_to_image(&image, 0, &[])).await;
         let mut offset = had.map_err(NotFetched::Failed)?.min(length);
@@ -313,14 +316,14 @@ impl Library {
     }
 }
 
-/// The most bytes that an image of so much state has.
+/// Returns the maximum size of an image with `state` bytes of state.
 fn image_of(state: u64) -> u64 {
     state
         .saturating_add(state / FRAMES)
         .saturating_add(BESIDE_STATE)
 }
 
-/// Blames an upload only for its own bytes, and not for the disk of this node.
+/// Converts an error from completing an upload. Local disk errors are reported as internal, not as a bad upload.
 fn not_finished(image: Digest, error: &TransferError) -> Failure {
     match error {
         TransferError::File(SnapshotError::Missing { .. }) => {

@@ -1,7 +1,7 @@
-//! The snapshots of upgrades, restores and rollbacks, under a second name that later snapshots leave alone.
+//! Retains the snapshots of upgrades, restores and rollbacks under a second name, so that they outlive later snapshots.
 //!
-//! An upgrade's snapshot is the state which the old plugin wrote. The others only prove that their entry has succeeded. A
-//! replica keeps each of them, and the log from there on, until it learns that the directory does not want it.
+//! An upgrade's snapshot is the state that the old plugin wrote. The others only prove that their entry succeeded. A
+//! replica retains each snapshot, and the log after it, until it learns that the directory no longer needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,7 +28,7 @@ use crate::server::library::segments::{Segment, first_missing};
 
 const FOLDER: &str = "rollback";
 
-/// In it, the snapshots of replays, and those that backups fetch.
+/// The subdirectory of `FOLDER` for the temporary snapshots of replays and backups.
 const SCRATCH: &str = "scratch";
 
 type All = BTreeMap<(GroupId, Index), SnapshotRef>;
@@ -76,7 +76,7 @@ impl KeptStates {
                 copied.entry(place).or_default().push(segment);
             }
         }
-        // A damaged one closes a way back on this node, and does no other harm.
+        // Delete corrupt files. This only costs this node a rollback option.
         let mut damaged = unread.iter().filter(|it| group_of(it).is_some());
         damaged.try_for_each(|it| disk.remove(it))?;
         Ok(Self {
@@ -90,7 +90,8 @@ impl KeptStates {
         })
     }
 
-    /// Takes a new snapshot in, before the log may be shortened for it. After a crash before that, the entry is applied again.
+    /// Retains a new snapshot if its entry names a plugin or an upload. Call this before the log is compacted; after an
+    /// earlier crash, the entry is applied again.
     pub(crate) fn note(
         &self,
         group: GroupId,
@@ -181,7 +182,8 @@ impl KeptStates {
         self.disk.sync_dir(Path::new(FOLDER))
     }
 
-    /// Under the lock, so that the last word is the true one.
+    /// Tells consensus which log entries to retain. The caller holds the lock on `all`, so that updates arrive in
+    /// order.
     fn hold_log(&self, all: &All, group: GroupId, inbox: &Inbox) {
         let first = of(all, group)
             .map(|it| it.last.index)
@@ -218,7 +220,7 @@ impl KeptStates {
         Some(payload::decode(&entry.payload).ok()?.time)
     }
 
-    /// The snapshot of an entry, if it is here with the log since.
+    /// Returns the retained snapshot at `index`, if the log after it is also available.
     pub(crate) fn get(&self, group: GroupId, index: Index) -> Option<SnapshotRef> {
         let found = self.all().get(&(group, index)).cloned();
         found.filter(|_| self.has_log(group, index))
@@ -230,14 +232,15 @@ impl KeptStates {
         places.map(|it| (it, self.has_log(it.0, it.1))).collect()
     }
 
-    /// The entries of a group that have succeeded by the evidence of their snapshots, ascending, with what each names.
+    /// Returns the entries that retained snapshots prove to have succeeded, in ascending order, with the file that each
+    /// names.
     pub(crate) fn marks(&self, group: GroupId) -> Vec<(Index, Attachment)> {
         let indexes: Vec<_> = of(&self.all(), group).map(|it| it.last.index).collect();
         let named = |index| Some((index, self.named_by(group, index)?));
         indexes.into_iter().filter_map(named).collect()
     }
 
-    /// Removes one, and lets the log go.
+    /// Removes a retained state, and releases its log for compaction.
     pub(crate) fn remove(&self, group: GroupId, index: Index, inbox: &Inbox) -> anyhow::Result<()> {
         let mut all = self.all();
         let removed = all.remove(&(group, index));
@@ -251,7 +254,7 @@ impl KeptStates {
         Ok(())
     }
 
-    /// Removes those of a group whose files are damaged, and answers whether there were any. It reads them whole.
+    /// Verifies a group's retained states in full, and removes the corrupt ones. Returns true if there were any.
     pub(crate) fn remove_damaged(&self, group: GroupId, inbox: &Inbox) -> bool {
         let mut damaged: Vec<_> = of(&self.all(), group).cloned().collect();
         damaged.retain(|it| {
@@ -278,7 +281,7 @@ impl KeptStates {
             .any(|segment| segment.read(&self.data.join(FOLDER)).is_err())
     }
 
-    /// An empty store for a replay or a backup. It goes with its folder, or at the next start.
+    /// Creates a temporary store for a replay or backup. It is deleted with the `TempDir`, or at the next start.
     pub(crate) fn scratch(&self) -> anyhow::Result<(SnapshotFiles, TempDir)> {
         let parent = Path::new(FOLDER).join(SCRATCH);
         create_private_folder(&self.data.join(&parent))?;

@@ -24,7 +24,7 @@ pub(crate) struct Sandboxes {
     speaker: Option<Arc<dyn Speaker>>,
 }
 
-/// An fsm as the log of the node names it.
+/// Identifies an fsm in the node's diagnostic log, and captures its output.
 #[derive(Debug)]
 struct Named {
     group: GroupId,
@@ -67,7 +67,7 @@ impl Sandboxes {
         }
     }
 
-    /// Returns machines whose guests write into the log in the name of this group's fsm.
+    /// Returns machines whose guest output is logged under the name of the group's fsm.
     pub(crate) fn of(&self, group: GroupId) -> Self {
         self.writing_to(group, None)
     }
@@ -86,7 +86,7 @@ impl Sandboxes {
         }
     }
 
-    /// What a worker runs: the directory for group 0, and these for an fsm.
+    /// Returns the machines for workers: the built-in directory for group 0, and sandboxes for fsms.
     pub(crate) fn for_workers(self) -> Arc<dyn Machines> {
         let directory = self.plugins.directory.clone();
         let machines: Arc<dyn Machines> = Arc::new(NativeMachines::new(directory, Arc::new(self)));
@@ -189,7 +189,7 @@ impl Machines for Sandboxes {
 struct Measured {
     instance: Instance,
     metrics: Arc<Metrics>,
-    /// Its code is in memory, and counted, for as long as the instance.
+    /// Keeps the plugin's code loaded and accounted for while the instance exists.
     _plugin: Arc<Plugin>,
 }
 

@@ -1,4 +1,4 @@
-//! The plugins this node has: bytes in files named by their digest, compiled ones in memory.
+//! Stores this node's plugins in files named by digest, and caches their compiled code in memory.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -18,38 +18,37 @@ use tracing::error;
 use super::turns::{Purpose, Turn, Turns};
 use crate::metrics::Metrics;
 
-/// Folder of the plugins' bytes.
+/// The directory of the plugin files.
 const FOLDER: &str = "plugins";
 
-/// Bytes of a plugin, whatever the configuration of the node that took it allowed.
+/// The hard limit on a plugin's size, regardless of the configuration of the node that accepted it.
 const MAX_PLUGIN_BYTES: u64 = 256 << 20;
 
-/// What this node could not compile for an fsm is not tried again for so long: a try may take minutes
-/// of a processor.
+/// The delay before a failed compilation for an fsm is retried. An attempt may use minutes of processor time.
 const COMPILE_PAUSE: Duration = Duration::from_secs(60);
 
-/// Why a plugin was not taken.
+/// An error from adding or loading a plugin.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PluginError {
-    /// The bytes are not those the digest names.
+    /// The bytes do not match the digest.
     #[error("the bytes have the sha256 {actual}, not {expected}: the upload was cut or changed")]
     WrongDigest {
-        /// As asked for.
+        /// The requested digest.
         expected: Digest,
-        /// As they are.
+        /// The digest of the received bytes.
         actual: Digest,
     },
-    /// The bytes are no plugin.
+    /// The plugin could not be validated or compiled.
     #[error(transparent)]
     Invalid(#[from] StageError),
     /// The disk failed.
     #[error("plugin {digest}: {context}: {source}")]
     Io {
-        /// Which plugin.
+        /// The plugin's digest.
         digest: Digest,
-        /// What was being done.
+        /// The operation that failed.
         context: &'static str,
-        /// The operating system's answer.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
@@ -76,9 +75,9 @@ impl Pauses {
 pub(crate) struct Plugins {
     pub(crate) engine: Arc<Engine>,
     disk: Arc<dyn Disk>,
-    /// By the epoch they are compiled for.
+    /// The compiled plugins, by digest and epoch.
     compiled: Mutex<BTreeMap<(Digest, u32), Arc<Plugin>>>,
-    /// Says whose a plugin is.
+    /// The directory, which records the owners of plugins.
     pub(crate) directory: DirectoryHandle,
     turns: Turns,
     pauses: Pauses,
@@ -111,21 +110,20 @@ impl Plugins {
         })
     }
 
-    /// Waits until a plugin may be added, for this tenant or else for the one that the directory names.
+    /// Waits for a slot to compile an upload. `tenant` defaults to the plugin's owner in the directory.
     pub(crate) async fn turn(&self, digest: Digest, tenant: Option<&str>) -> Turn {
         let tenant = tenant.map_or_else(|| self.owner(&digest).unwrap_or_default(), str::to_owned);
         self.turns.take(Purpose::Upload, &tenant, digest).await
     }
 
-    /// Whose a plugin is, if the directory knows it. One for everybody has the empty name.
+    /// Returns a plugin's owner, if the directory lists the plugin. A shared plugin's owner is the empty string.
     fn owner(&self, digest: &Digest) -> Option<String> {
         let directory = self.directory.state();
         let is_known = directory.plugins.contains_key(digest);
         is_known.then(|| directory.first_owner(digest).to_owned())
     }
 
-    /// Takes a plugin in: checks, compiles and stores it. Blocks for as long as compiling takes;
-    /// the bytes are durable when it returns.
+    /// Validates, compiles and durably stores a plugin. Blocks during compilation.
     pub(crate) fn add(
         &self,
         digest: Digest,
@@ -145,26 +143,26 @@ impl Plugins {
         Ok(plugin)
     }
 
-    /// The compiled plugin, if its bytes are here; compiles them if need be.
+    /// Returns a stored plugin, compiling it if necessary.
     pub(crate) fn get(&self, digest: Digest) -> Result<Option<Arc<Plugin>>, PluginError> {
-        // One that runs may be compiled still, though its bytes were removed.
+        // A running plugin may still be compiled after its file was removed.
         match self.is_stored(&digest) {
             true => self.get_for(digest, self.engine.newest()),
             false => Ok(None),
         }
     }
 
-    /// Whether there is a file of its bytes, sound or not.
+    /// Returns true if the plugin's file exists, without verifying it.
     pub(crate) fn is_stored(&self, digest: &Digest) -> bool {
         self.disk.open(&path(digest), false).is_ok()
     }
 
-    /// Whether it is neither stored nor on its way through the compiler, which comes before storing.
+    /// Returns true if the plugin is neither stored nor in the compilation queue. Plugins are stored after compilation.
     pub(crate) fn is_missing(&self, digest: &Digest) -> bool {
         self.stage(digest).0 == Stage::Missing
     }
 
-    /// How far this node is with a plugin, and for how many seconds it waits or compiles.
+    /// Returns a plugin's stage on this node, and the seconds that it has spent waiting or compiling.
     pub(crate) fn stage(&self, digest: &Digest) -> (Stage, u64) {
         match self.turns.stage(digest) {
             Some((stage, since)) => (stage, since.elapsed().as_secs()),
@@ -173,7 +171,7 @@ impl Plugins {
         }
     }
 
-    /// Removes a plugin with its compiled code. Answers how many bytes it had; 0 if it was not here.
+    /// Removes a plugin and its compiled code. Returns the file's size, or 0 if it was not stored.
     pub(crate) fn remove(&self, digest: Digest) -> Result<u64, PluginError> {
         let _turn = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
@@ -208,7 +206,7 @@ impl Plugins {
         }
     }
 
-    /// What runs a state machine by the rules that its spec asks for.
+    /// Returns the plugin of `spec`, compiled for the spec's epoch.
     pub(crate) fn running(&self, spec: &MachineSpec) -> Result<Arc<Plugin>, Fault> {
         self.engine.knows(spec)?;
         let plugin = (spec.plugin, spec.epoch);
@@ -232,13 +230,13 @@ impl Plugins {
         found.ok_or_else(|| Fault::Host(format!("plugin {} is not here", spec.plugin)))
     }
 
-    /// Whether the bytes are here and sound.
+    /// Returns true if the plugin is compiled or has an intact file.
     pub(crate) fn has(&self, digest: &Digest) -> bool {
-        // A disk that fails is named by the call that needs the bytes.
+        // Leave disk errors to be reported by the call that needs the bytes.
         self.is_compiled(digest) || self.stored(*digest).map_or(true, |found| found.is_some())
     }
 
-    /// The bytes, if they are here. Damaged ones go: they come again from another node.
+    /// Returns a plugin's verified bytes, if stored. A corrupt file is deleted, so that it is fetched again.
     pub(crate) fn stored(&self, digest: Digest) -> Result<Option<Bytes>, PluginError> {
         let _turn = self.storing.lock().unwrap_or_else(PoisonError::into_inner);
         self.sound(digest)
@@ -267,7 +265,7 @@ impl Plugins {
         Ok(None)
     }
 
-    /// The bytes as they are on the disk.
+    /// Reads a plugin's file without verifying it.
     pub(crate) fn read(&self, digest: Digest) -> Result<Bytes, PluginError> {
         let failed = |context| {
             move |source| PluginError::Io {
@@ -281,7 +279,7 @@ impl Plugins {
             .open(&path(&digest), false)
             .map_err(failed("opening its file"))?;
         let len = file.len().map_err(failed("measuring its file"))?;
-        // A damaged folder may claim any length.
+        // A corrupt file system may report any length.
         if len > MAX_PLUGIN_BYTES {
             let reason = format!("it has {len} bytes, a plugin has at most {MAX_PLUGIN_BYTES}");
             let error = std::io::Error::new(ErrorKind::InvalidData, reason);
@@ -331,7 +329,7 @@ impl Plugins {
         let took = began.elapsed().as_secs_f64();
         self.metrics.fsms.compile.observe(took);
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
-        // Those that nobody runs are loaded again when they are wanted: their code counts as memory of guests.
+        // Evict unused plugins, because their code counts as guest memory. They are reloaded on demand.
         compiled.retain(|_, plugin| Arc::strong_count(plugin) > 1);
         compiled.insert((digest, epoch), Arc::clone(&plugin));
         Ok(plugin)

@@ -1,7 +1,7 @@
-//! The last indexes of the fsms with methods that were removed here, by their names.
+//! Remembers the last index of each removed fsm with methods, by name.
 //!
-//! The next fsm of such a name begins its log above that. So an index that a client has from the old one is none of the
-//! new one's, and a watch from it is reset.
+//! The next fsm of that name starts its log above this index. An index from the old fsm is therefore invalid in the new
+//! one, and a watch that resumes from it is reset.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,22 +13,22 @@ use tracing::warn;
 
 use crate::server::kept_file;
 
-/// In the data folder: a line `NAME INDEX` for each, the oldest first.
+/// The file in the data directory, with one `NAME INDEX` line per fsm, oldest first.
 const FILE: &str = "removed-fsms.txt";
 
-/// Names that are remembered.
+/// The maximum number of remembered names.
 const MAX_REMOVED_FSMS: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) struct RemovedFsms {
     disk: Arc<dyn Disk>,
     all: Mutex<VecDeque<(String, Index)>>,
-    /// Held while the file is written, so that whoever asks meanwhile does not wait for the disk.
+    /// Held while the file is written, so that readers do not wait for the disk.
     writing: Mutex<()>,
 }
 
 impl RemovedFsms {
-    /// A file that cannot be read keeps no node from starting: the other nodes have theirs.
+    /// Loads the file. An unreadable file does not prevent startup, because the other nodes have their own.
     pub(super) fn open(disk: Arc<dyn Disk>) -> Self {
         let read = kept_file::read(&*disk, FILE);
         let bytes = read.inspect_err(|error| warn!(%error, "removed fsms are forgotten"));
@@ -38,7 +38,7 @@ impl RemovedFsms {
         Self { disk, all, writing }
     }
 
-    /// 0 if no fsm of this name is remembered.
+    /// Returns the last index of the removed fsm `name`, or 0 if none is remembered.
     pub(crate) fn last_index(&self, name: &str) -> Index {
         let all = self.all();
         all.iter().rfind(|it| it.0 == name).map_or(0, |it| it.1)

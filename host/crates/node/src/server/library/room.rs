@@ -1,4 +1,4 @@
-//! Room on the disk for what clients and peers bring.
+//! Disk space checks for files from clients and peers.
 
 use std::io;
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use coracle_proto::NodeId;
 
 use crate::server::rpc::Failure;
 
-/// Uploads leave so many times `storage.low_water_bytes` free: when there is no room for them, commands
-/// are still taken.
+/// The multiple of `storage.low_water_bytes` that uploads must leave free, so that uploads are refused before commands.
 const LEFT_BY_UPLOADS: u64 = 2;
 
-/// A peer's snapshot of up to so many bytes is taken below the mark too, because it lets the log shrink.
+/// The maximum size of a peer's snapshot that is accepted even below the low-water mark, because it lets the log
+/// shrink.
 pub(super) const SMALL_SNAPSHOT_BYTES: u64 = 64 << 20;
 
 /// Why an upload is refused.
@@ -32,7 +32,7 @@ pub(crate) enum NoRoom {
     Unknown(#[from] io::Error),
 }
 
-/// What is left for uploads.
+/// Checks that incoming files fit on the disk.
 #[derive(Debug, Clone)]
 pub(crate) struct Room {
     pub(crate) node: NodeId,
@@ -41,20 +41,21 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// Refuses an upload of so many bytes if the disk would be too full, or if there are `others` of its
-    /// kind and all of them together would take more than half of the room.
+    /// Refuses an upload of `bytes` if the disk would be too full, or if it and the `others` bytes of earlier uploads
+    /// would take more than half of the available space.
     pub(crate) fn check(&self, bytes: u64, others: u64) -> Result<(), NoRoom> {
         let left = self.low_water_bytes.saturating_mul(LEFT_BY_UPLOADS);
         self.must_leave(left.max(others.saturating_add(bytes)), bytes, 0)
     }
 
-    /// Refuses a temporary copy that does not fit even after `freed` bytes are removed. It may take more than half.
+    /// Refuses a temporary copy that does not fit even after `freed` bytes are removed. A copy may use more than half
+    /// of the space.
     pub(crate) fn check_copy(&self, bytes: u64, freed: u64) -> Result<(), NoRoom> {
         let left = self.low_water_bytes.saturating_mul(LEFT_BY_UPLOADS);
         self.must_leave(left, bytes, freed)
     }
 
-    /// Refuses the rest of a peer's large snapshot if the node would take no more commands with it.
+    /// Refuses the rest of a peer's large snapshot if it would leave too little space to accept commands.
     pub(crate) fn check_transfer(&self, total: u64, received: u64) -> Result<(), NoRoom> {
         match total > SMALL_SNAPSHOT_BYTES && received < total {
             true => self.must_leave(self.low_water_bytes, total - received, 0),

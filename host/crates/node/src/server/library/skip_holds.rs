@@ -12,10 +12,10 @@ use tokio::time::Instant;
 
 use crate::server::kept_file;
 
-/// In the data folder: a list of `[GROUP, INDEX]`.
+/// The file in the data directory, with a list of `[GROUP, INDEX]` pairs.
 const FILE: &str = "skips.json";
 
-/// Owns the hold with which a worker starts. No client gets this id.
+/// The waiter id of a hold that is restored when a worker starts. No client gets this id.
 pub(crate) const RESUMED_HOLD: WaiterId = WaiterId(u64::MAX);
 
 /// For each group, the entry and the time at which this process learned of the hold.
@@ -48,7 +48,7 @@ impl SkipHolds {
         self.holds().clone()
     }
 
-    /// The hold is durable when this returns.
+    /// Durably records a hold.
     pub(crate) fn insert(&self, group: GroupId, index: Index) -> io::Result<()> {
         self.update(|holds| {
             holds.insert(group, (index, Instant::now()));

@@ -1,4 +1,4 @@
-//! Snapshots on their way between nodes.
+//! Transfers snapshots between nodes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,7 @@ use crate::server::library::room::{NoRoom, Room, SMALL_SNAPSHOT_BYTES};
 use crate::server::peers::Peers;
 use crate::server::rpc::bulk::{Bulk, Given, LinkedLengths, SnapshotOffer};
 
-/// How long the node may take to say whether it wants a snapshot.
+/// The timeout for consensus to accept or decline an offered snapshot.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause between two checkpoints that are taken for a halted peer, which keeps asking while one is written.
@@ -63,21 +63,21 @@ pub(crate) enum TransferError {
     Thread(#[from] JoinError),
 }
 
-/// What the node wants done with snapshot files.
+/// A request from consensus concerning snapshot files.
 #[derive(Debug)]
 pub(crate) enum Transfer {
-    /// Send one to a follower.
+    /// Send a snapshot to a follower.
     Send(Box<SendSnapshot>),
     /// Tell a sender whether its snapshot is wanted.
     Offer { offer: u64, wanted: bool },
-    /// Forget the files that no floor names any more.
+    /// Delete the files that the group's floor no longer refers to.
     Retain {
         group: GroupId,
         keep: Vec<SnapshotRef>,
     },
 }
 
-/// Sends, receives and forgets snapshot files.
+/// Sends, receives and deletes snapshot files.
 #[derive(Debug)]
 pub(crate) struct Transfers {
     pub(crate) files: SnapshotFiles,
@@ -86,9 +86,9 @@ pub(crate) struct Transfers {
     pub(crate) inbox: Inbox,
     pub(crate) known: Arc<Known>,
     pub(crate) metrics: Arc<Metrics>,
-    /// Snapshots kept per fsm beside the newest.
+    /// The number of snapshots kept per fsm in addition to the newest.
     pub(crate) older: usize,
-    /// Offers of peers that wait for the node's word.
+    /// The offers from peers that are waiting for a decision from consensus.
     pub(crate) offers: Mutex<BTreeMap<u64, oneshot::Sender<bool>>>,
     /// When a checkpoint was proposed for a halted peer, within the last [`HEALING_PAUSE`].
     pub(crate) healings: Mutex<BTreeMap<GroupId, Instant>>,
@@ -96,9 +96,9 @@ pub(crate) struct Transfers {
 }
 
 impl Transfers {
-    /// Does what the node wants, until it stops.
+    /// Processes requests from consensus until the node stops.
     ///
-    /// Files go before the next offer is answered: what then arrives must not go with them.
+    /// Deletions finish before the next offer is answered, so that they cannot remove the incoming file.
     pub(crate) async fn run(self: Arc<Self>, mut wishes: mpsc::Receiver<Transfer>) {
         let mut sending = JoinSet::new();
         while let Some(transfer) = wishes.recv().await {
@@ -124,7 +124,7 @@ impl Transfers {
         if keep.is_empty() {
             self.arrivals.cancel(group);
         }
-        // Of a group that goes, nothing stays.
+        // An empty list means that the group is being removed, so keep no files.
         let older = if keep.is_empty() { 0 } else { self.older };
         let retained = on_disk(move || files.retain(group, &keep, older)).await;
         if let Err(error) = retained {
@@ -162,7 +162,8 @@ impl Transfers {
         });
     }
 
-    /// Reads the whole file once more. If it is damaged, the next snapshot does not build on it.
+    /// Verifies a whole snapshot, and returns true if it is corrupt or missing. The next snapshot then does not build
+    /// on it.
     pub(crate) async fn finds_damage(
         &self,
         group: GroupId,
@@ -200,7 +201,7 @@ impl Transfers {
         Ok(len)
     }
 
-    /// Takes a snapshot in: asks the node whether it is wanted, writes it, hands it over.
+    /// Receives an offered snapshot if consensus wants it, and passes the stored file to consensus.
     pub(crate) async fn receive(
         &self,
         from: NodeId,
@@ -255,7 +256,7 @@ impl Transfers {
         wanted
     }
 
-    /// Takes a file in and counts it.
+    /// Receives a snapshot file and records the transfer metrics.
     async fn take_in(
         &self,
         from: NodeId,
@@ -274,8 +275,7 @@ impl Transfers {
         taken.map(|(_, snapshot)| snapshot)
     }
 
-    /// Writes a file as it arrives, after what an earlier attempt has left of it, and checks all of
-    /// it. Answers also how much that was.
+    /// Writes and verifies an incoming file, resuming any earlier attempt. Also returns the offset at which it resumed.
     async fn write_and_check(
         &self,
         files: SnapshotFiles,
@@ -291,7 +291,7 @@ impl Transfers {
             linked.0.clear();
         }
         let resume = move || match files.resume_linked(group, last, &digest, &linked.0)? {
-            // It cannot be the beginning of what comes.
+            // The partial file is too long to be a prefix of this snapshot, so start again.
             (_, had) if had > total => Ok((files.receive(group)?, 0)),
             resumed => Ok::<_, SnapshotError>(resumed),
         };
@@ -327,7 +327,7 @@ impl Transfers {
         Ok((had, header.reference(digest)))
     }
 
-    /// Gives a peer the newest snapshot file of a group that this node has, leader or not.
+    /// Serves a group's newest local snapshot to a peer. This node need not be the leader.
     pub(crate) async fn give(
         self: &Arc<Self>,
         group: GroupId,
@@ -348,7 +348,7 @@ impl Transfers {
         }
         let (files, transfers) = (self.files.clone(), Arc::clone(self));
         let (suspect, suspected) = oneshot::channel();
-        // The peer notices damage, and does not say so.
+        // Verify the file here, because the peer does not report corruption.
         tokio::spawn(async move {
             if suspected.await.is_ok() {
                 transfers.finds_damage(group, file).await;
@@ -358,7 +358,8 @@ impl Transfers {
         Ok(Box::new(source))
     }
 
-    /// A replica with damaged rows needs a snapshot behind its last entry, and an idle fsm would never take one.
+    /// Proposes a checkpoint for a peer with corrupt rows. It needs a snapshot after its last entry, which an idle fsm
+    /// would never take.
     fn checkpoint_for_peer(&self, group: GroupId, at_least: Index) {
         let can_help = self.known.worker(group).is_some_and(|it| {
             it.rows.is_some() && it.state == WorkerState::Running && at_least <= it.applied + 1
@@ -451,10 +452,10 @@ impl SnapshotSource {
         }
     }
 
-    /// Opens a snapshot, and tells `suspect` once it is worth a search for damage.
+    /// Opens a snapshot, and signals `suspect` once a corruption check is worthwhile.
     ///
-    /// That is when it cannot be opened or read, or was read to its end. A peer that gives up earlier has not met damage, and
-    /// may ask again every second.
+    /// That is the case if the file cannot be opened or read, or was read to its end. A peer that gives up earlier has
+    /// not found corruption, and may retry every second.
     fn open(
         files: &SnapshotFiles,
         group: GroupId,
@@ -505,7 +506,7 @@ impl BulkSource for SnapshotSource {
     }
 }
 
-/// A snapshot file on its way in.
+/// A snapshot file that is being received.
 struct Incoming {
     receiver: Box<dyn SnapshotReceiver>,
     offered: (LogId, Digest),
@@ -516,10 +517,11 @@ struct Incoming {
 }
 
 impl Incoming {
-    /// Gives the file up unless its rest fits. It is asked again and again, because other transfers take room too.
+    /// Discards the file unless the rest of it fits. Called for every chunk, because other transfers also use disk
+    /// space.
     fn check_room(self) -> Result<Self, TransferError> {
         if let Err(full) = self.room.check_transfer(self.total, self.received) {
-            // This removes what has come, which a drop would keep for the next attempt.
+            // Finishing deletes the partial file, whereas dropping would keep it for the next attempt.
             let _incomplete = self.receiver.finish(Some(self.offered));
             return Err(TransferError::NoRoom(full));
         }
@@ -551,7 +553,7 @@ pub(crate) async fn on_disk<T: Send + 'static, E: Into<TransferError> + Send + '
     tokio::task::spawn_blocking(work).await?.map_err(Into::into)
 }
 
-/// Runs any work on a thread that may wait, for a caller that only shows the error.
+/// Runs `work` on a blocking thread, and converts any error to text.
 pub(crate) async fn blocking<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {

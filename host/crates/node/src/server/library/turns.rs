@@ -1,7 +1,7 @@
-//! The order in which plugins are compiled.
+//! Schedules plugin compilations.
 //!
-//! A compilation may take minutes and cannot be put aside, so some run side by side. A tenant has one of them at a time,
-//! and after it stands behind all others that wait.
+//! A compilation may take minutes and cannot be preempted, so several run concurrently. A tenant runs one at a time for
+//! each purpose, and then moves to the back of the queue.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -10,22 +10,22 @@ use coracle_client::Stage;
 use coracle_contract::Digest;
 use tokio::sync::oneshot;
 
-/// Compilations at a time. Each takes a processor and a lot of memory. Each [`Purpose`] leaves one to the other.
+/// The maximum number of concurrent compilations, each of which uses a processor and much memory. Each [`Purpose`]
+/// leaves one slot for the other.
 const MAX_COMPILATIONS: usize = 4;
 
-/// Those of one purpose for plugins of no tenant, which many people may bring.
+/// The maximum number of concurrent compilations of shared plugins per purpose. Many users may upload these.
 const MAX_COMMON: usize = 2;
 
-/// Why a plugin is compiled. Nobody who uploads keeps an fsm waiting.
+/// The reason for a compilation. Separate limits keep uploads from delaying an fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Upload,
-    /// It is stored here, and is to run.
+    /// A stored plugin is needed to run an fsm.
     Run,
 }
 
-/// The compilations that run or wait, those that are next first. Each belongs to a request or a thread that waits for it,
-/// and those are limited.
+/// The queue of running and waiting compilations. It is bounded because each has a waiting request or thread.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Turns(Arc<Mutex<Queue>>);
 
@@ -39,16 +39,16 @@ struct Queue {
 struct Ticket {
     id: u64,
     purpose: Purpose,
-    /// Empty for a plugin that everybody may use.
+    /// The owning tenant, or the empty string for a shared plugin.
     tenant: String,
     plugin: Digest,
-    /// When it began to wait, or to run.
+    /// When the compilation started waiting or running.
     since: Instant,
-    /// None once it runs.
+    /// Wakes the waiter. `None` once the compilation is running.
     call: Option<oneshot::Sender<()>>,
 }
 
-/// The right to compile a plugin; the next one's when dropped.
+/// A permit to compile a plugin, which is released on drop.
 #[derive(Debug)]
 pub(crate) struct Turn {
     turns: Turns,
@@ -56,21 +56,21 @@ pub(crate) struct Turn {
 }
 
 impl Turns {
-    /// Waits for a turn. Who gives up leaves the queue.
+    /// Waits for a permit. Dropping the future leaves the queue.
     pub(super) async fn take(&self, purpose: Purpose, tenant: &str, plugin: Digest) -> Turn {
         let (turn, called) = self.join(purpose, tenant, plugin);
         let _called = called.await;
         turn
     }
 
-    /// Waits for a turn on a thread that may block.
+    /// Blocks the current thread until a permit is available.
     pub(super) fn take_blocking(&self, purpose: Purpose, tenant: &str, plugin: Digest) -> Turn {
         let (turn, called) = self.join(purpose, tenant, plugin);
         let _called = called.blocking_recv();
         turn
     }
 
-    /// How far the furthest compilation of a plugin is, and since when.
+    /// Returns the stage of a plugin's most advanced compilation, and when that stage began.
     pub(super) fn stage(&self, plugin: &Digest) -> Option<(Stage, Instant)> {
         let queue = self.queue();
         let its = queue.tickets.iter().filter(|it| it.plugin == *plugin);
@@ -131,7 +131,7 @@ impl Queue {
             running.len() < MAX_COMPILATIONS
                 && alike().count() < MAX_COMPILATIONS - 1
                 && alike().filter(|it| it.tenant == ticket.tenant).count() < most
-                // It will find the code that the other one makes.
+                // Wait for a running compilation of the same plugin, and reuse its code.
                 && running.iter().all(|it| it.plugin != ticket.plugin)
         };
         self.tickets.iter().position(may_run)

@@ -26,7 +26,7 @@ use crate::server::rpc::{Failure, request};
 /// In the data folder: an empty file `DIGEST.OWNER` for each owner of an upload. An owner is a tenant's key.
 const FOLDER: &str = "upload-owners";
 
-/// How long another node may take to say whether it has a record.
+/// The timeout for asking a peer for an ownership record.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The owners of the uploads that this node has received. All methods block on the disk.

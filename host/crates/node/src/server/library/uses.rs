@@ -1,5 +1,4 @@
-//! When each plugin and image here was last used, so that nothing is removed that somebody has just asked
-//! for.
+//! Tracks the last use of each local plugin and image, so that a recently requested file is not deleted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,23 +11,23 @@ use crate::server::clock::Clock;
 /// The plugins and images on this node's disk.
 #[derive(Debug)]
 pub(crate) struct Uses {
-    /// What the times are measured by.
+    /// The clock for the times of last use.
     pub(crate) clock: Clock,
     stored: Mutex<BTreeMap<Attachment, Use>>,
-    /// Held while something is removed.
+    /// Held while a file is being deleted.
     removing: Mutex<()>,
 }
 
 #[derive(Debug)]
 struct Use {
     last: Instant,
-    /// How many hold on to it.
+    /// The number of live `Held` guards.
     holders: usize,
     /// The key of the tenant that sent the file to this node, and how many bytes.
     brought: Option<(String, u64)>,
 }
 
-/// Whoever has this needs a plugin or an image, though nothing names it yet.
+/// A guard that prevents the deletion of a plugin or image that nothing refers to yet.
 #[derive(Debug)]
 pub(crate) struct Held {
     uses: Arc<Uses>,
@@ -36,7 +35,7 @@ pub(crate) struct Held {
 }
 
 impl Uses {
-    /// Of what was found at the start.
+    /// Starts tracking the files found at startup.
     pub(crate) fn of(found: impl IntoIterator<Item = Attachment>) -> Arc<Self> {
         let uses = Arc::new(Self {
             clock: Clock::start(),
@@ -47,27 +46,26 @@ impl Uses {
         uses
     }
 
-    /// It is being used. If it is being removed, this waits until it is gone: who looks for it afterwards
-    /// finds all of it or nothing.
+    /// Records a use. Blocks during a deletion, so that the caller then finds the file either intact or fully removed.
     pub(crate) fn note(&self, what: Attachment) {
         let _removing = self.removing.lock().unwrap_or_else(PoisonError::into_inner);
         self.touch(what, 0);
     }
 
-    /// From now on it stays, until what is returned is dropped. Waits for a removal as [`note`](Self::note) does,
-    /// but on a thread that may.
+    /// Prevents a file's deletion until the guard is dropped. Waits for a deletion as [`note`](Self::note) does, but on
+    /// a blocking thread.
     pub(crate) async fn hold(self: &Arc<Self>, what: Attachment) -> Held {
         self.touch(what, 1);
         let uses = Arc::clone(self);
         let held = Held { uses, what };
         let uses = Arc::clone(self);
-        // It fails only if the node stops.
+        // This fails only if the node is stopping.
         let _ = tokio::task::spawn_blocking(move || uses.note(what)).await;
         held
     }
 
-    /// A tenant brings it up to so many bytes, if `check` allows it, which is told how many he has brought of everything.
-    /// What somebody else has begun stays his.
+    /// Records that an upload has grown to `end` bytes, if `check` accepts the tenant's current total. A file remains
+    /// charged to the tenant that started it.
     pub(crate) fn bring<E>(
         &self,
         what: Attachment,
@@ -90,7 +88,7 @@ impl Uses {
         }
     }
 
-    /// How many bytes a tenant has brought of everything.
+    /// Returns the total size of a tenant's uploads.
     pub(crate) fn brought(&self, tenant: &str) -> u64 {
         brought_by(&self.stored(), tenant)
     }
@@ -102,14 +100,14 @@ impl Uses {
             .is_some_and(|used| used.holders > 0)
     }
 
-    /// Everything that nobody holds on to, and when it was last used.
+    /// Returns the files that are not held, with their times of last use.
     pub(crate) fn idle(&self) -> BTreeMap<Attachment, Instant> {
         let stored = self.stored();
         let idle = stored.iter().filter(|(_, its)| its.holders == 0);
         idle.map(|(what, its)| (*what, its.last)).collect()
     }
 
-    /// Removes something, unless it was used after `last`. Answers what `remove` says.
+    /// Calls `remove` and returns its result, unless the file is held or was used after `last`.
     pub(crate) fn end<T>(
         &self,
         what: Attachment,
