@@ -1,4 +1,4 @@
-//! Whether a node stops, and why: it is told to, or something that it cannot do without has failed.
+//! Signals that the node is stopping, either on request or because an essential component has failed.
 
 use std::thread;
 
@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 #[derive(Debug, Clone)]
 pub(super) struct Alarm {
-    /// Raised once; the first reason stays.
+    /// The fatal error, if any. Only the first is kept.
     reason: watch::Sender<Option<String>>,
     stopping: watch::Sender<bool>,
 }
@@ -23,7 +23,7 @@ impl Alarm {
         }
     }
 
-    /// Stops the node for a reason that its operator must know.
+    /// Stops the node with a fatal error, which is reported to the operator.
     pub(super) fn raise(&self, reason: String) {
         self.reason.send_if_modified(|raised| {
             let first = raised.is_none();
@@ -38,14 +38,14 @@ impl Alarm {
         self.reason.borrow().is_some()
     }
 
-    /// Waits until it is raised; says why.
+    /// Waits until the alarm is raised, and returns the reason.
     pub(super) async fn raised(&self) -> Option<String> {
         let mut raised = self.reason.subscribe();
         let reason = raised.wait_for(Option::is_some).await;
         reason.ok().and_then(|reason| reason.clone())
     }
 
-    /// Tells everybody that the node stops.
+    /// Notifies all tasks that the node is stopping.
     pub(super) fn stop(&self) {
         self.stopping.send_replace(true);
     }
@@ -54,8 +54,8 @@ impl Alarm {
         *self.stopping.borrow()
     }
 
-    /// Ends when the node stops. Whoever holds on to the node for long must wait for this beside
-    /// whatever else it waits for: until it lets go, the data folder is in use.
+    /// Completes when the node is stopping. Long-running tasks must select on this future, because the data directory
+    /// stays in use until they release the node.
     pub(super) fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut stopping = self.stopping.subscribe();
         async move {
@@ -64,7 +64,7 @@ impl Alarm {
         }
     }
 
-    /// For a thread without which the node would live on and do nothing.
+    /// Returns a panic guard for a thread that the node cannot work without.
     pub(super) fn guard(&self) -> Guard {
         Guard(self.clone())
     }

@@ -1,4 +1,4 @@
-//! Puts a node together: its parts, the threads that write and decide, and the tasks beside them.
+//! Constructs a node: its components, the log and consensus threads, and the background tasks.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -66,17 +66,17 @@ use crate::server::steward::wishes::Executor;
 use crate::server::storage::{Storage, fill_random, sound_floor};
 use crate::server::surroundings;
 
-/// A peer that is gone without a word is reported after so many election timeouts: groups that
-/// have gone quiet rely on it.
+/// The number of election timeouts after which a silent peer is reported as down. Quiescent groups rely on this report.
 const DETECTION_TIMEOUTS: u32 = 2;
 
-/// Wishes about snapshot files that may wait; each group has a few at most.
+/// The capacity of the queue of snapshot file requests. Each group has only a few at a time.
 const MAX_TRANSFERS: usize = 1 << 16;
 
-/// Replicas that leaders speak to and that are not hosted yet; they are told again.
+/// The capacity of the queue of replicas that a leader has contacted but that are not hosted yet. Dropped notices are
+/// repeated.
 const MAX_STRANGERS: usize = 4096;
 
-/// A node that runs.
+/// A running node.
 pub(super) struct Running {
     pub(super) owners: Arc<Owners>,
     pub(super) log: LogWriter,
@@ -84,8 +84,7 @@ pub(super) struct Running {
     pub(super) tasks: Vec<JoinHandle<()>>,
 }
 
-/// Opens what the node has, starts the parts, then the threads that feed them, then the tasks beside
-/// them.
+/// Opens the node's data, then starts the components, the threads and the background tasks, in that order.
 pub(super) fn assemble(
     config: Config,
     http: SocketAddr,
@@ -205,7 +204,7 @@ pub(super) fn assemble(
     })
 }
 
-/// Puts the parts together and begins to listen to peers.
+/// Constructs the components and services, and starts listening for peers.
 fn owners(
     settings: Settings,
     http: SocketAddr,
@@ -290,7 +289,7 @@ fn owners(
     Ok(owners)
 }
 
-/// Starts what the parts and the owners do by themselves.
+/// Spawns the background tasks.
 fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
     let parts = &owners.parts;
     let (known, settings) = (Arc::clone(&parts.known), Arc::clone(&parts.settings));
@@ -334,7 +333,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
     ]
 }
 
-/// Starts the thread that decides.
+/// Starts the consensus thread.
 fn consensus(
     parts: &Parts,
     recovered: &Recovered,
@@ -372,7 +371,7 @@ fn consensus(
     Ok(started)
 }
 
-/// One engine per process: the engines of several nodes must not meet in one store.
+/// Returns the process-wide engine. Nodes in one process share it, because a store must not mix engines.
 fn engine(
     config: &Config,
     disk: &Arc<dyn Disk>,
@@ -407,7 +406,7 @@ fn engine(
     Ok(new)
 }
 
-/// What the transport needs, checked: certificate, authority and settings speak of one node.
+/// Builds the transport configuration, and checks that the certificate, the CA and the settings describe the same node.
 pub(super) fn transport_config(
     config: &Config,
     listen: SocketAddr,
@@ -424,13 +423,13 @@ pub(super) fn transport_config(
         identity,
         trust: read(&tls.ca)?,
         listen,
-        // Known once the data folder is open.
+        // Set once the data directory is open.
         peers: BTreeMap::new(),
         epochs: epochs().iter().map(|epoch| epoch.number).collect(),
         introduction: Introduction {
             release: crate::build::Build::current().release.to_owned(),
             features: Feature::names(),
-            // Known once the data folder is open.
+            // Set once the data directory is open.
             migrated: false,
             zone: config.zone.clone(),
         },
@@ -454,7 +453,7 @@ fn host_system_group(parts: &Parts) -> Event {
     }
 }
 
-/// Random bytes of the operating system.
+/// The operating system's source of random bytes.
 #[derive(Debug)]
 struct SystemEntropy(std::fs::File);
 

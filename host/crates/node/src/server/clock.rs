@@ -1,4 +1,4 @@
-//! The two clocks of a machine.
+//! The system's monotonic clock and wall clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -6,8 +6,7 @@ use coracle_driver::fsm::Clocks;
 use coracle_os::since_boot;
 use coracle_proto::Instant;
 
-/// Monotonic time since it was started, for timers and leases. It goes on while the machine is suspended, as the timers of
-/// the other nodes do.
+/// A monotonic clock for timers and leases. It keeps running during system suspend, as the other nodes' timers do.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Clock {
     origin: Duration,
@@ -24,7 +23,7 @@ impl Clock {
         Instant(nanos(since_boot().saturating_sub(self.origin)))
     }
 
-    /// With the wall clock, which may be wrong: what goes by the date asks [`Time`](super::time::Time).
+    /// Reads both clocks. The wall clock may be wrong, so code that needs the date uses [`Time`](super::time::Time).
     pub(super) fn both(&self) -> Clocks {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH);
         Clocks {

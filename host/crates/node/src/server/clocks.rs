@@ -1,4 +1,4 @@
-//! Compares the clock of this node with those of the voters, and says what comes of it (docs/clocks.md).
+//! Compares this node's clock with the voters' clocks, and reports the result (docs/clocks.md).
 
 pub(super) mod rewind;
 
@@ -25,20 +25,20 @@ use crate::server::rpc::request;
 use crate::server::settings::Settings;
 use crate::server::time::NANOS_PER_MILLI;
 
-/// How long another node may take to say what its clock shows.
+/// The timeout for reading a peer's clock.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shortest pause between two rounds, and the pause while commands wait for the first answer.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
 
-/// What was last said.
+/// The most recently reported clock state.
 #[derive(Debug)]
 struct Said {
     standing: Standing,
     is_log_ahead: bool,
 }
 
-/// Compares this node's clock with those of the others.
+/// Compares this node's clock with its peers' clocks.
 #[derive(Debug)]
 pub(crate) struct Clocks {
     known: Arc<Known>,
@@ -61,7 +61,7 @@ impl Clocks {
         })
     }
 
-    /// For as long as the node runs. Consensus has been told that it is [`Event::Comparing`].
+    /// Compares clocks until the node stops. The caller must have sent [`Event::Comparing`] to consensus.
     pub(crate) async fn compare_clocks(self: Arc<Self>) {
         let time = &self.known.time;
         let mut said = Said {
@@ -102,7 +102,7 @@ impl Clocks {
     }
 
     async fn company(&self) -> Option<Company> {
-        // The worker's members are those of long ago while it replays the log.
+        // Ask consensus, because the worker's membership is stale while it replays the log.
         let system = self.inbox.system_status().await??;
         let voters = system.raft.configuration.voters.iter();
         let voters: BTreeSet<NodeId> = voters.map(|it| it.node).collect();
@@ -120,7 +120,7 @@ impl Clocks {
         })
     }
 
-    /// Whether a node answers calls about its clock; nothing if it is not connected.
+    /// Returns whether `node` supports clock requests, or `None` if it is not connected.
     pub(crate) fn compares(&self, node: NodeId) -> Option<bool> {
         let features = self.peers.introduction(node)?.features;
         Some(features.contains(Feature::Clocks.name()))
@@ -159,7 +159,7 @@ impl Clocks {
         said.is_log_ahead = most.is_some();
     }
 
-    /// The groups here whose time is far ahead of this one.
+    /// Returns the local groups whose log time is far ahead of `time`.
     fn ahead_of(&self, time: u64) -> Vec<TimeAhead> {
         let later = self.known.later_than(self.far_ahead_of(time));
         let ahead = later.into_iter();
@@ -167,12 +167,12 @@ impl Clocks {
         ahead.collect()
     }
 
-    /// The latest time that a right clock may show.
+    /// Returns the latest reading that a correct clock may have at `time`.
     pub(crate) fn far_ahead_of(&self, time: u64) -> u64 {
         time.saturating_add(self.settings.file.clock.max_offset_ms * NANOS_PER_MILLI)
     }
 
-    /// Nothing for an fsm that is gone.
+    /// Describes a group that is `by` nanoseconds ahead. Returns `None` for a removed fsm.
     pub(crate) fn time_ahead(&self, group: GroupId, by: u64) -> Option<TimeAhead> {
         let fsm = match group {
             GroupId::SYSTEM => None,
@@ -181,7 +181,7 @@ impl Clocks {
         Some(TimeAhead::new(fsm, by / NANOS_PER_MILLI))
     }
 
-    /// For `status`; nothing if all is well.
+    /// Returns the clock information for `status`, or `None` if there is no problem.
     pub(crate) fn clock_info(&self) -> Option<ClockInfo> {
         let reading = self.known.time.read();
         let mut info = ClockInfo::default();
@@ -200,7 +200,8 @@ impl Clocks {
         (reading.standing != Standing::Trusted || !info.ahead.is_empty()).then_some(info)
     }
 
-    /// For `/readyz`. A clock that is wrong makes the node unfit, and fails there.
+    /// Returns a failing `/readyz` check while the first comparison runs. A wrong clock fails the fitness check
+    /// instead.
     pub(crate) fn clock_check(&self) -> Option<Check> {
         let reading = self.known.time.read();
         (reading.standing == Standing::Comparing).then(|| Check {

@@ -1,4 +1,4 @@
-//! Where compiled plugins are kept, and the secret that proves who has compiled them.
+//! Locates the cache of compiled plugins, and the secret that authenticates its contents.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -16,10 +16,10 @@ use crate::text;
 /// The folder of compiled code, in a node's data or in a user's cache.
 const COMPILED: &str = "compiled";
 
-/// Names a user's cache.
+/// The environment variable that overrides the location of the user's cache.
 const CACHE_VARIABLE: &str = "CORACLE_CACHE";
 
-/// Bytes of whole plugins in a user's cache. Unlike a node, it cannot know which are still wanted.
+/// The maximum size of the compiled plugins in a user's cache. Unlike a node, this cache cannot know which are in use.
 const MAX_AUTHOR_BYTES: u64 = 512 << 20;
 
 /// The options of an engine that shares compiled code with this user's other commands, if the user has a cache.
@@ -36,7 +36,7 @@ pub fn author_options() -> EngineOptions {
     }
 }
 
-/// The options of a node's engine, as far as they concern compiled code.
+/// Returns the cache-related options of a node's engine.
 pub(super) fn node_options(config: &Config) -> anyhow::Result<EngineOptions> {
     let authors = config.for_author.then(author_options);
     match authors.filter(|it| it.cache.is_some()) {
@@ -81,7 +81,7 @@ fn author_cache() -> anyhow::Result<(PathBuf, [u8; 32])> {
 
 fn node_cache(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
     if let Some(shared) = &config.compiled_dir {
-        // It may be another user's, or not exist where the node's folder was carried to.
+        // The shared directory may belong to another user, or be missing after the node's directory was moved.
         match shared_secret(shared) {
             Ok(secret) => return Ok((shared.clone(), secret)),
             Err(error) => info!("compiled plugins are with the data: {error:#}"),
@@ -92,14 +92,14 @@ fn node_cache(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
     Ok((own, secret))
 }
 
-/// The secret beside a folder of compiled code, made when it is first asked for. It proves that the code was compiled by a node
-/// that may know the secret: this one, or one that shares the folder.
+/// Returns the secret stored next to a cache directory, creating it on first use. The secret proves that code was
+/// compiled by this node or by one that shares the directory.
 fn compiler_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     let path = folder.with_added_extension("key");
     if let Some(secret) = own_secret(&path) {
         return Ok(secret);
     }
-    // Losing it costs nothing but compiling again, so it need not be durable.
+    // Losing the secret only causes recompilation, so it is not synced.
     let mut secret = [0; 32];
     fill_random(&mut secret)?;
     let draft = path.with_extension(format!("key-{}", std::process::id()));
@@ -111,12 +111,12 @@ fn compiler_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
         .open(&draft)
         .and_then(|mut file| file.write_all(&secret))
         .and_then(|()| publish(secret, &draft, &path, |from, to| fs::hard_link(from, to)));
-    // It has its own name by now, or is of no use.
+    // The temporary file has either been published or is no longer needed.
     let _ = fs::remove_file(&draft);
     secret.with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Gives the draft of a secret its name, and returns the secret that counts. Nodes that start at once agree on the first one's.
+/// Publishes `draft` as `path`, and returns the effective secret. If nodes start concurrently, the first one wins.
 fn publish(
     secret: [u8; 32],
     draft: &Path,
@@ -128,20 +128,21 @@ fn publish(
     }
     match own_secret(path) {
         Some(first) => Ok(first),
-        // It was cut, others may know it, or the file system has no links.
+        // The existing file is truncated or not private, or the file system has no hard links.
         None => fs::rename(draft, path).map(|()| secret),
     }
 }
 
-/// The secret in a file that only this user can have read or written. Whoever else knew it could have the node run any code.
+/// Reads the secret if only this user can access its file. Anyone who knows the secret can make the node run arbitrary
+/// code.
 fn own_secret(path: &Path) -> Option<[u8; 32]> {
     let about = fs::symlink_metadata(path).ok()?;
     let is_secret = about.is_file() && is_own(&about) && about.mode() & 0o077 == 0;
     is_secret.then(|| fs::read(path).ok()?.try_into().ok())?
 }
 
-/// The secret of a folder of compiled code that nodes share. A node that was carried to `/tmp/n1` would share `/tmp/compiled`
-/// with everybody, so the folder above must be this user's alone.
+/// Returns the secret of a shared cache directory. The parent must belong to this user and not be world-writable, or a
+/// node moved to `/tmp/n1` would share `/tmp/compiled` with all users.
 fn shared_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     let above = folder.parent().unwrap_or(folder);
     let about = fs::metadata(above).with_context(|| format!("cannot read {}", above.display()))?;

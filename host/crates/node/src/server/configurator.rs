@@ -1,4 +1,4 @@
-//! Shows and changes the settings of this node, and of the others.
+//! Shows and changes the settings of this node and its peers.
 
 mod zones;
 
@@ -27,16 +27,16 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, request};
 use crate::server::settings::{ChangeError, Reloaded, Settings, node_config};
 
-/// How long a node that is not connected is waited for.
+/// How long to wait for a disconnected node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The pause between two checks of that connection.
+/// The delay between attempts to reach a disconnected node.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long this node may take to bring its copy of the directory up to date.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Puts changed settings in force.
+/// Applies configuration changes.
 #[derive(Debug)]
 pub(crate) struct Configurator {
     node: NodeId,
@@ -45,7 +45,7 @@ pub(crate) struct Configurator {
     peers: Arc<Peers>,
     router: Arc<Router>,
     settings: Arc<Settings>,
-    /// Held while a change is written. Others wait here and not on a thread, so that they end with their requests.
+    /// Serializes changes. The lock is async so that a waiting change is cancelled with its request.
     writing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -62,7 +62,7 @@ impl Configurator {
         })
     }
 
-    /// The settings in force and where they are from.
+    /// Returns the effective settings and their origins.
     pub(crate) fn config_view(&self) -> ConfigView {
         let current = self.settings.get();
         let changed = self.settings.changed();
@@ -88,8 +88,7 @@ impl Configurator {
         }
     }
 
-    /// Changes settings here, or on every node. On every node: what cannot be done here is not
-    /// tried elsewhere.
+    /// Changes settings on this node or on all nodes. A change that fails locally is not sent to the other nodes.
     pub(crate) async fn configure(
         self: &Arc<Self>,
         change: ConfigChange,
@@ -132,7 +131,7 @@ impl Configurator {
         Ok(ConfigChanged { nodes })
     }
 
-    /// Asks a node that may have only just come back, and is given a moment to connect.
+    /// Sends a change to `node`, retrying briefly in case the node is still reconnecting.
     async fn ask_patiently(
         &self,
         node: NodeId,
@@ -161,7 +160,7 @@ impl Configurator {
         if let Some(next) = self.settings.preview(&wanted) {
             self.check_zones(&next).await?;
         }
-        // Both steps are on the thread, which goes on when the request is dropped.
+        // Save and apply on the blocking thread, so that both steps finish even if the request is dropped.
         let changed = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let config = this.settings.change(&wanted);
@@ -200,7 +199,7 @@ impl Configurator {
             .map_err(|error| error.to_string())
     }
 
-    /// Reads the configuration file again, and says in the log what came of it. Blocks.
+    /// Reloads the configuration file and logs the result. This function blocks.
     pub(crate) fn reload(&self) {
         let Reloaded {
             config,
@@ -234,7 +233,7 @@ impl Configurator {
     }
 }
 
-/// The changes in another node's call: values are JSON.
+/// Parses the JSON values of a change request.
 pub(crate) fn wanted(
     set: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, Option<Value>>, Failure> {

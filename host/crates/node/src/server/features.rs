@@ -1,4 +1,4 @@
-//! The first use of a feature, and what each node runs (docs/formats.md).
+//! Enables features on first use, and reports the release of each node (docs/formats.md).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,10 +21,10 @@ use crate::server::peers::Peers;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, request};
 
-/// How long a node may take to show that it is still there.
+/// The timeout of a liveness probe.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long the nodes of a cluster may take to meet when they have started together.
+/// How long to wait for the nodes of a newly started cluster to connect.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 const STARTUP_PAUSE: Duration = Duration::from_millis(50);
 
@@ -44,13 +44,13 @@ const FOR_SCHEDULES: [Feature; 3] = [
     Feature::VerifiedBackups,
 ];
 
-/// In the data folder of a node that founds a cluster, until that has the features which are otherwise on demand.
+/// A marker file in a founder's data directory. It exists until the new cluster has enabled the on-demand features.
 const NEW_CLUSTER: &str = "new-cluster";
 
-/// The pause between two checks whether all founders are there.
+/// The interval between checks that all founders are connected.
 const FOUNDERS_PAUSE: Duration = Duration::from_millis(200);
 
-/// Brings features into use once all nodes have them.
+/// Enables features once all nodes support them.
 #[derive(Debug)]
 pub(crate) struct Features {
     node: NodeId,
@@ -71,8 +71,8 @@ impl Features {
         })
     }
 
-    /// Call this before anything of a feature is sent or written. It costs nothing once the feature is in use. Before, it
-    /// records the feature as in use, or refuses with the names of the nodes that lack it.
+    /// Enables a feature, or fails with the names of the nodes that lack it. Call this before sending or writing any
+    /// data of the feature. The call is cheap once the feature is in use.
     pub(crate) async fn use_feature(
         &self,
         feature: Feature,
@@ -82,7 +82,7 @@ impl Features {
             .await
     }
 
-    /// Like [`use_feature`](Self::use_feature), but ignores nodes that are lost for good.
+    /// Like [`use_feature`](Self::use_feature), but ignores permanently lost nodes.
     pub(crate) async fn use_feature_without(
         &self,
         feature: Feature,
@@ -108,14 +108,14 @@ impl Features {
             .census(&directory, &silent)
             .without(lost)
             .first_use(feature);
-        // Trying again does not help, and every client knows this code.
+        // Use `Conflict`, because retrying does not help and every client knows this code.
         let command = command.map_err(|it| Failure::not_applied(Code::Conflict, it.to_string()))?;
         self.router.prepare(command, deadline).await?;
         info!(%feature, "a feature is in use: no node can go back to a release without it");
         Ok(())
     }
 
-    /// Like [`use_feature`](Self::use_feature), for what is often the first request to a cluster that has just started.
+    /// Like [`use_feature`](Self::use_feature), but first waits briefly for the nodes of a starting cluster to connect.
     pub(crate) async fn use_feature_soon(
         &self,
         feature: Feature,
@@ -128,8 +128,8 @@ impl Features {
         self.use_feature(feature, deadline).await
     }
 
-    /// Brings into use what a restore and its trial need, since a node may well be down when one is wanted. Beside a node that is down or
-    /// older already, backups still matter more.
+    /// Enables the features for restores and trial restores in advance, because a node may be down when they are
+    /// needed. Failure only causes a warning, so that backups work while a node is down or older.
     pub(crate) async fn prepare_restores(&self, deadline: Instant) {
         self.try_to_use(&FOR_SCHEDULES, deadline).await;
         self.try_to_use(&[Feature::Operations], deadline).await;
@@ -144,16 +144,16 @@ impl Features {
         }
     }
 
-    /// Prepares restores before each scheduled backup, as far as that bars no way back that is still open.
+    /// Enables restore features before a scheduled backup, but only those that rule out no further downgrade.
     pub(crate) async fn prepare_restores_unasked(&self, deadline: Instant) {
         if self.known.directory().uses(Feature::VerifiedBackups) {
             return self.try_to_use(&FOR_SCHEDULES, deadline).await;
         }
-        // Every release that has schedules has this one.
+        // Every release with backup schedules supports this feature.
         let _next_time = self.use_feature(Feature::IndexAbove, deadline).await;
     }
 
-    /// Brings a feature into use that an operator has named.
+    /// Enables a feature that an operator has named.
     pub(crate) async fn use_on_demand(&self, name: &str, deadline: Instant) -> Result<(), Failure> {
         let Some(feature) = ON_DEMAND.into_iter().find(|it| it.name() == name) else {
             let names = ON_DEMAND.map(Feature::name).join(", ");
@@ -164,25 +164,25 @@ impl Features {
         self.use_feature_soon(feature, deadline)
             .await
             .map_err(|failure| match failure.why {
-                // It is this node that lacks the entry.
+                // The entry may be committed even though this node has not applied it.
                 Why::Behind { .. } => failure.in_doubt(),
                 _ => failure,
             })
     }
 
-    /// This node is a founder, and starts for the first time.
+    /// Records that this node is founding a new cluster.
     pub(crate) fn note_founding(&self) -> io::Result<()> {
         self.disk.open(Path::new(NEW_CLUSTER), true)?;
         self.disk.sync_dir(Path::new(""))
     }
 
-    /// Has a cluster that this node has founded take up the features that are on demand, once all founders are there.
+    /// Enables the on-demand features in a cluster that this node founded, once all founders are connected.
     pub(crate) async fn equip_new_cluster(self: Arc<Self>) {
         if self.disk.open(Path::new(NEW_CLUSTER), false).is_err() {
             return;
         }
         for feature in ON_DEMAND {
-            // With a founder of an earlier release it is a cluster that is being upgraded, and may want to go back.
+            // If a founder runs an earlier release, the cluster is being upgraded and may still need a downgrade.
             while !self.known.directory().uses(feature) && !self.is_known_to_lack(feature) {
                 let leads = self.known.leader(GroupId::SYSTEM) == Some(self.node);
                 let deadline = Instant::now() + STARTUP_TIMEOUT;
@@ -192,7 +192,7 @@ impl Features {
                 }
             }
         }
-        // If it stays, the next start finds nothing to do.
+        // A leftover marker is harmless: the next start finds nothing to do.
         let _stays = self.disk.remove(Path::new(NEW_CLUSTER));
     }
 
@@ -203,7 +203,7 @@ impl Features {
         said.any(|it| !it.features.contains(feature.name()))
     }
 
-    /// Whether the feature is in use, or all nodes have said what they know.
+    /// Returns true if the feature is in use or guaranteed, or if all nodes have reported their features.
     fn may_decide(&self, feature: Feature) -> bool {
         let directory = self.known.directory();
         let nodes = &directory.members.nodes;
@@ -213,7 +213,7 @@ impl Features {
             || (!nodes.is_empty() && nodes.keys().all(has_said))
     }
 
-    /// What the nodes run, as far as this one knows. Needs no leader.
+    /// Returns the locally known releases and features of the nodes. Works without a leader.
     pub(crate) fn releases(&self, tokenless: bool) -> Releases {
         let directory = self.known.directory();
         let census = self.census(&directory, &[]);
@@ -250,7 +250,7 @@ impl Features {
         )
     }
 
-    /// The nodes that do not answer now. A connection stands for a while after its process has gone.
+    /// Returns the nodes that fail a probe. A connection alone proves nothing, because it briefly outlives its process.
     async fn silent(&self, census: &Census, deadline: Instant) -> Vec<NodeId> {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         let mut asked = JoinSet::new();

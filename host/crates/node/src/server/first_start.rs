@@ -9,18 +9,17 @@ use tracing::warn;
 
 use crate::config::Config;
 
-/// Lies beside the configuration of a node that was laid out and never started. Without it an
-/// empty data folder means that a node which has voted and acknowledged lost its memory: started
-/// anew under its old name it could vote twice in a term.
+/// The marker file next to the configuration of an initialized node that has never started. Without it, an empty data
+/// directory means that the node has lost its state, and starting under its old id could make it vote twice in a term.
 pub const FIRST_START: &str = "first-start";
 
-/// The files of that name that a node has.
+/// The marker files found for a node.
 #[derive(Debug)]
 pub(super) struct FirstStart(Vec<PathBuf>);
 
 impl FirstStart {
-    /// Beside the configuration, where it was laid out; beside the data folder, where earlier releases looked; and in
-    /// it, for a node whose configuration is read-only.
+    /// Looks for markers next to the configuration, next to the data directory (as in earlier releases), and inside the
+    /// data directory (for read-only configurations).
     pub(super) fn find(config: &Config) -> Self {
         let data = config.data_dir.as_path();
         let folders = [config.path.parent(), data.parent(), Some(data)];
@@ -32,14 +31,14 @@ impl FirstStart {
         !self.0.is_empty()
     }
 
-    /// Removes them for good, once there is a log. One that cannot be removed would let the node begin anew any number of
-    /// times, so it does not count: unless the node `has_taken_part` already, it is refused.
+    /// Durably removes the markers once the log exists. An undeletable marker would allow any number of empty starts,
+    /// so this fails if no marker can be removed, unless the node `has_taken_part` in the cluster.
     pub(super) fn use_up(self, has_taken_part: bool) -> anyhow::Result<()> {
         let (mut removed, mut stays) = (false, None);
         for file in self.0 {
             match remove(&file) {
                 Ok(()) => removed = true,
-                // It was found under two names.
+                // The same file was found under two paths.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => stays = Some(format!("cannot remove {}: {error}", file.display())),
             }

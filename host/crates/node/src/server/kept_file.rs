@@ -1,43 +1,43 @@
-//! A small file of the data folder that is read at the start and replaced as a whole.
+//! Small files in the data directory that are read at startup and replaced atomically.
 
 use std::io;
 use std::path::Path;
 
 use coracle_driver::Disk;
 
-/// Largest file that is read.
+/// The maximum size of a file that is read.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Why it cannot be used.
+/// An error from loading a file.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeptFileError {
-    /// The disk refuses.
+    /// An I/O error occurred.
     #[error("cannot read {name} in the data folder: {source}")]
     Read {
-        /// The file.
+        /// The file name.
         name: &'static str,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Nothing that this node wrote.
+    /// The file is larger than any that a node writes.
     #[error("{name} in the data folder has {bytes} bytes, at most {MAX_FILE_BYTES} are read")]
     TooLarge {
-        /// The file.
+        /// The file name.
         name: &'static str,
-        /// Its length.
+        /// The file's length.
         bytes: u64,
     },
-    /// Nothing that this node wrote.
+    /// The file's contents are invalid.
     #[error("{name} in the data folder is damaged, correct or remove it: {reason}")]
     Damaged {
-        /// The file.
+        /// The file name.
         name: &'static str,
-        /// What is wrong.
+        /// A description of the problem.
         reason: String,
     },
 }
 
-/// Its bytes; `None` only if there is no such file.
+/// Reads a file. Returns `None` only if it does not exist.
 pub(super) fn read(disk: &dyn Disk, name: &'static str) -> Result<Option<Vec<u8>>, KeptFileError> {
     let failed = |source| KeptFileError::Read { name, source };
     let file = match disk.open(Path::new(name), false) {
@@ -53,7 +53,7 @@ pub(super) fn read(disk: &dyn Disk, name: &'static str) -> Result<Option<Vec<u8>
     Ok(Some(contents))
 }
 
-/// Puts these bytes in its place. Durable when it returns; until then it is the old file.
+/// Replaces a file's contents atomically and durably.
 pub(super) fn replace(disk: &dyn Disk, name: &'static str, contents: &[u8]) -> io::Result<()> {
     let temporary = Path::new(name).with_extension("tmp");
     let file = disk.open(&temporary, true)?;

@@ -1,5 +1,5 @@
-//! What this node knows: the directory, who leads which group, and how its own fsms are. Anybody may
-//! look; who waits for something is woken by the next change.
+//! This node's view of the cluster: the directory, the leaders, and the status of local fsms. Any component can read it
+//! or wait for a change.
 
 pub(super) mod agenda;
 mod freshness;
@@ -46,40 +46,40 @@ use crate::server::time::Time;
 #[derive(Debug)]
 pub(super) struct Known {
     pub(super) node: NodeId,
-    /// What `coracle recover` did to this node's folder, if it did.
+    /// The changes that `coracle recover` made to this node's data directory, if any.
     pub(super) recovered: Option<RecoveredInfo>,
-    /// What to say of a limit that is too small.
+    /// Produces hints for limits that are too small.
     pub(super) hints: Hints,
-    /// What time it is.
+    /// The node's time source.
     pub(super) time: Arc<Time>,
     /// The read points that leaders have confirmed.
     pub(super) freshness: Freshness,
-    /// Which replicas are behind.
+    /// Tracks which local replicas are lagging.
     pub(super) lag: Lag,
-    /// Where a courier may have to begin or end.
+    /// The groups whose courier may need to start or stop.
     pub(super) link_news: LinkNews,
-    /// What has happened here, for those who follow it.
+    /// The node's event stream.
     pub(super) events: Events,
-    /// What guests have written.
+    /// The recent log output of guests.
     pub(super) output: Arc<Output>,
-    /// What tenants use by the second.
+    /// The resource usage rates of tenants.
     pub(super) usage: Usage,
     /// The nodes that the configuration names, this one included, in ascending order.
     founders: Vec<NodeId>,
     directory: DirectoryHandle,
     leaders: Mutex<BTreeMap<GroupId, LeaderChange>>,
     workers: Mutex<Workers>,
-    /// The groups that the steward has to look at again; each that was ever hosted here at most once.
+    /// The groups that the steward must reexamine. Bounded by the number of groups ever hosted here.
     changed: Mutex<BTreeSet<GroupId>>,
     changes: watch::Sender<u64>,
     touch: Mutex<Touch>,
     narrator: Mutex<Narrator>,
 }
 
-/// Whether this node hears from a majority.
+/// The state of this node's contact with a majority.
 #[derive(Debug)]
 struct Touch {
-    /// Since the start it has once known everything that was acknowledged before.
+    /// True once the node has caught up with everything acknowledged before it started.
     current: bool,
     /// Since when group 0 has had no leader, as far as this node knows.
     leaderless: Option<Instant>,
@@ -87,11 +87,11 @@ struct Touch {
     behind: Option<Instant>,
 }
 
-/// Without a leader of group 0 for so long, or behind it, a node lets nobody in any more: it would not hear that an
-/// access token was revoked. Until then, stale queries are served.
+/// How long a node admits clients while group 0 is leaderless or lagging here. Until then it serves stale queries. The
+/// limit exists because an isolated node does not learn of revoked tokens.
 const SERVES_ALONE: Duration = Duration::from_secs(30);
 
-/// A connection that counts for a tenant for as long as this lives.
+/// A guard that counts toward a tenant's connections until it is dropped.
 #[derive(Debug)]
 pub(super) struct Connection {
     known: Arc<Known>,
@@ -109,7 +109,7 @@ impl Drop for Connection {
 impl Known {
     pub(super) fn new(config: &Config, directory: DirectoryHandle, metrics: Arc<Metrics>) -> Self {
         let recovered: Option<RecoveredInfo> = recover::marker(&config.data_dir).map(Into::into);
-        // Whom a recovery left behind may still stand in the configuration.
+        // The configuration may still list nodes that a recovery removed.
         let left_behind = recovered.iter().flat_map(|recovered| &recovered.removed);
         let left_behind: Vec<u64> = left_behind.copied().collect();
         let peers = config.peers.iter().map(|peer| peer.id);
@@ -152,13 +152,13 @@ impl Known {
         self.directory.state()
     }
 
-    /// The nodes that found the cluster.
+    /// Returns the cluster's founding nodes.
     pub(super) fn founders(&self) -> &[NodeId] {
         &self.founders
     }
 
-    /// The nodes that the cluster counts on, witnesses included, in ascending order. One that leaves counts until its
-    /// replicas have moved, which may take hours.
+    /// Returns the nodes that the cluster relies on, including witnesses, in ascending order. A leaving node is
+    /// included until its replicas have moved, which may take hours.
     pub(super) fn serving_nodes(&self) -> Vec<NodeId> {
         let directory = self.directory();
         let nodes = &directory.members.nodes;
@@ -203,7 +203,7 @@ impl Known {
             || fsm.going().contains(&self.node) && self.worker(fsm.group).is_some()
     }
 
-    /// The directory, and the entry of group 0 that it is the state after.
+    /// Returns the applied index of group 0, and the directory at that index.
     pub(super) fn latest_directory(&self) -> (Index, Arc<DirectoryState>) {
         self.directory.latest()
     }
@@ -238,7 +238,7 @@ impl Known {
         self.note_change(change.group);
     }
 
-    /// Since the start, this node has learnt everything that was acknowledged before.
+    /// Records that this node has caught up with everything acknowledged before it started.
     pub(super) fn set_current(&self) {
         self.touch().current = true;
         self.announce();
@@ -250,54 +250,54 @@ impl Known {
         touch.behind = is_behind.then(|| touch.behind.unwrap_or_else(Instant::now));
     }
 
-    /// Whether this node knows what a majority has decided, but for the last moments.
+    /// Returns true if this node has caught up since startup, and has not been isolated or lagging for `SERVES_ALONE`.
     pub(super) fn is_in_touch(&self) -> bool {
         let touch = self.touch();
         let mut alone = touch.leaderless.iter().chain(&touch.behind);
         touch.current && alone.all(|since| since.elapsed() < SERVES_ALONE)
     }
 
-    /// What the worker of a group last said of itself; nothing if the group is not hosted here.
+    /// Returns the latest status of a group's worker, or `None` if the group is not hosted here.
     pub(super) fn worker(&self, group: GroupId) -> Option<Arc<WorkerStatus>> {
         let workers = self.workers();
         workers.get(group).map(|worker| worker.borrow().clone())
     }
 
-    /// Whether a replica here is of an fsm that waits for its first state, as far as it has applied the log.
+    /// Returns true if the replica's fsm is waiting for its first restore, as of the replica's applied index.
     pub(super) fn awaits_restore(&self, status: &WorkerStatus) -> bool {
         status.spec.is_none() && status.state == WorkerState::Starting && {
             let directory = self.directory();
-            // Before its first entry it may be about to load a snapshot.
+            // A replica that has applied no entry may be about to load a snapshot.
             directory.is_for_restore(status.group)
                 && status.applied > directory.base_of(status.group)
         }
     }
 
-    /// What decisions about rollbacks need to know of a replica here, if it runs a plugin.
+    /// Summarizes the local replica for rollback decisions, if it runs a plugin.
     pub(super) fn replica(&self, group: GroupId) -> Option<Replica> {
         let (status, leads) = (self.worker(group)?, self.leader(group) == Some(self.node));
         Some(Replica::of(&status, status.spec.as_ref()?.plugin, leads))
     }
 
-    /// Whether the fsm of a group has what is behind a gate of epochs; none if this node cannot say that.
+    /// Returns whether the fsm's epoch enables `gate`, or `None` if this node does not know.
     pub(super) fn fsm_has(&self, group: GroupId, gate: Gate) -> Option<bool> {
         Some(self.worker(group)?.spec.as_ref()?.has(gate))
     }
 
-    /// What all workers last said of themselves.
+    /// Returns the latest status of every worker.
     pub(super) fn all_workers(&self) -> BTreeMap<GroupId, WorkerStatus> {
-        // They are copied outside the lock, which every command needs.
+        // Clone the statuses outside the lock, which every command needs.
         let statuses: Vec<_> = self.workers().statuses().collect();
         let copy = |(group, status)| (group, Arc::unwrap_or_clone(status));
         statuses.into_iter().map(copy).collect()
     }
 
-    /// The groups here whose last entry has a later time, with that.
+    /// Returns the local groups whose log time is after `time`, with their log times.
     pub(super) fn later_than(&self, time: u64) -> Vec<(GroupId, u64)> {
         self.workers().later_than(time)
     }
 
-    /// The workers that [stand still](workers::stands_still), ascending by group. The others cost nothing.
+    /// Returns the workers that are [stuck](workers::stands_still), in group order, without scanning the others.
     pub(super) fn standing_still(&self) -> Vec<Arc<WorkerStatus>> {
         self.workers().standing_still()
     }
@@ -328,7 +328,7 @@ impl Known {
         self.worker(group)?.quarantine()
     }
 
-    /// Follows the worker of a group.
+    /// Subscribes to the status of a group's worker.
     pub(super) fn watch_worker(
         &self,
         group: GroupId,
@@ -336,13 +336,13 @@ impl Known {
         self.workers().get(group).map(watch::Sender::subscribe)
     }
 
-    /// A group begins to be hosted here.
+    /// Registers the worker of a newly hosted group.
     pub(super) fn add_worker(&self, group: GroupId, status: WorkerStatus) {
         self.workers().add(group, status);
         self.note_change(group);
     }
 
-    /// A worker has moved on. Nothing, if its group was removed meanwhile: it may be at work still.
+    /// Publishes a worker's new status. It is ignored if the group was removed while the worker was still running.
     pub(super) fn set_worker(&self, group: GroupId, status: Arc<WorkerStatus>) {
         let before = self.workers().set(group, &status);
         if before.is_some_and(|before| {
@@ -356,7 +356,7 @@ impl Known {
         }
     }
 
-    /// A group is gone from this node.
+    /// Discards the state of a group that is no longer hosted here.
     pub(super) fn forget(&self, group: GroupId) {
         self.workers().remove(group);
         self.leaders().remove(&group);
@@ -367,24 +367,24 @@ impl Known {
         self.note_change(group);
     }
 
-    /// The steward is to see this group in its next look, which [`announce`](Self::announce) brings about.
+    /// Marks a group for the steward's next pass, which [`announce`](Self::announce) triggers.
     pub(super) fn note_change(&self, group: GroupId) {
         self.changed().insert(group);
         self.link_news.add(group);
         self.add_news(group);
     }
 
-    /// The periodic tasks are to see this group in their next look. Call it after the change.
+    /// Marks a group for the next pass of the periodic tasks. Call this after the change.
     pub(super) fn add_news(&self, group: GroupId) {
         self.workers().add_news(group);
     }
 
-    /// The groups in which anything has happened since this subscriber last asked, also those that are gone.
+    /// Returns the groups that have changed or been removed since the subscriber's last call.
     pub(super) fn take_news(&self, subscriber: Subscriber) -> BTreeSet<GroupId> {
         self.workers().take_news(subscriber)
     }
 
-    /// The groups that have changed since this was last asked.
+    /// Returns the groups marked for the steward since the last call.
     pub(super) fn take_changed(&self) -> BTreeSet<GroupId> {
         std::mem::take(&mut self.changed())
     }
@@ -399,24 +399,23 @@ impl Known {
         })
     }
 
-    /// Becomes ready after anything that somebody may wait for.
+    /// Subscribes to change announcements.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Wakes those who wait for a change.
+    /// Wakes all tasks that are waiting for a change.
     pub(super) fn announce(&self) {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    /// Looks again after every change until it finds what it looks for; `None` if that is not so by
-    /// the deadline.
+    /// Calls `look` after every change until it returns a value. Returns `None` at the deadline.
     pub(super) async fn until<T>(
         &self,
         deadline: Instant,
         mut look: impl FnMut() -> Option<T>,
     ) -> Option<T> {
-        // Most of what is looked for is there, and a clock for it costs something.
+        // Fast path: the condition usually holds already, so avoid creating a timer.
         if let Some(found) = look() {
             return Some(found);
         }
@@ -432,14 +431,14 @@ impl Known {
         timeout_at(deadline, found).await.ok().flatten()
     }
 
-    /// Tells those who follow what happened to a group.
+    /// Publishes an event about a group.
     pub(super) fn tell(&self, group: GroupId, what: Happening) {
         let mut narrator = self.narrator();
         narrator.add(group, what);
         self.publish(narrator);
     }
 
-    /// Under the lock, so that the events of a group keep their order.
+    /// Publishes the events whose fsm name is known. Holding the lock keeps each group's events in order.
     fn publish(&self, mut narrator: MutexGuard<'_, Narrator>) {
         let (index, directory) = self.latest_directory();
         for (group, fsm, what) in narrator.take((index, &directory)) {
@@ -447,7 +446,7 @@ impl Known {
         }
     }
 
-    /// The name of the fsm of a group that is hosted here, also once the directory has dropped it.
+    /// Returns the fsm name of a local group, even after the directory has dropped the fsm.
     pub(super) fn name_of(&self, group: GroupId) -> Option<String> {
         let narrated = self.narrator().name(group)?.to_owned();
         // A restore may have renamed the group since its last event.
@@ -458,7 +457,7 @@ impl Known {
         )
     }
 
-    /// Tells those who follow what happened to this node.
+    /// Publishes an event about the node as a whole.
     pub(super) fn tell_all(&self, what: Happening) {
         self.events.tell(None, None, what);
     }

@@ -1,4 +1,4 @@
-//! What an operator does with leadership: hands it over, takes it, spreads it.
+//! Operator commands for leadership: transfer, campaign, drain and spread.
 
 pub(super) mod spread;
 
@@ -26,25 +26,25 @@ use crate::server::rpc::reply::{Observed, Unwilling};
 use crate::server::rpc::{Done, Failure, Why, request};
 use crate::server::settings::Settings;
 
-/// Transfers under way at once, of a node that gives up all its leaderships.
+/// The maximum number of concurrent transfers while a node drains.
 const TRANSFERS_AT_ONCE: usize = 8;
 
-/// The pause between two tries to hand over what could not be handed over at once.
+/// The delay before failed transfers are retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long another node may take to answer about leadership, and the pause between two such questions.
+/// The timeout of a leadership query to a peer. Also the interval between such queries.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Election timeouts that a campaign on demand may take.
+/// The time limit of a requested campaign, in election timeouts.
 const CAMPAIGN_TIMEOUTS: u32 = 2;
 
-/// A node that is drained stands for election after all the others.
+/// The election priority of a drained node, which campaigns after all others.
 const DRAINED_PRIORITY: u8 = 0;
 
-/// How long other nodes may take to say what they lead. A status has to come quickly also while one of them hangs.
+/// The timeout for asking peers which groups they lead. It is short so that a hung peer does not delay a status.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The groups that a node leads, with their terms, as they travel.
+/// The wire form of the groups that a node leads, with their terms.
 type Leading = BTreeMap<u64, Term>;
 
 /// The progress of a node that gives up all its leaderships.
@@ -117,7 +117,7 @@ impl Leaderships {
         Ok(self.change_leader(fsm, group, action, deadline).await?)
     }
 
-    /// Answers another node.
+    /// Returns the fsms that this node leads, for a peer.
     pub(crate) fn leading_here(&self) -> Leading {
         let directory = self.known.directory();
         let groups = directory.fsms.values().map(|it| it.group);
@@ -126,7 +126,7 @@ impl Leaderships {
             .collect()
     }
 
-    /// Term and leader of the fsms without a replica here, as the other nodes say of themselves.
+    /// Asks the peers for the term and leader of each fsm without a local replica.
     async fn led_elsewhere(&self, deadline: Instant) -> BTreeMap<GroupId, (Term, NodeId)> {
         let (directory, mut found) = (self.known.directory(), BTreeMap::new());
         let is_remote = |group: GroupId| self.known.worker(group).is_none();
@@ -151,7 +151,7 @@ impl Leaderships {
         }
         for (node, leading) in asked.join_all().await.into_iter().flatten() {
             for (group, term) in leading.into_iter().filter(|it| is_remote(GroupId(it.0))) {
-                // A deposed leader may not know it yet.
+                // Prefer the highest term, because a deposed leader may not have noticed yet.
                 let newest = found.entry(GroupId(group)).or_insert((term, node));
                 *newest = (term, node).max(*newest);
             }
@@ -159,7 +159,7 @@ impl Leaderships {
         found
     }
 
-    /// Adds to a status who leads the fsms without a replica here.
+    /// Fills in the leaders of the fsms without a local replica.
     pub(crate) async fn name_leaders(&self, fsms: &mut [FsmStatus]) {
         let elsewhere = self.led_elsewhere(Instant::now() + STATUS_TIMEOUT).await;
         for fsm in fsms {
@@ -169,7 +169,7 @@ impl Leaderships {
         }
     }
 
-    /// Who leads, as this node knows or is told.
+    /// Returns the leaders of all groups, from local knowledge and from peers.
     async fn all(&self, deadline: Instant) -> Leaders {
         let elsewhere = self.led_elsewhere(halfway(deadline)).await;
         let directory = self.known.directory();
@@ -188,7 +188,7 @@ impl Leaderships {
         }
     }
 
-    /// Who leads one group, as this node knows.
+    /// Returns the locally known leader of a group.
     fn leadership(&self, fsm: Option<String>, group: GroupId) -> Leadership {
         Leadership {
             fsm,
@@ -199,7 +199,7 @@ impl Leaderships {
         }
     }
 
-    /// Does something with the leadership of a group.
+    /// Performs a leadership action on a group.
     async fn change_leader(
         &self,
         fsm: Option<String>,
@@ -231,7 +231,7 @@ impl Leaderships {
         })
     }
 
-    /// Has the leader of a group hand it over, and says who leads then.
+    /// Asks a group's leader to transfer its leadership, and returns the new leader.
     pub(crate) async fn transfer(
         &self,
         group: GroupId,
@@ -245,7 +245,7 @@ impl Leaderships {
             .map(Done::reply)
     }
 
-    /// Hands a group that this node leads over.
+    /// Transfers the leadership of a group that this node leads.
     pub(crate) async fn transfer_here(
         &self,
         group: GroupId,
@@ -290,7 +290,7 @@ impl Leaderships {
             .map(|status| status.raft.configuration);
         check_may_lead(configuration.as_ref(), self.node)?;
         self.check_fit()?;
-        // Whoever has not won by then has lost.
+        // A campaign that has not succeeded in this time counts as lost.
         let patience = self.settings.get().raft.election_timeout() * CAMPAIGN_TIMEOUTS;
         let deadline = deadline.min(Instant::now() + patience);
         if !self.inbox.offer(Event::Campaign { group }) {
@@ -320,7 +320,7 @@ impl Leaderships {
         Ok(self.leadership(fsm, group))
     }
 
-    /// Hands all leaderships over and takes no new ones, or does so no more.
+    /// Starts or ends draining. A draining node transfers all its leaderships and takes no new ones.
     pub(crate) async fn set_draining(self: &Arc<Self>, on: bool, deadline: Instant) -> Drained {
         let patience = deadline.saturating_duration_since(Instant::now());
         self.drain_node(on, patience, deadline).await.0
@@ -428,7 +428,7 @@ impl Leaderships {
         led.map(|status| status.group).collect()
     }
 
-    /// While this node is unfit, tells consensus to whom it is no use to hand over.
+    /// While this node is unfit, tells consensus which peers are unwilling or unable to take over.
     pub(crate) async fn look_for_successors(self: Arc<Self>) {
         loop {
             self.fitness.until_unfit().await;
@@ -459,8 +459,8 @@ impl Leaderships {
         }
     }
 
-    /// Refuses if another node says that it is unfit. It is asked to hand the group over to itself: one that is fit, and
-    /// any of 944e5cb, only answers that it does not lead.
+    /// Fails if `node` reports that it is unfit. The probe asks it to transfer the group to itself, to which a fit
+    /// node, and any node of release 944e5cb, only replies that it is not the leader.
     async fn check_fit_at(
         &self,
         node: NodeId,
@@ -479,7 +479,7 @@ impl Leaderships {
     }
 }
 
-/// Refuses who can never lead a group of this configuration.
+/// Fails unless `node` is a voter of the configuration and not a witness.
 fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result<(), Failure> {
     let Some(set) = configuration else {
         let words = "this node does not have that group";
@@ -503,7 +503,7 @@ fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result
     .into())
 }
 
-/// Whether trying again soon would end the same.
+/// Returns true if a prompt retry would fail in the same way.
 fn is_hopeless(failure: &Failure) -> bool {
     matches!(failure.code(), Code::Conflict | Code::Timeout)
         || (failure.code() == Code::Unavailable && failure.leader().is_none())

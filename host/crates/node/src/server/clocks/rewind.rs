@@ -1,4 +1,4 @@
-//! What an operator does about time: accepts a jump of the clocks, and brings back a time that has run ahead.
+//! Operator commands that accept a clock jump and rewind log time that has run ahead.
 
 use std::sync::Arc;
 
@@ -23,13 +23,13 @@ use crate::server::router::Router;
 use crate::server::rpc::reply::{TimeIfAhead, WasHeld};
 use crate::server::rpc::{Done, Failure, Why, request};
 
-/// Groups whose leaders are asked at once.
+/// The maximum number of concurrent requests to leaders.
 const MAX_ASKED: usize = 32;
 
-/// Groups whose failure an error names.
+/// The maximum number of groups named in an error.
 const MAX_NAMED: usize = 5;
 
-/// What the leaders of some groups have answered.
+/// The leaders' replies to one round of requests.
 #[derive(Debug, Default)]
 struct Round {
     /// The groups that were ahead, and their time.
@@ -37,7 +37,7 @@ struct Round {
     failed: Vec<(GroupId, Failure)>,
 }
 
-/// Sets the time of nodes and logs right for an operator.
+/// Corrects the time of nodes and logs at an operator's request.
 #[derive(Debug)]
 pub(crate) struct Rewinds {
     node: NodeId,
@@ -75,7 +75,7 @@ impl Rewinds {
         for node in self.known.serving_nodes() {
             let peers = Arc::clone(&self.peers);
             let own = (node == self.node).then(|| self.accept_here(back_only));
-            // An older release holds nothing back.
+            // Older releases never hold their time back, so they have nothing to accept.
             if self.clocks.compares(node) != Some(false) {
                 answers.spawn(async move {
                     let accept = request::AcceptClock { back_only };
@@ -118,7 +118,7 @@ impl Rewinds {
         self.router.catch_up(deadline).await?;
         let mut done = Rewound::default();
         let before = self.known.time.now();
-        // Clocks that were set right while their nodes ran have jumped back.
+        // A clock that was corrected while its node was running has jumped backwards.
         done.accepted = self.accept_everywhere(true, deadline).await.accepted;
 
         let directory = self.known.directory();
@@ -133,7 +133,7 @@ impl Rewinds {
             times.into_iter().fold(before, u64::max),
             self.known.time.now(),
         );
-        // First, or a ticket would be good again in between.
+        // Rewind the tokens first, or an expired ticket would briefly become valid again.
         if from > self.clocks.far_ahead_of(to) {
             if !directory.histories.dated_after(to).is_empty()
                 && let Err(failure) = self
@@ -187,13 +187,14 @@ impl Rewinds {
                     round.ahead.extend(time.map(|time| (group, time)));
                 }
                 Some(Ok((group, Err(failure)))) => round.failed.push((group, failure)),
-                // The node stops.
+                // The node is stopping.
                 Some(Err(_)) => round.failed.push((GroupId::SYSTEM, Why::Stopped.into())),
             }
         }
     }
 
-    /// Says whether the time of a group is far ahead, and may bring it back; this node must lead the group.
+    /// Returns the group's time if it is far ahead, and then rewinds it if `write` is set. This node must lead the
+    /// group.
     pub(crate) async fn rewind_here(
         &self,
         request::Rewind { group, write }: request::Rewind,
@@ -239,7 +240,7 @@ impl Rewinds {
     async fn rewind(&self, group: GroupId, seen: LogId, deadline: Instant) -> Result<(), Failure> {
         let is_prepared = self.prepare(group, deadline).await?;
         let look = || self.fsms.links(group)?.entry_after_rewind();
-        // Twice, because a queue may drain or fill meanwhile.
+        // Check before and after the rewind, because a queue may drain or fill in between.
         let before = look();
         self.replicas
             .revision_entry(group, Body::Rewind, seen, deadline)
@@ -247,7 +248,7 @@ impl Rewinds {
         warn!(%group, "an operator has brought its time back");
         if !is_prepared && let Some(entry) = before.or_else(look) {
             let retried = self.replicas.host_entry(group, Body::Link(entry), deadline);
-            // The time is right, so to repeat the command would not help.
+            // Only warn: the time is now correct, so repeating the command would not help.
             if let Err(failure) = retried.await {
                 warn!(%group, %failure, "timers may stay dormant until `coracle fsm link --retry`");
             }

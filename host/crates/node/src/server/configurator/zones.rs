@@ -10,7 +10,7 @@ use crate::server::rpc::Failure;
 
 pub(super) const COMMIT_ZONES: &str = "raft.commit_zones";
 
-/// Groups that a refusal names.
+/// The maximum number of groups named in an error.
 const MAX_NAMED: usize = 5;
 
 /// Checks the present voters of every group, and the voters to which an fsm is moving.

@@ -7,11 +7,11 @@ use coracle_driver::{Disk, File};
 
 use super::{Place, fallible};
 
-/// Another disk, and places on the way to it.
+/// A disk wrapper with failpoints around its operations.
 #[derive(Debug)]
 pub(in crate::server) struct FailingDisk<D>(pub(in crate::server) D);
 
-/// What a file is for, which its name tells.
+/// The role of a file, derived from its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Log,

@@ -3,13 +3,12 @@
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// Whether the node was told to run the engine epoch that exists for tests as well.
+/// Returns true if the test-only engine epoch is enabled.
 pub(in crate::server) fn runs_test_epoch() -> bool {
     std::env::var_os("CORACLE_TEST_EPOCH").is_some()
 }
 
-/// Makes a replica diverge, if it was told to: it reads each `~` behind the word `astray` in a
-/// command as another letter.
+/// Makes a replica diverge if `CORACLE_TEST_ASTRAY` is set, by replacing the `~` of each `astray~` in a command.
 pub(in crate::server) fn misread(frame: &[u8]) -> Cow<'_, [u8]> {
     static LETTER: LazyLock<Option<u8>> =
         LazyLock::new(|| std::env::var("CORACLE_TEST_ASTRAY").ok()?.bytes().next());

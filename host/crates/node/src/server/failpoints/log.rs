@@ -6,11 +6,11 @@ use coracle_proto::EntryKind;
 use super::{Place, fallible};
 use crate::server::consensus::log_writer::Store;
 
-/// Another log, and places around what it makes durable.
+/// A log wrapper with failpoints around its commits.
 #[derive(Debug)]
 pub(in crate::server) struct FailingLog<S>(pub(in crate::server) S);
 
-/// The places around these writes: before, and after.
+/// Returns the pairs of failpoints before and after `writes`.
 fn places(writes: &[Write]) -> Vec<(Place, Place)> {
     writes.iter().flat_map(around).collect()
 }

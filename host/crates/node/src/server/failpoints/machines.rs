@@ -12,13 +12,13 @@ use coracle_proto::Index;
 
 use super::{Place, fallible};
 
-/// Other machines, and places around what they are asked.
+/// A wrapper with failpoints around the calls to state machines.
 #[derive(Debug)]
 pub(in crate::server) struct FailingMachines(pub(in crate::server) Arc<dyn Machines>);
 
 thread_local! {
-    /// What was saved last, and at which entry. Another plugin that restores at the same entry is
-    /// being activated: one turn of a worker does both.
+    /// The plugin and index of this thread's last snapshot. If another plugin restores at that index, it is being
+    /// activated, because a worker does both in one turn.
     static SAVED: Cell<Option<(Digest, Index)>> = const { Cell::new(None) };
 }
 

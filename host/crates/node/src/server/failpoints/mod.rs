@@ -1,10 +1,10 @@
-//! Places at which tests make a node fail, on the ways between the driver and the world. Only with
-//! the cargo feature `failpoints`, which no release has.
+//! Failpoints at which tests inject faults between the driver and its I/O. They require the cargo feature `failpoints`,
+//! which releases never enable.
 //!
-//! The variable `CORACLE_FAILPOINTS` names a file. At its start a node writes the places, one a
-//! line, beside it (`.ready`). Once the file holds `PLACE ACTION`, the next passage of that place
-//! renames it (`.fired`) and acts. A tiny module and not a crate: what a test needs is to pick the
-//! node that leads now, while it runs.
+//! `CORACLE_FAILPOINTS` names a control file. At startup, a node lists its failpoints, one per line, in a sibling
+//! `.ready` file. Once the control file contains `PLACE ACTION`, the next thread to reach that failpoint renames the
+//! file to `.fired` and performs the action. No existing crate is used, because tests must target the current leader
+//! while it runs.
 
 mod disk;
 mod hooks;
@@ -25,10 +25,10 @@ pub(super) use machines::FailingMachines;
 #[cfg(not(debug_assertions))]
 compile_error!("failpoints are for tests: no release may have them");
 
-/// Names the file.
+/// The environment variable that names the control file.
 const VARIABLE: &str = "CORACLE_FAILPOINTS";
 
-/// How long `sleep` takes: longer than elections.
+/// The duration of the action `sleep`, which exceeds an election.
 const SLEEP: Duration = Duration::from_millis(1500);
 
 /// The exit code of `exit`.
@@ -39,7 +39,7 @@ static FILE: LazyLock<Option<PathBuf>> =
 
 macro_rules! places {
     ($($place:ident $name:literal,)*) => {
-        /// Where.
+        /// The location of a failpoint.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(super) enum Place {
             $(#[doc = $name] $place,)*
@@ -126,7 +126,7 @@ impl FromStr for Action {
     }
 }
 
-/// Says that the node has failpoints, and which.
+/// Writes the names of all failpoints to the `.ready` file.
 pub(super) fn announce() -> io::Result<()> {
     let Some(file) = FILE.as_deref() else {
         return Ok(());
@@ -135,7 +135,7 @@ pub(super) fn announce() -> io::Result<()> {
     std::fs::write(beside(file, "ready"), names.join("\n"))
 }
 
-/// Passes a place where something can be refused.
+/// Evaluates a failpoint that can return an error.
 pub(super) fn fallible(place: Place) -> io::Result<()> {
     match taken(place) {
         None => Ok(()),
@@ -150,7 +150,7 @@ pub(super) fn fallible(place: Place) -> io::Result<()> {
     }
 }
 
-/// Passes a place where nothing can be refused: an error is a panic.
+/// Evaluates a failpoint that cannot return an error. The action `error` panics.
 pub(super) fn pass(place: Place) {
     if let Some(action) = taken(place) {
         act(place, action);
@@ -165,7 +165,7 @@ fn act(place: Place, action: Action) {
     }
 }
 
-/// What is to be done here, if anything; nobody else does it then.
+/// Claims the action armed for `place`, if any. Only one caller succeeds.
 fn taken(place: Place) -> Option<Action> {
     let file = FILE.as_deref()?;
     let text = std::fs::read_to_string(file).ok()?;

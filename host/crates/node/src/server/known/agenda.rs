@@ -1,4 +1,4 @@
-//! The groups that a task has to look at, if what it finds also depends on the directory.
+//! The work list of a periodic task that depends on both local groups and the directory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use super::workers::Subscriber;
 #[derive(Debug)]
 pub(crate) struct Agenda {
     subscriber: Subscriber,
-    /// The directory whose changes have been taken in. It is empty at first, so that every fsm is new.
+    /// The directory at the last update. It starts empty, so that every fsm counts as changed.
     directory: Arc<DirectoryState>,
-    /// The task takes those out with which it has finished.
+    /// The groups to examine. The task removes a group when it is done with it.
     pub(crate) groups: BTreeSet<GroupId>,
 }
 
@@ -27,7 +27,7 @@ impl Agenda {
         }
     }
 
-    /// Adds the groups that have changed here or in the directory. Returns the directory to judge them by.
+    /// Adds the groups that have changed locally or in the directory, and returns the current directory.
     pub(crate) fn update(&mut self, known: &Known) -> Arc<DirectoryState> {
         self.groups.extend(known.take_news(self.subscriber));
         let now = known.directory();

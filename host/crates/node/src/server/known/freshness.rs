@@ -1,4 +1,4 @@
-//! How old the state of a group may be on this node, by its monotonic clock.
+//! Bounds the staleness of each local replica, using the monotonic clock.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub(crate) struct Freshness {
 }
 
 impl Freshness {
-    /// Nothing is confirmed.
+    /// Creates a tracker with no confirmed read points.
     pub(crate) fn start() -> Self {
         Self {
             clock: Clock::start(),
@@ -24,22 +24,22 @@ impl Freshness {
         }
     }
 
-    /// To be taken before a leader is asked.
+    /// Returns the current time. Read it before sending a request to the leader.
     pub(crate) fn now(&self) -> Instant {
         self.clock.now()
     }
 
-    /// A leader confirmed `index` when it was asked at `asked` or later.
+    /// Records that a leader confirmed `index`, for a request sent no earlier than `asked`.
     pub(crate) fn confirmed(&self, group: GroupId, index: Index, asked: Instant) {
         self.points().confirmed(group, index, asked);
     }
 
-    /// The age of a state that has applied `applied`, as far as it is known.
+    /// Returns the maximum age of the state at index `applied`, if known.
     pub(crate) fn age(&self, group: GroupId, applied: Index) -> Option<Duration> {
         self.points().age(group, applied, self.now())
     }
 
-    /// A group is gone from this node.
+    /// Discards the state of a group that is no longer hosted here.
     pub(crate) fn forget(&self, group: GroupId) {
         self.points().forget(group);
     }

@@ -1,8 +1,8 @@
-//! Which replicas of this node are behind.
+//! Tracks which local replicas are lagging.
 //!
-//! A follower cannot see that in its own log, so it asks its leader how far that has applied. It is behind while it lacks
-//! what the leader had [`TOLERANCE`] ago. An fsm that is slow everywhere is therefore behind nowhere, and does not take all
-//! nodes away from a load balancer. After the start a replica is behind until it has shown that it is not.
+//! A follower cannot detect lag from its own log, so it polls the leader's applied index. It is behind if it lacks what
+//! the leader had applied [`TOLERANCE`] ago. An fsm that is slow everywhere is therefore not behind anywhere, and does
+//! not remove all nodes from a load balancer. After startup, a replica counts as behind until confirmed otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,13 +27,13 @@ pub(crate) struct Lag {
 
 #[derive(Debug, Default)]
 struct Replica {
-    /// Since the start nobody has said how far the group is.
+    /// True until the group's index is first confirmed after startup.
     is_unconfirmed: bool,
-    /// Since the start it has not been seen to run.
+    /// True until the replica is first seen running after startup.
     is_loading: bool,
-    /// What it has to apply, and by when.
+    /// The index that the replica must apply, and the deadline for it.
     target: Option<(Index, Instant)>,
-    /// The last entry of the newest snapshot that was on its way.
+    /// The last index of the most recent incoming snapshot.
     snapshot: Index,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn loads(status: &WorkerStatus) -> bool {
 }
 
 impl Lag {
-    /// The directory is up to date for the first time, and these groups are to run here.
+    /// Starts tracking the `groups` that should run here. Called when the directory first catches up.
     pub(crate) fn begin(&self, groups: impl Iterator<Item = GroupId>) {
         let mut all = self.groups();
         for group in groups {
@@ -82,14 +82,14 @@ impl Lag {
             .is_some_and(|it| it.is_unconfirmed)
     }
 
-    /// The group has come as far as `index`, while its replica here has `applied`.
+    /// Records that the group has reached `index`, while the local replica is at `applied`.
     pub(crate) fn confirm(&self, group: GroupId, (index, applied): (Index, Index), now: Instant) {
         let mut all = self.groups();
         let replica = all.entry(group).or_default();
         let unmet = replica.target.filter(|(wanted, _)| applied < *wanted);
         replica.target = Some(match unmet {
             Some((_, due)) if now < due => return,
-            // One that is behind stays so until it has something recent.
+            // A lagging replica keeps its expired deadline, so it stays behind until it reaches a recent index.
             Some((wanted, due)) => (index.max(wanted), due),
             None if replica.is_unconfirmed => (index, now),
             None => (index, now + TOLERANCE),
@@ -98,7 +98,7 @@ impl Lag {
         self.doubted().insert(group);
     }
 
-    /// A snapshot up to `index` is on its way to the replica.
+    /// Records that a snapshot through `index` is being transferred to the replica.
     pub(crate) fn awaits_snapshot(&self, group: GroupId, index: Index) {
         let mut all = self.groups();
         let replica = all.entry(group).or_default();
@@ -113,19 +113,19 @@ impl Lag {
             .is_some_and(|it| status.applied < it.snapshot)
     }
 
-    /// The groups of which more has been demanded since this was last asked.
+    /// Returns the groups whose target has been updated since the last call.
     pub(crate) fn take_doubted(&self) -> BTreeSet<GroupId> {
         std::mem::take(&mut self.doubted())
     }
 
-    /// Whether a replica that runs is behind, or will be if only time passes.
+    /// Returns true if a running replica is behind, or will be unless it makes progress.
     pub(crate) fn owes(&self, group: GroupId, applied: Index) -> bool {
         self.groups().get(&group).is_some_and(|it| {
             it.is_unconfirmed || it.target.is_some_and(|(wanted, _)| applied < wanted)
         })
     }
 
-    /// The replica runs, or has nothing that it could run.
+    /// Records that the replica is running, or has nothing to load.
     pub(crate) fn has_loaded(&self, group: GroupId) {
         if let Some(replica) = self.groups().get_mut(&group) {
             replica.is_loading = false;
@@ -136,7 +136,7 @@ impl Lag {
         self.judge(status.group, status.applied, loads(status), now)
     }
 
-    /// Whether the log of this node takes nothing in, so that any replica may be behind unnoticed.
+    /// Records whether this node's log is stalled, in which case any replica may lag undetected.
     pub(crate) fn set_stalled(&self, is_stalled: bool) {
         self.is_stalled.store(is_stalled, Ordering::Relaxed);
     }
@@ -145,7 +145,7 @@ impl Lag {
         self.is_stalled.load(Ordering::Relaxed)
     }
 
-    /// Like [`behind`](Self::behind), but only for a reason that is known, and for a log that is stalled.
+    /// Like [`behind`](Self::behind), but reports only confirmed lag or a stalled log.
     pub(crate) fn lags(&self, status: &WorkerStatus, now: Instant) -> Option<Behind> {
         if self.is_stalled() {
             return Some(Behind::Stalled);
@@ -166,7 +166,7 @@ impl Lag {
         }
     }
 
-    /// A group is gone from this node.
+    /// Discards the state of a group that is no longer hosted here.
     pub(crate) fn forget(&self, group: GroupId) {
         self.groups().remove(&group);
         self.doubted().remove(&group);

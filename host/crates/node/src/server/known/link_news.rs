@@ -1,4 +1,4 @@
-//! The groups whose courier may have to begin or end. Unlike the workers' news, it wakes its taker.
+//! The groups whose courier may need to start or stop. Unlike worker notifications, these wake their consumer.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use coracle_proto::GroupId;
 use tokio::sync::Notify;
 
-/// A set of groups with news. Group 0 stands for a change of the directory.
+/// A set of changed groups. Group 0 stands for a change of the directory.
 #[derive(Debug, Default)]
 pub(crate) struct LinkNews {
     groups: Mutex<BTreeSet<GroupId>>,
@@ -14,13 +14,13 @@ pub(crate) struct LinkNews {
 }
 
 impl LinkNews {
-    /// Call it after the change.
+    /// Marks a group as changed. Call this after the change.
     pub(crate) fn add(&self, group: GroupId) {
         self.groups().insert(group);
         self.added.notify_one();
     }
 
-    /// Waits until any was added. It has one taker.
+    /// Waits for changes and returns the changed groups. There must be only one consumer.
     pub(crate) async fn take(&self) -> BTreeSet<GroupId> {
         self.added.notified().await;
         std::mem::take(&mut self.groups())

@@ -1,7 +1,7 @@
-//! Gives the events of groups the names of their fsms.
+//! Attaches fsm names to group events.
 //!
-//! After a start, groups are at work before the directory is read, and a removed fsm leaves the directory before its
-//! replica goes. So events wait for a name, and a name is kept until its group is forgotten.
+//! After startup, groups run before the directory is loaded, and a removed fsm leaves the directory before its replica
+//! stops. Events are therefore buffered until the name is known, and a name is cached until its group is removed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,10 +9,10 @@ use coracle_client::Happening;
 use coracle_driver::directory::DirectoryState;
 use coracle_proto::{GroupId, Index};
 
-/// Events that wait for the directory. Beyond, the oldest are lost, as they would be for any client.
+/// The maximum number of events waiting for a name. The oldest are dropped first, as they would be for any client.
 const MAX_UNNAMED: usize = 4096;
 
-/// An event with the name of its fsm; none for the directory's.
+/// An event and the name of its fsm. Events of group 0 have no name.
 pub(super) type Named = (GroupId, Option<String>, Happening);
 
 #[derive(Debug, Default)]
@@ -29,8 +29,8 @@ impl Narrator {
         }
     }
 
-    /// Takes the events out that can be told, with this directory as of this entry. Those of an fsm that was removed before
-    /// this node knew its name are dropped.
+    /// Returns the events that can be named using the directory at `index`. Drops the events of an fsm that was removed
+    /// before this node learned its name.
     pub(super) fn take(&mut self, (index, directory): (Index, &DirectoryState)) -> Vec<Named> {
         let mut named = Vec::new();
         for (group, what) in std::mem::take(&mut self.unnamed) {
@@ -47,6 +47,7 @@ impl Narrator {
             if name.is_some() || group == GroupId::SYSTEM {
                 named.push((group, name, what));
             } else if index < group.0 {
+                // A group id is the index of its creating entry, so the directory has yet to learn of this group.
                 self.unnamed.push_back((group, what));
             }
         }

@@ -1,4 +1,4 @@
-//! What the guests of this node have written lately.
+//! Buffers the recent log output of this node's guests.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,7 +8,7 @@ use super::recent::Recent;
 use crate::api::observe::OutputLine;
 use crate::server::time::Time;
 
-/// What is kept for one fsm, and for all.
+/// The maximum size of the buffered output per fsm. `NODE_OUTPUT_BYTES` limits the total.
 const FSM_OUTPUT_BYTES: usize = 64 << 10;
 const NODE_OUTPUT_BYTES: usize = 8 << 20;
 

@@ -1,15 +1,15 @@
-//! The latest records of each fsm, in bounded memory. An fsm that makes many loses its own first.
+//! Keeps the latest records of each fsm in bounded memory. Eviction starts with the fsm that uses the most.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coracle_proto::GroupId;
 
-/// Records have a weight, of which one fsm may have `EACH`, and all together `ALL`.
+/// A buffer of weighted records, limited to `EACH` per fsm and `ALL` in total.
 #[derive(Debug)]
 pub(crate) struct Recent<T, const EACH: usize, const ALL: usize> {
     groups: BTreeMap<GroupId, Records<T>>,
-    /// The last has to give way: the heaviest, and among those the one that has been silent for longest.
+    /// The eviction order. The last item goes first: the heaviest fsm, or on a tie the least recently active.
     order: BTreeSet<(usize, Reverse<u64>, GroupId)>,
     weight: usize,
     added: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Recent<T, const EACH: usize, const ALL: usize> {
 struct Records<T> {
     each: VecDeque<(T, usize)>,
     weight: usize,
-    /// What `added` was at the newest.
+    /// The value of `added` when the newest record was pushed.
     last: u64,
 }
 
@@ -47,7 +47,7 @@ impl<T, const EACH: usize, const ALL: usize> Recent<T, EACH, ALL> {
         }
     }
 
-    /// The oldest first.
+    /// Returns a group's records, oldest first.
     pub(crate) fn of(&self, group: GroupId) -> impl DoubleEndedIterator<Item = &T> {
         self.groups
             .get(&group)

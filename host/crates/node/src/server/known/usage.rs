@@ -1,4 +1,4 @@
-//! What tenants use of this node. The driver's `Shares` decides what follows from it.
+//! Accounts for each tenant's usage of this node. The driver's `Shares` makes the throttling decisions.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -24,7 +24,8 @@ impl Usage {
         }
     }
 
-    /// Polls the shares. Clock and directory are read under their lock, so that they see the readings in their order.
+    /// Runs `poll` on the shares. The clock and the directory are read under the lock, so that neither appears to go
+    /// backwards.
     pub(crate) fn with<T>(
         &self,
         poll: impl FnOnce(&mut Shares, Instant, &DirectoryState) -> T,
@@ -35,23 +36,23 @@ impl Usage {
         poll(shares, self.clock.now(), directory)
     }
 
-    /// The fsm of a group has done so many commands or queries, with so much fuel.
+    /// Charges a group's tenant. `used` is the number of calls and their fuel.
     pub(crate) fn charge(&self, group: GroupId, used: (u64, u64)) {
         self.with(|shares, now, directory| shares.charge(now, directory, group, used));
     }
 
-    /// Forgets what removed tenants have used, also if nobody polls.
+    /// Discards the usage of removed tenants without waiting for the next poll.
     pub(crate) fn forget_removed(&self) {
         self.with(|_, _, _| ());
     }
 
-    /// Refuses a tenant that has used its quota up.
+    /// Fails if the tenant has exhausted its quota.
     pub(crate) fn check(&self, tenant: &str) -> Result<(), Throttled> {
         self.with(|shares, now, directory| shares.check(now, directory, tenant))
     }
 }
 
-/// The shares, and the directory whose tenants they are about.
+/// The shares, and the directory version that they refer to.
 #[derive(Debug, Default)]
 struct Accounts {
     shares: Shares,
@@ -59,12 +60,12 @@ struct Accounts {
 }
 
 impl Accounts {
-    /// Goes on to a later directory, without the tenants that were removed since.
+    /// Advances to a newer directory, and discards the tenants removed in between.
     fn follow(&mut self, directory: Arc<DirectoryState>) {
         if Arc::ptr_eq(&self.directory, &directory) {
             return;
         }
-        // A name may be taken again between two looks. For a tenant without an id, only the audit trail shows that.
+        // A name may be reused between two polls. For a tenant without an id, only the audit trail shows that.
         let deeds = directory.trail.deeds.iter();
         let news = Vec::from_iter(deeds.filter(|it| it.number > self.directory.trail.last));
         for tenant in self.directory.tenants.keys() {

@@ -1,7 +1,7 @@
-//! What the workers here last said of themselves, and of which groups there is news.
+//! The latest status of each local worker, and change notifications ("news") for periodic tasks.
 //!
-//! A periodic task looks at the groups with news, and at those with which it has not finished. So an fsm that sleeps costs
-//! it nothing. News wakes nobody: each task takes it at its own pace.
+//! A periodic task examines only changed groups and those that it has not finished, so sleeping fsms cost nothing.
+//! Notifications wake no task: each task polls at its own pace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_proto::GroupId;
 use tokio::sync::watch;
 
-/// Who takes news. Each stands for one taker, since what is taken is gone.
+/// A consumer of change notifications. Each variant must have only one user, because reading clears its set.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Subscriber {
     OwnLag,
@@ -28,12 +28,13 @@ const SUBSCRIBERS: usize = Subscriber::Sleep as usize + 1;
 #[derive(Debug, Default)]
 pub(super) struct Workers {
     all: BTreeMap<GroupId, Worker>,
-    /// The groups with news that is not in `news` yet, each once. There is room for all, so that a command allocates nothing.
+    /// The distinct changed groups not yet copied to `news`. Capacity is reserved for all, so that commands do not
+    /// allocate.
     fresh: Vec<GroupId>,
-    /// What each subscriber has not taken yet.
+    /// The pending notifications of each subscriber.
     news: [BTreeSet<GroupId>; SUBSCRIBERS],
     standing_still: BTreeSet<GroupId>,
-    /// No worker's last entry has a later time.
+    /// An upper bound on the log time of all workers.
     latest: u64,
 }
 
@@ -43,7 +44,7 @@ struct Worker {
     is_fresh: bool,
 }
 
-/// Whether a replica applies nothing for a reason that may be its node's alone.
+/// Returns true if a replica is stuck for a reason that may be specific to its node.
 pub(crate) fn stands_still(status: &WorkerStatus) -> bool {
     matches!(
         status.state,
@@ -77,7 +78,7 @@ impl Workers {
         self.note(group, &status);
     }
 
-    /// Returns the status before; nothing if the group is not here.
+    /// Replaces a worker's status. Returns the previous status, or `None` if the group is not hosted here.
     pub(super) fn set(
         &mut self,
         group: GroupId,
@@ -136,7 +137,7 @@ impl Workers {
         workers.map(|it| it.borrow().clone()).collect()
     }
 
-    /// The groups whose last entry has a later time, with that.
+    /// Returns the groups whose log time is after `time`, with their log times.
     pub(super) fn later_than(&mut self, time: u64) -> Vec<(GroupId, u64)> {
         if self.latest <= time {
             return Vec::new();

@@ -20,19 +20,19 @@ use crate::server::leadership::Leaderships;
 use crate::server::parts::Parts;
 use crate::server::settings::Settings;
 
-/// Transfers under way at once: while one is, its group takes no writes.
+/// The maximum number of concurrent transfers. A group accepts no writes during its transfer.
 const TRANSFERS_AT_ONCE: usize = 4;
 
-/// The pause between two checks whether this node is back, or leads what it cannot run yet.
+/// The interval between checks whether this node has returned, or leads an fsm that it cannot run yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long the transfers of one round may take that nobody has asked for.
+/// The timeout of one automatic round of transfers.
 const ROUND_TIME: Duration = Duration::from_secs(60);
 
-/// No transfer begins with less time than this, so that the caller learns what was done.
+/// The minimum remaining time for starting a transfer, so that the caller still gets a report.
 const SHORTEST_TRANSFER: Duration = Duration::from_millis(250);
 
-/// Rounds after one absence, each after twice the pause: replicas that were not ready may be by then.
+/// The maximum number of rounds after an absence. The delay doubles each time, giving replicas time to become ready.
 const MAX_ROUNDS: u32 = 6;
 
 /// Keeps the leaders of fsms spread over the nodes.
@@ -71,7 +71,7 @@ impl Spreader {
         let survey = self.monitor.survey(deadline).await;
         let mut drained: BTreeSet<_> = self.known.all_nodes().into_iter().collect();
         drained.retain(|node| survey.get(node).is_none_or(|it| it.unwilling));
-        // They are counted from this list at the end, for this node may not know a group's new leader by then.
+        // The final counts use this list, because this node may not know the new leaders by then.
         let led = self.led_fsms(&directory, deadline).await;
         // A transfer to a replica that cannot take over would hold the group's commands up.
         let is_ready = |step: &Move| {
@@ -143,7 +143,7 @@ impl Spreader {
                 sleep(CHECK_INTERVAL).await;
             }
             let arrived = self.arrived();
-            // In a new cluster there is nothing to get back.
+            // A new cluster has no leaderships to regain.
             let rounds = if self.known.directory().fsms.iter().next().is_none() {
                 0
             } else {
@@ -166,7 +166,8 @@ impl Spreader {
                         "leaders were spread over the nodes"
                     );
                 }
-                // Nodes that get replicas together may spread at once, and each then counts wrongly.
+                // Verify with another round: nodes that receive replicas together may spread concurrently, using stale
+                // counts.
                 let is_checked = arrived.is_empty() || spread.moved.is_empty();
                 if is_checked && spread.failed.is_empty() && self.knows_its_place() {
                     break;
@@ -175,7 +176,7 @@ impl Spreader {
             let (mut looked, mut seen) = (Instant::now(), None);
             while !is_away() {
                 sleep(CHECK_INTERVAL).await;
-                // A look goes through all fsms.
+                // Rate-limit this check, because it scans all fsms.
                 let index = Some(self.known.latest_directory().0);
                 if index != seen && looked.elapsed() >= settle {
                     (looked, seen) = (Instant::now(), index);
@@ -200,7 +201,7 @@ impl Spreader {
         arrived.collect()
     }
 
-    /// Whether this node has all the votes that it is to have, and knows the leaders of their groups.
+    /// Returns true if this node is a voter in every group that it should vote in, and knows their leaders.
     fn knows_its_place(&self) -> bool {
         let directory = self.known.directory();
         let is_staged = directory
@@ -225,7 +226,8 @@ impl Spreader {
             })
     }
 
-    /// An fsm stands still while its leader compiles the plugin, as after an upgrade of the program. Another may have it.
+    /// Transfers leadership to a ready peer while this node compiles an fsm's plugin, as after a Coracle upgrade. The
+    /// fsm would otherwise be unavailable meanwhile.
     pub(crate) async fn hand_over_while_compiling(self: Arc<Self>) {
         let mut before = BTreeSet::new();
         loop {
@@ -234,7 +236,7 @@ impl Spreader {
             waiting.retain(|it| self.known.leader(it.group) == Some(self.node));
             waiting.retain(|it| matches!(it.state, WorkerState::WaitingForPlugin { .. }));
             let now = waiting.iter().map(|it| it.group).collect();
-            // Code that was compiled before is loaded in a moment.
+            // Require two consecutive checks, because cached code loads quickly.
             waiting.retain(|it| before.contains(&it.group));
             before = now;
             if waiting.is_empty() {
@@ -260,7 +262,7 @@ impl Spreader {
         }
     }
 
-    /// The groups of fsms whose leader this node knows or is told.
+    /// Returns the fsms whose leader is known locally or reported by a peer.
     async fn led_fsms(&self, directory: &DirectoryState, deadline: Instant) -> Vec<Led> {
         let elsewhere = self.leaderships.led_elsewhere(deadline).await;
         let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
@@ -276,7 +278,7 @@ impl Spreader {
         led.collect()
     }
 
-    /// The members of an fsm without the voters that are about to go, and would have to hand over again.
+    /// Returns an fsm's configuration without the departing voters, which would have to transfer leadership again.
     fn staying_voters(&self, directory: &DirectoryState, fsm: &Fsm) -> Configuration {
         let mut set = match (self.known.worker(fsm.group), &fsm.members) {
             (Some(status), _) => status.configuration.clone(),
