@@ -1,4 +1,4 @@
-//! Which nodes belong to the cluster: who joins, who votes, and where fsms run.
+//! Cluster membership: joins, roles, and the nodes on which fsms run.
 
 pub(super) mod addresses;
 pub(super) mod joins;

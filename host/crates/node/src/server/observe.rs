@@ -1,4 +1,4 @@
-//! What goes on in fsms, for people. Each node keeps what it has seen in memory, and the one that is asked collects it.
+//! Diagnostics for fsms. Each node keeps its observations in memory, and the queried node aggregates them.
 
 pub(super) mod resources;
 pub(super) mod slow;

@@ -205,7 +205,7 @@ impl Operations {
         Ok(self.shown_to(caller, &operation))
     }
 
-    /// An operation that the caller may not read looks like one that does not exist.
+    /// Looks up an operation. Returns `NotFound` if the caller may not read it.
     async fn find(
         &self,
         caller: &Caller,
@@ -253,7 +253,7 @@ impl Operations {
         }
     }
 
-    /// The reason for a failure may quote a state, so it takes the role `deploy`.
+    /// Describes an operation. The failure reason may quote fsm state, so it requires the role `deploy`.
     pub(crate) fn shown_to(&self, caller: &Caller, operation: &Operation) -> OperationInfo {
         let mut info = describe(operation);
         if let Some(failure) = failure_of(operation)

@@ -1,4 +1,4 @@
-//! All that a node does for clients, peers and operators, each with its owner. Here they are only put together.
+//! Constructs the services that handle requests from clients, peers and operators.
 
 use std::sync::Arc;
 

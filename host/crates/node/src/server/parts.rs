@@ -1,4 +1,4 @@
-//! What the owners above are made of. Each takes the parts that it uses, and none keeps the whole.
+//! The shared components from which services are built. Each service keeps only those that it uses.
 
 use std::sync::Arc;
 

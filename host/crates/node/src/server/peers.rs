@@ -1,4 +1,4 @@
-//! The other nodes: what this one asks of them, one by one or all at once.
+//! Sends requests to other nodes, individually or by broadcast.
 
 pub(super) mod ways;
 
@@ -21,22 +21,22 @@ use crate::server::rpc::reply::CallReply;
 use crate::server::rpc::wire::decode_result;
 use crate::server::rpc::{Call, Failure, Reply as _, Request, Why, request};
 
-/// A node that answers nothing for so long is not waited for, though it is connected.
+/// The time after which a connected but unresponsive node is given up on.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// Between two looks whether a node that is waited for still hears.
+/// The interval between liveness probes during a long request.
 const LISTENING_PAUSE: Duration = Duration::from_secs(5);
 
 /// How long a node that an operator has declared lost may take to show that it runs.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The version of a node that names none.
+/// The version assumed for a node that does not report one.
 const UNNAMED_RELEASE: &str = "0.1.0";
 
-/// The traffic between nodes gets a thread for so many processors.
+/// The number of processors per peer traffic thread.
 const PROCESSORS_PER_THREAD: usize = 4;
 
-/// The threads of this process that carry the traffic between nodes. No heartbeat waits there behind a client.
+/// Returns the process-wide runtime for peer traffic. It is separate so that clients cannot delay heartbeats.
 pub(super) fn runtime() -> anyhow::Result<&'static Runtime> {
     static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -55,9 +55,9 @@ pub(super) fn runtime() -> anyhow::Result<&'static Runtime> {
 pub(super) struct Peers {
     pub(super) node: NodeId,
     pub(super) transport: Transport,
-    /// Where nodes have said that they are, until the address book has it.
+    /// Addresses announced by peers that are not yet in the address book.
     told: Mutex<BTreeMap<NodeId, Address>>,
-    /// Says for whom a call counts on its way.
+    /// Used to attribute each call to a tenant and an fsm.
     pub(super) directory: DirectoryHandle,
     pub(super) ways: Ways,
 }
@@ -83,13 +83,13 @@ impl Peers {
         std::mem::take(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Whether this node is connected to another, or is it.
+    /// Whether `node` is this node or a connected peer.
     pub(super) fn reaches(&self, node: NodeId) -> bool {
         let state = self.transport.peer_state(node);
         node == self.node || state.is_some_and(|state| state.connected)
     }
 
-    /// What a node that is connected says of its release.
+    /// Returns the release information of a connected node.
     pub(super) fn introduction(&self, node: NodeId) -> Option<Introduction> {
         if node == self.node {
             return Some(self.transport.introduction());
@@ -101,7 +101,7 @@ impl Peers {
         }))
     }
 
-    /// Asks one node.
+    /// Sends a typed request to one node and waits for the reply.
     pub(super) async fn ask<R: Request>(
         &self,
         node: NodeId,
@@ -111,7 +111,7 @@ impl Peers {
         R::Reply::from_wire(self.send(node, &request.into(), deadline).await?)
     }
 
-    /// The engine epochs that another node has named; none if it has not been heard.
+    /// Returns the engine epochs that a peer has announced, if any.
     pub(super) fn epochs_of(&self, node: NodeId) -> Vec<u32> {
         self.transport
             .peer_state(node)
@@ -147,7 +147,7 @@ impl Peers {
         }
     }
 
-    /// Sends a call that takes long: a node that is slow is waited for, one that is silent is not.
+    /// Sends a long-running call. Keeps waiting as long as the node answers liveness probes.
     async fn ask_patiently(
         &self,
         node: NodeId,
@@ -176,8 +176,8 @@ impl Peers {
             .map_or_else(|failure| is_answer(&failure), |_| true)
     }
 
-    /// Asks every other node of `all` to have something that this one has, and leaves a quarter of the time for what
-    /// comes after. Stops at the first failure for which `is_fatal` returns true, and returns it with its node.
+    /// Broadcasts a request to fetch something that this node has, reserving a quarter of the time for later steps.
+    /// Stops at the first failure for which `is_fatal` returns true, and returns it with its node.
     pub(super) async fn ask_all(
         self: &Arc<Self>,
         all: &[NodeId],
@@ -210,24 +210,24 @@ impl Peers {
         Ok(asked)
     }
 
-    /// Fetches something large from one node.
+    /// Starts a bulk download from one node.
     pub(super) async fn fetch(&self, node: NodeId, what: &Bulk) -> Result<BulkReader, BulkError> {
         self.transport.fetch_bulk(node, what.encode()).await
     }
 }
 
-/// How many nodes have what all were asked to have.
+/// The result of a broadcast.
 #[derive(Debug)]
 pub(super) struct Asked {
     nodes: usize,
-    /// This node included.
+    /// The nodes that succeeded, including this one.
     pub(super) have: Vec<NodeId>,
-    /// The errors of the others.
+    /// The errors of the nodes that failed.
     pub(super) missing: Vec<String>,
 }
 
 impl Asked {
-    /// The errors of those that do not have it, if a majority has it; `what` is what was asked for.
+    /// Fails unless a majority succeeded, and returns the other nodes' errors. `what` names the requested item.
     pub(super) fn by_a_majority(self, what: &str) -> Result<Vec<String>, Failure> {
         if self.have.len() >= majority(self.nodes) {
             return Ok(self.missing);
@@ -242,7 +242,7 @@ impl Asked {
     }
 }
 
-/// Whether a node has answered, and said no.
+/// Whether a failure is a refusal by the peer, rather than a missing response.
 pub(super) fn is_answer(failure: &Failure) -> bool {
     !matches!(
         failure.code(),
@@ -250,7 +250,7 @@ pub(super) fn is_answer(failure: &Failure) -> bool {
     )
 }
 
-/// The answer of somebody who is asked now and then whether he hears; none once he does not.
+/// Awaits `answer` while probing with `hears` after every `pause`. Returns `None` once a probe fails.
 async fn while_it_hears<T, H: Future<Output = bool>>(
     answer: impl Future<Output = T>,
     hears: impl Fn() -> H,

@@ -1,4 +1,4 @@
-//! Numbers of replicas and their rules, for clients (docs/placement.md).
+//! The client API for replica counts and placement rules (docs/placement.md).
 
 pub(super) mod mover;
 mod remaining;
@@ -134,7 +134,7 @@ impl Placements {
         Err(Failure::not_applied(Code::Conflict, words))
     }
 
-    /// The overview, with what the nodes say of themselves.
+    /// Returns the placement overview, including the capacity that each node reports.
     async fn survey(&self, deadline: Instant) -> ClusterPlacement {
         let reports = self.mover.reports(halfway(deadline)).await;
         let directory = self.known.directory();
@@ -154,7 +154,7 @@ impl Placements {
 
     async fn record(&self, step: PlacementStep, deadline: Instant) -> Result<(), Failure> {
         let command = DirectoryCommand::Placement(step);
-        // What is refused anyway must not bar the way back to an earlier release.
+        // Validate first: a rejected command must not enable the feature, which would prevent a downgrade.
         let mut trial = DirectoryState::clone(&self.known.directory());
         trial.apply(0, 0, command.clone()).map_err(Why::Directory)?;
         self.features
@@ -164,7 +164,7 @@ impl Placements {
     }
 }
 
-/// The moves that are under way, by the names of their fsms.
+/// Returns the moves in progress, ordered by fsm name.
 pub(crate) fn moves(directory: &DirectoryState) -> Vec<ReplicaMove> {
     directory
         .fsms

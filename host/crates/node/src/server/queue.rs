@@ -4,11 +4,10 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A queue whose readers take what there is, all at once or a little at a time.
+/// A blocking queue whose readers take items in batches.
 ///
-/// `push` is for items whose number is bounded by what was asked for (completions, writes that
-/// the core's own in-flight limits allow); `offer` is for what comes from outside and is refused
-/// above a limit.
+/// Use `push` for items that are already bounded, such as completions and writes within the core's in-flight limits.
+/// Use `offer` for external input, which is rejected above a limit.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
     state: Mutex<State<T>>,
@@ -21,7 +20,7 @@ struct State<T> {
     closed: bool,
     /// A reader was woken, and has not taken anything since.
     woken: bool,
-    /// When the present [`wait`](Queue::wait) ends by itself.
+    /// When the current [`wait`](Queue::wait) times out.
     waits_until: Option<Instant>,
 }
 
@@ -76,7 +75,7 @@ impl<T> Queue<T> {
         self.leave(item, limit).map(|()| self.ring())
     }
 
-    /// Wakes a reader for what was left.
+    /// Wakes a reader if any items are queued.
     pub(super) fn ring(&self) {
         self.wake(self.state.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -99,7 +98,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Ends the present or the next [`wait`](Self::wait), with or without items.
+    /// Interrupts the current or next [`wait`](Self::wait), even if the queue is empty.
     pub(super) fn rouse(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if !std::mem::replace(&mut state.woken, true) {
@@ -108,7 +107,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Waits until the reader is woken or `timeout` has passed. Answers false once closed.
+    /// Waits for a wakeup or for `timeout`. Returns false if the queue is closed.
     pub(super) fn wait(&self, timeout: Duration) -> bool {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.waits_until = Instant::now().checked_add(timeout);
@@ -119,7 +118,7 @@ impl<T> Queue<T> {
         !state.closed
     }
 
-    /// Moves at most as many items into `into` as `most` says of those that wait. A reader is woken for the rest.
+    /// Moves up to `most(items)` items to `into` without blocking. Wakes a reader if any remain.
     pub(super) fn take_now(&self, into: &mut Vec<T>, most: impl FnOnce(&VecDeque<T>) -> usize) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let count = most(&state.items).min(state.items.len());
@@ -127,7 +126,7 @@ impl<T> Queue<T> {
         self.wake(state);
     }
 
-    /// A reader that was woken under the lock would at once wait for it.
+    /// Wakes a reader if needed. Unlocks first, so that the reader does not immediately block on the mutex.
     fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
         if state.items.is_empty() || std::mem::replace(&mut state.woken, true) {
             return;
@@ -136,8 +135,8 @@ impl<T> Queue<T> {
         self.filled.notify_one();
     }
 
-    /// Waits until something is there, the queue is closed, or `patience` ran out; moves all that
-    /// is there (at most `most`) into `into`. Answers false once closed and empty.
+    /// Waits for an item, closure or the timeout, then moves up to `most` items to `into`. Returns false once the queue
+    /// is closed and empty.
     pub(super) fn take(&self, into: &mut Vec<T>, most: usize, patience: Option<Duration>) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let idle = |state: &mut State<T>| state.items.is_empty() && !state.closed;
@@ -155,13 +154,13 @@ impl<T> Queue<T> {
         let count = state.items.len().min(most);
         into.extend(state.items.drain(..count));
         if !state.items.is_empty() {
-            // Whoever put them in woke one reader only.
+            // The producer woke only one reader.
             self.filled.notify_one();
         }
         !(state.closed && into.is_empty() && state.items.is_empty())
     }
 
-    /// No more items are taken in; the reader ends when it has seen the rest.
+    /// Closes the queue. Readers still receive the remaining items.
     pub(super) fn close(&self) {
         self.state
             .lock()
@@ -170,7 +169,7 @@ impl<T> Queue<T> {
         self.filled.notify_all();
     }
 
-    /// Closes it and forgets what is waiting.
+    /// Closes the queue and drops the remaining items.
     pub(super) fn abandon(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.closed = true;

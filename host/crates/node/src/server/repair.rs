@@ -1,4 +1,4 @@
-//! Brings replicas back that stand still or have diverged.
+//! Repairs stalled and diverged replicas.
 
 pub(super) mod divergence;
 pub(super) mod skips;

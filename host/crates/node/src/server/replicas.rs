@@ -1,4 +1,4 @@
-//! The replicas on this node: what is proposed to them, and what is waited for. No other node is asked here.
+//! Proposes entries to local replicas and waits for their progress. This module never contacts other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +20,12 @@ pub(crate) use crate::server::known::workers::stands_still;
 use crate::server::rpc::reply::{Applied, CallReply, Entered, RunReply};
 use crate::server::rpc::{Failure, Reply, Why, request};
 
-/// The pause between two checks whether a replica that is waited for still gets entries.
+/// The interval between checks that an awaited replica still receives entries.
 const LAG_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 const RETIRED: &str = "the fsm is retired";
 
-/// A node without a replica knows the condition by these words, so they stay as they are.
+/// The error text of an fsm that awaits a restore. Nodes without a replica match on it, so it must not change.
 pub(super) const AWAITS_RESTORE: &str =
     "the fsm waits for a restore to give it its state; if that was interrupted, run it again";
 
@@ -53,7 +53,7 @@ impl Replicas {
         })
     }
 
-    /// Refuses what only the leader can do.
+    /// Fails with `NotLeader` unless this node leads the group.
     pub(crate) fn check_leads(&self, group: GroupId) -> Result<(), Failure> {
         let leader = self.known.leader(group);
         if leader == Some(self.node) {
@@ -65,7 +65,7 @@ impl Replicas {
         })
     }
 
-    /// Refuses early what an fsm that does not serve would never answer.
+    /// Fails fast on the leader if the fsm is halted, quarantined, retired or awaiting a restore.
     pub(crate) fn check_serving(&self, group: GroupId) -> Result<(), Failure> {
         let status = self.known.worker(group);
         let cause = match status.as_ref().map(|it| &it.state) {
@@ -87,7 +87,7 @@ impl Replicas {
         }
     }
 
-    /// Refuses what needs a state while the replica here waits for its first one.
+    /// Fails if the local replica is waiting for a restore to provide its initial state.
     pub(crate) fn check_filled(&self, group: GroupId) -> Result<(), Failure> {
         let status = self.known.worker(group);
         if status.is_some_and(|it| self.known.awaits_restore(&it)) {
@@ -97,8 +97,8 @@ impl Replicas {
         Ok(())
     }
 
-    /// The replicas of a retired fsm go at any moment. A further entry might never be applied, and its client would be
-    /// left in doubt.
+    /// Fails if the fsm is retired. Its replicas can be removed at any time, so a new entry might never be applied and
+    /// its outcome would be unknown.
     pub(crate) fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
         let status = self.known.worker(group);
         if status.is_some_and(|it| it.state == WorkerState::Retired) {
@@ -108,7 +108,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Whether this node has a replica that is neither being added nor removed, as far as that has applied its log.
+    /// Whether a local replica exists and, according to its applied log, is neither being added nor removed.
     pub(crate) fn is_settled(&self, group: GroupId) -> bool {
         let Some(status) = self.known.worker(group) else {
             return false;
@@ -145,7 +145,7 @@ impl Replicas {
         ) && (failure.why == Why::NotHosted || !self.is_settled(group) || self.is_elsewhere(group))
     }
 
-    /// Why a group has no worker here.
+    /// Returns the error for a group that has no local worker.
     pub(crate) fn not_hosted(&self, group: GroupId) -> Failure {
         let directory = self.known.directory();
         let fsm = directory.fsm_of(group);
@@ -212,7 +212,7 @@ impl Replicas {
         };
         self.metrics.raft.proposed(ended, commands);
         self.metrics.api.replays.inc_by(replayed as u64);
-        // One that has failed in the guest was committed too.
+        // A command that failed in the guest was still committed.
         let was_committed = result.as_ref().err().is_none_or(|it| it.index.is_some());
         if ended == Ended::Applied || was_committed {
             let took = began.elapsed().as_secs_f64();
@@ -231,7 +231,7 @@ impl Replicas {
         applied.await.map_err(directory_refusal)
     }
 
-    /// Applies a command of the directory as it travels. A refusal stays the bytes that the directory has answered.
+    /// Applies an encoded directory command. A refusal is returned undecoded.
     pub(crate) async fn encoded_here(
         &self,
         request: request::Directory,
@@ -333,7 +333,7 @@ impl Replicas {
             mode,
             waiter,
         });
-        // The worker answers once it has applied that much. If it stands still, another node leads soon.
+        // The worker answers once it has applied the read index. If it stalls, leadership soon moves.
         let is_passed_on = async {
             loop {
                 sleep(LAG_LOOK_INTERVAL).await;
@@ -349,7 +349,7 @@ impl Replicas {
         }
     }
 
-    /// Makes sure that this node leads a group, and has applied all that is committed. Returns how far that is.
+    /// Confirms leadership and waits until all committed entries are applied. Returns the read index.
     pub(crate) async fn confirm_lead(
         &self,
         group: GroupId,
@@ -383,7 +383,7 @@ impl Replicas {
         !status.is_none_or(lags) && !self.takes_no_entries(group)
     }
 
-    /// Ends once the replica here does not keep up.
+    /// Completes when the local replica falls behind.
     pub(crate) async fn falls_behind(&self, group: GroupId) {
         while self.keeps_up(group) {
             sleep(LAG_LOOK_INTERVAL).await;
@@ -397,8 +397,8 @@ impl Replicas {
         self.known.lag.is_stalled() || (self.inbox.is_full() && follows())
     }
 
-    /// Gives the replica here a chance to apply a change that was made, so that its client finds it. That it cannot is no
-    /// failure of the change.
+    /// Waits, on a best-effort basis, until the local replica has applied `index`, so that the client can read its own
+    /// write.
     pub(crate) async fn follow(&self, group: GroupId, index: Index, deadline: Instant) {
         let status = self.known.watch_worker(group);
         if let Some(mut status) = status {
@@ -410,8 +410,8 @@ impl Replicas {
         }
     }
 
-    /// Waits until `index` is applied, or this node is deposed. A leader that stands still hands its group over, and
-    /// the work has to follow that.
+    /// Waits until `index` is applied or this node loses leadership. A stalled leader hands its group over, and the
+    /// request must then move to the new leader.
     pub(crate) async fn wait_as_leader(
         &self,
         group: GroupId,
@@ -426,8 +426,8 @@ impl Replicas {
         }
     }
 
-    /// Waits until `index` is applied. A replica that stands still refuses, so that its client goes on to another, unless
-    /// it leads and so has nobody to pass it on to.
+    /// Waits until `index` is applied. A stalled follower fails, so that the client tries another node. A stalled
+    /// leader keeps waiting.
     pub(crate) async fn wait_at_work(
         &self,
         group: GroupId,
@@ -485,7 +485,7 @@ impl Replicas {
     }
 }
 
-/// A worker that is removed refuses its reads for good, but the fsm may go on elsewhere.
+/// Makes the permanent failure of a removed worker retryable, because the fsm may still run on other nodes.
 fn retry_if_removed(failure: Failure) -> Failure {
     match &failure.why {
         Why::Ended { cause } if *cause == Doubt::Removed.to_string() => Why::NotHosted.into(),
@@ -493,7 +493,7 @@ fn retry_if_removed(failure: Failure) -> Failure {
     }
 }
 
-/// Reads what the directory says when it refuses a command.
+/// Decodes the directory's refusal inside a failure.
 pub(crate) fn directory_refusal(failure: Failure) -> Failure {
     let why = match failure.why {
         Why::Refused { reply } => {
@@ -504,7 +504,7 @@ pub(crate) fn directory_refusal(failure: Failure) -> Failure {
     Failure { why, ..failure }
 }
 
-/// The deadline for a step that leaves half of the time to the rest.
+/// Returns the midpoint between now and `deadline`.
 pub(crate) fn halfway(deadline: Instant) -> Instant {
     deadline - deadline.saturating_duration_since(Instant::now()) / 2
 }
@@ -523,7 +523,7 @@ fn is_waiting(state: &WorkerState) -> bool {
     )
 }
 
-/// What keeps a worker from applying, for people.
+/// Returns a human-readable description of a worker's state.
 pub(crate) fn describe(state: &WorkerState) -> String {
     match state {
         WorkerState::Starting => "it is starting".to_owned(),
@@ -548,7 +548,7 @@ pub(crate) fn describe(state: &WorkerState) -> String {
     }
 }
 
-/// The state of a worker in the words of the interface.
+/// Converts a worker's state to its API representation.
 pub(crate) fn state_of(known: &Known, status: &WorkerStatus) -> FsmState {
     match &status.state {
         _ if known.awaits_restore(status) => FsmState::Waiting,

@@ -1,10 +1,10 @@
-//! A disk on which the log comes first.
+//! A disk wrapper that reserves space and bandwidth for the log.
 //!
-//! The log must go on when the disk is nearly full, or the node stops. So everything else meets a full disk
-//! earlier. And whoever syncs the log waits for all that the disk has to write before, so large files are
-//! written in small steps, with pauses.
+//! The node stops if it cannot write its log, so other writes fail before the disk is completely full. A log sync also
+//! waits for all earlier disk writes, so large files are written in small chunks, with pauses.
 //!
-//! The files of tables do not pass through it. Flushes, merges and large transfers check the room themselves, and do not pause.
+//! Table files bypass this wrapper. Flushes, merges and large transfers check the free space themselves, and do not
+//! pause.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,16 +20,16 @@ use tracing::warn;
 
 use crate::config::Config;
 
-/// Free bytes that snapshots, images and plugins leave to the log, as a part of
-/// `storage.low_water_bytes`: checkpoints go on below that mark, because they let the log shrink.
+/// The divisor of `storage.low_water_bytes` that gives the space which snapshots, images and plugins leave to the log.
+/// Checkpoints continue below the mark, because they allow log compaction.
 const SHARE: u64 = 2;
 
-/// A small file leaves less: as much as it has itself, and this. So the snapshot of a small state is written however full
-/// the disk is, and no file takes more than half of what was left.
+/// A small file only has to leave its own size plus this many bytes free. Small snapshots therefore succeed on a nearly
+/// full disk, and no such file takes more than half of the remaining space.
 const LEAST_BYTES: u64 = 4 << 20;
 
-/// So much is written at a time. A sync of the log beside a large file took 112 ms at the 99th percentile when
-/// the file was synced once, 35 ms in steps of this size, and 29 ms with pauses between them.
+/// The chunk size for writes. During a large write, the p99 log sync latency was 112 ms with a single sync of the file,
+/// 35 ms with chunks of this size, and 29 ms with pauses between them.
 const STEP_BYTES: u64 = 1 << 20;
 
 /// The low-water mark while `storage.use_reserve` is set. The log needs this much for votes and checkpoints.
@@ -56,7 +56,7 @@ pub(super) async fn follow_settings(
     }
 }
 
-/// Another disk, which is full while there is still room for the log.
+/// A disk that reports being full while space remains for the log.
 #[derive(Debug)]
 pub(super) struct ReservingDisk {
     disk: Arc<dyn Disk>,

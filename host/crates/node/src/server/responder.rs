@@ -1,4 +1,4 @@
-//! What this node does when a peer speaks.
+//! Handles messages and requests from peers.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -28,7 +28,7 @@ use crate::server::rpc::reply::{CallReply, Certificate, Unwilling};
 use crate::server::rpc::wire::encode_result;
 use crate::server::rpc::{Call, Failure, Reply as _, Request, Why, request};
 
-/// Time a peer's call may take here. The peer's own deadline is usually earlier.
+/// The timeout for handling a peer's call. The peer's own deadline is usually earlier.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Receives what peers send.
@@ -36,9 +36,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) struct Responder {
     inbox: Inbox,
     known: Arc<Known>,
-    /// They are there a moment later, since they call peers themselves.
+    /// The node's services. Set after construction, because they depend on the transport.
     owners: OnceLock<Weak<Owners>>,
-    /// The runtime that serves clients, also those whose requests a peer brings.
+    /// The runtime for client requests, including forwarded ones.
     clients: tokio::runtime::Handle,
 }
 
@@ -52,7 +52,7 @@ impl Responder {
         })
     }
 
-    /// From now on requests are served. Only the first call counts.
+    /// Starts serving requests. Later calls have no effect.
     pub(crate) fn serve_with(&self, owners: &Arc<Owners>) {
         self.owners.get_or_init(|| Arc::downgrade(owners));
     }
@@ -201,7 +201,7 @@ impl Handler for Responder {
     }
 }
 
-/// Gives a request of the node `from` to its owner. `NotLeader` if another node should have it.
+/// Dispatches a peer's request to its service. Fails with `NotLeader` if another node must handle it.
 async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply, Failure> {
     /// Like `match`, and each arm has to give the reply of its request.
     macro_rules! reply {
@@ -294,8 +294,7 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
     })
 }
 
-/// A peer says where it is reached. Its certificate proves that it is the one; the
-/// directory follows.
+/// Notes a peer's new address. The peer's certificate authenticates the change, and the directory is updated later.
 fn moved(parts: &Parts, node: NodeId, quic: &str) -> Result<(), Failure> {
     let address = quic.parse().map_err(|_| {
         let detail = format!("{quic:?} is not an address");
@@ -313,7 +312,7 @@ async fn give_plugin(library: Arc<Library>, digest: Digest) -> Result<Box<dyn Bu
         (_, Some(bytes)) => Ok(Box::new(BytesSource::new(bytes))),
         (false, None) => Err(format!("plugin {digest} is not here")),
         (true, None) => {
-            // Whatever needs the plugin here tries again.
+            // Refetch the corrupt file. If this fails, the next local use retries.
             tokio::spawn(async move { library.plugin_file(digest).await.map(drop) });
             Err(format!("the file of plugin {digest} was damaged here"))
         }

@@ -1,5 +1,5 @@
-//! Decides where a request is carried out: here, or by one hop at the leader of its group. Whoever brings a request also brings
-//! the function that carries it out here, so the router knows nothing of what is above it.
+//! Runs a request locally or forwards it, in one hop, to its group's leader. The caller supplies the local handler, so
+//! the router does not depend on higher layers.
 
 mod remote;
 mod retry;
@@ -23,21 +23,19 @@ use crate::server::rpc::reply::{Applied, CallReply};
 use crate::server::rpc::request::Question;
 use crate::server::rpc::{Attempts, Call, Done, Failure, Reply as _, Request, Why, request};
 
-/// The pause between two tries while no leader is known or none can be reached.
+/// The delay between retries while no leader is known or reachable.
 const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
-/// An attempt that is begun with less time than this would more likely end in doubt than in an
-/// answer.
+/// The minimum time left for a retry. A shorter attempt would probably end with an unknown outcome.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
 
-/// A client is told once no leader was found for so long, however long it would wait: the nodes need
-/// their operator then.
+/// The maximum time to search for a leader, regardless of the client's deadline. A longer outage needs an operator.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a replica without a state may take to show that it is current.
 const AWAITS_RESTORE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Brings requests to the leaders of their groups, and looks up what has to be current.
+/// Routes requests to group leaders, and performs up-to-date lookups.
 #[derive(Debug)]
 pub(crate) struct Router {
     node: NodeId,
@@ -66,8 +64,8 @@ impl Router {
         })
     }
 
-    /// Asks the leader of a group, and again for as long as that may help and there is time. `here` answers on this node,
-    /// and fails with `NotLeader` if another should.
+    /// Runs a read-only request on the leader, retrying transient failures until the deadline. `here` is the local
+    /// handler, and must fail with `NotLeader` if another node should handle the request.
     pub(crate) async fn at_leader<R, F>(
         &self,
         request: R,
@@ -81,7 +79,7 @@ impl Router {
         self.go_on(request, None, deadline, here).await
     }
 
-    /// Brings a change to the leader. It is tried again only if it has certainly not happened or may happen twice.
+    /// Runs a write on the leader. Retries only if the write was certainly not applied or is idempotent.
     pub(crate) async fn change<R, F>(
         &self,
         request: R,
@@ -97,7 +95,7 @@ impl Router {
             .map(Done::new)
     }
 
-    /// [`change`](Self::change) for commands. Nearly all come to the leader and succeed at once, and need no more than that.
+    /// Like [`change`](Self::change), with a fast path for commands that arrive at the leader and succeed at once.
     pub(crate) async fn propose<R, F>(
         &self,
         group: GroupId,
@@ -119,7 +117,7 @@ impl Router {
         Box::pin(self.go_on(request, first, deadline, here)).await
     }
 
-    /// `first`: how an attempt has failed that was made already.
+    /// Runs the retry loop. `first` is the failure of an attempt that the caller already made.
     async fn go_on<R, F>(
         &self,
         request: R,
@@ -172,8 +170,8 @@ impl Router {
         }
     }
 
-    /// The node to which a call goes without a try here, where the replica may be in any condition. One that runs gets its
-    /// read points through consensus, for many readers at once.
+    /// Returns the remote leader to which a call goes without a local attempt, since the local replica may be
+    /// unhealthy. A healthy replica instead gets read points through consensus, which batches readers.
     fn other_leader(&self, call: &Call) -> Option<NodeId> {
         let group = call.group()?;
         let leader = self.known.leader(group).filter(|it| *it != self.node)?;
@@ -181,7 +179,7 @@ impl Router {
         (!reads_here).then_some(leader)
     }
 
-    /// Brings a call that has failed here to the leader that the failure names, if it does.
+    /// Forwards a call that failed locally, if the failure names another leader.
     async fn forward(
         &self,
         call: &Call,
@@ -196,7 +194,7 @@ impl Router {
         }
     }
 
-    /// Whether the leader was missed, and no replica here is sure to hear who it is.
+    /// Whether to search the members: the call missed the leader, and no local replica is sure to learn who leads.
     fn needs_members(&self, group: GroupId, failure: &Failure) -> bool {
         let is_missed = self.known.leader(group).is_none()
             || matches!(failure.why, Why::NotLeader | Why::NotHosted);
@@ -205,7 +203,7 @@ impl Router {
             && (!self.replicas.is_settled(group) || self.replicas.is_elsewhere(group))
     }
 
-    /// Asks the node that led an fsm last time, and then its other members. None if none can be reached.
+    /// Tries an fsm's last known leader, then its other members. Returns `None` if none is reachable.
     async fn ask_members(
         &self,
         group: GroupId,
@@ -223,14 +221,14 @@ impl Router {
             self.peers.send(node, call, deadline)
         };
         let (leader, result) = search(nodes, reaches, ask).await?;
-        // A follower gives a read point too.
+        // Followers also serve read points, so that reply does not identify the leader.
         if !matches!(call, Call::ReadPoint(_)) {
             self.remote.set(group, leader);
         }
         Some(result)
     }
 
-    /// The nodes that have a replica of an fsm, and then those that may have one by now. A node may come twice.
+    /// Returns an fsm's current nodes, followed by its desired voters. May contain duplicates.
     pub(crate) fn members_of(&self, group: GroupId) -> Vec<NodeId> {
         let directory = self.known.directory();
         let Some((_, fsm)) = directory.fsm_of(group) else {
@@ -244,7 +242,7 @@ impl Router {
         nodes
     }
 
-    /// Who leads a group as the replica here knows, or else who has last answered for it.
+    /// Returns the leader known to the local replica, or else the cached remote leader.
     pub(crate) fn last_leader(&self, group: GroupId) -> Option<NodeId> {
         let remote = || {
             self.remote
@@ -254,10 +252,10 @@ impl Router {
         self.known.leader(group).or_else(remote)
     }
 
-    /// Who leads a group. A node without a replica asks the members once.
+    /// Returns a group's leader. A node without a replica asks the members once.
     pub(crate) async fn find_leader(&self, group: GroupId, deadline: Instant) -> Option<NodeId> {
         if self.known.leader(group).is_none() && !self.replicas.is_settled(group) {
-            // Only a leader answers this, also one of an earlier release, and it neither writes nor wakes anything.
+            // Only a leader answers this request, even in earlier releases, and it neither writes nor wakes anything.
             let call: Call = request::OpenSession { group }.into();
             let answer = self.ask_members(group, &call, deadline).await?;
             // A release without sessions cannot read it.
@@ -268,8 +266,8 @@ impl Router {
         self.last_leader(group)
     }
 
-    /// Asks the leader. A dead one is noticed by its silence, which takes seconds; what may be
-    /// asked twice does not wait for that once another leads.
+    /// Sends a call to the leader. Detecting a dead leader takes seconds, so an idempotent call gives up as soon as
+    /// another leader is known.
     async fn ask_leader(
         &self,
         leader: NodeId,
@@ -293,7 +291,7 @@ impl Router {
         }
     }
 
-    /// Has the leader of group 0 change the directory.
+    /// Submits a directory command to the leader of group 0.
     pub(crate) async fn submit(
         &self,
         command: &DirectoryCommand,
@@ -305,7 +303,7 @@ impl Router {
         result.await.map_err(directory_refusal)
     }
 
-    /// Changes the directory for a client, who finds it so on this node too unless that is behind.
+    /// Changes the directory, then waits on a best-effort basis until the change is visible locally.
     pub(crate) async fn enact(
         &self,
         command: DirectoryCommand,
@@ -330,7 +328,7 @@ impl Router {
         .await
     }
 
-    /// Changes the directory as a step before what a client has asked for, which has not happened if this fails.
+    /// Changes the directory in preparation for a client's request. On failure, that request has not been applied.
     pub(crate) async fn prepare(
         &self,
         command: DirectoryCommand,
@@ -342,7 +340,7 @@ impl Router {
             .await
     }
 
-    /// A read point of the group: what was committed when its leader confirmed that it leads.
+    /// Returns a read point: the commit index at which the group's leader confirmed its leadership.
     pub(crate) async fn confirm(
         &self,
         group: GroupId,
@@ -392,7 +390,7 @@ impl Router {
         is_current && self.replicas.check_filled(group).is_err()
     }
 
-    /// Whether a feature is in use; asks the leader of group 0 before it says no.
+    /// Whether a feature is enabled. Catches up with the leader of group 0 before returning false.
     pub(crate) async fn uses(&self, feature: Feature, deadline: Instant) -> Result<bool, Failure> {
         if !self.known.directory().uses(feature) {
             self.catch_up(deadline).await?;
@@ -400,7 +398,7 @@ impl Router {
         Ok(self.known.directory().uses(feature))
     }
 
-    /// An fsm by its name; asks the leader of group 0 before it says that there is none.
+    /// Looks up an fsm by name. Catches up with the leader of group 0 before reporting it missing.
     pub(crate) async fn resolve(&self, name: &str, deadline: Instant) -> Result<Fsm, Failure> {
         if let Some(fsm) = self.known.directory().fsm(name) {
             return Ok(fsm.clone());

@@ -1,4 +1,4 @@
-//! Where this node keeps the rows of tables. It has no folder and no timer until an fsm has rows on disk.
+//! The node's storage for table rows. Its directory and timer are created on first use.
 
 use std::io;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ pub(super) struct RowStore {
 }
 
 impl RowStore {
-    /// Removes what the last run has left in the folder. Snapshots have links of their own to what they need.
+    /// Creates the store and deletes the previous run's files. Snapshots have their own links to the files they need.
     pub(super) fn emptied(
         folder: PathBuf,
         settings: config::Store,
@@ -48,7 +48,7 @@ impl RowStore {
         }))
     }
 
-    /// Keeps this share as large as what the cache holds.
+    /// Periodically sets `share` to the size of the cache.
     pub(super) async fn count_cache(self: Arc<Self>, mut share: Share) {
         self.used.notified().await;
         loop {

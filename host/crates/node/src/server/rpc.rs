@@ -1,4 +1,4 @@
-//! What nodes ask of each other: requests, their replies and failures, and their bytes. Nothing here sends or serves them.
+//! The types and encoding of requests, replies and failures between nodes. This module performs no I/O.
 
 mod aborts;
 pub(super) mod bulk;
@@ -19,7 +19,7 @@ pub(super) use self::hints::Hints;
 pub(super) use self::reply::Reply;
 pub(super) use self::request::{Call, Request};
 
-/// Bytes that no log may show.
+/// Secret bytes, redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hidden(pub(crate) Vec<u8>);
 

@@ -1,4 +1,4 @@
-//! Who may do what: tokens and tenants, certificates, and the record of what was done.
+//! Access control: tokens, tenants, certificates and the audit trail.
 
 pub mod admin_request;
 pub(super) mod audit;

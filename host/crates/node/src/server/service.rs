@@ -1,4 +1,4 @@
-//! The node as its clients see it: which owner serves each method of [`Service`].
+//! Implements [`Service`] by delegating each method to the responsible component.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ use crate::server::observe::uses::plugin_uses;
 use crate::server::owners::Owners;
 use crate::server::rpc::{Failure, Why};
 
-/// Methods of a service, each with the call of its owner.
+/// Generates trait methods that delegate to a component.
 macro_rules! serve {
     ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $reply:ty = $owner:ident.$method:ident($($given:expr),*);)*) => {$(
         fn $name(self: Arc<Self>, $($argument: $kind),*) -> Future<$reply> {

@@ -1,5 +1,4 @@
-//! Settings that change while the node runs. What was changed is kept in the data folder and goes
-//! before the configuration file at the next start.
+//! Runtime settings. Changes are persisted in the data directory and override the configuration file after a restart.
 
 pub(super) mod file;
 pub(super) mod required;
@@ -21,11 +20,11 @@ use self::file::{FILE, SettingsFile};
 use crate::api::http;
 use crate::config::{Config, SettingError, is_hot};
 
-/// Changes what the log of this process shows.
+/// Controls the log level of this process.
 #[derive(Clone)]
 pub struct LogControl {
     set: Arc<SetLevel>,
-    /// The environment goes before `log.level` of the file.
+    /// Whether the environment overrides the file's `log.level`.
     #[doc(hidden)]
     pub ignores_file: bool,
 }
@@ -33,7 +32,7 @@ pub struct LogControl {
 type SetLevel = dyn Fn(&str) -> Result<(), String> + Send + Sync;
 
 impl LogControl {
-    /// `set` takes a level or directives.
+    /// Creates a control from a callback that takes a level or filter directives.
     pub fn new(set: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) -> Self {
         Self {
             set: Arc::new(set),
@@ -41,7 +40,7 @@ impl LogControl {
         }
     }
 
-    /// For a process whose log is not the node's own.
+    /// Creates a control that rejects changes, for a process whose logging the node does not own.
     pub fn none() -> Self {
         Self::new(|_| Err("the log of this process is not the node's to change".to_owned()))
     }
@@ -56,38 +55,38 @@ impl fmt::Debug for LogControl {
 /// Why a setting was not changed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ChangeError {
-    /// The setting or its value.
+    /// The key or value is invalid.
     #[error(transparent)]
     Setting(#[from] SettingError),
-    /// It could not be done.
+    /// The change could not be applied.
     #[error("{key}: {reason}")]
     Refused {
         /// The setting.
         key: String,
-        /// Why.
+        /// The reason for the failure.
         reason: String,
     },
-    /// It could not be kept.
+    /// The change could not be persisted.
     #[error("the change could not be kept in {FILE}: {0}")]
     NotKept(io::Error),
 }
 
-/// What came of reading the file again.
+/// The result of reloading the configuration file.
 #[derive(Debug)]
 pub(super) struct Reloaded {
     pub(super) config: Arc<Config>,
-    /// The settings that have another value now.
+    /// The settings whose value changed.
     pub(super) changed: BTreeSet<String>,
-    /// Those that are not as the file says.
+    /// The settings whose effective value differs from the file.
     pub(super) ignored: BTreeSet<String>,
 }
 
-/// The settings in force.
+/// The node's effective settings.
 #[derive(Debug)]
 pub(super) struct Settings {
-    /// As the file said at the start.
+    /// The configuration as read at startup.
     pub(super) file: Config,
-    /// The same with the hot settings that it had when it was last read.
+    /// The startup configuration, with the hot settings from the latest reload.
     reread: Mutex<Config>,
     current: watch::Sender<Arc<Config>>,
     http: watch::Sender<http::HttpLimits>,
@@ -97,7 +96,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// The file's settings with those on top that were changed in an earlier run.
+    /// Applies the persisted runtime overrides on top of `file`.
     pub(super) fn open(
         file: Config,
         kept: Arc<SettingsFile>,
@@ -107,7 +106,7 @@ impl Settings {
         let current = merge(&file, &changes)
             .with_context(|| format!("{FILE} in the data folder: correct or remove it"))?;
         if current.log.level != file.log.level {
-            // A process whose log is not the node's own has no level to go back to.
+            // This fails harmlessly if the node does not own the process's logging.
             let _ = (log.set)(&current.log.level);
         }
         Ok(Self {
@@ -121,28 +120,28 @@ impl Settings {
         })
     }
 
-    /// All settings as they are now.
+    /// Returns the current settings.
     pub(super) fn get(&self) -> Arc<Config> {
         Arc::clone(&self.current.borrow())
     }
 
-    /// All settings, as they change.
+    /// Subscribes to changes of the settings.
     pub(super) fn watch(&self) -> watch::Receiver<Arc<Config>> {
         self.current.subscribe()
     }
 
-    /// The bounds of the HTTP interface, as they change.
+    /// Subscribes to changes of the HTTP limits.
     pub(super) fn http(&self) -> watch::Receiver<http::HttpLimits> {
         self.http.subscribe()
     }
 
-    /// Whether a command that has taken so long leaves a record.
+    /// Whether `took` reaches the slow command threshold.
     pub(super) fn is_slow(&self, took: Duration) -> bool {
         let threshold = self.current.borrow().metrics.slow_command_ms;
         threshold > 0 && took >= Duration::from_millis(threshold)
     }
 
-    /// When checkpoints and freezes are due.
+    /// Returns the checkpoint and freeze thresholds for workers.
     pub(super) fn worker_options(&self) -> WorkerOptions {
         let current = self.current.borrow();
         WorkerOptions {
@@ -152,23 +151,23 @@ impl Settings {
         }
     }
 
-    /// For how long an fsm is idle before it sleeps; zero: for ever.
+    /// Returns the idle time after which an fsm sleeps. Zero disables sleep.
     pub(super) fn sleep_after(&self) -> Duration {
         Duration::from_millis(self.file.snapshot.sleep_after_ms)
     }
 
-    /// The least time between two checks of an fsm in the background; zero: there are none.
+    /// Returns the minimum interval between background checks of an fsm. Zero disables them.
     pub(super) fn check_interval(&self) -> Duration {
         Duration::from_millis(self.file.snapshot.check_interval_ms)
     }
 
-    /// Limits of an fsm whose creator asks for none, if these are the ones built in.
+    /// Returns the default fsm limits: the configured defaults on top of `built_in`.
     pub(super) fn default_limits(&self, built_in: Limits) -> Limits {
         let limits = self.file.defaults_on(built_in);
         limits.expect("invariant: the names were checked when the file was read")
     }
 
-    /// Which settings were changed at run time.
+    /// Returns the runtime overrides.
     pub(super) fn changed(&self) -> BTreeMap<String, Value> {
         self.changes().clone()
     }
@@ -185,8 +184,8 @@ impl Settings {
         merge(&self.reread(), &next).ok()
     }
 
-    /// Sets some and takes the changes of others (`None`) back, all or none; kept before they are in
-    /// force. Answers what the node's core must be told.
+    /// Atomically sets or clears (`None`) overrides, and persists them before publishing them. Returns the new
+    /// configuration for the consensus core.
     pub(super) fn change(
         &self,
         wanted: &BTreeMap<String, Option<Value>>,
@@ -213,7 +212,7 @@ impl Settings {
         Ok(self.publish(config))
     }
 
-    /// Takes the hot settings of the file as it is now, all or none. What was changed at run time still goes before them.
+    /// Atomically applies the hot settings of `new`. Runtime overrides still take precedence.
     pub(super) fn reload(&self, new: &Config) -> Result<Reloaded, ChangeError> {
         let changes = self.changes();
         let mut hot = new.settings();
@@ -259,7 +258,7 @@ impl Settings {
     }
 }
 
-/// The settings of the node's consensus, in force and as they change.
+/// Derives the consensus configuration from the node's settings.
 pub(super) fn node_config(config: &Config) -> NodeConfig {
     let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
     let default = NodeConfig::new(NodeId(config.node));
@@ -293,7 +292,7 @@ fn differences(one: &Config, other: &Config) -> BTreeSet<String> {
 }
 
 fn merge(file: &Config, changes: &BTreeMap<String, Value>) -> Result<Config, SettingError> {
-    // Two that depend on one another may each be wrong alone: the order must not matter.
+    // A setting may be valid only after another one. Retry, so that the order does not matter.
     let mut left: Vec<_> = changes.iter().collect();
 
     let mut config = file.clone();

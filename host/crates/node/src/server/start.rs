@@ -31,16 +31,16 @@ use crate::server::steward::address_book::BookKeeper;
 use crate::server::storage;
 use crate::systemd;
 
-/// For other nodes to take leaderships over, when the node stops. Each takes a few round trips.
+/// The timeout for leadership transfers at shutdown. Each takes a few round trips.
 const HANDOVER: Duration = Duration::from_secs(5);
 
-/// Connections that wait to be accepted. With the usual 128, clients that come in a crowd lose a second or more.
+/// The listen backlog. With the usual 128, a burst of connections is delayed by a second or more.
 const BACKLOG: u32 = 4096;
 
-/// For requests in progress, when the node stops.
+/// The grace period for in-flight requests at shutdown.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// For tasks to let go of a node that has stopped, and how often to look.
+/// The timeout and polling interval for tasks to release a stopped node.
 const RELEASE: Duration = Duration::from_secs(10);
 const RELEASE_POLL: Duration = Duration::from_millis(2);
 
@@ -54,22 +54,22 @@ pub struct Handle {
     tasks: Vec<JoinHandle<()>>,
     stop_http: watch::Sender<bool>,
     serving: JoinHandle<()>,
-    /// The data folder is locked for as long as anything holds on to it.
+    /// The data directory, which stays locked while any strong reference exists.
     disk: Weak<dyn Disk>,
 }
 
-/// Runs a node until SIGTERM or SIGINT, or until it fails. SIGHUP has it read its configuration again.
+/// Runs a node until SIGTERM or SIGINT, or until it fails. SIGHUP reloads the configuration.
 ///
 /// # Errors
-/// What kept it from starting, or what stopped it.
+/// Fails if the node cannot start, or stops with a fatal error.
 pub async fn run(config: Config, log: LogControl) -> anyhow::Result<()> {
     run_with(config, log, |_| std::future::ready(())).await
 }
 
-/// Like [`run`], with something that runs beside the node for as long.
+/// Like [`run`], but also runs the task `beside` until the node stops.
 ///
 /// # Errors
-/// What kept it from starting, or what stopped it.
+/// Fails if the node cannot start, or stops with a fatal error.
 pub async fn run_with<F>(
     config: Config,
     log: LogControl,
@@ -95,7 +95,7 @@ where
         reason = alarm.raised() => reason,
     };
     systemd::stopping();
-    // It holds on to the node.
+    // The task holds a reference to the node.
     beside.abort();
     match failed {
         None => {
@@ -113,15 +113,15 @@ where
 async fn reload_at(mut signal: Signal, configurator: &Arc<Configurator>) {
     while signal.recv().await.is_some() {
         let configurator = Arc::clone(configurator);
-        // A panic in it was reported when it happened.
+        // Any panic has already been reported.
         let _ = tokio::task::spawn_blocking(move || configurator.reload()).await;
     }
 }
 
-/// Starts a node; it serves when this returns, though it may not know a leader yet.
+/// Starts a node. On return, the node accepts requests but may not know a leader yet.
 ///
 /// # Errors
-/// What kept it from starting: the data folder, the certificates, an address in use.
+/// Fails if the data directory, the certificates or a listen address cannot be used.
 pub async fn start(config: Config) -> anyhow::Result<Handle> {
     start_with(config, LogControl::none()).await
 }
@@ -129,7 +129,7 @@ pub async fn start(config: Config) -> anyhow::Result<Handle> {
 async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     let quic = address::to_bind(&config.listen.quic).await;
     let quic = quic.with_context(|| format!("cannot listen on {}", config.listen.quic))?;
-    // Before anything is written: a node started under another's name must leave no trace.
+    // Check before any write, so that a node started with the wrong identity changes nothing.
     super::surroundings::check(&config)?;
     let mut transport = transport_config(&config, quic)?;
     let listener = address::listen(&config.listen.http, BACKLOG)
@@ -169,7 +169,7 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
         connections,
         https,
         async move {
-            // An error means that the handle is gone; then nobody asks to stop.
+            // An error means that the handle was dropped, so keep serving.
             if stopped.wait_for(|stop| *stop).await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -189,26 +189,25 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
 }
 
 impl Handle {
-    /// Where its clients reach it.
+    /// Returns the address of the HTTP listener.
     pub fn http_addr(&self) -> SocketAddr {
         self.http
     }
 
-    /// The node as its clients see it, without HTTP.
+    /// Returns the client API for in-process calls.
     pub fn service(&self) -> Arc<dyn Service> {
         Arc::<Owners>::clone(&self.owners)
     }
 
-    /// What happens on it, as a stream that never holds it up.
+    /// Subscribes to the node's events. A slow subscriber never blocks the node.
     ///
     /// # Errors
-    /// If too many follow already, or the node stops.
+    /// Fails if there are too many subscribers or the node is stopping.
     pub fn events(&self, filter: EventFilter) -> Result<Subscriber, TooMany> {
         self.owners.parts.known.events.subscribe(filter, None)
     }
 
-    /// Stops it: leaderships go to other nodes, requests in progress get a moment, what is written
-    /// is closed properly.
+    /// Stops the node gracefully: transfers leadership, drains in-flight requests and closes the log.
     pub async fn shutdown(mut self) {
         let deadline = tokio::time::Instant::now() + FULL_DRAIN;
         // The guards keep the hooks of sole replicas from sending again before the node stops.
@@ -225,9 +224,9 @@ impl Handle {
         self.owners.parts.known.events.close();
         self.owners.feeds.close();
         self.stop_http.send_replace(true);
-        // Past the time, those who still wait are told that the outcome is unknown.
+        // Requests that outlast the timeout get an unknown outcome.
         let _ = tokio::time::timeout(DRAIN, &mut self.serving).await;
-        // Calls of other nodes, for their clients.
+        // Drain the requests that other nodes forwarded.
         let _ = tokio::time::timeout(DRAIN, self.answered()).await;
         self.end(false).await;
     }
@@ -238,7 +237,7 @@ impl Handle {
         }
     }
 
-    /// Stops it as a crash does: nothing more is written or said.
+    /// Stops the node as if it had crashed, without further writes or messages.
     pub async fn kill(self) {
         self.end(true).await;
     }
@@ -252,7 +251,7 @@ impl Handle {
             task.abort();
         }
         for task in self.tasks {
-            // What it says is that it was aborted.
+            // The result only reports the cancellation.
             let _ = task.await;
         }
         self.owners.parts.peers.transport.shutdown().await;
@@ -270,7 +269,7 @@ impl Handle {
         if let Err(error) = stopped.await {
             error!(%error, "stopping the node's threads panicked");
         }
-        // Connections that were cut and a plugin that is being compiled end in their own time.
+        // Aborted connections and running compilations finish asynchronously.
         let released = async {
             while self.disk.strong_count() > 0 {
                 tokio::time::sleep(RELEASE_POLL).await;

@@ -1,4 +1,4 @@
-//! The task that polls this node's steward.
+//! The task that polls this node's steward (reconciler).
 
 pub(super) mod address_book;
 mod operations;
@@ -43,14 +43,13 @@ use crate::server::settings::required::RequiredFeatures;
 /// The newest engine epoch of 944e5cb, which is the oldest release that can be in a cluster with this one.
 const EPOCH_OF_ALL_RELEASES: u32 = 4;
 
-/// Between two looks at least, so that a node that is too busy to be looked at is not asked all the
-/// time.
+/// The minimum delay before a timed poll, so that an overloaded node is not polled continuously.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 
-/// Errands whose failures are remembered, so that each is logged once.
+/// The maximum number of task failures remembered to deduplicate log messages.
 const MAX_FAILED: usize = 256;
 
-/// Shows the steward how things are, and hears its wishes.
+/// Feeds the node's state to the steward and executes the resulting actions.
 #[derive(Debug)]
 pub(crate) struct Poller {
     node: NodeId,
@@ -85,8 +84,8 @@ impl Poller {
         })
     }
 
-    /// Polls the steward of a node and has its wishes carried out, until the node stops. Group 0 had
-    /// applied `mark` in the last run.
+    /// Polls the steward and executes its actions until the node stops. `mark` is the index that group 0 had applied in
+    /// the previous run.
     pub(crate) async fn run(
         self: Arc<Self>,
         mark: Index,
@@ -109,7 +108,7 @@ impl Poller {
                 tracing::warn!(%error, "the data folder cannot be closed to older releases yet");
             }
             is_unmarked = marked.is_err();
-            // After a start the folder knows it before the directory is read.
+            // After a restart, `required` has the feature before the cluster directory is loaded.
             let is_in_use =
                 required.has(Feature::TimerOrder) || directory.uses(Feature::TimerOrder);
             if is_in_use && !std::mem::replace(&mut orders_timers, true) {
@@ -128,7 +127,7 @@ impl Poller {
                 }
                 view.strangers.clear();
                 view.ended.clear();
-                // They are about a kilobyte for each group, and the next look takes new ones.
+                // These take about a kilobyte per group, and the next poll replaces them.
                 view.workers.clear();
                 view.groups.clear();
             }
@@ -167,7 +166,7 @@ impl Poller {
         }
     }
 
-    /// Renews what the steward sees. False if the node is too busy, or stops.
+    /// Refreshes the steward's view. Returns false if the node is overloaded or stopping.
     async fn look(&self, view: &mut View) -> bool {
         let groups = match view.only.clone() {
             None => {
@@ -199,7 +198,7 @@ impl Poller {
                 view.epochs.insert(peer, state.epochs.into_iter().collect());
             }
         }
-        // A node that has left may have got in before this one knew that again.
+        // A removed node may have connected before this node replayed the removal.
         for (caller, _) in transport.callers() {
             view.peers.entry(caller).or_insert(Peer::Connected);
         }
@@ -209,7 +208,7 @@ impl Poller {
 
     fn fulfil(&self, errands: &mut Errands, book: &mut BookKeeper, wish: Wish) {
         match wish {
-            // A drained node does not want to lead; the end of the drain looks the priority up.
+            // A drained node declines leadership. Its priority is reloaded when the drain ends.
             Wish::Tell(Event::SetPriority(_)) if self.fitness.is_draining() => {}
             Wish::Tell(event) => {
                 match &event {
@@ -242,12 +241,12 @@ fn stands(state: &PeerState) -> Peer {
     }
 }
 
-/// What is under way.
+/// The steward's running tasks.
 #[derive(Debug, Default)]
 struct Errands {
     tasks: JoinSet<Result<(), Failure>>,
     errands: HashMap<Id, Errand>,
-    /// What has failed lately, and why.
+    /// Recently failed tasks and their errors.
     failed: VecDeque<(Errand, String)>,
 }
 
@@ -258,7 +257,7 @@ impl Errands {
         self.errands.insert(id, errand);
     }
 
-    /// The next that ends.
+    /// Waits for the next task to finish.
     async fn next(&mut self) -> Option<Ended> {
         let (id, result) = match self.tasks.join_next_with_id().await? {
             Ok(ended) => ended,
@@ -271,7 +270,7 @@ impl Errands {
         Some(Ended { errand, done })
     }
 
-    /// Logs a failure, unless the same has failed for the same reason before: some errands are tried for ever.
+    /// Logs a failure. Repeated failures are logged at debug level, because some tasks retry forever.
     fn report(&mut self, errand: &Errand, failure: Option<Failure>) {
         let reason = failure.map(|failure| failure.to_string());
         let before = self.failed.iter().position(|(it, _)| it == errand);

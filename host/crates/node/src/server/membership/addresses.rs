@@ -1,4 +1,4 @@
-//! Which addresses may enter the directory.
+//! Validates node addresses before the directory records them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::server::rpc::{Failure, Why};
 /// How long the names of the nodes may take to resolve, while a new node waits.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Others dial it: a host and a port, none of them left open.
+/// Parses an address that other nodes can dial. Neither the host nor the port may be a wildcard.
 pub(crate) fn address(text: &str) -> Result<Address, Failure> {
     let address = without_scheme(text).parse().ok();
     address.filter(Address::can_be_dialled).ok_or_else(|| {
@@ -26,7 +26,7 @@ pub(crate) fn address(text: &str) -> Result<Address, Failure> {
     })
 }
 
-/// Whether a member goes by a name, which only nodes with [`Feature::HostNames`] can dial.
+/// Whether any member uses a host name, which only nodes with [`Feature::HostNames`] can dial.
 pub(super) fn has_names(state: &DirectoryState) -> bool {
     let mut nodes = state.members.nodes.values();
     nodes.any(|node| is_name(&node.quic) || is_name(&node.http))
@@ -36,8 +36,8 @@ fn is_name(text: &str) -> bool {
     address(text).is_ok_and(|address| address.is_name())
 }
 
-/// Call this before a node gets these addresses. The first name needs the feature, unless the cluster was founded
-/// with names: then all its nodes have read them.
+/// Enables the host name feature if `addresses` contain the cluster's first host name. Call this before recording them.
+/// If the cluster was founded with host names, all its nodes already support them.
 pub(crate) async fn allow_names(
     features: &Features,
     state: &DirectoryState,

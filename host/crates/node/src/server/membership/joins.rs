@@ -1,4 +1,4 @@
-//! Lets new nodes in: the answering side of a join.
+//! The server side of the join protocol.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,10 +26,10 @@ use crate::server::rpc::{Done, Failure, Hidden, Why, request};
 use crate::server::security::certificates::Certificates;
 use crate::server::settings::Settings;
 
-/// Time for a new node's request.
+/// The timeout for a join request.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Lets new nodes in.
+/// Admits new nodes to the cluster.
 #[derive(Debug)]
 pub(crate) struct Joins {
     known: Arc<Known>,
@@ -58,7 +58,7 @@ impl Joins {
         })
     }
 
-    /// Answers a node that has nothing but a ticket.
+    /// Answers a join request, which is authenticated only by a ticket.
     pub(crate) async fn answer(&self, request: Bytes, exporter: [u8; 32], outdated: bool) -> Bytes {
         let deadline = Instant::now() + JOIN_TIMEOUT;
         let answer = match Request::decode(&request) {
@@ -66,7 +66,7 @@ impl Joins {
                 message,
                 again: false,
             }),
-            // What a node says of its release counts for more than how its connection looks.
+            // The features in the request take precedence over the release inferred from the connection.
             Ok(request) if outdated && request.fields().is_ok_and(|it| it.features.is_none()) => {
                 Err(Refused {
                     message: format!("the new node runs version 0.1.0 (461fb13); {STOP_ALL}"),
@@ -109,7 +109,7 @@ impl Joins {
     ) -> Result<Admission, Failure> {
         let (proof, fields, exporter) = (join.proof, join.fields, &join.exporter.0[..]);
         let request = Request { proof, fields };
-        // A token that was made a moment ago may be known to the log only.
+        // A newly created token may be committed but not yet applied.
         self.replicas.check_leads(GroupId::SYSTEM)?;
         self.replicas
             .read_point(GroupId::SYSTEM, ReadMode::Index, deadline)
@@ -137,7 +137,7 @@ impl Joins {
         let authority = self.certificates.signing_authority()?;
         let key = request_key(&fields.csr).map_err(|error| bad(error.to_string()))?;
         let (quic, http) = (address(&fields.quic)?, address(&fields.http)?);
-        // Without a ticket nobody has names looked up or a feature used; the directory refuses it next.
+        // Only a valid ticket may trigger DNS lookups or enable a feature. The directory rejects others below.
         if state.members.tokens.contains_key(&fields.token) {
             check_family(&state, &quic).await?;
             let (directory, named) = (self.known.directory(), [&*fields.quic, &*fields.http]);
@@ -180,7 +180,7 @@ fn refused(failure: Failure) -> Refused {
     }
 }
 
-/// Refuses a node that nobody would speak with, before it is a member.
+/// Rejects a new node that lacks a feature in use, because its peers would refuse its connections.
 fn check_features(state: &DirectoryState, fields: &Fields) -> Result<(), Failure> {
     let named = fields.features.clone().unwrap_or_default();
     let mut needed = state.features.clone();

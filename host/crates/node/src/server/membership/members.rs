@@ -1,4 +1,4 @@
-//! Changing the members on behalf of an operator.
+//! Membership changes requested by an operator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,10 +26,10 @@ use crate::server::replicas::{Replicas, directory_refusal};
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, reply, request};
 
-/// How long voters are waited for that have not answered a leader yet.
+/// How long a leader waits for voters that have not responded yet.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause between two checks of those voters.
+/// The interval between quorum checks.
 const QUORUM_PAUSE: Duration = Duration::from_millis(50);
 
 fn command(node: NodeId, change: &ChangeMember) -> Result<DirectoryCommand, Failure> {
@@ -65,7 +65,7 @@ fn command(node: NodeId, change: &ChangeMember) -> Result<DirectoryCommand, Fail
     })
 }
 
-/// Changes members, and where fsms run.
+/// Changes the cluster's members and the placement of fsms.
 #[derive(Debug)]
 pub(crate) struct Members {
     known: Arc<Known>,
@@ -138,7 +138,7 @@ impl Members {
         Ok(Placed { name, nodes })
     }
 
-    /// Changes a member; this node must lead group 0, since it knows who can be reached.
+    /// Changes a member. Must run on the leader of group 0, which knows which nodes are reachable.
     pub(crate) async fn change_here(
         &self,
         request::Member { command, force }: request::Member,
@@ -181,7 +181,7 @@ impl Members {
         })
     }
 
-    /// Group 0, if this node leads it.
+    /// Returns the status of group 0, or `NotLeader` if this node does not lead it.
     async fn led_system(&self) -> Result<GroupStatus, Failure> {
         let system = self.inbox.system_status().await.ok_or(Why::Stopping)?;
         let system = system.filter(|system| system.raft.role == Role::Leader);
@@ -191,7 +191,7 @@ impl Members {
         })
     }
 
-    /// Group 0, if a majority of these answers. Who has just begun to lead has not heard everybody.
+    /// Returns the status of group 0 once a majority of `voters` responds. A new leader needs time to hear from them.
     async fn with_quorum(&self, voters: &BTreeSet<NodeId>) -> Result<GroupStatus, Failure> {
         let quorum_deadline = Instant::now() + QUORUM_TIMEOUT;
         loop {
@@ -204,8 +204,7 @@ impl Members {
         }
     }
 
-    /// Waits until this node, which has begun to lead group 0, has the members its predecessors
-    /// left, or in a new cluster the founders.
+    /// Waits until a new leader of group 0 has applied the member list, or the founders in a new cluster.
     async fn know_members(&self, deadline: Instant) -> Result<(), Failure> {
         self.replicas
             .read_point(GroupId::SYSTEM, ReadMode::Index, deadline)
@@ -227,7 +226,7 @@ fn takes_vote(command: &DirectoryCommand) -> bool {
     }
 }
 
-/// The nodes with a vote once the command is carried out.
+/// Returns the voters as they will be after `command`.
 fn voters_after(state: &DirectoryState, command: &DirectoryCommand) -> BTreeSet<NodeId> {
     let nodes = state.members.nodes.iter();
     let votes = nodes.filter(|(_, node)| !node.leaving && node.role.votes());

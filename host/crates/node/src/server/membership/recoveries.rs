@@ -158,7 +158,7 @@ impl Recoveries {
         ))
     }
 
-    /// Fails if a connected node does not answer, because that node may have the best replica.
+    /// Queries all replicas. Fails if a connected node does not answer, because it may have the best replica.
     async fn survey(&self, group: GroupId, deadline: Instant) -> Result<Survey, Failure> {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         let is_connected =

@@ -16,7 +16,7 @@ use crate::server::peers::Peers;
 use crate::server::rpc::{Failure, Why};
 use crate::server::settings::Settings;
 
-/// Names of groups in [`MemberList::pending`].
+/// The maximum number of group names in [`MemberList::pending`].
 const MAX_PENDING: usize = 32;
 
 /// Lists the members.
@@ -40,7 +40,7 @@ impl Roster {
         })
     }
 
-    /// Needs no leader.
+    /// Returns this node's view of the members. Works without a leader.
     pub(crate) async fn members(&self) -> Result<MemberList, Failure> {
         let system = self.inbox.system_status().await.ok_or(Why::Stopping)?;
         let state = self.known.directory();
@@ -98,7 +98,7 @@ impl Roster {
     }
 }
 
-/// The directory's word in the words of the interface.
+/// Converts a directory role to an API role.
 pub(super) fn role(role: NodeRole) -> MemberRole {
     match role {
         NodeRole::Voter => MemberRole::Voter,
@@ -107,7 +107,7 @@ pub(super) fn role(role: NodeRole) -> MemberRole {
     }
 }
 
-/// The word of the interface in the directory's.
+/// Converts an API role to a directory role.
 pub(super) fn node_role(role: MemberRole) -> NodeRole {
     match role {
         MemberRole::Voter => NodeRole::Voter,
@@ -116,7 +116,7 @@ pub(super) fn node_role(role: MemberRole) -> NodeRole {
     }
 }
 
-/// On a leader: how much of its log a member has.
+/// Returns a member's match index, or `None` if this node is not the leader.
 fn matched(raft: &Status, node: NodeId) -> Option<u64> {
     if raft.role != Role::Leader {
         return None;
@@ -128,7 +128,7 @@ fn matched(raft: &Status, node: NodeId) -> Option<u64> {
     peers.find(|peer| peer.id.node == node).map(|p| p.matched)
 }
 
-/// How many more of those voters that are reached may fail.
+/// Returns how many more reachable voters can fail without losing the quorum.
 pub(crate) fn tolerance(configuration: &Configuration, reached: impl Fn(NodeId) -> bool) -> u64 {
     let spare = |voters: &BTreeSet<ReplicaId>| {
         let alive = voters.iter().filter(|id| reached(id.node)).count();
@@ -140,7 +140,7 @@ pub(crate) fn tolerance(configuration: &Configuration, reached: impl Fn(NodeId) 
     }
 }
 
-/// Groups whose members are not those that are wanted.
+/// Returns the groups whose membership differs from the desired membership.
 fn pending(state: &DirectoryState, raft: Option<&Status>) -> Vec<String> {
     let system = raft.filter(|raft| {
         let mut nodes = state.members.nodes.values();

@@ -1,4 +1,4 @@
-//! Tickets, with which new nodes join.
+//! Tickets (join tokens) for new nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::server::settings::Settings;
 use crate::server::storage::fill_random;
 use crate::ticket::{MAX_ADDRESSES, Secret, Ticket};
 
-/// The longest time a token is good for.
+/// The maximum lifetime of a ticket.
 pub const MAX_TOKEN_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Nanoseconds in a second.
@@ -99,7 +99,7 @@ impl Tickets {
         })
     }
 
-    /// Where the ticket's bearer finds the cluster: this node, and some others that vote.
+    /// Returns the addresses to put in a ticket: this node's and those of some other voters.
     fn addresses(&self) -> Vec<Address> {
         let state = self.known.directory();
         let nodes = state.members.nodes.iter();

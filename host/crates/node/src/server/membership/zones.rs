@@ -1,4 +1,4 @@
-//! Zones for the operator: how the rule for commits stands, and changes of members that it forbids.
+//! Reports the status of zones, and rejects membership changes that violate `raft.commit_zones`.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::server::known::Known;
 use crate::server::peers::Peers;
 use crate::server::rpc::{Failure, Why};
 
-/// Nothing if zones play no part here.
+/// Returns the zone status, or `None` if the cluster does not use zones.
 pub(crate) async fn zone_status(
     inbox: &Inbox,
     known: &Known,
@@ -77,7 +77,7 @@ fn full_voters(configuration: &Configuration) -> BTreeSet<NodeId> {
     full.map(|id| id.node).collect()
 }
 
-/// The voters with data that a command leaves to the cluster or to its fsm, if it may take one away.
+/// Returns the non-witness voters of the cluster or fsm after `command`, or `None` if it cannot remove a voter.
 fn voters_after(state: &DirectoryState, command: &DirectoryCommand) -> Option<BTreeSet<NodeId>> {
     let mut voters = state.members.with_role(NodeRole::Voter);
     let takes = match command {

@@ -1,4 +1,4 @@
-//! What each node has and uses: disk, memory and processors.
+//! The disk, memory and CPU usage of each node.
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -24,10 +24,10 @@ use crate::server::peers::Peers;
 use crate::server::rpc::{Failure, request};
 use crate::server::settings::Settings;
 
-/// How long the sizes of the folders are used again. Finding them looks at every file.
+/// How long directory sizes are cached. Measuring them visits every file.
 const DISK_KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// A disk that takes longer is left out, so that the rest still comes in time.
+/// The timeout after which a report omits disk usage, so that the rest arrives in time.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Gauges {
         })
     }
 
-    /// Needs no leader.
+    /// Returns the resources of all nodes. Works without a leader.
     pub(crate) async fn nodes(&self, deadline: Instant) -> Result<NodeList, Failure> {
         let others = self.survey.ask(&request::Resources, deadline);
         let (mut all, own): (BTreeMap<_, Option<Resources>>, _) =
@@ -98,7 +98,7 @@ impl Gauges {
         }
     }
 
-    /// The lock goes with the thread, so a disk that hangs holds only one.
+    /// Returns the disk usage. The measuring thread owns the lock, so a hung disk blocks only one thread.
     async fn disk(&self) -> Option<DiskUse> {
         let mut last = Arc::clone(&self.disk).lock_owned().await;
         let folder = self.settings.file.data_dir.clone();
@@ -107,7 +107,7 @@ impl Gauges {
             let kept = last.get_or_insert_with(|| (Instant::now(), measure(&folder)));
             kept.1
         });
-        // A disk without a size is one that the system has said nothing of.
+        // A total size of zero means that the operating system reported nothing.
         measured.await.ok().filter(|it| it.total_bytes > 0)
     }
 }

@@ -1,4 +1,4 @@
-//! The records of slow commands. They are completed after the client has its answer, with what the leader has measured.
+//! The slow command log. The leader's timings are added to a record after the client has its response.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,15 +22,15 @@ use crate::server::parts::Parts;
 use crate::server::rpc::{Failure, request};
 use crate::server::settings::Settings;
 
-/// Records that a node keeps for one fsm, and for all.
+/// The maximum number of records per fsm and per node.
 const FSM_SLOW_RECORDS: usize = 256;
 const NODE_SLOW_RECORDS: usize = 8192;
 
-/// Records that go into the node's log within a period: when the disk stalls, every command is slow.
+/// The maximum number of records logged per period. When the disk stalls, every command is slow.
 const MAX_LOGGED: usize = 100;
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// Between two rounds of questions to the leaders.
+/// The delay between rounds of timing requests.
 const PAUSE: Duration = Duration::from_millis(20);
 
 type Records = Recent<SlowCommand, FSM_SLOW_RECORDS, NODE_SLOW_RECORDS>;
@@ -93,7 +93,7 @@ impl SlowLog {
         found.into_iter().take(wanted.limit).cloned().collect()
     }
 
-    /// What this node has measured of these entries as their leader.
+    /// Returns the timings that this node measured for `entries` as their leader.
     pub(crate) fn timings_here(&self, entries: &BTreeSet<Place>) -> Timings {
         let found = self.metrics.timeline.find(entries).into_iter();
         let found = found.map(|timed| {
@@ -107,7 +107,7 @@ impl SlowLog {
         found.collect()
     }
 
-    /// Makes the records, for as long as the node runs.
+    /// Records slow commands until the node stops.
     pub(crate) async fn keep(self: Arc<Self>) {
         let mut noticed = self.noticed.lock().await;
         let (mut periods, mut lately) = (interval(PERIOD), 0);
@@ -140,7 +140,7 @@ impl SlowLog {
         }
     }
 
-    /// All nodes are asked, because another may lead by now, and this one may not run the fsm at all.
+    /// Collects timings from all nodes, because the leader may have changed and this node may have no replica.
     async fn timings(&self, mut entries: BTreeSet<Place>) -> BTreeMap<Place, SlowEntry> {
         let (wanted, mut found) = (
             entries.len(),
@@ -159,7 +159,7 @@ impl SlowLog {
         found
     }
 
-    /// None if the fsm is gone.
+    /// Builds a record, or returns `None` if the fsm was removed.
     fn record(&self, slow: Slow, entry: Option<&SlowEntry>) -> Option<SlowCommand> {
         let mut record = SlowCommand::default();
         record.fsm = self.known.directory().fsm_of(slow.group)?.0.into();
@@ -179,7 +179,7 @@ impl SlowLog {
         Some(record)
     }
 
-    /// Every fsm with a record also has counted calls.
+    /// Drops the data of removed fsms. Every fsm with a record also has call counters, so scanning those suffices.
     fn forget_removed(&self) {
         let groups: Vec<_> = self.metrics.methods.groups().keys().copied().collect();
         let directory = self.known.directory();
@@ -197,7 +197,7 @@ impl SlowLog {
     }
 }
 
-/// The entry that a command has waited for. A repeated outcome names an earlier one.
+/// Returns the entry that a command waited for, or `None` for a replayed outcome, which names an earlier entry.
 fn place(slow: &Slow) -> Option<Place> {
     Some((
         slow.group,

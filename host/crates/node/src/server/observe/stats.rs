@@ -1,4 +1,4 @@
-//! Fsms with their counters, a page at a time. Only the page and one sum travel, however many fsms there are.
+//! Paginated fsm statistics. Nodes send only one page and a total, regardless of the number of fsms.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,11 +30,11 @@ pub(crate) struct Statistics {
     survey: Survey,
 }
 
-/// What one node has counted.
+/// The counters of one node.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counted {
     total: Traffic,
-    /// In the order of the request.
+    /// One row per fsm, in request order.
     page: Vec<Row>,
     /// The work of the placed fsms on this node, summed by the set of nodes that run them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -46,10 +46,10 @@ struct Row {
     replica: Option<Replica>,
     traffic: Traffic,
     methods: ByMethod,
-    /// Only if one fsm is asked for.
+    /// The head of the outcome chain. Set only in a request for a single fsm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     chain: Option<String>,
-    /// Only if one fsm is asked for.
+    /// The fsm's tables. Set only in a request for a single fsm.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tables: Vec<FsmTable>,
 }
@@ -148,7 +148,7 @@ impl Statistics {
         })
     }
 
-    /// What the nodes that answer have counted, this one among them.
+    /// Collects the counters of all responding nodes, including this one.
     async fn count_everywhere(
         &self,
         request: &request::Counters,
@@ -164,7 +164,7 @@ impl Statistics {
 
     fn sum(&self, mut answers: BTreeMap<NodeId, Counted>) -> Counted {
         let mut sum = answers.remove(&self.known.node).unwrap_or_default();
-        // By id, so that the same replica stands in each time for one that is not here.
+        // Iterate by node id, so that the same remote replica always represents an fsm without a local one.
         for counted in answers.into_values() {
             merge(&mut sum.total, &counted.total);
             for (sum, row) in sum.page.iter_mut().zip(counted.page) {
@@ -221,7 +221,7 @@ impl Statistics {
         counted
     }
 
-    /// Locks for one fsm at a time, because commands need the same lock.
+    /// Adds an fsm's traffic to `sum`. Locks once per fsm, because commands need the same lock.
     fn add_traffic(&self, sum: &mut Traffic, group: GroupId) {
         let groups = self.metrics.methods.groups();
         for it in groups.get(&group).into_iter().flat_map(|it| &it.0) {
@@ -270,7 +270,7 @@ impl Statistics {
     }
 }
 
-/// The nodes that are to have a replica of the only fsm in the answers, and those that still have one.
+/// Lists the desired and remaining replicas of the single fsm in `answers`.
 fn replicas(
     directory: &DirectoryState,
     fsm: &Fsm,

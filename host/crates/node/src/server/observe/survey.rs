@@ -1,4 +1,4 @@
-//! Asks all nodes what they have seen. Nothing of this is stored, so it needs neither a leader nor a feature in use.
+//! Collects diagnostics from all nodes. Nothing is stored, so no leader or enabled feature is required.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,13 +35,13 @@ impl Survey {
         }
     }
 
-    /// What each other node answers, if it does, in the order in which that is known.
+    /// Sends `request` to all other nodes. Yields their answers in completion order, with `None` for a failure.
     pub(super) fn ask<T: DeserializeOwned, R: Request<Reply = Observed>>(
         &self,
         request: &R,
         deadline: Instant,
     ) -> impl Stream<Item = (NodeId, Option<T>)> + Unpin + use<T, R> {
-        // A silent node must leave time to tell the client what the others have said.
+        // Reserve time to return the other answers if a node is unresponsive.
         let now = Instant::now();
         let deadline = now + SURVEY_TIMEOUT.min((deadline - now) / 2);
         let asked = FuturesUnordered::new();
@@ -78,7 +78,7 @@ async fn ask_one<T: DeserializeOwned>(
     serde_json::from_str(&json).ok()
 }
 
-/// What this node answers.
+/// Encodes this node's answer to a survey.
 pub(crate) fn tell(seen: &impl Serialize) -> Observed {
     Observed(serde_json::to_string(seen).expect("invariant: plain data encodes"))
 }

@@ -1,4 +1,4 @@
-//! The end of an fsm's output and of its log, as this node has them.
+//! Reads the tail of an fsm's output and log from the local replica.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
 
-/// A page ends early once so much of the log was read for it.
+/// The number of log bytes after which a page ends early.
 const READ_BYTES: usize = 4 << 20;
 
-/// Commands of an entry that are shown, and bytes of each.
+/// The maximum number of commands shown per entry, and of bytes per command.
 const SHOWN_COMMANDS: usize = 16;
 const SHOWN_BYTES: usize = 512;
 
@@ -95,7 +95,7 @@ fn read_back(
     let (mut entries, mut bytes) = (Vec::new(), 0);
     for index in indexes {
         let read = match log.entries(group, index, index, READ_BYTES) {
-            // It is not on this disk yet, or has just gone into a snapshot.
+            // The entry is not on this disk yet, or has just been compacted.
             Err(LogError::Compacted { .. }) => continue,
             read => read?,
         };

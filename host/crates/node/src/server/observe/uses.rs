@@ -1,4 +1,4 @@
-//! Who uses each plugin, as far as the caller may know.
+//! Lists the tenants and fsms that use each plugin.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use coracle_driver::directory::{DirectoryState, Fsm, Scope};
 use super::survey::within;
 use crate::api::observe::{MAX_ROWS, Names, PluginUse, PluginUses};
 
-/// A tenant learns nothing of another, also of a plugin that both have.
+/// Returns the plugin uses within `scope`. A tenant sees nothing of other tenants, even for a shared plugin.
 pub(crate) fn plugin_uses(directory: &DirectoryState, scope: &Scope) -> PluginUses {
     let tenant = scope.tenant();
     let visible = directory.plugins.keys();

@@ -35,7 +35,7 @@ pub(crate) fn describe(operation: &Operation) -> OperationInfo {
     info
 }
 
-/// Why an operation has ended without doing all that was asked.
+/// Returns the failure of an operation that was aborted or only partly completed.
 pub(crate) fn failure_of(operation: &Operation) -> Option<Failure> {
     if let OperationPhase::Aborted(reason) = &operation.phase {
         return Some(reason.into());

@@ -1,9 +1,9 @@
-//! Shares the way to each peer among tenants and their fsms.
+//! Shares each peer's request capacity among tenants and their fsms.
 //!
-//! A peer handles a limited number of this node's calls, and a command for a slow fsm keeps its permit for long. So a tenant
-//! may have no more permits than are free, times its weight, and an fsm no more than its tenant may still take. One fsm gets a
-//! third, a tenant half at most, and whoever comes next finds room. A call beyond that waits, behind those of its own fsm only.
-//! Each fsm of the default tenant counts for itself.
+//! A peer handles a limited number of this node's calls, and a command for a slow fsm holds its permit for a long time.
+//! A tenant may therefore hold at most the number of free permits times its weight, and an fsm at most as many as its
+//! tenant may still take. With weight 1, an fsm gets at most a third and a tenant half, which leaves permits for
+//! others. Further calls queue per fsm. Each fsm of the default tenant counts as a separate tenant.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,17 +18,17 @@ use crate::server::rpc::{Call, request};
 
 const PERMITS: usize = MAX_INBOUND_REQUESTS;
 
-/// A call takes one permit, and one more for each so many bytes. So the peer has memory for all that have their permits.
+/// The request bytes that cost one additional permit. This ensures that the peer can buffer all permitted calls.
 const BYTES_PER_PERMIT: usize = MAX_INBOUND_REQUEST_BYTES / PERMITS;
 
-/// Permits that only the node's own calls get: the calls of tenants may be waiting for those.
+/// Permits reserved for the node's internal calls, on which tenants' calls may depend.
 const OWN: usize = 64;
 
-/// Permits that only fsms with few get, and how many are few.
+/// Permits reserved for fsms that hold at most `FEW`.
 const KEPT: usize = 128;
 const FEW: usize = 4;
 
-/// For whom a call counts. The default is the node itself.
+/// The tenant and fsm to which a call is charged. The default is the node itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Party {
     owner: String,
@@ -69,7 +69,7 @@ impl Party {
     }
 }
 
-/// The ways to all peers that were ever asked.
+/// The request limiters of all peers contacted so far.
 #[derive(Debug, Default)]
 pub(crate) struct Ways(Mutex<BTreeMap<NodeId, Arc<Way>>>);
 
@@ -89,14 +89,14 @@ struct Taken {
 /// The calls of one fsm.
 #[derive(Debug, Default)]
 struct Line {
-    /// Those that wait, and those that are on their way.
+    /// The number of queued and in-flight calls.
     calls: usize,
     permits: usize,
-    /// Held by the one that is next.
+    /// Held by the call at the head of the queue.
     head: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// A call's permits, or none yet; free again when dropped.
+/// The permits of one call, released on drop. The count is zero while the call is queued.
 #[derive(Debug)]
 pub(super) struct Permit {
     way: Arc<Way>,
@@ -105,7 +105,7 @@ pub(super) struct Permit {
 }
 
 impl Ways {
-    /// Waits until a call of so many bytes may go to a peer.
+    /// Acquires the permits to send `bytes` to `peer`.
     pub(super) async fn enter(&self, peer: NodeId, party: Party, bytes: usize) -> Permit {
         let way = Arc::clone(lock(&self.0).entry(peer).or_default());
         let head = lock(&way.taken).join(&party);

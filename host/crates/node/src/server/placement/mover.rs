@@ -22,19 +22,19 @@ use crate::server::replicas::Replicas;
 use crate::server::rpc::reply::Observed;
 use crate::server::rpc::{Failure, request};
 
-/// The pause between two rounds of asking the nodes how they are.
+/// The interval between rounds of load reports.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node that takes longer to say that counts as down.
+/// The time after which a node that has not reported counts as down.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long group 0 may take to confirm its leader, or to apply a move.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The shortest pause between two turns, however often the directory changes.
+/// The minimum interval between polls of the placer.
 const TURN_PAUSE: Duration = Duration::from_millis(20);
 
-/// Chooses the nodes of new fsms, and has replicas moved.
+/// Chooses the nodes of new fsms, and proposes replica moves.
 #[derive(Debug)]
 pub(crate) struct Mover {
     known: Arc<Known>,
@@ -60,7 +60,7 @@ impl Mover {
         })
     }
 
-    /// The nodes for each of these new fsms. This node must lead group 0.
+    /// Chooses the nodes for each new fsm. This node must lead group 0.
     pub(crate) async fn choose(
         &self,
         names: &[String],
@@ -76,7 +76,7 @@ impl Mover {
         }
     }
 
-    /// Runs for as long as the node does. Surveys have their own pace, so that a silent node holds no move up.
+    /// Runs until the node stops. Surveys run separately, so that an unresponsive node does not delay moves.
     pub(crate) async fn run(self: Arc<Self>) {
         let surveys = async {
             loop {
@@ -143,11 +143,11 @@ impl Mover {
         }
     }
 
-    /// Tells the placer of this term how the nodes are.
+    /// Collects the nodes' reports and passes them to this term's placer.
     async fn survey(&self) -> Result<(), Failure> {
         let (system, term) = (GroupId::SYSTEM, self.term()?);
         if self.with(|_, _| ()).is_none() {
-            // It has to know the moves that the last leader began.
+            // A new placer must see the moves that the previous leader began.
             let deadline = Instant::now() + DIRECTORY_TIMEOUT;
             self.replicas
                 .read_point(system, ReadMode::Index, deadline)
@@ -182,7 +182,7 @@ impl Mover {
         Ok(self.known.term(GroupId::SYSTEM).unwrap_or(0))
     }
 
-    /// Calls the placer of this term, if there is one. An older one has not watched the nodes all the time.
+    /// Calls this term's placer, if any. A placer from an earlier term has missed reports and is dropped.
     fn with<T>(&self, decide: impl FnOnce(&mut Placer, &DirectoryState) -> T) -> Option<T> {
         let mut placer = self.placer.lock().unwrap_or_else(PoisonError::into_inner);
         placer.take_if(|(term, _)| self.term().ok() != Some(*term));
@@ -190,7 +190,7 @@ impl Mover {
     }
 }
 
-/// What another node says of itself, if it answers. It must know the feature `placement`.
+/// Requests a peer's load report. The peer must support the feature `placement`.
 pub(in crate::server) async fn ask_for_report(peers: &Peers, node: NodeId) -> Option<NodeReport> {
     let asked = peers.ask(node, request::Load, Instant::now() + SURVEY_TIMEOUT);
     let Observed(json) = asked.await.ok()?;

@@ -20,10 +20,10 @@ use crate::server::library::transfers::Transfers;
 use crate::server::parts::Parts;
 use crate::server::settings::Settings;
 
-/// So many bytes of rows are as much load as one of memory, because a node has more disk.
+/// The number of row bytes that count as one byte of memory load, since disk space is more plentiful.
 const ROW_BYTES_PER_MEMORY: u64 = 8;
 
-/// One of so many parts of the guests' memory is reserved for the growth of the replicas that are already here.
+/// The divisor that gives the share of guest memory reserved for the growth of existing replicas.
 const MEMORY_RESERVE_PARTS: u64 = 16;
 
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,13 +33,13 @@ pub(crate) struct LoadReporter {
     known: Arc<Known>,
     fitness: Arc<Fitness>,
     settings: Arc<Settings>,
-    /// By an operator. A node that stops drains too, and keeps its replicas.
+    /// Whether an operator drained the node. A stopping node also drains, but keeps its replicas.
     is_drained: AtomicBool,
     library: Arc<Library>,
     transfers: Arc<Transfers>,
     /// Measured in the background, so that a disk that hangs does not delay a report.
     free_disk: AtomicU64,
-    /// What the replicas need that are larger than [`Space::SMALL_REPLICA`].
+    /// The space requirements of replicas larger than [`Space::SMALL_REPLICA`].
     needs: Mutex<BTreeMap<GroupId, Space>>,
     /// The fsms as of the last report, and those of them that move.
     moving: Mutex<(Fsms, BTreeSet<GroupId>)>,
@@ -145,7 +145,7 @@ impl LoadReporter {
         }
     }
 
-    /// Takes in the news of the workers, which would pile up while nobody asks for a report.
+    /// Consumes worker status updates, which would otherwise accumulate between reports.
     pub(super) fn measure(&self) {
         let mut needs = self.needs();
         for group in self.known.take_news(Subscriber::Load) {
@@ -175,7 +175,7 @@ pub(in crate::server) fn need_of(status: &WorkerStatus) -> Space {
     }
 }
 
-/// A disk that fails to answer counts as full, as it does for the log.
+/// Returns the free disk space. An error counts as a full disk, as it does for the log.
 fn free_disk(library: &Library) -> u64 {
     library
         .room

@@ -36,7 +36,7 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
 /// How long a node may take to say whether it has the data.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The payload bytes and the entries that a node gives in one segment. A single entry may be larger.
+/// The maximum payload bytes and entries per segment. A single entry may exceed the byte limit.
 const SEGMENT_BYTES: usize = 1 << 20;
 const SEGMENT_ENTRIES: u64 = 1 << 16;
 
@@ -91,7 +91,7 @@ impl RollbackCopier {
         }
     }
 
-    /// A replica that has yet to apply the upgrade may still produce the data itself.
+    /// Whether to fetch the rollback data. A replica that has yet to apply the upgrade may produce it itself.
     fn lacks(&self, group: GroupId, upgrade: Index) -> bool {
         applied(&self.known, group) >= upgrade
             && self.library.kept.get(group, upgrade).is_none()

@@ -1,4 +1,4 @@
-//! Compares the chains of the fsms that this node leads with those of the other replicas, and brings them the rulings.
+//! Compares the replicas' outcome chains for the fsms that this node leads, and distributes the verdicts.
 
 mod rounds;
 mod snapshots;
@@ -32,15 +32,15 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, request};
 
-/// Groups that one call asks about.
+/// The maximum number of groups per request.
 const MAX_QUESTIONS: usize = 1024;
 /// How long a node may take to answer. The next round asks again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Which nodes are asked about which groups, at which index.
+/// The groups and indexes to request from each node.
 type Questions = BTreeMap<NodeId, Vec<(GroupId, Index)>>;
 
-/// Finds replicas that have diverged, and has them follow the rulings.
+/// Detects diverged replicas and enforces the verdicts.
 #[derive(Debug)]
 pub(crate) struct Divergence {
     node: NodeId,
@@ -65,7 +65,7 @@ impl Divergence {
         })
     }
 
-    /// Compares again and again, until the node stops.
+    /// Compares outcome chains periodically until the node stops.
     pub(crate) async fn compare_chains(self: Arc<Self>) {
         let (clock, mut comparisons, mut reached) =
             (Clock::start(), Comparisons::default(), Vec::new());
@@ -130,7 +130,7 @@ impl Divergence {
                 self.bring(node, group, ruling, Instant::now() + ANSWER_TIMEOUT)
             }));
         }
-        // The next round finds out who was not reached.
+        // The next round detects any undelivered verdicts.
         join_all(told).await;
     }
 
@@ -149,7 +149,7 @@ impl Divergence {
                 .await
             {
                 Ok(said) => (node, said),
-                // It is down, or runs an older release.
+                // The peer is down or runs an older release.
                 Err(_) => (node, Vec::new()),
             }
         };
@@ -193,7 +193,7 @@ impl Divergence {
         }
     }
 
-    /// Gives the worker a ruling, and waits until that has taken effect.
+    /// Passes a verdict to the local worker and waits for it to take effect.
     pub(crate) async fn rule_here(
         &self,
         group: GroupId,
@@ -234,7 +234,7 @@ impl Divergence {
         Ok(Trusted { outvoted })
     }
 
-    /// Has the state of one node count, and says which replicas give theirs up. It needs no leader.
+    /// Makes the state of `chosen` authoritative, and returns the nodes that discard theirs. Works without a leader.
     async fn choose(
         &self,
         group: GroupId,

@@ -1,4 +1,4 @@
-//! Skipping an entry at which an fsm stands still, at the leader of its group.
+//! Skips a log entry at which an fsm is stalled. Runs on the group's leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why, request};
 
-/// How long another node may take to say whether it stands still as well.
+/// The timeout for a peer to confirm that it is also stalled.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A leader that has asked for a hold proposes its skip well within this time.
+/// The minimum duration of a hold. The leader proposes its skip well within this time.
 const HOLD_TIME: Duration = Duration::from_secs(20);
 
 const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
@@ -78,8 +78,8 @@ impl Skips {
         Ok(Skipped { index })
     }
 
-    /// Skips the entry and waits until the fsm goes on here. What a replica has applied, clients may have seen: so
-    /// all of them must stand still there. If it is forced, those that cannot say so are left out of account.
+    /// Skips the entry and waits until the local replica resumes. All replicas must be stalled at the entry, because
+    /// clients may have seen anything that a replica applied. `force` ignores replicas that cannot confirm this.
     pub(crate) async fn skip_here(
         &self,
         request::Skip {
@@ -98,7 +98,7 @@ impl Skips {
             return Err(failure);
         }
         self.check_all(group, index, force, deadline).await?;
-        // It may have found what it waited for while the others were asked.
+        // The local replica may have resumed while the peers were being asked.
         self.check_stands(group, index)?;
         let skipped = self.inbox.ask(deadline, |waiter| Event::Skip {
             group,
@@ -115,8 +115,8 @@ impl Skips {
         Ok(skipped)
     }
 
-    /// Refuses an entry at which the fsm does not stand still on this node, or which it may have applied before this
-    /// process started: it has to apply again then what stands above its newest snapshot, and may lack the means now.
+    /// Fails unless the local replica is stalled at `index` and cannot have applied it before a restart. A restarted
+    /// replica reapplies the entries after its snapshot, and may stall on one that succeeded before.
     async fn check_stuck(&self, group: GroupId, index: Index) -> Result<(), Failure> {
         self.check_stands(group, index)?;
         let inherited = self.inbox.look(move |node| node.inherited(group)).await;
@@ -139,7 +139,7 @@ impl Skips {
             index,
             waiter,
         });
-        // Where it has gone on just now, the leader is to hear that: not even force skips what was applied.
+        // If the replica has just resumed, report that: even a forced skip must not drop an applied entry.
         let refused = |failure| self.check_stands(group, index).err().unwrap_or(failure);
         held.await.map_err(refused)?;
         self.record_hold(group, index).await
@@ -256,7 +256,7 @@ impl Skips {
         Ok(())
     }
 
-    /// The nodes that run the state machine of a group beside this one.
+    /// Returns the other nodes that run the group's state machine.
     async fn other_replicas(&self, group: GroupId) -> Result<Vec<NodeId>, Failure> {
         let configuration = self
             .inbox

@@ -8,10 +8,10 @@ use coracle_proto::{GroupId, NodeId};
 
 use crate::server::rpc::Failure;
 
-/// Leaders that are remembered. Beyond that all are forgotten, and each costs one more hop once.
+/// The maximum number of cached leaders. A full cache is cleared, which costs one extra hop per group.
 const MAX_REMEMBERED: usize = 1 << 18;
 
-/// Who has last answered for each group. A wrong entry costs a hop, because only a leader carries a request out.
+/// Caches each group's last known leader. A stale entry only costs a hop, because followers reject requests.
 #[derive(Debug, Default)]
 pub(super) struct RemoteLeaders(Mutex<BTreeMap<GroupId, NodeId>>);
 
@@ -34,16 +34,16 @@ impl RemoteLeaders {
     }
 }
 
-/// Whether nothing has happened, for a reason that may be the asked node's alone.
+/// Whether the request was not applied, and another node might accept it.
 pub(super) fn is_turned_away(failure: &Failure) -> bool {
     matches!(failure.code(), Code::Unavailable | Code::NotLeader)
         && failure.outcome() == Outcome::NotApplied
         && failure.index.is_none()
 }
 
-/// Asks these nodes and the leaders that they name, each at most once, until one takes the request.
+/// Tries `nodes` and the leaders that they name, each at most once, until one accepts the request.
 ///
-/// Answers who seems to lead, and the result. None if no node is reached.
+/// Returns the presumed leader and the result, or `None` if no node is reachable.
 pub(super) async fn search<T, F: Future<Output = Result<T, Failure>>>(
     mut nodes: impl Iterator<Item = NodeId>,
     reaches: impl Fn(NodeId) -> bool,
@@ -66,7 +66,8 @@ pub(super) async fn search<T, F: Future<Output = Result<T, Failure>>>(
             result => return Some((Some(node), result)),
         }
     }
-    // A follower that stands still refuses for good too, so only the leader's word ends the tries while others may elect one.
+    // A stalled follower also returns a permanent error. While an election is possible, only the leader's error may end
+    // the retries.
     let leaders: Vec<_> = refusals.values().filter_map(Failure::leader).collect();
     let leads =
         |node: &NodeId, it: &Failure| leaders.contains(node) && it.code() != Code::NotLeader;

@@ -1,11 +1,11 @@
-//! Which failures are tried again, and what a client is told when time runs out.
+//! The router's retry policy and timeout errors.
 
 use coracle_client::{Code, Outcome};
 
 use crate::server::rpc::{Call, Failure, Why};
 
-/// Whether a failed try may be followed by another: nothing happened, and waiting may help; or
-/// nobody knows, and doing it twice is the same as doing it once.
+/// Whether to retry: the failure is transient and nothing was applied, or the outcome is unknown and the call is
+/// idempotent.
 pub(super) fn may_retry(call: &Call, failure: &Failure) -> bool {
     match failure.outcome() {
         Outcome::Applied => false,
@@ -20,7 +20,7 @@ pub(super) fn may_retry(call: &Call, failure: &Failure) -> bool {
     }
 }
 
-/// What a client is told when time ran out and nothing was done.
+/// Returns the error for a request that timed out without being applied.
 pub(super) fn no_leader(last: Option<Failure>) -> Failure {
     match last {
         Some(failure) if failure.code() != Code::NotLeader => failure,

@@ -7,13 +7,13 @@ use coracle_driver::task::Step;
 
 use super::{Failure, Why};
 
-/// The most bytes of a failure that the directory keeps.
+/// The maximum encoded size of a failure stored in the directory.
 const MAX_DETAIL_BYTES: usize = 16 << 10;
 
-/// The most characters of its message.
+/// The maximum length of a stored failure message.
 const MAX_MESSAGE_CHARS: usize = 1024;
 
-/// The encoding of a failure omits its explanation.
+/// A failure and its explanation, which the failure's own encoding omits.
 type Detail = (Failure, Option<Box<Explanation>>);
 
 impl From<&Failure> for Obstacle {

@@ -1,4 +1,4 @@
-//! Big things between nodes: what is sent or asked for over a bulk connection.
+//! The headers of bulk transfers between nodes.
 
 use bytes::Bytes;
 use coracle_contract::Digest;
@@ -14,27 +14,27 @@ const VERSION: u8 = 1;
 /// The tag of [`LinkedLengths`] behind a header or a description.
 const LINKED_LENGTHS: u8 = 1;
 
-/// More lengths than these might not fit into a header.
+/// The maximum number of lengths that is sure to fit in a header.
 const MAX_LINKED_LENGTHS: usize = 6000;
 
-/// What a bulk stream carries, or what is asked for.
+/// The content that a bulk stream carries or requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Bulk {
     /// A snapshot file on its way to a follower.
     Snapshot(SnapshotOffer),
     /// The bytes of a plugin.
     Plugin {
-        /// SHA-256 of them.
+        /// The plugin's SHA-256 digest.
         digest: Digest,
     },
     /// The newest snapshot that the asked node has of a group.
     Newest {
         /// The group.
         group: u64,
-        /// An older one is of no use.
+        /// The minimum acceptable snapshot index.
         at_least: u64,
     },
-    /// An image: a snapshot file that a user brought.
+    /// An image: a snapshot file uploaded by a user.
     Image {
         /// Digest in its trailer.
         digest: Digest,
@@ -49,9 +49,9 @@ pub(crate) enum Bulk {
     },
 }
 
-/// The lengths of the files of tables with which a snapshot begins. They spare its receiver a copy.
+/// The lengths of the table files at the start of a snapshot, which let the receiver avoid a copy.
 ///
-/// They follow an offer or a description, where earlier releases pass them over. Empty if none were announced.
+/// They follow an offer or a description, where earlier releases ignore them. Empty if none were announced.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LinkedLengths(pub(crate) Vec<u64>);
 
@@ -71,7 +71,7 @@ impl LinkedLengths {
         Bytes::from(bytes.expect("invariant: plain data encodes"))
     }
 
-    /// Reads what follows a `T`. The transfer can do without, so what is not understood counts as nothing.
+    /// Decodes the lengths that follow a `T`. They are optional, so unrecognised data yields an empty list.
     pub(crate) fn behind<T: DeserializeOwned>(encoded: &[u8]) -> Self {
         match decode::<(T, u8, Vec<u64>)>(encoded) {
             Ok((_, LINKED_LENGTHS, lengths)) if lengths.len() <= MAX_LINKED_LENGTHS => {
@@ -82,7 +82,7 @@ impl LinkedLengths {
     }
 }
 
-/// What a snapshot that is fetched is.
+/// Identifies a fetched snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Given {
     last: (u64, u64),
@@ -113,7 +113,7 @@ impl Given {
     }
 }
 
-/// What the receiver of a snapshot needs to know beforehand.
+/// The metadata sent ahead of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotOffer {
     group: u64,

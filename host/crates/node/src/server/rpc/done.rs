@@ -1,12 +1,12 @@
-//! What is known of a change, as types: that it was made, or that an attempt may have made it. Whatever fails afterwards
-//! is then not called *not applied*.
+//! Types that track whether a change was, or may have been, applied. They prevent a later failure from being reported
+//! as *not applied*.
 
 use coracle_client::{Code, Outcome};
 
 use super::reply::{CallReply, RunReply};
 use super::{Call, Failure, Why};
 
-/// The reply to a change that was made. The router gives no other for a request that is no
+/// The reply to an applied change. The router wraps the reply to any request that is not a
 /// [`Question`](super::request::Question).
 #[derive(Debug)]
 #[must_use]
@@ -17,7 +17,7 @@ impl<T> Done<T> {
         Self(reply)
     }
 
-    /// Takes the reply, for an answer that needs nothing else which could fail.
+    /// Unwraps the reply. Use this only if no fallible step follows.
     pub(crate) fn reply(self) -> T {
         self.0
     }
@@ -31,11 +31,11 @@ impl<T> Done<T> {
     }
 }
 
-/// The attempts to make one call. How they end can be had from nowhere else, so no later one hides an earlier.
+/// Tracks the attempts of one call, so that a later result cannot hide an earlier unknown outcome.
 #[derive(Debug)]
 pub(crate) struct Attempts<'a> {
     call: &'a Call,
-    /// The first of which nobody knows what it did.
+    /// The first failure with an unknown outcome.
     doubt: Option<Failure>,
 }
 
@@ -44,14 +44,15 @@ impl<'a> Attempts<'a> {
         Self { call, doubt: None }
     }
 
-    /// One has failed, and another may follow.
+    /// Records a failed attempt before a retry.
     pub(crate) fn note(&mut self, failure: &Failure) {
         if !self.call.is_read() && failure.outcome() == Outcome::Unknown {
             self.doubt.get_or_insert_with(|| failure.clone());
         }
     }
 
-    /// The last one has an answer. That of a run may leave commands out, or refuse them without the guest.
+    /// Returns the final reply. After an unknown outcome, commands that a run omits or rejects without calling the
+    /// guest are marked as in doubt.
     pub(crate) fn answered(self, mut reply: CallReply) -> CallReply {
         if let (Call::Run(run), CallReply::Run { each, withheld }, Some(_)) =
             (self.call, &mut reply, &self.doubt)
@@ -68,14 +69,14 @@ impl<'a> Attempts<'a> {
         reply
     }
 
-    /// The last one has failed. That it did nothing says nothing of an earlier one, unless it is the log that has spoken:
-    /// what it says of a key, or of a command's size, holds for every try. The directory knows no keys: it may refuse the
-    /// second try because the first one succeeded.
+    /// Returns the final failure. An earlier unknown outcome stays unknown unless the last failure holds for every
+    /// attempt, as the log's verdict on a key or a command's size does. The directory has no idempotency keys, so it
+    /// may reject a retry because the first attempt succeeded.
     pub(crate) fn failed(self, last: Failure) -> Failure {
         let Some(doubt) = self.doubt else {
             return last;
         };
-        // What the log says of a run is in its answers, never in its failure.
+        // A run's logged outcomes are in its answers, never in its failure.
         if matches!(self.call, Call::Run(_)) {
             return doubt;
         }
@@ -90,7 +91,7 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// Whether a failure in the log is that of every try of its command.
+/// Whether every attempt of the command would get this logged failure.
 fn is_remembered(failure: &Failure) -> bool {
     let may_differ = matches!(
         failure.code(),

@@ -1,5 +1,4 @@
-//! Why a call fails, as data: nodes send it to each other, and decide by it what is tried again. The
-//! sentences are made where a person reads them; nothing depends on their words.
+//! Structured call failures, which nodes exchange and use for retry decisions. Messages are formatted only for display.
 
 use std::fmt;
 
@@ -20,18 +19,17 @@ use crate::api::ApiError;
 #[serde(into = "Told", from = "Told")]
 pub(crate) struct Failure {
     pub(crate) why: Why,
-    /// Who leads, where that matters and is known.
+    /// The leader, if relevant and known.
     pub(crate) leader: Option<u64>,
-    /// The entry, where it was applied.
+    /// The index of the entry, if one was applied.
     pub(crate) index: Option<Index>,
-    /// It is the outcome of an earlier command with the same key.
+    /// Whether this is the outcome of an earlier command with the same key.
     pub(crate) replayed: bool,
-    /// If the state machine failed: what its author should know.
+    /// Diagnostics for the plugin's author, if the state machine failed.
     pub(crate) detail: Option<Box<Explanation>>,
 }
 
-/// A failure on its way to another node. A node that is older than the reason cannot read it; it goes
-/// by the code and passes the sentence on.
+/// The wire form of a failure. An older node that cannot decode the reason uses the code and the message.
 #[derive(Serialize, Deserialize)]
 struct Told {
     #[serde(with = "serde_bytes")]
@@ -73,8 +71,8 @@ impl From<Told> for Failure {
     }
 }
 
-/// A reason inside another one travels as its code and its sentence. If it travelled whole, a peer
-/// could put one into the other without end, and reading them would exhaust the stack.
+/// Encodes a nested reason as its code and message. With a recursive encoding, a peer could overflow the decoder's
+/// stack.
 mod inner {
     use super::{Deserialize, Serialize, Why};
 
@@ -153,10 +151,10 @@ pub(crate) enum Why {
     Stuck { applied: Index, cause: String },
     #[error("the state here is {}, and no more than {most} ms are allowed{}", old(*.age), because(.why))]
     TooStale {
-        /// Milliseconds.
+        /// The age of the state, in milliseconds.
         age: Option<u64>,
         most: u64,
-        /// Why the leader could not be asked. It stays on this node.
+        /// Why the leader could not be asked. Not sent to other nodes.
         #[serde(skip)]
         why: Option<Box<Self>>,
     },
@@ -269,7 +267,7 @@ pub(crate) enum Why {
     #[error("a token is good for at most {most} s, and for more than nothing")]
     BadTtl { most: u64 },
 
-    /// In the words of whoever found it: a disk, a compiler, a parser, the transport.
+    /// A free-form error, such as one from the disk, a compiler, a parser or the transport.
     #[error("{words}")]
     Other { code: Code, words: String },
 
@@ -279,7 +277,7 @@ pub(crate) enum Why {
     NotStuck {
         index: Index,
         applied: Index,
-        /// Where it stands still, if that can be skipped.
+        /// The entry at which the fsm is stalled, if it can be skipped.
         stuck: Option<Index>,
     },
     #[error(
@@ -304,7 +302,7 @@ pub(crate) enum Why {
         quota: Quota,
         used: u64,
         most: u64,
-        /// Seconds.
+        /// The retry delay, in seconds.
         wait: u64,
     },
     #[error("an earlier command of the session has not been applied: send that one first")]
@@ -328,7 +326,7 @@ pub(crate) enum Why {
         "the next events are no longer kept (`event_bytes`): query again, and watch from the index of that"
     )]
     Compacted,
-    /// By itself the reason would say that nothing has happened.
+    /// Wraps a reason that would otherwise imply that nothing was applied.
     #[error("{why}; but an earlier step or try may have had its effect")]
     InDoubt {
         #[serde(with = "inner")]
@@ -484,13 +482,13 @@ fn refusal_code(refusal: &Refusal) -> Code {
 }
 
 impl Failure {
-    /// It has not happened and will not, for a reason that somebody else has put into words.
+    /// Creates a failure with a free-form message for a request that was not and will not be applied.
     pub(crate) fn not_applied(code: Code, words: impl Into<String>) -> Self {
         let words = words.into();
         Why::Other { code, words }.into()
     }
 
-    /// The leader refuses for lack of room, and says who it is.
+    /// Creates the failure for a leader that is out of disk space.
     pub(crate) fn disk_full(leader: NodeId) -> Self {
         let words = format!(
             "the disk of {leader} is nearly full, and no other node can lead: free some space there, take a snapshot or \
@@ -499,12 +497,12 @@ impl Failure {
         Self::not_applied(Code::DiskFull, words)
     }
 
-    /// It may have happened.
+    /// Creates a failure whose outcome is unknown.
     pub(crate) fn unknown(words: impl Into<String>) -> Self {
         Self::not_applied(Code::OutcomeUnknown, words)
     }
 
-    /// This failure as it is told after a step or try that may have had its effect.
+    /// Marks the outcome as unknown, because an earlier step or attempt may have taken effect.
     pub(crate) fn in_doubt(self) -> Self {
         if self.outcome() != Outcome::NotApplied {
             return self;
@@ -518,7 +516,7 @@ impl Failure {
         self.why.code()
     }
 
-    /// Whether it has happened.
+    /// Returns whether the request was applied.
     pub(crate) fn outcome(&self) -> Outcome {
         match self.code() {
             _ if matches!(self.why, Why::InDoubt { .. }) => Outcome::Unknown,
@@ -528,7 +526,7 @@ impl Failure {
         }
     }
 
-    /// Whether waiting will not help.
+    /// Whether the failure is permanent, so that retrying will not help.
     pub(crate) fn is_final(&self) -> bool {
         matches!(
             self.why,
@@ -536,12 +534,12 @@ impl Failure {
         )
     }
 
-    /// The limit at which the state machine has ended.
+    /// Returns the limit that the state machine exceeded, if any.
     pub(crate) fn limit(&self) -> Option<&HitLimit> {
         self.detail.as_ref()?.limit.as_ref()
     }
 
-    /// The error for a client of this fsm, with the command that raises the limit which was too small.
+    /// Converts to a client error, with a hint on how to raise any limit of `fsm` that was exceeded.
     pub(crate) fn of(self, fsm: &str, hints: &Hints) -> ApiError {
         let remedy = match self.why {
             Why::TooLarge { bytes, limit } => {
@@ -562,7 +560,7 @@ impl Failure {
         }
     }
 
-    /// Where the client's call may go instead.
+    /// Returns the leader to which the client can redirect its call.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.leader.map(NodeId)
     }
@@ -598,10 +596,10 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Here a person begins to read.
+/// Formats a failure for clients.
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
-        // What a plugin says when it is staged or started has more lines than one.
+        // A plugin's staging or startup error can span several lines.
         let text = failure.to_string();
         let mut lines = text.lines().map(str::to_owned);
         let detail = lines.next().unwrap_or_default();
@@ -670,7 +668,7 @@ fn stands(applied: Index, stuck: Option<Index>) -> String {
 }
 
 fn host_entry(step: Step, class: Option<FailureClass>, message: &[u8]) -> String {
-    // In an upgrade there are two.
+    // An upgrade involves two plugins.
     let plugin = match step {
         Step::Snapshot => "the plugin that runs now",
         _ => "the plugin",
@@ -685,7 +683,7 @@ fn host_entry(step: Step, class: Option<FailureClass>, message: &[u8]) -> String
         (step, Some(class)) => format!("`{step}` of {plugin} failed: {}", how(class)),
         (step, None) => {
             let message = String::from_utf8_lossy(message);
-            // SDKs give each fault of a state a line.
+            // The SDKs report each problem with a state on its own line.
             let message = Vec::from_iter(message.lines().map(str::trim)).join(" ");
             let message = printable(&message);
             format!("`{step}` of {plugin} refused: {message}")

@@ -1,5 +1,5 @@
-//! What to do about a limit that is too small. The value in a hint is enough: it is what the call needs and a margin, or else
-//! the most that the cluster allows. A call that fails shows only how far it has come, so twice its limit would be a guess.
+//! Hints for raising an exceeded limit. The suggested value is the known requirement plus a margin, or else the
+//! cluster's maximum. A failed call shows only how far it got, so doubling its limit would be a guess.
 
 use coracle_contract::rows::MAX_VALUE_BYTES;
 use coracle_contract::{HitLimit, Limits};
@@ -7,13 +7,13 @@ use coracle_driver::fsm::Needs;
 
 use crate::config::highest;
 
-/// From this share of a limit on, a state is near it. A migration needs more than the round trip that is measured.
+/// The usage at which a state counts as near a limit. A migration needs more than the measured round trip.
 pub(crate) const NEAR_PERCENT: u64 = 75;
 
-/// The output of one command has its answer, its events and timers, and their framing: so many replies.
+/// The size of a command's output (reply, events, timers and framing), as a multiple of the reply limit.
 const REPLIES_PER_OUTPUT: u64 = 3;
 
-/// How much of a limit this is.
+/// Returns `needed` as a percentage of `limit`.
 pub(crate) fn percent(needed: u64, limit: u64) -> u64 {
     let percent = u128::from(needed) * 100 / u128::from(limit.max(1));
     u64::try_from(percent).unwrap_or(u64::MAX)
@@ -39,11 +39,11 @@ pub(crate) struct Hints {
 }
 
 impl Hints {
-    /// The hint for a call that has ended at this limit.
+    /// Returns the hint for a call that exceeded a limit.
     pub(crate) fn for_hit(&self, fsm: &str, hit: &HitLimit) -> String {
         let (name, most) = (hit.name.as_str(), self.most(&hit.name));
         match (name, hit.needed) {
-            // Of the others it is only what the call had asked for so far.
+            // For most other limits, `needed` is only what the call had requested so far.
             ("command_bytes" | "timer_bytes", Some(needed)) => {
                 let default = HitLimit::new(&Limits::default(), name, None).value;
                 self.for_needs(fsm, [(name, needed.max(default / 2), hit.value)])
@@ -65,7 +65,7 @@ impl Hints {
         }
     }
 
-    /// The hint for limits of which so much is needed: name, need and present value. Each gets twice its need.
+    /// Returns a hint that suggests twice the required amount for each `(name, required, current)` limit.
     pub(crate) fn for_needs<'a>(
         &self,
         fsm: &str,
@@ -129,7 +129,7 @@ fn command(fsm: &str, limits: &[(&str, u64)]) -> String {
     )
 }
 
-/// Up to two digits and zeros.
+/// Rounds up to two significant digits.
 fn rounded(value: u64) -> u64 {
     let unit = 10_u64.pow(value.checked_ilog10().unwrap_or(0).saturating_sub(1));
     value.div_ceil(unit).saturating_mul(unit)

@@ -1,4 +1,4 @@
-//! What requests are answered with, and how the driver's answers become that.
+//! Reply types, and their conversion from the driver's answers.
 
 use coracle_client::{Code, Stage};
 use coracle_contract::Explanation;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::join::wire::Admission;
 use crate::server::rpc::{Failure, Hidden, Why};
 
-/// What a [`Request`](super::Request) is answered with.
+/// The reply to a [`Request`](super::Request).
 pub(crate) trait Reply: Sized {
     fn into_wire(self) -> CallReply;
 
@@ -23,7 +23,7 @@ pub(crate) trait Reply: Sized {
     fn from_wire(reply: CallReply) -> Result<Self, Failure>;
 }
 
-/// Each line is a value and its form on the wire, and is read in both directions.
+/// Implements `Reply` from two-way mappings between values and their wire forms.
 macro_rules! replies {
     ($($reply:ty: $([$($value:tt)*] = [$($wire:tt)*]),+;)*) => {$(
         impl Reply for $reply {
@@ -72,7 +72,7 @@ replies! {
     Described: [Self { schema, tables }] = [Described { schema, tables }];
 }
 
-/// Whoever only wants to know that it is done takes any reply.
+/// Accepts any reply, for callers that only need an acknowledgement.
 impl Reply for () {
     fn into_wire(self) -> CallReply {
         CallReply::Done
@@ -83,7 +83,7 @@ impl Reply for () {
     }
 }
 
-/// Whoever handles replies of several kinds takes them as they are.
+/// Passes the reply through, for callers that handle several kinds.
 impl Reply for CallReply {
     fn into_wire(self) -> CallReply {
         self
@@ -103,7 +103,7 @@ pub(crate) struct Applied {
     pub(crate) replayed: bool,
 }
 
-/// What became of the first commands of a run.
+/// The outcomes of a prefix of a run's commands.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) each: Vec<RunReply>,
@@ -121,7 +121,7 @@ pub(crate) struct Queried {
 #[derive(Debug)]
 pub(crate) struct Entered {
     pub(crate) index: Index,
-    /// In an upgrade: why the old plugin could not be saved, so that the new one has repeated the latest commands.
+    /// For an upgrade that replayed recent commands: why the old plugin's state could not be saved.
     pub(crate) unsaved: Option<Box<Explanation>>,
 }
 
@@ -133,14 +133,14 @@ pub(crate) struct MemberChanged {
     pub(crate) after: u64,
 }
 
-/// How far a node is with a plugin, and for how long it waits or compiles.
+/// A plugin's staging progress on a node, and the time spent waiting or compiling.
 #[derive(Debug)]
 pub(crate) struct Staged {
     pub(crate) stage: Stage,
     pub(crate) seconds: u64,
 }
 
-/// What became of each of some new fsms, in the order of the request.
+/// The result for each new fsm, in request order.
 #[derive(Debug)]
 pub(crate) struct Created(pub(crate) Vec<Result<GroupId, Failure>>);
 
@@ -151,7 +151,7 @@ impl Created {
     }
 }
 
-/// Whether a node wants no leadership.
+/// Whether a node declines leadership.
 #[derive(Debug)]
 pub(crate) struct Unwilling(pub(crate) bool);
 
@@ -159,7 +159,7 @@ pub(crate) struct Unwilling(pub(crate) bool);
 #[derive(Debug)]
 pub(crate) struct Certificate(pub(crate) String);
 
-/// Whether a node had held a jump of its clock back.
+/// Whether a node had an unconfirmed clock jump.
 #[derive(Debug)]
 pub(crate) struct WasHeld(pub(crate) bool);
 
@@ -167,11 +167,11 @@ pub(crate) struct WasHeld(pub(crate) bool);
 #[derive(Debug)]
 pub(crate) struct TimeIfAhead(pub(crate) Option<u64>);
 
-/// How a node is. It travels as JSON, so that it can grow.
+/// A node's health report, encoded as JSON so that fields can be added.
 #[derive(Debug)]
 pub(crate) struct HealthJson(pub(crate) String);
 
-/// What a node has seen of fsms, as JSON too.
+/// A node's diagnostics, encoded as JSON.
 #[derive(Debug)]
 pub(crate) struct Observed(pub(crate) String);
 
@@ -182,17 +182,17 @@ pub(crate) struct Described {
     pub(crate) tables: TableStatus,
 }
 
-/// What a node shows and trusts, in PEM. Its key is its own affair.
+/// A node's certificate and trusted CAs, in PEM. Excludes private keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
-    /// The certificates of authorities, the older first.
+    /// The CA certificates, oldest first.
     pub(crate) trusted: Vec<String>,
     pub(crate) certificate: String,
-    /// Those authorities whose keys the node has.
+    /// The CAs whose private keys the node has.
     pub(crate) signs_for: Vec<String>,
 }
 
-/// Any reply, as it travels. New variants are added at the end.
+/// The wire form of any reply. New variants are added at the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum CallReply {
     /// Applied at `index`.
@@ -213,7 +213,7 @@ pub(crate) enum CallReply {
     At { index: Index },
     /// A group.
     Group { group: u64 },
-    /// Who leads now.
+    /// The current leader.
     Leader { node: u64 },
     /// A member was changed; the tolerance of failures before and after.
     Member {
@@ -221,48 +221,48 @@ pub(crate) enum CallReply {
         before: u64,
         after: u64,
     },
-    /// A new node is let in.
+    /// A new node was admitted.
     Admitted(Admission),
     /// The key of the cluster's authority.
     AuthorityKey(Hidden),
-    /// Done.
+    /// Success without a value.
     Done,
-    /// Whether it is drained.
+    /// Whether the node declines leadership.
     Draining { on: bool },
     /// A certificate, in PEM.
     Certificate { pem: String },
-    /// What a node shows and trusts.
+    /// A node's certificate and trusted CAs.
     Identity(Identity),
-    /// How far a node is with a plugin, and for how long it waits or compiles.
+    /// A plugin's staging progress on a node, and the time spent waiting or compiling.
     Staging { stage: Stage, seconds: u64 },
-    /// An upgrade is in force whose new plugin has repeated the latest commands, because the old one could not be saved.
+    /// An upgrade succeeded by replaying recent commands, because the old plugin's state could not be saved.
     Repeated {
         index: u64,
         unsaved: Box<Explanation>,
     },
-    /// What became of the first commands of a run.
+    /// The outcomes of a prefix of a run's commands.
     Run { each: Vec<RunReply>, withheld: bool },
-    /// What replicas say of their chains.
+    /// The replicas' outcome chain reports.
     Testimonies(Vec<(GroupId, Testimony)>),
-    /// What a node says of its time.
+    /// A node's clock report.
     Clock(Told),
-    /// A node was told to go by its clock.
+    /// A node was told to accept a clock jump.
     Accepted { was_held: bool },
     /// The time of a group, if it was far ahead.
     Ahead { time: Option<u64> },
-    /// How a node is, or what it has seen.
+    /// A node's health report or diagnostics.
     Health { json: String },
     /// Events of an fsm.
     Events(Page),
     /// The methods and timers of an fsm.
     Described { schema: String, tables: TableStatus },
-    /// What became of each of some new fsms.
+    /// The result for each new fsm.
     Created(Vec<Result<GroupId, Failure>>),
-    /// What a receiver has made of a parcel.
+    /// The receiver's response to a message delivery.
     Parcel(ParcelReply),
 }
 
-/// What became of one command of a run.
+/// The outcome of one command in a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RunReply {
     Ok {
@@ -276,7 +276,7 @@ pub(crate) enum RunReply {
         #[serde(with = "serde_bytes")]
         reply: Vec<u8>,
     },
-    /// A failure travels without its detail, which is therefore beside it.
+    /// A failure and its explanation, which the failure's own encoding omits.
     Failed(Box<Failure>, Option<Box<Explanation>>),
     Forgotten {
         below: u64,
@@ -284,7 +284,7 @@ pub(crate) enum RunReply {
 }
 
 impl RunReply {
-    /// `entry`: the index of the run.
+    /// Converts a driver answer. `entry` is the log index of the run.
     fn of(answer: Answer, entry: Index) -> Self {
         match answer {
             Answer::Applied {
@@ -310,7 +310,7 @@ impl RunReply {
                 let mut failure = from_answer(other)
                     .err()
                     .unwrap_or_else(|| Why::Nonsense.into());
-                // By the index a client knows that the command had its turn.
+                // The index tells the client that the command was processed.
                 failure.index.get_or_insert(entry);
                 let detail = failure.detail.take();
                 Self::Failed(Box::new(failure), detail)

@@ -1,4 +1,4 @@
-//! What one node can ask of another, and what it gets for each.
+//! The requests between nodes, and their reply types.
 
 mod routing;
 
@@ -25,12 +25,12 @@ use crate::server::rpc::reply::{
     Staged, TimeIfAhead, Unwilling, WasHeld,
 };
 
-/// Something that one node asks of another.
+/// A request from one node to another.
 pub(crate) trait Request: Clone + Into<Call> {
     type Reply: Reply;
 }
 
-/// A request that changes nothing which its client asks for, so that a later failure may be *not applied*.
+/// A request that makes no client-visible change, so a later failure can still be reported as *not applied*.
 pub(crate) trait Question: Request {}
 
 impl Question for Query {}
@@ -49,7 +49,7 @@ impl Question for PlanCreation {}
 
 macro_rules! calls {
     ($($request:ident -> $reply:ty,)*) => {
-        /// Any request, as it travels.
+        /// The wire form of any request.
         #[derive(Debug, Clone, Serialize, Deserialize)]
         pub(crate) enum Call {
             $($request($request),)*
@@ -69,7 +69,7 @@ macro_rules! calls {
     };
 }
 
-// The place in this list is the number on the wire: a new request goes at the end.
+// The position in this list is the wire tag, so new requests go at the end.
 calls! {
     Apply -> Applied,
     Query -> Queried,
@@ -156,7 +156,7 @@ pub(crate) struct Survivor {
 pub(crate) struct Apply {
     pub(crate) group: GroupId,
     pub(crate) key: Option<[u8; 16]>,
-    /// Travels before the request, see [`Named`].
+    /// The caller's name, encoded before the request. See [`Named`].
     #[serde(skip)]
     pub(crate) caller: Option<String>,
     #[serde(skip)]
@@ -184,7 +184,7 @@ pub(crate) struct Directory {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReadPoint {
     pub(crate) group: GroupId,
-    /// By the leader's lease, if it has one.
+    /// Whether the leader may use its lease.
     pub(crate) lease: bool,
 }
 
@@ -203,7 +203,7 @@ pub(crate) struct RemoveFsm {
     pub(crate) name: String,
 }
 
-/// Upgrade: at the leader of the group.
+/// Upgrade an fsm at its leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Upgrade {
     pub(crate) group: GroupId,
@@ -217,14 +217,14 @@ pub(crate) struct Checkpoint {
     pub(crate) group: GroupId,
 }
 
-/// A directory's command about a member: at the leader of group 0, which knows who is there.
+/// Change a member at the leader of group 0, which knows which nodes are reachable.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Member {
     pub(crate) command: Vec<u8>,
     pub(crate) force: bool,
 }
 
-/// A node with a ticket wants to join: at the leader of group 0.
+/// Admit a node with a ticket, at the leader of group 0.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Join {
     pub(crate) proof: [u8; 32],
@@ -232,11 +232,11 @@ pub(crate) struct Join {
     pub(crate) exporter: Hidden,
 }
 
-/// The key of the cluster's authority, for a voter that has none.
+/// Get the CA's private key, for a voter that lacks it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct AuthorityKey;
 
-/// The node that asks is at another address from now on. It says so itself.
+/// Announce the sender's new address.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Moved {
     pub(crate) quic: String,
@@ -250,14 +250,14 @@ pub(crate) struct Restore {
     pub(crate) fresh: bool,
 }
 
-/// Have this image durable here; fetch it from the node `from` if need be.
+/// Store an image durably, fetching it from the node `from` if necessary.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StageImage {
     pub(crate) image: Digest,
     pub(crate) from: NodeId,
 }
 
-/// Have this plugin's bytes durable and compiled here; fetch them from the node `from` if need be.
+/// Store and compile a plugin, fetching it from the node `from` if necessary.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Stage {
     pub(crate) plugin: Digest,
@@ -271,17 +271,17 @@ pub(crate) struct Transfer {
     pub(crate) to: Option<NodeId>,
 }
 
-/// Change settings of the node that is asked. Values are JSON.
+/// Change the receiver's settings. Values are JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Configure {
     pub(crate) set: BTreeMap<String, String>,
 }
 
-/// Whether the node that is asked wants no leadership: it is drained or unfit.
+/// Ask whether the receiver declines leadership because it is drained or unfit.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Draining;
 
-/// Skip an entry at which the fsm stands still: at the leader of the group.
+/// Skip an entry at which the fsm is stalled, at the leader of the group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Skip {
     pub(crate) group: GroupId,
@@ -289,18 +289,18 @@ pub(crate) struct Skip {
     pub(crate) force: bool,
 }
 
-/// Whether the fsm stands still at this entry on the node that is asked.
+/// Check that the receiver's replica is stalled at this entry, and hold it there.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct IsStuck {
     pub(crate) group: GroupId,
     pub(crate) index: Index,
 }
 
-/// The place of the caller's name on the wire. It is no request: reading puts it into the command or query that follows.
+/// Reserves the wire tag for a caller's name. The decoder moves the name into the following command or query.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Named {}
 
-/// The node that asks needs a new certificate for this key: at the leader of group 0.
+/// Sign a new certificate for the sender, at the leader of group 0.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Certify {
     pub(crate) csr: Vec<u8>,
@@ -312,15 +312,15 @@ pub(crate) struct CertifyClient {
     pub(crate) csr: Vec<u8>,
 }
 
-/// What the node that is asked shows and trusts.
+/// Get the receiver's certificate and trusted CAs.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Identity;
 
-/// Have another authority sign the certificates of all nodes: at the leader of group 0.
+/// Reissue all node certificates under a new CA, at the leader of group 0.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReplaceAuthority;
 
-/// Trust the one before no more: at the leader of group 0.
+/// Stop trusting the previous CA, at the leader of group 0.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct FinishAuthority {
     pub(crate) force: bool,
@@ -334,13 +334,13 @@ pub(crate) struct SetLimits {
     pub(crate) limits: BTreeMap<String, u64>,
 }
 
-/// How far the node that is asked is with this plugin.
+/// Get the receiver's staging progress for a plugin.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Staging {
     pub(crate) plugin: Digest,
 }
 
-/// Since which index a new session exists: at the leader of the group.
+/// Get the start index for a new session from the leader of the group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct OpenSession {
     pub(crate) group: GroupId,
@@ -356,13 +356,13 @@ pub(crate) struct Run {
     pub(crate) bodies: Arc<[Bytes]>,
 }
 
-/// What the replicas of the node that is asked say of their chains at these indexes.
+/// Get the receiver's outcome chain reports at these indexes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Testify {
     pub(crate) at: Vec<(GroupId, Index)>,
 }
 
-/// What follows from a comparison for the replica of the node that is asked.
+/// Deliver the verdict of an outcome chain comparison to the receiver's replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Rule {
     pub(crate) group: GroupId,
@@ -389,41 +389,42 @@ pub(crate) struct CreateFsmForRestore {
     pub(crate) base: Index,
 }
 
-/// What the clock of the node that is asked shows. Only to one that names the feature `clocks`, like the next.
+/// Read the receiver's clock. The receiver must support the feature `clocks`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Clock;
 
-/// The node that is asked is to go by its clock if it holds a jump back, or only if that was a jump back.
+/// Accept an unconfirmed clock jump, optionally only a backward one. The receiver must support the feature `clocks`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct AcceptClock {
     pub(crate) back_only: bool,
 }
 
-/// Whether the group's time is far ahead, and with `write` bring it back: at its leader. Only with the feature `clocks`.
+/// Ask the leader whether the group's time is far ahead, and rewind it if `write` is set. Needs the feature `clocks`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Rewind {
     pub(crate) group: GroupId,
     pub(crate) write: bool,
 }
 
-/// How the node that is asked is. Only to one that names the feature `monitor`.
+/// Get the receiver's health. The receiver must support the feature `monitor`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Health;
 
-/// Where the time of these entries went. Only to a node that names the feature `observe`, like the next two.
+/// Get the latency breakdown of these entries. The receiver must support the feature `observe`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Timings {
     pub(crate) entries: BTreeSet<(GroupId, Index)>,
 }
 
-/// The newest slow commands of the asked node's clients.
+/// Get the receiver's latest slow commands. The receiver must support the feature `observe`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SlowRecords {
     pub(crate) scope: Scope,
     pub(crate) limit: usize,
 }
 
-/// What the asked node has counted: in sum for the fsms of a scope with a text in their name, and for each of a page.
+/// Get the total counters of the fsms that match `scope` and `contains`, and the counters of each fsm in `page`. The
+/// receiver must support the feature `observe`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Counters {
     pub(crate) scope: Scope,
@@ -431,30 +432,30 @@ pub(crate) struct Counters {
     pub(crate) page: Vec<GroupId>,
 }
 
-/// Like `Apply`, but "not yet" does not use the key up. Only with the feature `methods`, like the next two.
+/// Like `Apply`, but a "not yet" outcome does not consume the key. Needs the feature `methods`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Try(pub(crate) Apply);
 
-/// The next events of an fsm: at its leader, for a node whose own replica cannot say.
+/// Read an fsm's next events from its leader, if no local replica can serve them. Needs the feature `methods`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Events {
     pub(crate) group: GroupId,
     pub(crate) start: Start,
-    /// Beginnings of topics; none for all.
+    /// Topic prefixes. An empty list matches all topics.
     pub(crate) topics: Vec<String>,
-    /// It also answers once the page's `stirred` is above this.
+    /// The leader also replies once the page's `stirred` exceeds this index.
     pub(crate) stirred: Index,
-    /// How long it waits if there are none.
+    /// How long to wait if there are no events.
     pub(crate) wait_ms: u32,
 }
 
-/// The methods and timers of an fsm: at its leader.
+/// Get an fsm's methods and timers from its leader. Needs the feature `methods`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Describe {
     pub(crate) group: GroupId,
 }
 
-/// Like `Upgrade`, for the fsm's history. Only with the feature `history`, like the next three.
+/// Like `Upgrade`, but recorded in the fsm's history. Needs the feature `history`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct UpgradeBy(
     pub(crate) Upgrade,
@@ -462,11 +463,11 @@ pub(crate) struct UpgradeBy(
     pub(crate) Option<Probation>,
 );
 
-/// Like `Restore`, for the fsm's history.
+/// Like `Restore`, but recorded in the fsm's history. Needs the feature `history`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct RestoreBy(pub(crate) Restore, pub(crate) Author);
 
-/// Undo the upgrade with this index: at the leader of the group.
+/// Roll back the upgrade with this index, at the leader of the group. Needs the feature `history`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct RollBack {
     pub(crate) group: GroupId,
@@ -477,33 +478,32 @@ pub(crate) struct RollBack {
     pub(crate) dropped: Vec<Dropped>,
 }
 
-/// Answered with the index if the node that is asked has the state from before this upgrade, and the log since.
+/// Get the upgrade's index if the receiver has the state before it and the log since. Needs the feature `history`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Keeps {
     pub(crate) group: GroupId,
     pub(crate) upgrade: Index,
 }
 
-/// The entry that has used an idempotency key up, if that is remembered: at the leader of the group. A release before
-/// 0.3.0 cannot read this request, nor the next.
+/// Ask the leader which entry consumed an idempotency key, if it is still known. Needs release 0.3.0 or later.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Recall {
     pub(crate) group: GroupId,
     pub(crate) key: [u8; 16],
 }
 
-/// The last index of a removed fsm with this name, if the node that is asked remembers one.
+/// Get the last index of a removed fsm, if the receiver knows it. Needs release 0.3.0 or later.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LastIndex {
     pub(crate) name: String,
 }
 
-/// What the node that is asked has and uses. A release before 0.3.0 refuses this request as malformed.
+/// Get the receiver's resource usage. A release before 0.3.0 refuses this request as malformed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Resources;
 
-/// Whether a way back from an upgrade works, as the node that is asked finds on a copy. A release before 0.3.0 cannot read
-/// this request, and the way is then untried.
+/// Test a rollback option on a copy of the receiver's state. A release before 0.3.0 cannot decode this request, which
+/// leaves the option untested.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TryWay {
     pub(crate) group: GroupId,
@@ -516,9 +516,9 @@ pub(crate) struct TryWay {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct CreateFsms {
     pub(crate) fsm: CreateFsm,
-    /// The names of the others. Only with the feature `create-many`.
+    /// The names of additional fsms. Needs the feature `create-many`.
     pub(crate) more: Vec<String>,
-    /// Only with the feature `placement`.
+    /// The replica count. Needs the feature `placement`.
     pub(crate) replicas: Option<u8>,
     pub(crate) base: Index,
     pub(crate) for_restore: bool,
@@ -540,35 +540,35 @@ pub(crate) struct LastIndexes {
     pub(crate) names: Vec<String>,
 }
 
-/// Whether these new fsms run on the node that is asked. Only to one that names the feature `placement`, like the next two.
+/// Ask whether these new fsms have started on the receiver, which must support the feature `placement`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Started {
     pub(crate) groups: Vec<GroupId>,
 }
 
-/// What the node that is asked carries, and whether it takes more.
+/// Get the receiver's load and capacity. The receiver must support the feature `placement`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Load;
 
-/// The groups that the node which is asked leads.
+/// List the groups that the receiver leads. The receiver must support the feature `placement`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Leading;
 
-/// Apply a courier's parcel: at the leader of the group, and only with the feature `messages`, like the next three.
+/// Deliver messages to the leader of the group. Needs the feature `messages`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Deliver {
     pub(crate) group: GroupId,
     pub(crate) parcel: Parcel,
 }
 
-/// Apply an entry about links that an operator has asked for.
+/// Apply an operator's link change at the leader of the group. Needs the feature `messages`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ProposeLink {
     pub(crate) group: GroupId,
     pub(crate) entry: LinkEntry,
 }
 
-/// The ends of links that an fsm has, linearizably.
+/// Read an fsm's link endpoints linearizably at its leader. Needs the feature `messages`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LinkEnds {
     pub(crate) group: GroupId,
@@ -588,23 +588,24 @@ impl LinkEnds {
     }
 }
 
-/// Have a courier begin nothing for a while. Answered once it is quiet.
+/// Pause message delivery at the leader, which replies once nothing is in flight. Needs the feature `messages`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PauseCourier {
     pub(crate) group: GroupId,
-    /// Random, and the same when the pause is ended.
+    /// A random id, reused to end the pause.
     pub(crate) id: u64,
-    /// 0 ends it.
+    /// The duration of the pause. Zero ends it.
     pub(crate) for_ms: u32,
 }
 
-/// End a group if it waits for its restore: at its leader. Only to one that names the feature `cancel-restore`, like the next.
+/// Retire a group that awaits its restore, at its leader. The receiver must support the feature `cancel-restore`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct CancelRestore {
     pub(crate) group: GroupId,
 }
 
-/// Like `RemoveFsm`, but by group, so that a late request meets no other fsm of that name: at the leader of group 0.
+/// Like `RemoveFsm`, but by group id, so that a late request cannot remove another fsm with the same name. The receiver
+/// must support the feature `cancel-restore`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct RemoveRetired {
     pub(crate) group: GroupId,

@@ -1,4 +1,4 @@
-//! The bytes of requests and replies. What earlier releases cannot read is left out here, and nowhere else.
+//! The wire encoding of requests and replies. Only this module omits data that earlier releases cannot decode.
 
 use bytes::Bytes;
 use coracle_contract::{Gate, read_commands, write_commands};
@@ -12,17 +12,17 @@ use crate::server::rpc::{Call, Failure};
 /// Version of the encoding; a peer of another version is refused by name.
 const VERSION: u8 = 1;
 
-/// The place of [`Named`](super::request::Named) among the calls.
+/// The wire tag of [`Named`](super::request::Named).
 const NAMED: u8 = 20;
 
 impl Call {
-    /// The bytes for a node that runs these epochs. One that knows no callers gets no name.
+    /// Encodes the call for a peer. Omits the caller's name if none of the peer's epochs supports callers.
     pub(crate) fn encode_for(&self, epochs: impl FnOnce() -> Vec<u32>) -> Bytes {
         let is_read = |_: &&String| epochs().into_iter().any(|it| Gate::Callers.is_open_in(it));
         self.encode_with(self.caller().filter(is_read))
     }
 
-    /// The bytes for a node of this release.
+    /// Encodes the call for a peer of this release.
     #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn encode(&self) -> Bytes {
         self.encode_with(self.caller())
@@ -37,7 +37,7 @@ impl Call {
         }
     }
 
-    /// What a client gave for the fsm goes behind the rest: whoever reads it need not copy it.
+    /// Encodes the call with the client's payload last, so that the decoder need not copy it.
     fn encode_with(&self, caller: Option<&String>) -> Bytes {
         let mut bytes = caller.map_or_else(Vec::new, |caller| encode(&(NAMED, caller)));
         bytes.extend(encode(self));
@@ -84,10 +84,10 @@ impl Call {
     }
 }
 
-/// Encodes what is answered to a peer.
+/// Encodes a response to a peer.
 pub(crate) fn encode_result(result: &Result<CallReply, Failure>) -> Bytes {
     let mut bytes = encode(result);
-    // It follows the failure, so that older nodes read past it.
+    // The detail follows the failure, where older nodes ignore it.
     if let Err(Failure {
         detail: detail @ Some(_),
         ..
@@ -98,7 +98,7 @@ pub(crate) fn encode_result(result: &Result<CallReply, Failure>) -> Bytes {
     bytes.into()
 }
 
-/// Decodes what a peer answered; what cannot be read leaves the outcome unknown.
+/// Decodes a peer's response. A malformed response yields an unknown outcome.
 pub(crate) fn decode_result(bytes: &[u8]) -> Result<CallReply, Failure> {
     match decode(bytes) {
         Ok((Err(failure), detail)) => Err(Failure {
@@ -117,7 +117,7 @@ fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bytes.expect("owned values without maps of unknown length always encode")
 }
 
-/// Reads a value, and says what follows it.
+/// Decodes a value and returns it with the remaining bytes.
 fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<(T, &[u8]), String> {
     match bytes.split_first() {
         Some((&VERSION, rest)) => {

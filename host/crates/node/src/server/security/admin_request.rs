@@ -1,7 +1,7 @@
-//! A new token for an admin, asked for by a file in the data folder: no port is a way in for somebody without a token.
+//! Recovers admin access through a request file in the data directory, so that no port has to accept such requests.
 //!
-//! The file is empty, so that it fits on a full disk, and its name has the token's digest. The node removes it when the
-//! cluster knows the token, and leaves another if it never will.
+//! The file is empty, so that it fits on a full disk, and its name contains the token's digest. The node removes it
+//! once the token is registered, and writes a refusal file if the request fails permanently.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,11 +27,11 @@ use crate::server::settings::Settings;
 const REQUEST: &str = "admin-request.";
 const REFUSAL: &str = "admin-request.refused";
 
-/// Between two looks for a request, and for one try.
+/// The polling interval, and the timeout for one attempt.
 const PAUSE: Duration = Duration::from_secs(1);
 const STEP: Duration = Duration::from_secs(5);
 
-/// What has become of a request.
+/// The status of a request.
 #[derive(Debug)]
 pub enum Progress {
     Waits,
@@ -39,7 +39,7 @@ pub enum Progress {
     Refused(String),
 }
 
-/// Asks the node of this data folder.
+/// Writes a request file to the data directory, replacing any earlier request.
 pub fn leave(data: &Path, token: &Digest) -> io::Result<()> {
     match fs::remove_file(data.join(REFUSAL)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -63,7 +63,7 @@ fn request(data: &Path, token: &Digest) -> PathBuf {
     data.join(format!("{REQUEST}{token}"))
 }
 
-/// The token of the request that waits.
+/// Returns the token digest of the pending request, if any.
 fn asked(data: &Path) -> Option<Digest> {
     fs::read_dir(data).ok()?.flatten().find_map(|file| {
         let name = file.file_name().into_string().ok()?;
@@ -117,7 +117,7 @@ impl AdminRequests {
                     replace(&data.join(REFUSAL), &why, PUBLIC_FILE)
                 });
                 if let Err(error) = told.and_then(|()| fs::remove_file(request(data, &token))) {
-                    // Otherwise it would bring back a token that was revoked.
+                    // Stop, because the leftover file would recreate the token after a revocation.
                     return warn!(%error, "remove {REQUEST}{token} from the data folder; no further request is served");
                 }
             }
@@ -129,7 +129,7 @@ impl AdminRequests {
         self.router.catch_up(deadline).await?;
         self.certificates.signing_authority()?;
         let directory = self.known.directory();
-        // The directory never lets the last of these go. It takes a token's digest for who makes another.
+        // A new token needs an existing token as its creator. The directory always keeps one permanent admin token.
         let Some((&by, _)) = directory
             .access
             .iter()

@@ -1,5 +1,5 @@
-//! The audit trail: writes records into the directory, tells them as events, and keeps them in a file, because the directory has
-//! only the latest.
+//! The audit trail. Records are written to the cluster directory, published as events, and appended to files, because
+//! the directory keeps only the latest.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions, rename};
@@ -26,26 +26,26 @@ use crate::server::security::tokenless::Tokenless;
 use crate::server::settings::Settings;
 use crate::server::storage::fill_random;
 
-/// Its name in the data folder. A line is one [`Record`] as JSON; a deed has a second line once its outcome is known.
+/// The audit file in the data directory. Each line is a JSON [`Record`]; a second line adds an operation's outcome.
 const FILE: &str = "audit.jsonl";
 
-/// In this folder each tenant has a file of its own, so that nobody pushes others out.
+/// The directory of per-tenant audit files. Separate files keep one tenant from evicting another's records.
 const TENANTS: &str = "audit";
 
-/// The file before a file is `audit.old.jsonl`, for instance.
+/// The extension of a rotated file, as in `audit.old.jsonl`.
 const OLD: &str = "old.jsonl";
 
-/// A file that is longer makes room for a new one. There may be many tenants.
+/// The sizes at which files are rotated. The tenant limit is small because there may be many tenants.
 const MAX_BYTES: u64 = 32 << 20;
 const MAX_TENANT_BYTES: u64 = 256 << 10;
 
-/// Longer than any line.
+/// The number of bytes read from the end of a file. Must exceed the longest line.
 const LAST_BYTES: u64 = 64 << 10;
 
-/// For a new cluster to get its first token, before which it keeps no trail.
+/// How long to wait for a new cluster's first token. Nothing is audited before then.
 const ARRIVAL: Duration = Duration::from_millis(500);
 
-/// The outcomes of a deed that may have had its effect.
+/// The outcomes of an operation that may have taken effect.
 const MAY_BE_DONE: [&str; 3] = ["", "timeout", "outcome-unknown"];
 
 /// Keeps the audit trail.
@@ -140,7 +140,7 @@ impl Audit {
     }
 }
 
-/// Where the deeds begin that are not about an earlier tenant or fsm with the name of this scope.
+/// Returns the position of the first record that cannot concern a removed tenant or fsm with the same name.
 fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
     let Some(tenant) = scope.tenant() else {
         return 0;
@@ -157,14 +157,14 @@ fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
                 _ => it.deed.is_removal_of_tenant(tenant),
             }
     };
-    // A removal that the trail has forgotten is older than all deeds of the cluster that it has.
+    // An evicted removal is older than all cluster-scoped records that remain.
     let may_lack_one = deeds.len() >= MAX_DEEDS && tenant != DEFAULT_TENANT;
     let oldest = deeds.iter().position(|it| it.deed.place == Scope::Cluster);
     let removal = deeds.iter().rposition(removes).map(|at| at + 1);
     removal.max(oldest.filter(|_| may_lack_one)).unwrap_or(0)
 }
 
-/// What was written down after this number, each with the tenant that it belongs to, if there is such a one.
+/// Returns the records after number `last`, each with its tenant if that tenant exists.
 fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
     let trail = &directory.trail;
     if trail.last <= last {
@@ -181,7 +181,7 @@ fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
     news
 }
 
-/// A deed as clients read it, once [`Record`] has taken its target apart.
+/// Converts a stored record to its API form. [`Record`] later splits its target.
 fn told(written: &Written) -> Deed {
     let deed = &written.deed;
     Deed {
@@ -206,7 +206,7 @@ fn append(folder: &Path, deeds: &[(Option<String>, Deed)]) -> io::Result<()> {
         serde_json::to_writer(&mut *text, &Record::from(deed.clone()))?;
         text.push(b'\n');
     }
-    // One that cannot be written keeps no other from it.
+    // A failure on one file must not prevent writes to the others.
     let written = texts
         .into_iter()
         .map(|(tenant, text)| add(folder, tenant.as_deref(), &text));
@@ -260,7 +260,7 @@ fn last_number_in(path: &Path) -> Option<u64> {
     number_at(&end)
 }
 
-/// That of the last whole line in the end of a file.
+/// Returns the record number of the last complete line in `end`.
 pub(crate) fn number_at(end: &[u8]) -> Option<u64> {
     let mut lines = end.split(|byte| *byte == b'\n').rev();
     let deed = lines.find_map(|line| serde_json::from_slice::<Deed>(line).ok())?;

@@ -1,8 +1,8 @@
-//! Keeps the certificate of this node, and whose certificates it trusts.
+//! Maintains this node's certificate and its trusted certificate authorities (CAs).
 //!
-//! A certificate is renewed long before it ends, and when the cluster has got another authority. The node's own key stays
-//! what it is. Connections that are open go on, unless the authority behind them is trusted no more.
-//! With one that is not valid a node reaches no leader, so it signs that one itself if it can.
+//! The certificate is renewed well before it expires, and after a CA rotation. The node's key never changes. Open
+//! connections survive unless their CA is no longer trusted. A node with an invalid certificate cannot reach a leader,
+//! so it signs a new one itself if it can.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,16 +33,16 @@ use crate::server::rpc::reply::{Certificate, Identity};
 use crate::server::rpc::{Failure, Hidden, Why, request};
 use crate::server::settings::Settings;
 
-/// Between two looks at a certificate that was fresh.
+/// The interval between checks of a fresh certificate.
 const LOOK: Duration = Duration::from_secs(3600);
 
-/// Between two tries to get a new one.
+/// The delay between renewal attempts.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Time for a peer to hand over the authority's key.
+/// The timeout for fetching the CA key from a peer.
 const KEY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// For the leader to sign.
+/// The timeout for the leader to sign a certificate.
 const SIGNING: Duration = Duration::from_secs(5);
 
 /// The certificate of this node, and the keys of the cluster's authorities.
@@ -66,7 +66,7 @@ impl Certificates {
         })
     }
 
-    /// Looks after the certificate for as long as the node runs.
+    /// Renews the certificate as needed until the node stops.
     pub(crate) async fn keep(self: Arc<Self>) {
         let (mut shown, mut said) = (None, None);
         loop {
@@ -75,7 +75,7 @@ impl Certificates {
                 warn!(reason = %failure, "no other node takes the certificate of this one");
             }
             said = failure;
-            // A node that is behind would trust those again that were replaced.
+            // A node with a stale directory would trust replaced CAs again.
             let in_touch = || self.known.is_in_touch().then_some(());
             if self
                 .known
@@ -105,7 +105,7 @@ impl Certificates {
         }
     }
 
-    /// What this node shows and trusts, by its files.
+    /// Reads this node's certificate and trusted CAs from disk.
     pub(crate) fn identity(&self) -> Result<Identity, Failure> {
         let tls = &self.settings.file.tls;
         let trusted = authorities(&read(&tls.ca)?).map_err(internal)?;
@@ -126,7 +126,7 @@ impl Certificates {
         }
     }
 
-    /// The one of them that signs certificates of nodes.
+    /// Returns the certificate of the CA that signs node certificates.
     pub(crate) fn signer(&self) -> Result<String, Failure> {
         if let Some(signer) = self.known.directory().authorities.signer() {
             return Ok(signer.clone());
@@ -141,12 +141,12 @@ impl Certificates {
         Ok(authority.at(self.known.time.date()))
     }
 
-    /// Whether this authority has signed a certificate that will do for long.
+    /// Whether `certificate` was signed by `authority` and is not close to expiry.
     pub(crate) fn is_fresh(&self, certificate: &str, authority: &str) -> bool {
         is_fresh(certificate, authority, self.known.time.date())
     }
 
-    /// Renews a certificate that is not valid now, and takes up one that an operator has. `shown`: the last that was seen.
+    /// Renews an invalid certificate, or loads one that an operator renewed. `shown` is the last one seen.
     fn stay_valid(&self, shown: &mut Option<String>) -> Result<(), Failure> {
         let (config, now) = (&self.settings.file, self.known.time.date());
         let mut certificate = read(&config.tls.cert)?;
@@ -192,7 +192,7 @@ impl Certificates {
             || !trusted.iter().all(|it| self.authority_of(it).is_ok())
     }
 
-    /// Keeps the keys of these authorities, and no others; some are in `more`.
+    /// Stores exactly the available keys of the `trusted` CAs, taken from the key file and from `more`.
     pub(crate) fn keep_authority_keys(
         &self,
         trusted: &[String],
@@ -213,7 +213,7 @@ impl Certificates {
         Ok(())
     }
 
-    /// Trusts whom the cluster trusts, and gets a new certificate if the old one will not do for long.
+    /// Updates the trusted CAs, and renews the certificate if it is no longer fresh.
     async fn renew(&self, wanted: &Authorities) -> Result<(), Failure> {
         let tls = &self.settings.file.tls;
         let before = self.identity()?;
@@ -245,7 +245,8 @@ impl Certificates {
         Ok(())
     }
 
-    /// Whether clients are shown a certificate with this node's host. Without the authority's key that is its own.
+    /// Whether the certificate presented to clients covers this node's hosts. Without the CA key, the node presents its
+    /// own certificate.
     fn serves_clients(&self, certificate: &str) -> bool {
         let has = |host: &String| certificate_has_host(certificate, host);
         self.settings.file.authority_key().exists() || self.hosts_of(self.node).iter().all(has)
@@ -273,7 +274,7 @@ impl Certificates {
         Ok(signed.await?.0)
     }
 
-    /// Signs a certificate for the key of a node, which asks for itself.
+    /// Signs the requesting node's certificate.
     pub(crate) fn certify(&self, node: NodeId, csr: &[u8]) -> Result<String, Failure> {
         let authority = self.signing_authority()?;
         let refused =
@@ -283,7 +284,7 @@ impl Certificates {
         signed.map_err(refused)
     }
 
-    /// Signs a certificate for a client's key. Its name says nothing: the cluster knows the key.
+    /// Signs a client certificate. The subject name is irrelevant, because clients are identified by their key.
     pub(crate) fn certify_client_here(&self, csr: &[u8]) -> Result<Certificate, Failure> {
         self.replicas.check_leads(GroupId::SYSTEM)?;
         let bad = |e: IdentityError| Failure::not_applied(Code::BadRequest, e.to_string());
@@ -293,7 +294,7 @@ impl Certificates {
         signed.map(Certificate).map_err(bad)
     }
 
-    /// Hands the authority's key to a peer that votes and may therefore have to let nodes in.
+    /// Returns the CA keys for a voter, which may have to admit new nodes.
     pub(crate) fn share_authority(&self, from: NodeId) -> Result<Hidden, Failure> {
         let state = self.known.directory();
         let voter = state
@@ -321,7 +322,7 @@ impl Certificates {
         Ok(())
     }
 
-    /// Refuses to sign while the clock stands like one of these. Who asks tries again, and soon another node leads.
+    /// Fails if the clock's status is in `bad`. The requester retries, and another node soon takes over as leader.
     pub(crate) fn check_clock(&self, bad: &[Standing]) -> Result<(), Failure> {
         let reading = self.known.time.read();
         if !bad.contains(&reading.standing) {

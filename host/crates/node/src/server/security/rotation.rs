@@ -1,4 +1,4 @@
-//! Replaces the cluster's authority, in the steps of [`AuthorityStep`], each once all nodes have followed the last one.
+//! Rotates the cluster's CA. Each [`AuthorityStep`] begins once all nodes have completed the previous one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use crate::server::security::certificates::Certificates;
 use crate::server::security::tokenless::Tokenless;
 use crate::server::settings::Settings;
 
-/// Between two looks at how far the nodes are.
+/// The interval at which the nodes' progress is polled.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// For a node to say how far it is.
+/// The timeout for a node to report its progress.
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// Replaces the cluster's authority.
@@ -94,7 +94,7 @@ impl Rotation {
         })
     }
 
-    /// What this node says once it has followed as well.
+    /// Waits until this node has completed the step, and returns its CA information.
     async fn has_changed(
         &self,
         replacing: bool,
@@ -112,14 +112,14 @@ impl Rotation {
         }
     }
 
-    /// Goes on with the replacement until all nodes have certificates of the new authority; this node must lead group 0.
+    /// Starts or resumes a rotation, until all nodes have certificates from the new CA. This node must lead group 0.
     pub(crate) async fn replace_authority_here(&self, deadline: Instant) -> Result<(), Failure> {
         self.begin_step(deadline).await?;
-        // Whoever answers knows the commands that follow.
+        // A node that answers this request also supports the following commands.
         self.await_all(deadline, |_, _| true).await?;
         let authorities = self.known.directory().authorities.clone();
         let goes_on = |new: &&String| {
-            // Whoever had made it may have lost its key before anybody else had it.
+            // The node that generated the new CA may have lost the key before sharing it.
             authorities.newest_signs || self.certificates.authority_of(new).is_ok()
         };
         let begun = authorities
@@ -141,7 +141,7 @@ impl Rotation {
         Ok(())
     }
 
-    /// Trusts the old authority no more; this node must lead group 0.
+    /// Stops trusting the old CA. This node must lead group 0.
     pub(crate) async fn finish_authority_here(
         &self,
         force: bool,
@@ -173,7 +173,7 @@ impl Rotation {
     async fn make_authority(&self, deadline: Instant) -> Result<String, Failure> {
         let internal =
             |error: IdentityError| Failure::not_applied(Code::Internal, error.to_string());
-        // It is dated by the clock.
+        // The CA's validity period comes from the system clock.
         self.certificates
             .check_clock(&[Standing::Comparing, Standing::Wrong, Standing::Held])?;
         let new = Authority::generate(&self.settings.file.cluster).map_err(internal)?;
@@ -195,17 +195,17 @@ impl Rotation {
             .map(drop)
     }
 
-    /// Waits until that is so on all nodes that stay in the cluster; `is_so` is told whether the node votes.
+    /// Waits until `is_so` holds for all remaining nodes. Its first argument is whether the node votes.
     async fn await_all(
         &self,
         deadline: Instant,
         is_so: impl Fn(bool, &Identity) -> bool,
     ) -> Result<(), Failure> {
-        // Whoever asks is to hear which nodes are behind before his time is over.
+        // Reserve time to tell the client which nodes are behind.
         let deadline = deadline - ANSWER / 4;
         loop {
             let mut behind = Vec::new();
-            // Somebody may join meanwhile.
+            // Reread the list, because a node may have joined.
             for node in self.known.serving_nodes() {
                 let directory = self.known.directory();
                 let known = directory.members.nodes.get(&node);
@@ -234,7 +234,7 @@ impl Rotation {
     }
 }
 
-/// Whether a node could go on if all others had certificates of this authority. Those that vote need its key as well.
+/// Whether a node trusts `authority` and, if it votes, has its key.
 fn is_ready(votes: bool, identity: &Identity, authority: &String) -> bool {
     identity.trusted.contains(authority) && (!votes || identity.signs_for.contains(authority))
 }

@@ -1,4 +1,4 @@
-//! Tenants on behalf of clients.
+//! The client API for tenants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -148,7 +148,7 @@ impl Tenants {
             .collect();
         let hosts = hosts.map_err(|it| ApiError::new(Code::BadRequest, it.to_string()))?;
         let wanted = listed(&hosts);
-        // A list that stays empty must not bar the way back to an earlier release.
+        // An unchanged list must not enable the feature, which would prevent a downgrade.
         if self.hook_hosts(name, deadline).await? != wanted {
             self.features
                 .use_feature_soon(Feature::Messages, deadline)

@@ -1,4 +1,4 @@
-//! A cluster without access tokens: lets in whom [`coracle_driver::tokenless`] allows, warns, and turns tokens on.
+//! Clusters without access tokens: admits callers as [`coracle_driver::tokenless`] allows, warns, and enables tokens.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,35 +31,35 @@ use crate::server::rpc::{Failure, Why};
 use crate::server::settings::Settings;
 use crate::{access, recover};
 
-/// The file that a migration leaves in the data folder, and what it says.
+/// The name and content of the marker file that a migration leaves in the data directory.
 const MARKER: (&str, &[u8]) = ("migrated-from", b"461fb13");
 
-/// For so long a node relies on a majority's word that there is no token. Whoever turns tokens on waits it out, twice over
-/// for clocks that differ in pace.
+/// How long a node relies on a majority's confirmation that no token exists. Enabling tokens waits twice as long, to
+/// allow for clock drift.
 const LEASE: Duration = Duration::from_millis(500);
 
-/// For the hellos of the other voters, and for a new leader to register the members.
+/// How long to wait for the other voters' handshakes, and for a new leader to register the members.
 const ARRIVAL: Duration = Duration::from_millis(500);
 
-/// After the start, for a leader to be elected before the node says that nobody gets in.
+/// How long after startup to wait for an election before warning that no client has access.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Between two looks of the task that watches, and for what it asks of the leader.
+/// The polling interval of the background task, and the timeout for its requests to the leader.
 const PAUSE: Duration = Duration::from_millis(250);
 const STEP: Duration = Duration::from_secs(1);
 
-/// What lets an operator into a cluster that has no token.
+/// Instructions for gaining access to a cluster that has no token.
 const REMEDY: &str = "draw a token with `T=cra1$(openssl rand -hex 16)`, set `admin` under `[access]` in the \
      configuration of every node to what `printf %s $T | sha256sum` prints, start the nodes again, and set \
      CORACLE_TOKEN=$T";
 
-/// Whether a data folder came by migration.
+/// Whether the data directory was created by a migration.
 pub(in crate::server) fn is_migrated(disk: &dyn Disk) -> Result<bool, KeptFileError> {
     let text = kept_file::read(disk, MARKER.0)?;
     Ok(text.is_some_and(|text| text.trim_ascii() == MARKER.1))
 }
 
-/// What this node's own files say about it.
+/// Reads whether this node has a configured admin token and whether it was recovered.
 fn own(config: &Config) -> Own {
     // A recovery by 461fb13 cannot have lost a token.
     let recovered = recover::marker(&config.data_dir).is_some_and(|it| it.release.is_some());
@@ -67,7 +67,7 @@ fn own(config: &Config) -> Own {
     Own { admin, recovered }
 }
 
-/// Whether programs on this machine get in without a token.
+/// Decides whether local clients are admitted without a token.
 #[derive(Debug)]
 pub(crate) struct Tokenless {
     node: NodeId,
@@ -77,9 +77,9 @@ pub(crate) struct Tokenless {
     settings: Arc<Settings>,
     features: Arc<Features>,
     own: Own,
-    /// A majority has said that the cluster came by migration, which stays true when they go down.
+    /// Whether a majority has confirmed that the cluster was migrated. Stays set if those nodes go down.
     confirmed: AtomicBool,
-    /// When this node last began to learn all that was committed, and succeeded. One request renews it for all.
+    /// The start time of the last successful catch-up. One request renews this lease for all requests.
     current: Mutex<Option<Instant>>,
 }
 
@@ -103,9 +103,9 @@ impl Tokenless {
         self.entry() == Entry::Tokenless
     }
 
-    /// Waits until the directory has the first token. Whatever else is about tokens, tenants or the audit trail must not
-    /// come before it: until then, nodes of an older release may be left that could not apply it. A migrated
-    /// cluster has none of those.
+    /// Waits until the directory has its first token, or the cluster is tokenless. Commands about tokens, tenants or
+    /// auditing must wait for this, because older nodes that cannot apply them may remain until then. A migrated
+    /// cluster has no such nodes.
     pub(crate) async fn founded(&self, deadline: Instant) -> Result<(), Failure> {
         let has_token = || !self.known.directory().access.is_empty();
         let founded = || (has_token() || self.is_tokenless()).then_some(());
@@ -118,7 +118,7 @@ impl Tokenless {
         entry(self.own, &self.known.directory(), confirmed)
     }
 
-    /// Who a program on this machine is that has sent no token. Unlike a token, that is never judged by this node alone.
+    /// Authenticates a local client that sent no token. Unlike a token check, this always requires a majority.
     pub(crate) async fn local_caller(&self, deadline: Instant) -> Result<Caller, ApiError> {
         let mut current = Ok(());
         if self.entry() != Entry::Tokens {
@@ -143,7 +143,7 @@ impl Tokenless {
             (Entry::Nobody, Ok(())) => {
                 Err(unauthorized("no access token came, and the cluster has none").with_hint(REMEDY))
             }
-            // Idempotency keys and sessions go on under the first token.
+            // Idempotency keys and sessions carry over to the first token.
             (Entry::Tokenless, Ok(())) => Ok(Caller {
                 token: Caller::LOCAL,
                 access: Arc::new(AccessToken::first()),
@@ -151,7 +151,7 @@ impl Tokenless {
         }
     }
 
-    /// Sees to it that the directory has all that was committed a [`LEASE`] before now.
+    /// Ensures that the local directory is at most one [`LEASE`] out of date.
     async fn renew_lease(&self, deadline: Instant) -> Result<(), Failure> {
         let asked = Instant::now();
         let current = timeout_at(deadline, self.current.lock()).await;
@@ -164,7 +164,8 @@ impl Tokenless {
         Ok(())
     }
 
-    /// Counts the voters that came by migration. Only after [`renew_lease`](Self::renew_lease): an older directory has other voters.
+    /// Checks whether a majority of voters was migrated. Call [`renew_lease`](Self::renew_lease) first, because a stale
+    /// directory may list different voters.
     fn confirm_migration(&self) {
         let confirmed = &self.confirmed;
         if !confirmed.load(Ordering::SeqCst) && self.seems_migrated(&self.known.directory()) {
@@ -179,7 +180,7 @@ impl Tokenless {
         came_by_migration(directory, &migrated)
     }
 
-    /// Makes this the token of the first admin. When it returns, no node lets anybody in without a token.
+    /// Registers `token` as the first admin token. After this returns, every node requires a token.
     pub(crate) async fn turn_tokens_on(
         &self,
         token: &str,
@@ -206,7 +207,7 @@ impl Tokenless {
         Ok(TokensEnabled::new(access::id(&token)))
     }
 
-    /// Until the cluster has a token: says in the log who gets in, and has the directory remember the migration.
+    /// Logs the access mode and records the migration in the directory, until the cluster has a token.
     pub(crate) async fn watch_tokenless(self: Arc<Self>) {
         let began = Instant::now();
         let mut said: Option<(Entry, bool)> = None;
@@ -237,7 +238,7 @@ impl Tokenless {
             self.confirm_migration();
             return Ok(());
         }
-        // The steward would do it only as the leader; until then the other nodes would stay open.
+        // The steward registers the token only on the leader. Until then, the other nodes would stay open.
         if let Some(admin) = self.settings.file.access.admin {
             let token = Digest(admin.0);
             return self
@@ -246,7 +247,7 @@ impl Tokenless {
                 .await;
         }
         let leads = self.known.leader(GroupId::SYSTEM) == Some(self.node);
-        // A node that stays away for days is no reason to keep a majority busy.
+        // Avoid futile requests while a node is down, which may last for days.
         let all_there = directory
             .members
             .nodes
@@ -263,7 +264,7 @@ impl Tokenless {
     }
 }
 
-/// `sure`: whether the node has heard from a majority.
+/// Logs the access mode. `sure` is whether the node has heard from a majority.
 fn announce((entry, sure): (Entry, bool)) {
     match (entry, sure) {
         (Entry::Tokens, _) => {}

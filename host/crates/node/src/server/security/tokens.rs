@@ -1,4 +1,4 @@
-//! Who may do what: looks callers up, and makes and revokes their tokens.
+//! Authenticates callers, and creates and revokes access tokens.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -27,15 +27,15 @@ use crate::server::security::logged_tokens::LoggedTokens;
 use crate::server::security::tokenless::Tokenless;
 use crate::server::settings::Settings;
 
-/// For a token to arrive that another node has made a moment ago.
+/// How long to wait for a newly created token to replicate to this node.
 const ARRIVAL: Duration = Duration::from_millis(500);
 
-/// For one try to learn, after the start, what was revoked meanwhile; and between two of them.
+/// The timeout and retry delay for catching up on revocations after startup.
 const CATCH_UP: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(50));
 
 const NANOS: u64 = 1_000_000_000;
 
-/// The most seconds that a token may be good for, if it ends at all: a hundred years.
+/// The maximum lifetime of an expiring token, in seconds (100 years).
 const MAX_TTL: u64 = 100 * 365 * 24 * 3600;
 
 /// The access tokens.
@@ -133,7 +133,7 @@ impl Tokens {
                 let detail = "the role monitor is for the whole cluster: name no fsm and no tenant";
                 return Err(ApiError::new(Code::BadRequest, detail));
             }
-            // Who may not have it must not end the way back to an earlier release by asking.
+            // An unauthorized request must not enable the feature, which would prevent a downgrade.
             if !caller.access.allows(role, &scope) || caller.access.parent.is_some() {
                 return Err(Failure::from(Why::Directory(Refusal::MoreAccess)).into());
             }
@@ -215,8 +215,8 @@ impl Tokens {
         Ok(signed.await?.0)
     }
 
-    /// After the start, learns from a majority what was revoked while the node was down, and what time it is.
-    /// Until then it lets nobody in.
+    /// Learns the time and any missed revocations from a majority after startup. Until then, requests that need current
+    /// tokens are not admitted.
     pub(crate) async fn learn_access(self: Arc<Self>) {
         while self
             .router
@@ -232,7 +232,7 @@ impl Tokens {
 
     async fn find(&self, token: Digest, deadline: Instant) -> Option<AccessToken> {
         let access = || self.known.directory().access.get(&token).cloned();
-        // A new cluster registers the first token as soon as somebody leads it.
+        // A new cluster registers its first token only once it has a leader.
         let first = self.settings.file.access.admin.map(|admin| Digest(admin.0));
         if first == Some(token) && self.known.directory().access.is_empty() {
             return Some(AccessToken::first());
@@ -241,8 +241,8 @@ impl Tokens {
         self.known.until(patience, access).await
     }
 
-    /// The tokens that a caller may revoke, sorted by digest: an admin of the cluster all, others their own
-    /// and what they have made with it.
+    /// Returns the tokens that `caller` may revoke, sorted by digest: all for a cluster admin, and otherwise the
+    /// caller's token and its children.
     async fn revocable(
         &self,
         caller: &Caller,
@@ -307,7 +307,7 @@ fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
     ListedAccess { info, exact_role }
 }
 
-/// The word of the interface in the directory's.
+/// Converts an API role to a directory role.
 fn role(role: AccessRole) -> Result<Role, ApiError> {
     let found = Role::ALL.into_iter().find(|it| it.word() == role.word());
     found.ok_or_else(|| ApiError::new(Code::BadRequest, format!("there is no role {role} here")))

@@ -1,4 +1,4 @@
-//! `settings.toml` in the data folder. It has two kinds of keys, each with its own owner.
+//! `settings.toml` in the data directory, which stores runtime overrides and required features.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,11 +12,11 @@ use crate::server::kept_file::{self, KeptFileError};
 /// The file in the data folder.
 pub(super) const FILE: &str = "settings.toml";
 
-/// With the name of a feature that is in use, this is a key of the file. Every release refuses a key that it does not know
-/// before it applies an entry, and shows it. Nothing else keeps 944e5cb from a folder without its being called damaged.
+/// The key prefix for an enabled feature. Every release rejects and prints an unknown key before applying any entry.
+/// This is the only way to stop 944e5cb from opening the directory without reporting corruption.
 const NEEDS: &str = "keep this line and start the newer release, this folder needs the feature ";
 
-/// What the file says.
+/// The parsed file.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Contents {
     /// The settings that were changed at run time.
@@ -43,7 +43,7 @@ impl SettingsFile {
         self.lock().clone()
     }
 
-    /// Changes the contents. They are durable when it returns, or as they were.
+    /// Updates the contents atomically and durably.
     pub(super) fn update(&self, change: impl FnOnce(&mut Contents)) -> io::Result<()> {
         let mut contents = self.lock();
         let mut next = contents.clone();

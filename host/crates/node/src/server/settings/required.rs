@@ -31,7 +31,7 @@ impl RequiredFeatures {
         self.features.contains(feature.name())
     }
 
-    /// The folder needs these features from now on.
+    /// Durably marks `features` as required.
     pub(crate) fn add(&mut self, features: &BTreeSet<String>) -> io::Result<()> {
         if !features.is_subset(&self.features) {
             let all = &self.features | features;

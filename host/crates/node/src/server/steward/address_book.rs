@@ -1,4 +1,4 @@
-//! Where the nodes are: from the [`AddressBook`] into the transport, and into a file for the next start.
+//! Passes peer addresses from the [`AddressBook`] to the transport, and persists them across restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::config::{Config, Peer};
 use crate::server::kept_file::{self, KeptFileError};
 use crate::server::peers::Peers;
 
-/// Its name in the data folder.
+/// The address book's file name in the data directory.
 const FILE: &str = "members.json";
 
 /// The address book and its file.
@@ -26,7 +26,7 @@ pub(in super::super) struct BookKeeper {
 }
 
 impl BookKeeper {
-    /// Reads what was kept in the last run.
+    /// Loads the persisted address book.
     pub(in super::super) fn open(
         disk: Arc<dyn Disk>,
         config: &Config,
@@ -42,12 +42,12 @@ impl BookKeeper {
         })
     }
 
-    /// Whom to connect to, and where.
+    /// Returns the peers to dial and their addresses.
     pub(in super::super) fn peers(&self) -> BTreeMap<NodeId, Vec<Address>> {
         addresses(&self.book)
     }
 
-    /// Takes what the other nodes and a directory that can be trusted have said, and has the transport follow.
+    /// Merges addresses from peers and, if trusted, from the directory, then updates the transport.
     pub(super) fn follow(&mut self, peers: &Peers, members: Option<&ClusterMembers>) {
         for (node, address) in peers.take_told() {
             let address = address.to_string();
@@ -70,7 +70,7 @@ impl BookKeeper {
         }
     }
 
-    /// A node has left the cluster.
+    /// Removes a node that has left the cluster.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.book.forget(node);
     }
@@ -87,7 +87,7 @@ impl BookKeeper {
     }
 }
 
-/// A node of the configuration as the directory would have it.
+/// Converts a configured peer to the directory's address format.
 pub(super) fn entry(peer: &Peer) -> Entry {
     Entry {
         id: peer.id,

@@ -1,4 +1,4 @@
-//! Reads a leader's stored state against its checksums, before it deletes one of the last other copies.
+//! Verifies the checksums of a leader's stored state before it deletes one of the last other copies.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,16 +24,16 @@ use crate::server::placement::report::need_of;
 use crate::server::replicas::{Replicas, stands_still};
 use crate::server::rpc::Failure;
 
-/// How long a sound copy is not read again. A change that is refused is tried several times a second.
+/// How long a successful verification is cached. A rejected change is retried several times a second.
 const TRUST_PERIOD: Duration = Duration::from_secs(600);
 
-/// Time for the checkpoint that links the present files of the tables.
+/// The timeout for the checkpoint that links the current table files.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Between two looks whether consensus has heard of that checkpoint.
+/// The polling interval while waiting for consensus to register a checkpoint.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Time for the repair of a damaged copy, before it is read again.
+/// The time allowed for repairing a corrupt copy before it is read again.
 const REPAIR_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a check may take, besides the time for the size of the state.
@@ -42,7 +42,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// A check that times out starts from the beginning, so its limit allows for a disk that other work slows down.
 const BUSY_DISK_FACTOR: u32 = 8;
 
-/// A read cannot be interrupted, so each read that hangs keeps a thread.
+/// The maximum number of concurrent reads. A read cannot be interrupted, so a hung read occupies a thread.
 const MAX_READS: usize = 16;
 
 /// This node's copies of the groups that it leads.
@@ -53,7 +53,7 @@ pub(super) struct OwnCopies {
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     library: Arc<Library>,
-    /// Under which configuration, and when, each was found sound within the last [`TRUST_PERIOD`].
+    /// The configuration index and time of each successful verification within the last [`TRUST_PERIOD`].
     sound: Mutex<BTreeMap<GroupId, (Index, Instant)>>,
     reads: Arc<Semaphore>,
 }
@@ -71,7 +71,8 @@ impl OwnCopies {
         }
     }
 
-    /// Verifies the copy here if these changes need that, and returns true if it has. Damage fails, and begins its repair.
+    /// Verifies the local copy if `changes` require it, and returns whether it did. On corruption, starts a repair and
+    /// fails.
     pub(super) async fn verify_before(
         &self,
         group: GroupId,
@@ -124,7 +125,7 @@ impl OwnCopies {
         };
         let index = match taken {
             Ok(entered) => entered.index,
-            // The guest cannot be saved, so a restart goes on from the snapshot that there is.
+            // The guest cannot be saved, so a restart would use the existing snapshot.
             Err(failure) if failure.index.is_some() => return Ok(()),
             Err(failure) => return Err(failure),
         };
@@ -148,7 +149,7 @@ impl OwnCopies {
         let Err(error) = self.read(group, "snapshot", verified).await? else {
             return Ok(());
         };
-        // A busy fsm has built a newer one on the same files by now, and only a report of the newest begins a repair.
+        // A busy fsm may have a newer snapshot on the same files. Only a report about the newest starts a repair.
         if let Some(last) = self.status(group).await?.snapshot.map(|it| it.last) {
             self.inbox.push(Event::SnapshotDamaged { group, last });
         }

@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_CONCURRENT_CHECKPOINTS: usize = 4;
 
-/// The most checkpoints that are requested after one compaction, including those that fail.
+/// The maximum number of checkpoint attempts after one compaction.
 const MAX_ATTEMPTS: u32 = 60;
 
 /// Has workers compact their tables, and requests checkpoints afterwards.

@@ -22,7 +22,7 @@ use crate::server::rpc::Failure;
 /// How long a removal waits for a copy that receives nothing, besides the time to verify the state.
 const COPY_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A wait is forgotten once the steward has not asked for the removal for so long.
+/// How long a wait is remembered after the steward last requested the removal.
 const WAIT_EXPIRY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]

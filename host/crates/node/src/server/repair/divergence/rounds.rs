@@ -1,29 +1,29 @@
-//! Which groups a round of comparisons looks at: those in which something happens, and a few of the others in turn.
+//! Selects the groups to compare in each round: all active groups, and some idle ones in rotation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_proto::{GroupId, Index};
 
-/// A group is at rest after so many rounds without news or a question. The second compares what the first has seen applied.
+/// The number of inactive rounds after which a group is idle. The second compares what the first saw applied.
 const ROUNDS_AFTER: u8 = 2;
 
-/// One round in so many also looks at groups at rest: a replica may have restarted unnoticed, and come to another end.
+/// The interval, in rounds, between checks of idle groups. A replica may have restarted unnoticed and diverged.
 const CALM_ROUNDS: usize = 5;
-/// At so many of them.
+/// The maximum number of idle groups checked in one round.
 const CALM_GROUPS: usize = 80;
 
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     led: BTreeSet<GroupId>,
-    /// The groups that are not at rest, with the rounds that are left until they are.
+    /// The active groups, each with the number of rounds until it becomes idle.
     active: BTreeMap<GroupId, u8>,
-    /// The group at rest whose turn comes next.
+    /// The next idle group to check.
     next: Option<GroupId>,
     count: usize,
 }
 
 impl Rounds {
-    /// There is news of a group that this node leads.
+    /// Marks a group that this node leads as active.
     pub(super) fn stir(&mut self, group: GroupId) {
         self.led.insert(group);
         self.active.insert(group, ROUNDS_AFTER);
@@ -33,13 +33,13 @@ impl Rounds {
         self.active = self.led.iter().map(|it| (*it, ROUNDS_AFTER)).collect();
     }
 
-    /// This node does not lead a group.
+    /// Stops tracking a group that this node no longer leads.
     pub(super) fn forget(&mut self, group: GroupId) {
         self.led.remove(&group);
         self.active.remove(&group);
     }
 
-    /// The questions of the next round. `due` says at which index a group is to be compared, if it is.
+    /// Returns the comparisons of the next round. `due` returns the index at which to compare a group, if any.
     pub(super) fn hold(
         &mut self,
         mut due: impl FnMut(GroupId) -> Option<Index>,

@@ -10,7 +10,7 @@ use super::{
 };
 
 impl Call {
-    /// Whether the call changes nothing that lasts.
+    /// Whether the call has no lasting effect.
     pub(crate) fn is_read(&self) -> bool {
         matches!(
             self,
@@ -29,7 +29,7 @@ impl Call {
         )
     }
 
-    /// The group whose leader it is for, if it names one.
+    /// Returns the group that the call names, if any.
     pub(crate) fn group(&self) -> Option<GroupId> {
         match self {
             Self::Apply(Apply { group, .. })
@@ -107,7 +107,7 @@ impl Call {
         }
     }
 
-    /// Whether it may be sent again when nobody knows what became of it.
+    /// Whether the call can be retried after an unknown outcome.
     pub(crate) fn is_idempotent(&self) -> bool {
         match self {
             Self::Apply(Apply { key, .. }) | Self::Try(Try(Apply { key, .. })) => key.is_some(),
@@ -165,7 +165,7 @@ impl Call {
             | Self::RemoveRetired(_)
             | Self::Named(_)
             | Self::Moved(_)
-            // Those that are sent on their own: registering, reporting, dropping.
+            // The directory commands that are sent directly (register, report, drop) are idempotent.
             | Self::Directory(_) => true,
             Self::CreateFsm(_)
             | Self::CreateFsmAbove(_)
