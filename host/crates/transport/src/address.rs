@@ -1,4 +1,4 @@
-//! Where a node is: a host name or an IP address, and a port.
+//! Node addresses: a host name or IP address, and a port.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{LOOKUP_TIMEOUT, MAX_HOST_BYTES, MAX_LOOKED_UP};
 
-/// Longest part of a name between two dots (RFC 1035).
+/// The maximum length of a DNS label (RFC 1035).
 const MAX_LABEL_BYTES: usize = 63;
 
 /// `HOST:PORT`, with an IPv6 address in brackets.
@@ -19,18 +19,18 @@ pub struct Address(Kind);
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Ip(SocketAddr),
-    /// In lower case.
+    /// A lowercase host name and a port.
     Name(String, u16),
 }
 
-/// A text that is no address.
+/// The error for a string that is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is no address: want HOST:PORT, as db1:7400, 10.0.0.4:7400 or [fd00::4]:7400")]
 pub struct InvalidAddress {
     text: String,
 }
 
-/// A name that does not resolve, for now.
+/// A failed DNS lookup, which may succeed on retry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the name {name} does not resolve: {reason}")]
 pub struct Unresolved {
@@ -39,7 +39,7 @@ pub struct Unresolved {
 }
 
 impl Address {
-    /// Reads `HOST:PORT`, or a host alone, which gets this port.
+    /// Parses `HOST:PORT`, or a bare host with `port` as the default.
     pub fn parse_or(text: &str, port: u16) -> Result<Self, InvalidAddress> {
         if let Ok(ip) = text.parse() {
             return Ok(SocketAddr::new(ip, port).into());
@@ -48,7 +48,7 @@ impl Address {
         text.parse().or_else(completed)
     }
 
-    /// The name, or the IP address without brackets, as a certificate has it.
+    /// Returns the host name, or the IP address without brackets, as used in certificates.
     pub fn host(&self) -> String {
         match &self.0 {
             Kind::Ip(address) => address.ip().to_string(),
@@ -63,7 +63,7 @@ impl Address {
         }
     }
 
-    /// The same host with another port.
+    /// Returns a copy with a different port.
     #[must_use]
     pub fn with_port(&self, port: u16) -> Self {
         let mut other = self.clone();
@@ -74,7 +74,7 @@ impl Address {
         other
     }
 
-    /// None for a name.
+    /// Returns the socket address, or `None` if the host is a name.
     pub fn socket(&self) -> Option<SocketAddr> {
         match self.0 {
             Kind::Ip(address) => Some(address),
@@ -86,12 +86,12 @@ impl Address {
         self.socket().is_none()
     }
 
-    /// Whether it is `0.0.0.0` or `::`, which can be bound and not dialled.
+    /// Returns whether the host is `0.0.0.0` or `::`, which can be bound but not dialled.
     pub fn is_wildcard(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }
 
-    /// Whether it means on every machine that machine itself.
+    /// Returns whether the host is a loopback address or `localhost`.
     pub fn is_loopback(&self) -> bool {
         match &self.0 {
             Kind::Ip(_) => self.ip().is_some_and(|ip| ip.is_loopback()),
@@ -99,12 +99,12 @@ impl Address {
         }
     }
 
-    /// Whether neither host nor port is left open.
+    /// Returns whether the port is nonzero and the host is not a wildcard.
     pub fn can_be_dialled(&self) -> bool {
         self.port() != 0 && !self.is_wildcard()
     }
 
-    /// What it stands for now, at least one. A name is looked up each time.
+    /// Resolves to at least one socket address. Lookups are not cached.
     pub async fn resolve(&self) -> Result<Vec<SocketAddr>, Unresolved> {
         let (name, port) = match &self.0 {
             Kind::Ip(address) => return Ok(vec![*address]),
@@ -138,7 +138,7 @@ fn is_host_name(name: &str) -> bool {
             && label.bytes().all(plain)
             && label.trim_matches('-') == label
     };
-    // That is an IP address with a typing error.
+    // A numeric last label indicates a mistyped IP address.
     let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());
     name.len() <= MAX_HOST_BYTES
         && labels.clone().all(is_label)

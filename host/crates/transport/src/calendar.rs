@@ -1,4 +1,4 @@
-//! The time by which certificates are dated and judged.
+//! The time source for issuing and validating certificates.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
-/// Says what time it is; by default the clock of this machine does.
+/// A source of wall-clock time. Defaults to the system clock.
 #[derive(Clone)]
 pub struct Calendar {
     now: Arc<dyn Fn() -> SystemTime + Send + Sync>,
@@ -15,7 +15,7 @@ pub struct Calendar {
 }
 
 impl Calendar {
-    /// For a node that may know better than its clock.
+    /// Creates a custom time source, for a node whose system clock may be wrong.
     pub fn new(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         Self {
             now: Arc::new(now),
@@ -23,7 +23,7 @@ impl Calendar {
         }
     }
 
-    /// Names the times at which the clocks of clients may show any date.
+    /// Sets a predicate that reports when the time is disputed, so that clients' clocks may show any date.
     #[must_use]
     pub fn disputed_while(self, is_disputed: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         let is_disputed = Arc::new(is_disputed);

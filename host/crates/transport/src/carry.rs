@@ -1,7 +1,7 @@
-//! Small messages go out on the thread that has queued them.
+//! Sends small messages inline, on the thread that queued them (the *carrier*).
 //!
-//! Two tasks stand between a lane and the socket: the lane's writer, and QUIC's driver of the connection. Waking their
-//! thread costs more than polling them. So those that are woken inside [`carry`] are polled at its end, by the same thread.
+//! A message passes through two tasks: the lane's writer and the QUIC connection driver. Waking their thread costs more
+//! than polling them, so [`carry`] polls the tasks that it woke on the calling thread.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -17,9 +17,9 @@ use tokio::task::coop::has_budget_remaining;
 
 use crate::socket::Socket;
 
-/// Bytes of messages that a carrier sends. More are left to the transport's threads, which work beside it.
+/// The maximum bytes sent inline. The transport's threads send the rest in parallel.
 const MAX_CARRIED_BYTES: usize = 16 << 10;
-/// Polls of a carrier: two tasks for each of two lanes of eight followers.
+/// The maximum number of inline polls: two tasks for each of two lanes of eight followers.
 const MAX_CARRIED_POLLS: usize = 32;
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -28,22 +28,23 @@ thread_local! {
     static LOAD: RefCell<Option<Load>> = const { RefCell::new(None) };
 }
 
-/// Runs `work`, and then sends on this thread what it has given to [`Transport::send`](crate::Transport::send), if that is
-/// little. It never waits for the network. `work` must be short, since nothing of it is sent before its end.
+/// Runs `work`, then sends the messages that it passed to [`Transport::send`](crate::Transport::send) on this thread if
+/// they are small. Never waits for the network. `work` must be short, because sending is deferred until it returns.
 pub fn carry(work: impl FnOnce()) {
     let _scope = Scope(LOAD.replace(Some(Load::default())));
     work();
     let next = || with_load(|load| load.woken.pop_front()).flatten();
     for task in std::iter::from_fn(next).take(MAX_CARRIED_POLLS) {
         task.poll_here();
-        // A task wakes itself when it has much to do.
+        // A task that woke itself has more work, so leave it to the runtime.
         if with_load(|load| load.woken.iter().any(|it| Arc::ptr_eq(it, &task))) == Some(true) {
             break;
         }
     }
 }
 
-/// Goes on under a carrier only if that may still send so many bytes, and otherwise on the transport's threads.
+/// Charges `bytes` to the inline budget. If the budget is exceeded, yields so that the task continues on the
+/// transport's threads.
 pub(crate) async fn spend(bytes: usize) {
     let spend = |load: &mut Load| {
         load.bytes += bytes;
@@ -61,19 +62,19 @@ pub(crate) async fn spend(bytes: usize) {
 
 /// Changes the load of this thread's carrier. Returns `None` outside of [`carry`].
 fn with_load<T>(change: impl FnOnce(&mut Load) -> T) -> Option<T> {
-    // A thread that ends may wake a task after its locals are gone.
+    // An exiting thread may wake a task after its thread-locals were destroyed.
     let changed = LOAD.try_with(|load| load.borrow_mut().as_mut().map(change));
     changed.ok().flatten()
 }
 
-/// What a carrier has sent and woken.
+/// The bytes sent and the tasks woken during one `carry` call.
 #[derive(Default)]
 struct Load {
     bytes: usize,
     woken: VecDeque<Arc<Task>>,
 }
 
-/// Hands on what was not polled, also after a panic. It holds the load of the scope around it.
+/// A guard that restores the enclosing scope's load and passes unpolled tasks to the runtime, even after a panic.
 struct Scope(Option<Load>);
 
 impl Drop for Scope {
@@ -91,10 +92,11 @@ struct Task {
     runtime: Handle,
 }
 
-/// The task as its runtime knows it.
+/// The runtime's side of a task.
 struct Owner {
     waker: Waker,
-    /// The runtime has found a carrier at the work. It never waits for one, because it serves all peers.
+    /// Whether the runtime found the task locked by a carrier. The runtime serves all peers, so it never waits for that
+    /// lock.
     was_turned_away: bool,
 }
 
@@ -114,7 +116,8 @@ impl Task {
             let _timers = self.runtime.enter();
             self.poll(&mut work).is_pending()
         });
-        // Without a budget, Tokio would wake it only behind the other tasks of the carrier's own runtime.
+        // Once the cooperative budget is spent, Tokio would defer the wakeup behind the other tasks of the carrier's
+        // runtime.
         if !is_pending || !has_budget_remaining() || self.owner().was_turned_away {
             self.hand_on();
         }
@@ -166,20 +169,20 @@ impl Future for Carriable {
         match work {
             Ok(mut work) => self.0.poll(&mut work),
             Err(TryLockError::WouldBlock) => Poll::Pending,
-            // It has panicked under a carrier.
+            // The future panicked while it was polled inline.
             Err(TryLockError::Poisoned(_)) => Poll::Ready(()),
         }
     }
 }
 
 impl Drop for Carriable {
-    /// The work holds wakers of its own task, so it would never be dropped with that.
+    /// Drops the future explicitly, because it holds wakers of its own task and so forms a reference cycle.
     fn drop(&mut self) {
         *self.0.work.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
-/// Tokio for QUIC, with tasks that are [`Carriable`].
+/// The Tokio runtime adapter for quinn, which spawns [`Carriable`] tasks.
 #[derive(Debug)]
 pub(crate) struct CarryingRuntime;
 

@@ -1,4 +1,4 @@
-//! Settings of a transport, and why it does not start with them.
+//! Transport configuration and startup errors.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,32 +14,31 @@ use crate::limits::{MAX_EPOCHS, MAX_HELLO_BYTES, MIN_DETECTION};
 use crate::release::Introduction;
 use crate::tls::Tls;
 
-/// What a transport needs to start.
+/// The configuration of a transport.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// This node.
+    /// The id of this node.
     pub node: NodeId,
-    /// The cluster; the certificates must name it too.
+    /// The cluster name, which must match the certificates.
     pub cluster: String,
     /// This node's certificate and key.
     pub identity: Credentials,
     /// Certificate of the cluster's authority, in PEM.
     pub trust: String,
-    /// Where to listen; port 0 takes a free one.
+    /// The address to listen on. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// Whom to connect to at once, see [`Transport::set_addresses`](crate::Transport::set_addresses).
+    /// The initial peers, see [`Transport::set_addresses`](crate::Transport::set_addresses).
     pub peers: BTreeMap<NodeId, Vec<Address>>,
-    /// Engine epochs that this node runs, told to every peer; at most [`MAX_EPOCHS`].
+    /// The engine epochs that this node advertises to its peers, at most [`MAX_EPOCHS`].
     pub epochs: Vec<u32>,
-    /// What this node says of its release to every peer.
+    /// The release information that this node advertises to its peers.
     pub introduction: Introduction,
-    /// Times and queue sizes.
+    /// Timeouts and queue sizes.
     pub limits: TransportOptions,
 }
 
 impl Config {
-    /// Checks that certificate, authority and settings speak of the same node and cluster, without
-    /// opening anything.
+    /// Checks that the certificate, authority and settings agree on the node and cluster. Opens no socket.
     pub fn check(&self) -> Result<(), TransportError> {
         if self.epochs.len() > MAX_EPOCHS {
             return Err(TransportError::Epochs {
@@ -54,43 +53,43 @@ impl Config {
     }
 }
 
-/// Settings with a default that fits a local network.
+/// Tuning options. The defaults suit a local network.
 #[derive(Debug, Clone)]
 pub struct TransportOptions {
-    /// Bytes that may wait on a peer's control lane.
+    /// The queue capacity of a peer's control lane, in bytes.
     pub control_queue_bytes: usize,
-    /// Bytes that may wait on each of a peer's append lanes.
+    /// The queue capacity of each append lane of a peer, in bytes.
     pub append_queue_bytes: usize,
     /// Whether frames and bulk data are compressed.
     pub compress: bool,
-    /// A connection without a sign of life for so long is lost; see [`TransportOptions::detecting`].
+    /// The silence after which a connection is considered lost, see [`TransportOptions::detecting`].
     pub idle_timeout: Duration,
-    /// How often a quiet connection gives a sign of life; below a third of `idle_timeout`.
+    /// The interval between keep-alives. Should be less than a third of `idle_timeout`.
     pub keep_alive_interval: Duration,
     /// Round trip time assumed before the first was measured.
     pub initial_rtt: Duration,
-    /// An attempt to connect is given up after this long.
+    /// The timeout for a connection attempt.
     pub dial_timeout: Duration,
-    /// Longest pause between attempts to connect.
+    /// The maximum backoff between connection attempts.
     pub max_backoff: Duration,
     /// Bytes per second at which bulk data may leave this node, over all transfers; 0 is no limit.
     /// See [`Transport::set_bulk_rate`](crate::Transport::set_bulk_rate).
     pub bulk_rate: u64,
-    /// A bulk transfer that does not move for so long is given up.
+    /// The time without progress after which a bulk transfer fails.
     pub bulk_stall_timeout: Duration,
-    /// How long the receiver of a bulk transfer may take to answer once it has all of it.
+    /// The timeout for the receiver's reply after a bulk transfer completes.
     pub bulk_reply_timeout: Duration,
-    /// By which the certificates of peers are judged.
+    /// The time source for validating peer certificates.
     pub calendar: Calendar,
 }
 
 impl TransportOptions {
-    /// The default, but a peer that is gone without a word is reported as down within `time`: at
-    /// most so long after the last sign of life from it. Shorter than the default is of use where
-    /// idle groups rely on that report; too short, and a stalled machine looks like a dead one.
+    /// Returns the default options, tuned to report a silent peer as down within `time` of its last packet. A shorter
+    /// time speeds up failover in idle groups, but may mistake a stalled machine for a dead one.
     pub fn detecting(time: Duration) -> Self {
         let time = time.max(MIN_DETECTION);
-        // What we send ourselves, at the latest a sign of life, puts the end off once.
+        // The first packet sent, at the latest a keep-alive, restarts the idle timer once. The two durations therefore
+        // add up.
         Self {
             idle_timeout: time * 4 / 5,
             keep_alive_interval: time / 5,
@@ -118,13 +117,13 @@ impl Default for TransportOptions {
     }
 }
 
-/// Why a transport does not start.
+/// An error from starting a transport.
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
-    /// A certificate or key is of no use.
+    /// A certificate or key is invalid.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The certificate is somebody else's.
+    /// The certificate does not name this node.
     #[error("certificate names {found}, this node is {expected}")]
     OtherName { found: Name, expected: Name },
     /// The trusted authority is another cluster's.
@@ -136,7 +135,7 @@ pub enum TransportError {
     /// More engine epochs than fit in a hello.
     #[error("{given} engine epochs are above the limit of {MAX_EPOCHS}")]
     Epochs { given: usize },
-    /// No peer would read the hello.
+    /// The hello exceeds the size that peers accept.
     #[error("release and features do not fit into a hello of {MAX_HELLO_BYTES} bytes")]
     LongHello,
     /// The TLS library refuses the certificate or key.

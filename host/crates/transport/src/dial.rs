@@ -1,4 +1,4 @@
-//! Making a connection to a node, at whichever of its addresses it answers.
+//! Connects to a node by racing its addresses.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::tls::SERVER_NAME;
 pub(crate) struct Dialled {
     pub(crate) connection: Connection,
     pub(crate) greeted: Greeted,
-    /// Where it has answered.
+    /// The address that connected.
     pub(crate) address: Address,
 }
 
@@ -39,7 +39,7 @@ pub(crate) async fn dial(
         limit: shared.limits.dial_timeout,
     };
     let attempts = addresses.into_iter().map(|it| dialler.clone().reach(it));
-    // Only the winner says hello: the node would take a second connection for the successor of the first.
+    // Send the hello only on the winning connection, because the peer would treat a second one as its replacement.
     let (connection, address) = race(attempts.collect()).await?;
     let greeted = tokio::time::timeout(dialler.limit, greet(shared, node, &connection)).await;
     Ok(Dialled {
@@ -81,7 +81,7 @@ impl Dialler {
     }
 }
 
-/// What the fastest attempt gives that succeeds, or the failure of the first. Each has a head start on the next (RFC 8305).
+/// Runs staggered attempts (RFC 8305). Returns the earliest success, or the error of the first attempt if all fail.
 async fn race<T: Send + 'static>(
     attempts: Vec<impl Future<Output = Result<T, PeerFailure>> + Send + 'static>,
 ) -> Result<T, PeerFailure> {
@@ -122,7 +122,7 @@ async fn greet(
     })
 }
 
-/// The listener's reason for closing says more than the stream that it cut.
+/// Converts a hello error, preferring the peer's close reason to the resulting stream error.
 fn failure(connection: &Connection, error: HelloError) -> PeerFailure {
     match connection.close_reason() {
         Some(reason @ ConnectionError::ApplicationClosed(_)) => return reason.into(),

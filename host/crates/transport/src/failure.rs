@@ -1,4 +1,4 @@
-//! Why a peer is not connected, as data: the node acts on the variants, the texts are for people.
+//! The reasons that a peer is not connected. Code matches on the variants, and the text is only for display.
 
 use std::time::Duration;
 
@@ -15,25 +15,25 @@ pub enum PeerFailure {
     /// No wire version in common.
     #[error(transparent)]
     Versions(#[from] VersionMismatch),
-    /// The peer runs a release that cannot take part.
+    /// The peer runs an incompatible release.
     #[error(transparent)]
     Release(#[from] ReleaseMismatch),
-    /// The peer says that this node is no member of the cluster any more, or not yet.
+    /// The peer reports that this node is not a member of the cluster.
     #[error("the peer says that this node {0}")]
     NotMember(Refusal),
-    /// One end is not who it should be by its certificate, cluster or node id.
+    /// One side has the wrong certificate, cluster or node id.
     #[error("{reason}")]
     Identity { reason: String },
     /// The peer closed the connection.
     #[error("closed by the peer: {reason}")]
     Closed { reason: String },
-    /// No answer.
+    /// The connection attempt timed out.
     #[error("no answer within {0:?}")]
     Timeout(Duration),
-    /// The connection was silent for too long.
+    /// The connection reached its idle timeout.
     #[error("connection lost: timed out")]
     Silent,
-    /// The network, or this node itself.
+    /// A network error or a local error.
     #[error("{reason}")]
     Network { reason: String },
 }
@@ -60,7 +60,7 @@ impl FailureKind {
         Self::Network,
     ];
 
-    /// Its name, as a label of metrics.
+    /// Returns the name used as a metrics label.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Versions => "versions",
@@ -100,7 +100,7 @@ impl PeerFailure {
 
 impl From<ConnectionError> for PeerFailure {
     fn from(error: ConnectionError) -> Self {
-        /// Codes of TLS alerts begin here and go on for 256 (RFC 9001).
+        /// The range of error codes for TLS alerts (RFC 9001).
         const CRYPTO: std::ops::Range<u64> = 0x100..0x200;
         match &error {
             ConnectionError::ApplicationClosed(closed) => {

@@ -1,11 +1,11 @@
-//! Frames on a stream: `u32` length, little-endian, then so many bytes.
+//! Length-prefixed frames: a little-endian `u32` length, followed by the body.
 
 use bytes::{Bytes, BytesMut};
 use quinn::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 
 use crate::limits::READ_CHUNK_BYTES;
 
-/// Bytes of the length.
+/// The size of the length prefix.
 pub(crate) const PREFIX_BYTES: usize = 4;
 
 /// Why a frame could not be read.
@@ -63,7 +63,7 @@ pub(crate) async fn read_length(
     Ok(length)
 }
 
-/// Reads so many bytes; memory grows with what has arrived, not with what was announced.
+/// Reads `length` bytes. The buffer grows as data arrives, instead of trusting the announced length.
 pub(crate) async fn read_body(stream: &mut RecvStream, length: usize) -> Result<Bytes, FrameError> {
     let mut body = BytesMut::with_capacity(length.min(READ_CHUNK_BYTES));
     while body.len() < length {
@@ -82,8 +82,7 @@ pub(crate) async fn write(stream: &mut SendStream, body: Bytes) -> Result<(), Wr
     stream.write_all_chunks(&mut [prefix, body]).await
 }
 
-/// The length as it stands before a frame. Callers have checked their limit, which is far below
-/// 4 GiB.
+/// Encodes the length prefix. The caller must have checked its size limit, which is far below 4 GiB.
 pub(crate) fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
     u32::try_from(length)
         .expect("frames are limited below 4 GiB")

@@ -14,23 +14,22 @@ use crate::limits::MAX_HELLO_BYTES;
 use crate::release::{Introduction, ReleaseMismatch};
 use crate::versions::{VersionMismatch, Versions};
 
-/// What each side says of itself.
+/// The identity and capabilities that a node advertises.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) versions: Versions,
     pub(crate) cluster: String,
     pub(crate) node: NodeId,
-    /// A random number per start of the process, by which a restart is noticed.
+    /// A random number chosen at process start, used to detect restarts.
     pub(crate) incarnation: u64,
     /// The engine epochs that the node runs.
     pub(crate) epochs: Vec<u32>,
-    /// None from a node of version 0.1.0.
+    /// The release information, which version 0.1.0 does not send.
     pub(crate) introduction: Option<Introduction>,
 }
 
-/// A hello as it is sent, in postcard. It is read before a version is agreed on, so it only ever
-/// grows: new fields are added at the end, and a node that does not know them ignores them.
-/// The [`Introduction`] follows these.
+/// The postcard wire form of a hello, which is followed by the [`Introduction`]. It is read before version negotiation,
+/// so new fields may only be appended to the message. Older nodes ignore them.
 #[derive(Serialize, Deserialize)]
 struct Sent {
     min_version: u16,
@@ -41,14 +40,14 @@ struct Sent {
     epochs: Vec<u32>,
 }
 
-/// A peer that introduced itself, and the version spoken with it.
+/// A peer's hello and the negotiated wire version.
 #[derive(Debug, Clone)]
 pub(crate) struct Greeted {
     pub(crate) hello: Hello,
     pub(crate) version: u16,
 }
 
-/// Why the exchange failed.
+/// An error in the hello exchange.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HelloError {
     #[error("peer is of cluster {found:?}, this node is of cluster {own:?}")]
@@ -136,7 +135,7 @@ impl Hello {
     async fn part(&self, mut send: SendStream) -> Result<(), HelloError> {
         frame::write(&mut send, self.encode()?).await?;
         let _ = send.finish();
-        // Ends when the dialler has it, or is gone.
+        // Completes when the peer acknowledges the hello or disconnects.
         let _ = send.stopped().await;
         Ok(())
     }
@@ -164,8 +163,8 @@ impl Hello {
         Ok(common.ok_or(mismatch)?)
     }
 
-    /// Whether it comes from 461fb13, which claims the wire versions 1 to 2 and names no release. 944e5cb claims only
-    /// 1, and whoever speaks a real version 2 names its release.
+    /// Returns whether the hello is from 461fb13, which claims wire versions 1 to 2 and names no release. 944e5cb
+    /// claims only version 1, and any node with a real version 2 names its release.
     fn is_outdated(&self) -> bool {
         self.introduction.is_none() && (self.versions.oldest, self.versions.newest) == (1, 2)
     }
@@ -226,7 +225,8 @@ impl Hello {
     }
 }
 
-/// What follows the zone are the fields of a newer node, which sends an empty zone before them if it has none.
+/// Decodes the introduction and the optional zone. Ignores later fields, which a newer node always precedes with a
+/// (possibly empty) zone.
 fn read_introduction(bytes: &[u8]) -> Result<Introduction, postcard::Error> {
     let (mut introduction, rest) = postcard::take_from_bytes::<Introduction>(bytes)?;
     if !rest.is_empty() {
@@ -238,7 +238,7 @@ fn read_introduction(bytes: &[u8]) -> Result<Introduction, postcard::Error> {
 
 #[cfg(test)]
 impl Hello {
-    /// One as a test peer says it.
+    /// Creates the hello of a test peer.
     pub(crate) fn of(cluster: &str, node: NodeId, incarnation: u64) -> Self {
         Self {
             versions: Versions::SUPPORTED,

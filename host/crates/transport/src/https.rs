@@ -1,6 +1,7 @@
-//! HTTPS, by which a node serves its clients. The node makes the certificates that it shows them itself, with the key
-//! of the cluster's authority, and the next one in time: nobody has to renew anything. A client may show a certificate of
-//! that authority as well.
+//! TLS for client connections.
+//!
+//! The node issues and renews its own server certificate with the key of the cluster's authority. Clients may present a
+//! certificate from the same authority.
 
 use std::fs;
 use std::io;
@@ -19,16 +20,16 @@ use crate::identity::{self, Authority, Credentials, IdentityError, SERVER_VALIDI
 use crate::tls::tls_error;
 use crate::{Calendar, TransportError};
 
-/// A certificate of this age is replaced.
+/// The age at which a server certificate is renewed.
 const RENEWAL: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The name of HTTP/2 in the handshake.
+/// The ALPN id of HTTP/2.
 const HTTP2: &[u8] = b"h2";
 
-/// The name of the native protocol of clients in the handshake.
+/// The ALPN id of the native client protocol.
 const NATIVE: &[u8] = b"coracle-client/1";
 
-/// What a client speaks.
+/// The protocol negotiated with a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     Http1,
@@ -36,21 +37,21 @@ pub enum Protocol {
     Native,
 }
 
-/// Makes encrypted connections of those that clients open.
+/// Accepts TLS connections from clients.
 #[derive(Clone)]
 pub struct Https {
     certificates: Arc<Certificates>,
     current: Arc<Mutex<Option<Acceptor>>>,
 }
 
-/// How hands are shaken, for as long as these authorities are trusted.
+/// A TLS acceptor, cached until the trusted authorities change.
 struct Acceptor {
     authorities: Vec<String>,
     tls: TlsAcceptor,
 }
 
-/// The files of the cluster's authority. A node that has both makes its certificates itself; the key may come while it
-/// runs.
+/// The certificate and key files of the cluster's authority. A node needs both to issue certificates. The key file may
+/// appear while the node is running.
 #[derive(Debug, Clone)]
 pub struct AuthorityFiles {
     pub cert: PathBuf,
@@ -62,18 +63,18 @@ pub struct AuthorityFiles {
 pub struct Encrypted<S> {
     pub stream: TlsStream<S>,
     pub protocol: Protocol,
-    /// SHA-256 of the public key for which the client has shown a certificate of the cluster's authority.
+    /// The SHA-256 of the public key in the verified client certificate, if one was presented.
     pub client: Option<[u8; 32]>,
 }
 
 impl Https {
-    /// For a node that clients reach under these names and addresses.
+    /// Creates an acceptor whose certificate covers the host names and addresses in `names`.
     pub fn new(files: AuthorityFiles, names: Vec<String>) -> Self {
         let reader = |path: &Path| fs::read_to_string(path);
         Self::with_reader(files, names, reader, Calendar::default())
     }
 
-    /// Works like [`Self::new`], for files that need not be plain UTF-8 and a clock that need not be right.
+    /// Like [`Self::new`], with a custom file reader and time source.
     pub fn with_reader(
         files: AuthorityFiles,
         names: Vec<String>,
@@ -94,7 +95,7 @@ impl Https {
         }
     }
 
-    /// Shows the node's own certificate, in these files, while the authority's key is not here: a learner has none.
+    /// Falls back to the node's own certificate while the authority's key is unavailable, as it is on a learner.
     #[must_use]
     pub fn or_own(self, certificate: PathBuf, key: PathBuf) -> Self {
         self.certificates.own.get_or_init(|| (certificate, key));
@@ -113,7 +114,7 @@ impl Https {
             roots.add(certificate).map_err(tls_error)?;
         }
         let provider = Arc::new(crate::tls::provider());
-        // Most clients have a token, and show no certificate.
+        // Most clients use a token instead of a certificate.
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
                 .allow_unauthenticated()
@@ -134,11 +135,11 @@ impl Https {
         Ok(tls)
     }
 
-    /// Shakes hands with a client.
+    /// Performs the TLS handshake with a client.
     ///
     /// # Errors
-    /// If the client does not speak TLS 1.3, does not know the authority, or is gone; and if the node has no key to make
-    /// a certificate with.
+    /// Fails if the client lacks TLS 1.3, does not trust the authority or disconnects, or if no server certificate is
+    /// available.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
@@ -166,7 +167,7 @@ impl std::fmt::Debug for Https {
     }
 }
 
-/// The certificate that clients are shown.
+/// Issues and caches the server certificate.
 #[derive(Debug)]
 struct Certificates {
     files: AuthorityFiles,
@@ -181,21 +182,22 @@ struct Certificates {
 struct Shown {
     made: SystemTime,
     is_disputed: bool,
-    /// In PEM, the authority that has signed it.
+    /// The certificate of the issuing authority, in PEM.
     by: String,
     key: Arc<CertifiedKey>,
 }
 
 impl Shown {
-    /// Clocks may be set back.
+    /// Returns whether the certificate's age is below `than`. Returns `false` if the clock was set back past its
+    /// creation.
     fn is_younger(&self, than: Duration, now: SystemTime) -> bool {
         now.duration_since(self.made).is_ok_and(|age| age < than)
     }
 }
 
 impl Certificates {
-    /// The certificates of all authorities that the cluster trusts, in PEM. While one replaces another, clients may know
-    /// only the older one, which is the first.
+    /// Returns the PEM certificates of the trusted authorities, oldest first. During a rotation, clients may know only
+    /// the oldest.
     fn authorities(&self) -> Result<Vec<String>, IdentityError> {
         authorities(&self.read(&self.files.cert)?)
     }
@@ -242,7 +244,7 @@ impl Certificates {
         }
     }
 
-    /// The node's own certificate, where none could be made for this reason.
+    /// Loads the node's own certificate as a fallback. Fails with `reason` if none is configured.
     fn own(&self, reason: IdentityError) -> Result<Arc<CertifiedKey>, IdentityError> {
         let (certificate, key) = self.own.get().ok_or(reason)?;
         let own = Credentials::from_pem(&self.read(certificate)?, &self.read(key)?)?;

@@ -1,4 +1,4 @@
-//! Incoming connections: who is let in, and the lanes that are read from them.
+//! Admits incoming connections and reads their lanes.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl AdmitError {
     }
 }
 
-/// A connection that was let in, and what it is for.
+/// An admitted connection, by purpose.
 enum Admitted {
     Peer(Arrived),
     Join(Connection),
@@ -74,8 +74,8 @@ struct Registered<'a> {
 }
 
 impl<'a> Registered<'a> {
-    /// Registers the connection. Returns `None` if the node was removed since it was let in:
-    /// whoever cut its connections did not see this one.
+    /// Registers the connection, then checks membership again, because a concurrent removal could have missed it.
+    /// Returns `None` if the node is now refused.
     fn new(shared: &'a Shared, peer: &Arrived) -> Option<Self> {
         let id = peer.connection.stable_id();
         let entry = (peer.node, peer.connection.clone());
@@ -107,7 +107,7 @@ pub(crate) async fn accept_all(shared: Arc<Shared>, endpoint: Endpoint) {
         };
         let open = MAX_INBOUND_CONNECTIONS - shared.inbound_slots.available_permits();
         if open > VALIDATE_ADDRESS_ABOVE && incoming.may_retry() {
-            // Fails only for one that may not retry.
+            // Cannot fail, because `may_retry` was checked.
             let _ = incoming.retry();
             continue;
         }
@@ -140,7 +140,7 @@ async fn handle(shared: Arc<Shared>, incoming: Incoming, _slot: OwnedSemaphorePe
         }
         Err(AdmitError::Hello(HelloError::Release(mismatch))) => {
             shared.counters.connections_refused.one();
-            // It dials again and again, until somebody starts another release there.
+            // The peer keeps redialling until it is upgraded, so log each mismatch only once.
             let before = shared
                 .mismatches()
                 .insert(mismatch.node(), mismatch.clone());

@@ -13,9 +13,9 @@ use crate::limits::{APPEND_LANES, HELD_CONTROL_BYTES, MAX_BATCH_ENVELOPES, MAX_F
 /// One of the streams to a peer. Order holds within a lane only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Votes, heartbeats and replies: small, and never behind entries.
+    /// Carries votes, heartbeats and replies, so that they never queue behind entries.
     Control,
-    /// Entries; taken modulo [`APPEND_LANES`].
+    /// Carries entries. The number is taken modulo [`APPEND_LANES`].
     Append(u8),
 }
 
@@ -25,7 +25,8 @@ impl Lane {
         Self::Append((group.0 % u64::from(APPEND_LANES)) as u8)
     }
 
-    /// The lane an envelope belongs on. Empty appends stay behind the entries they probe for.
+    /// Returns the lane for an envelope. Empty appends also use the append lane, so that probes cannot overtake
+    /// entries.
     pub fn of(envelope: &Envelope) -> Self {
         match envelope.message {
             Message::Append { .. } | Message::Snapshot { .. } => Self::append(envelope.group),
@@ -48,7 +49,7 @@ impl fmt::Display for Lane {
 #[error("{dropped} envelopes for {to} dropped on lane {lane}: {reason}")]
 pub struct Overflow {
     pub to: NodeId,
-    /// On which lane.
+    /// The lane that dropped the envelopes.
     pub lane: Lane,
     pub dropped: usize,
     pub reason: DropReason,
@@ -88,7 +89,7 @@ struct State {
     envelopes: VecDeque<(usize, Envelope)>,
 }
 
-/// How many were not queued, or were pushed out, and why.
+/// The number of envelopes rejected or evicted, and the reason.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Dropped {
     pub(crate) count: usize,
@@ -113,7 +114,7 @@ impl LaneQueue {
         }
     }
 
-    /// Queues what fits, in order; nothing after the first that does not.
+    /// Queues envelopes in order. If one does not fit, drops it and all later ones.
     pub(crate) fn push(&self, envelopes: Vec<Envelope>) -> Result<(), Dropped> {
         let mut state = self.lock();
         if !state.connected && self.holds {
@@ -178,7 +179,7 @@ impl LaneQueue {
         self.lock().connected = true;
     }
 
-    /// Forgets what is queued: it may be a repetition of what the lost connection carried.
+    /// Marks the lane as disconnected and clears the queue, which may duplicate messages already sent.
     pub(crate) fn disconnected(&self) {
         *self.lock() = State::default();
     }
@@ -194,7 +195,7 @@ impl State {
         self.envelopes.push_back((bytes, envelope));
     }
 
-    /// Keeps the newest: a vote of now is worth more than a heartbeat of then.
+    /// Buffers envelopes while disconnected. Evicts the oldest first, because they are the most likely to be stale.
     fn hold(&mut self, envelopes: Vec<Envelope>, limit: usize) -> Result<(), Dropped> {
         for envelope in envelopes {
             self.put(codec::weight(&envelope), envelope);

@@ -1,10 +1,9 @@
-//! QUIC between nodes, with mutual TLS; and TLS for their clients.
+//! QUIC with mutual TLS between nodes, and TLS for clients.
 //!
-//! Each node dials each peer and sends over that connection: a control lane, a few append lanes,
-//! and a stream per forwarded request. Snapshots and plugin bytes have connections of their own.
-//! A node is who its certificate says, and every envelope must be from the node at the other end.
-//! Nothing here blocks its caller and nothing grows without bound: a full lane drops and says so,
-//! which Raft is built to bear.
+//! Each node dials each peer and sends over that connection, using a control lane, a few append lanes, and one stream
+//! per forwarded request. Snapshots and plugins use separate connections. Nodes are identified by their certificates,
+//! and every envelope must come from the authenticated peer. Sending never blocks and all queues are bounded: a full
+//! lane drops messages and reports the loss, which Raft tolerates.
 
 mod address;
 mod bulk;

@@ -1,118 +1,118 @@
-//! Every bound of the transport that is not a setting.
+//! The fixed limits and timeouts of the transport.
 
 use std::time::Duration;
 
 use quinn::VarInt;
 
-/// Longest host name. With scheme and port it fits into the directory.
+/// The maximum length of a host name, which leaves space for a scheme and port in the cluster directory.
 pub(crate) const MAX_HOST_BYTES: usize = 240;
-/// Addresses of one name that are tried.
+/// The maximum number of addresses tried per host name.
 pub(crate) const MAX_LOOKED_UP: usize = 8;
-/// For a name to resolve. The C library asks its next server after five seconds.
+/// The DNS lookup timeout. The C library tries its next server after five seconds.
 pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
-/// The head start that an address of a peer has on the next one.
+/// The delay between connection attempts to successive addresses of a peer.
 pub(crate) const DIAL_STAGGER: Duration = Duration::from_millis(100);
-/// Largest frame on a lane, in bytes.
+/// The maximum size of a frame on a lane.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
-/// Envelopes in one frame; an envelope can be a single byte.
+/// The maximum number of envelopes per frame. An envelope can be as small as one byte.
 pub const MAX_BATCH_ENVELOPES: usize = 1 << 16;
-/// Memory that one frame may take, in bytes: its batch, uncompressed, and the envelopes in it. A
-/// few bytes can stand for many elements. What a lane puts into a frame weighs enough that no frame
-/// of ours needs more (`codec/write.rs`).
+/// The maximum memory for one frame, covering the uncompressed batch and its decoded envelopes. A few bytes can decode
+/// to many elements. Frames built by a lane never exceed this limit (see `codec/write.rs`).
 pub const MAX_BATCH_MEMORY_BYTES: usize = MEMORY_PER_WEIGHT * MAX_FRAME_BYTES;
-/// Bytes of memory per byte of [`weight`](crate::codec::weight), at most.
+/// The maximum bytes of memory per byte of [`weight`](crate::codec::weight).
 pub(crate) const MEMORY_PER_WEIGHT: usize = 4;
-/// Largest body of a request or reply, in bytes.
+/// The maximum body size of a request or reply.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
-/// Largest header or reply of a bulk transfer, in bytes.
+/// The maximum size of a bulk transfer's header or reply.
 pub const MAX_BULK_HEADER_BYTES: usize = 64 << 10;
 /// Append lanes per peer; groups are spread over them by id.
 pub const APPEND_LANES: u8 = 4;
-/// Requests of one peer being handled at once.
+/// The maximum number of concurrent requests from one peer.
 pub const MAX_INBOUND_REQUESTS: usize = 1024;
-/// Bytes of their bodies, being received or handled.
+/// The maximum total body size of one peer's concurrent requests.
 pub const MAX_INBOUND_REQUEST_BYTES: usize = 64 << 20;
-/// Bulk transfers being served at once, over all peers.
+/// The maximum number of bulk transfers served concurrently, across all peers.
 pub const MAX_INBOUND_BULK: usize = 8;
-/// Bulk transfers being asked for at once, over all peers.
+/// The maximum number of concurrent bulk transfers initiated by this node.
 pub const MAX_OUTBOUND_BULK: usize = 8;
-/// Connections accepted and not yet closed.
+/// The maximum number of open incoming connections.
 pub const MAX_INBOUND_CONNECTIONS: usize = 512;
-/// Control envelopes kept for a peer that is not connected, in bytes; the newest are kept.
+/// The maximum bytes of control envelopes buffered for a disconnected peer. The newest are kept.
 pub const HELD_CONTROL_BYTES: usize = 64 << 10;
-/// Engine epochs that a node may run.
+/// The maximum number of engine epochs that a node may run.
 pub const MAX_EPOCHS: usize = 64;
-/// Largest request or reply of a join, in bytes.
+/// The maximum size of a join request or reply.
 pub const MAX_JOIN_BYTES: usize = 64 << 10;
-/// Joins being answered at once.
+/// The maximum number of joins handled concurrently.
 pub const MAX_INBOUND_JOINS: usize = 8;
-/// Joins that may come at once after a pause; then one per [`JOIN_INTERVAL`].
+/// The burst size of the join rate limit, which refills by one per [`JOIN_INTERVAL`].
 pub const JOIN_BURST: u32 = 32;
-/// See [`JOIN_BURST`]. Secrets in tickets are long, so that this is about load, not about guessing.
+/// The refill interval of [`JOIN_BURST`]. It only limits load, since ticket secrets are too long to guess.
 pub const JOIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Largest hello.
+/// The maximum size of a hello.
 pub(crate) const MAX_HELLO_BYTES: usize = 1024;
-/// An append frame is closed once it holds so many bytes.
+/// The target size of an append frame.
 pub(crate) const APPEND_FRAME_BYTES: usize = 1 << 20;
-/// A frame is received in pieces of at most so many bytes; memory grows with what has arrived.
+/// The maximum size of one read from a stream, so that buffers grow only as data arrives.
 pub(crate) const READ_CHUNK_BYTES: usize = 256 << 10;
-/// Bulk data is read from its source in pieces of so many bytes.
+/// The maximum chunk size of a bulk transfer.
 pub(crate) const BULK_CHUNK_BYTES: usize = 256 << 10;
-/// Of a throttled transfer in pieces of at least so many bytes.
+/// The minimum chunk size of a throttled transfer.
 pub(crate) const MIN_BULK_CHUNK_BYTES: usize = 4 << 10;
-/// Bulk data cannot be throttled below this many bytes per second: it would look like a stall.
+/// The minimum bulk rate in bytes per second. A slower transfer would look stalled.
 pub const MIN_BULK_RATE: u64 = 16 << 10;
-/// Beyond this many open connections an unknown address must first prove that it is its own.
+/// The number of open connections above which new clients must pass QUIC address validation.
 pub(crate) const VALIDATE_ADDRESS_ABOVE: usize = 64;
-/// Handshakes waiting to be looked at.
+/// The maximum number of handshakes waiting to be accepted.
 pub(crate) const MAX_INCOMING: usize = 128;
-/// Bytes buffered for each of them.
+/// The maximum bytes buffered per waiting handshake.
 pub(crate) const INCOMING_BUFFER_BYTES: u64 = 64 << 10;
-/// Long-lived streams a peer may open on one connection: its lanes, and some to spare.
+/// The maximum number of unidirectional streams per connection: the lanes plus some headroom.
 pub(crate) const MAX_UNI_STREAMS: VarInt = VarInt::from_u32(8);
-/// Streams that anybody may have open on one connection.
+/// The initial limit on bidirectional streams per connection.
 pub(crate) const MAX_BI_STREAMS: VarInt = VarInt::from_u32(256);
-/// Those of a peer that was let in. More than its requests, since QUIC gives streams back an eighth at a time.
+/// The limit on bidirectional streams for an admitted peer. It exceeds the request limit, because stream credit is
+/// returned an eighth at a time.
 pub(crate) const MAX_REQUEST_STREAMS: VarInt =
     VarInt::from_u32(MAX_INBOUND_REQUESTS as u32 * 5 / 4);
-/// Unread bytes a peer may have in flight on one stream.
+/// The receive window of a stream.
 pub(crate) const STREAM_WINDOW_BYTES: VarInt = VarInt::from_u32(4 << 20);
-/// Unread bytes a peer may have in flight on one connection.
+/// The receive window of a connection.
 pub(crate) const CONNECTION_WINDOW_BYTES: VarInt = VarInt::from_u32(16 << 20);
-/// Unacknowledged bytes of ours on one raft connection; also bounds its queueing delay.
+/// The send window of a Raft connection, which also bounds its queueing delay.
 pub(crate) const RAFT_SEND_WINDOW_BYTES: u64 = 4 << 20;
-/// Unacknowledged bytes of ours on one bulk connection.
+/// The send window of a bulk connection.
 pub(crate) const BULK_SEND_WINDOW_BYTES: u64 = 16 << 20;
-/// Asked of the kernel for the socket, each way; it grants less if its own limit is lower.
+/// The requested size of the socket's send and receive buffers. The kernel may grant less.
 pub(crate) const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
-/// A silent peer is given at least so long: below, lost packets look like lost peers.
+/// The minimum failure detection time. With less, packet loss would look like peer failure.
 pub(crate) const MIN_DETECTION: Duration = Duration::from_millis(500);
-/// From the first packet of an incoming connection to its hello.
+/// The timeout from the first packet of an incoming connection to its hello.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// For the body of an incoming request, once it has begun.
+/// The timeout for reading the body of an incoming request.
 pub(crate) const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// For the request of a join, once its connection stands.
+/// The timeout for reading a join request on an established connection.
 pub(crate) const JOIN_READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// For the answer to a join: it is agreed on by the cluster.
+/// The timeout for the reply to a join, which requires consensus.
 pub(crate) const JOIN_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// For a reply to be acknowledged before its connection is closed.
+/// The maximum wait for a join reply to be acknowledged before closing the connection.
 pub(crate) const JOIN_LINGER: Duration = Duration::from_secs(2);
-/// First pause after a failed attempt to connect.
+/// The initial backoff after a failed connection attempt.
 pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(20);
-/// At shutdown, for what is queued to arrive.
+/// The timeout for flushing queued messages at shutdown.
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
-/// At shutdown, for peers to learn of it.
+/// The timeout for notifying peers at shutdown.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// At shutdown, how often to look whether the socket is closed.
+/// The polling interval while waiting for the socket to close at shutdown.
 pub(crate) const RELEASE_POLL: Duration = Duration::from_millis(1);
-/// Packets that a peer may take before it acknowledges them; fewer than the first congestion window has.
+/// The number of packets that a peer may receive without acknowledging. Smaller than the initial congestion window.
 pub(crate) const UNACKNOWLEDGED_PACKETS: VarInt = VarInt::from_u32(7);
-/// How long it may wait with that.
+/// The maximum time that a peer may delay an acknowledgement.
 pub(crate) const ACKNOWLEDGE_WITHIN: Duration = Duration::from_millis(5);
-/// For a node that is asked for a join to show that it does not run 461fb13, and how often to look.
+/// How long a joining node waits for evidence that the server does not run 461fb13.
 pub(crate) const JOIN_RELEASE_WAIT: Duration = Duration::from_millis(500);
 pub(crate) const JOIN_RELEASE_POLL: Duration = Duration::from_millis(5);
-/// Connections on which it may fail to show that, since a packet can be lost.
+/// The number of connections tried before concluding that a server runs 461fb13, to allow for packet loss.
 pub(crate) const JOIN_RELEASE_TRIES: usize = 3;

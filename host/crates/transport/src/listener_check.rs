@@ -1,5 +1,4 @@
-//! Who judges the certificate of a listener in WebPKI's place. The signatures of the handshake are
-//! checked as ever.
+//! Custom verification of server certificates. Handshake signatures are verified as usual.
 
 use std::fmt::Debug;
 
@@ -8,10 +7,9 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-/// Says whether a listener is whom this end wants to speak with.
+/// Decides whether to trust a server's certificate.
 pub(crate) trait ListenerCheck: Debug + Send + Sync {
-    /// Looks at its certificate and what else it shows. The server name says nothing: nodes are
-    /// named by their certificates.
+    /// Verifies the certificate chain. The TLS server name is unused, because certificates identify the nodes.
     fn check(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -19,11 +17,11 @@ pub(crate) trait ListenerCheck: Debug + Send + Sync {
         now: UnixTime,
     ) -> Result<(), Error>;
 
-    /// Its signature algorithms are those of the handshake.
+    /// Returns the provider used to verify handshake signatures.
     fn provider(&self) -> &CryptoProvider;
 }
 
-/// A check as rustls wants it.
+/// Adapts a `ListenerCheck` to rustls's `ServerCertVerifier`.
 #[derive(Debug)]
 pub(crate) struct Checked<C>(pub(crate) C);
 

@@ -27,15 +27,15 @@ use crate::writer;
 /// The state of the connection to a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerState {
-    /// Where it is connected, or else its likeliest IP address. Port 0 means that only names are known.
+    /// The connected address, or else the preferred IP address. Port 0 means that only host names are known.
     pub addr: SocketAddr,
-    /// Whether the outgoing connection stands.
+    /// Whether the outgoing connection is established.
     pub connected: bool,
-    /// The wire version spoken over it.
+    /// The negotiated wire version, while connected.
     pub version: Option<u16>,
-    /// The engine epochs that the peer runs, as it last said.
+    /// The engine epochs that the peer last advertised.
     pub epochs: Vec<u32>,
-    /// What it has said of its release over the connection that stands: it may come back as another.
+    /// The peer's release information. Set only while connected, because the peer may restart with another release.
     pub introduction: Option<Introduction>,
     /// Why the last attempt failed or the last connection ended, if there was one.
     pub last_error: Option<PeerFailure>,
@@ -48,9 +48,9 @@ pub(crate) struct Peer {
     append: [LaneQueue; APPEND_LANES as usize],
     link: Mutex<Link>,
     pub(crate) counters: PeerCounters,
-    /// Ends the pause between two attempts to connect.
+    /// Interrupts the backoff between connection attempts.
     wake: Notify,
-    /// Where it may be, the likeliest first.
+    /// The peer's addresses, in order of preference.
     addresses: watch::Sender<Vec<Address>>,
     stop: watch::Sender<bool>,
 }
@@ -95,7 +95,7 @@ impl Peer {
         }
     }
 
-    /// Where to dial it for a second connection.
+    /// Returns the addresses to dial for an additional connection.
     pub(crate) fn whereabouts(&self) -> Vec<Address> {
         match self.connection() {
             Some(up) => vec![up.remote_address().into()],
@@ -103,7 +103,7 @@ impl Peer {
         }
     }
 
-    /// The connection, if it stands.
+    /// Returns the outgoing connection, if it is established.
     pub(crate) fn connection(&self) -> Option<Connection> {
         self.link().up.as_ref().map(|(up, _)| up.clone())
     }
@@ -129,15 +129,15 @@ impl Peer {
         });
     }
 
-    /// Waits until this is no longer among its addresses.
+    /// Waits until `address` is removed from the peer's addresses.
     async fn has_left(&self, address: &Address) {
         let mut addresses = self.addresses.subscribe();
         // The sender lives as long as `self`.
         let _ = addresses.wait_for(|all| !all.contains(address)).await;
     }
 
-    /// The peer dialled us. If it was restarted, our connection leads to a process that is gone;
-    /// if we have none, now is the time to try.
+    /// Handles an incoming connection from the peer. Closes the outgoing connection if the peer has restarted, and
+    /// redials immediately if needed.
     pub(crate) fn heard_from(&self, peer: &Greeted) {
         let mut link = self.link();
         link.epochs.clone_from(&peer.hello.epochs);
@@ -235,7 +235,7 @@ pub(crate) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
     }
 }
 
-/// One connection, from up to down.
+/// Runs one established connection until it closes.
 async fn serve(
     shared: &Arc<Shared>,
     peer: &Arc<Peer>,
@@ -269,7 +269,7 @@ async fn serve(
     };
     peer.counters.lost(&why);
     peer.counters.ended(connection);
-    // Down first, so that nothing is queued for the connection that is gone.
+    // Mark the peer as down first, so that nothing is queued for the closed connection.
     peer.set_down(why);
     for lane in lanes() {
         peer.queue(lane).disconnected();
@@ -277,9 +277,9 @@ async fn serve(
     shared.handler.peer_down(peer.node);
 }
 
-/// Between half and all of it, so that nodes that lost a peer together do not return together.
+/// Returns a random 50% to 100% of `backoff`, so that nodes do not reconnect in lockstep.
 fn jittered(shared: &Shared, backoff: Duration) -> Duration {
-    // Without randomness the pause is merely not spread.
+    // If no randomness is available, omit the jitter.
     let random = shared.tls().random().unwrap_or(u64::MAX) as u32;
     backoff / 2 + (backoff / 2).mul_f64(f64::from(random) / f64::from(u32::MAX))
 }

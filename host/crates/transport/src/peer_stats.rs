@@ -12,23 +12,22 @@ use crate::lane::Lane;
 use crate::peer::lanes;
 use crate::stats::Counter;
 
-/// What happened between this node and a peer since the peer is known. Everything but `rtt` only
-/// ever goes up.
+/// Statistics for a peer since it was added. All fields except `rtt` are monotonic counters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PeerStats {
-    /// Round trip time, while the outgoing connection stands.
+    /// The round-trip time of the outgoing connection, if it is established.
     pub rtt: Option<Duration>,
-    /// Bytes sent as UDP payload over the raft connections, both of them.
+    /// UDP payload bytes sent on the incoming and outgoing Raft connections.
     pub bytes_sent: u64,
-    /// Bytes received likewise.
+    /// UDP payload bytes received on the incoming and outgoing Raft connections.
     pub bytes_received: u64,
-    /// Packets that were sent there and are taken for lost.
+    /// Sent packets that were declared lost on the Raft connections.
     pub packets_lost: u64,
     /// Envelopes dropped instead of queued, per lane.
     pub envelopes_dropped: BTreeMap<Lane, u64>,
     /// Outgoing connections made.
     pub connections_made: u64,
-    /// Those of them that replaced a lost one.
+    /// Outgoing connections that replaced a lost connection.
     pub reconnects: u64,
     /// Attempts to connect that failed, by reason.
     pub handshake_failures: BTreeMap<FailureKind, u64>,
@@ -36,7 +35,7 @@ pub struct PeerStats {
     pub connections_lost: BTreeMap<FailureKind, u64>,
     /// Bulk data sent to the peer.
     pub bulk_sent: BulkStats,
-    /// Bulk data received from it.
+    /// Bulk data received from the peer.
     pub bulk_received: BulkStats,
 }
 
@@ -45,9 +44,9 @@ pub struct PeerStats {
 pub struct BulkStats {
     /// Transfers begun.
     pub transfers: u64,
-    /// Bytes of the objects.
+    /// Bytes transferred, before compression.
     pub bytes: u64,
-    /// Bytes that this took on the wire, after compression.
+    /// Bytes on the wire, after compression.
     pub wire_bytes: u64,
     /// Time that transfers have been running.
     pub time: Duration,
@@ -81,7 +80,7 @@ pub(crate) struct BulkCounters {
 }
 
 impl BulkCounters {
-    /// One chunk more: its bytes, what they took on the wire, and since when.
+    /// Records the size, wire size and duration of a chunk.
     pub(crate) fn chunk(&self, bytes: usize, wire_bytes: usize, began: Instant) {
         self.bytes.add(bytes);
         self.wire_bytes.add(wire_bytes);
@@ -128,7 +127,7 @@ impl PeerCounters {
         self.losses[failure.kind() as usize].one();
     }
 
-    /// Keeps what a connection amounted to.
+    /// Adds the traffic of a closed connection to the totals.
     pub(crate) fn ended(&self, connection: &Connection) {
         self.ended
             .lock()
@@ -136,7 +135,7 @@ impl PeerCounters {
             .add(connection);
     }
 
-    /// Everything, with what goes over the connections that stand.
+    /// Returns the statistics, including the traffic of the open connections.
     pub(crate) fn read(&self, out: Option<&Connection>, inbound: Option<&Connection>) -> PeerStats {
         let mut traffic = *self
             .ended

@@ -73,10 +73,10 @@ fn socket(listen: SocketAddr) -> std::io::Result<std::net::UdpSocket> {
         Type::DGRAM,
         Some(Protocol::UDP),
     )?;
-    // Loss at high rates is mostly overflow of these; too small is slow, not wrong.
+    // Larger buffers reduce loss at high rates. A refusal affects only performance.
     let _refused = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
     let _refused = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
-    // macOS refuses too much. Linux cuts it without a word, and reports twice what it has granted.
+    // macOS refuses an excessive size. Linux silently caps it, and reports twice the granted size.
     let granted = socket.recv_buffer_size()? / 2;
     if granted < SOCKET_BUFFER_BYTES {
         tracing::info!(
@@ -85,7 +85,7 @@ fn socket(listen: SocketAddr) -> std::io::Result<std::net::UdpSocket> {
         );
     }
     if listen.is_ipv6() {
-        // The default is a setting of the machine.
+        // Request dual-stack explicitly, because the default depends on the system's settings.
         socket.set_only_v6(false)?;
     }
     socket.bind(&listen.into())?;
@@ -148,7 +148,7 @@ fn transport(
     Ok(config)
 }
 
-/// Closes the connection of a node that may not be here.
+/// Closes a non-member's connection with the code for `refusal`.
 pub(crate) fn turn_away(connection: &quinn::Connection, node: NodeId, refusal: Refusal) {
     let code = match refusal {
         Refusal::Removed => close::REMOVED,

@@ -1,29 +1,29 @@
-//! Releases: what a node says of its own, and which ones it does not speak with.
+//! The release information that nodes exchange, and release incompatibilities.
 
 use std::collections::BTreeSet;
 
 use coracle_proto::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// What to do about nodes of 461fb13. Its wire format has the same number as this one, and other bytes.
+/// The advice for nodes running 461fb13, whose wire format differs despite having the same version number.
 pub const STOP_ALL: &str = "that version cannot run beside later ones: stop all, then start all \
                             nodes with the new release";
 
-/// What a node says of its release, at the end of its hello. Those of version 0.1.0 say nothing.
+/// The release information at the end of a hello. Version 0.1.0 does not send it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
-    /// Version and commit, for people.
+    /// The version and commit, for display.
     pub release: String,
-    /// The features that it knows. A newer node names some that this one has never heard of.
+    /// The features that the node supports. A newer node may list unknown ones.
     pub features: BTreeSet<String>,
-    /// Whether its data folder came by migration from 461fb13.
+    /// Whether the node's data directory was migrated from 461fb13.
     pub migrated: bool,
-    /// The zone that it stands in. In a hello it follows the rest, if there is one.
+    /// The node's zone, if any. It is encoded separately, after the other fields.
     #[serde(skip)]
     pub zone: Option<String>,
 }
 
-/// Why a node's release is refused. Both ends log the sentence, so it says "this node" of neither.
+/// The reason for refusing a node's release. Both ends log the message, so it avoids saying "this node".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReleaseMismatch {
     #[error("{0} runs version 0.1.0 (461fb13); {STOP_ALL}")]

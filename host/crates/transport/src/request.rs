@@ -1,4 +1,4 @@
-//! Requests to a peer, for forwarding: one stream each, answered on it.
+//! Requests to peers, used for forwarding. Each request and its reply use one stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,17 +20,16 @@ use crate::shared::Shared;
 const ANSWERED: u8 = 0;
 const BUSY: u8 = 1;
 
-/// Code of a stream that its sender gave up.
+/// The reset code for a stream that its sender abandoned.
 const GIVEN_UP: VarInt = VarInt::from_u32(1);
 
-/// Why a request has no reply. After the first the caller may ask elsewhere, after the second it
-/// may not, because the request may have been handled.
+/// A failed request. Only `NotSent` is safe to retry, because after `Unknown` the request may have been handled.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The peer has certainly not handled it, and will not.
+    /// The peer has not handled the request, and never will.
     #[error("request not sent: {reason}")]
     NotSent { reason: String },
-    /// The peer may have handled it, or may do so yet.
+    /// The peer may have handled the request, or may still do so.
     #[error("request sent, no reply: {reason}")]
     Unknown { reason: String },
 }
@@ -47,7 +46,8 @@ fn unknown(reason: impl ToString) -> RequestError {
     }
 }
 
-/// A request that the peer has. It goes on there if its caller gives up, so what was taken for it is kept until it ends.
+/// A request in flight. The peer keeps processing a cancelled request, so the guard `K` is held until it replies or the
+/// stream ends.
 struct Pending<K: Send + 'static>(Option<(RecvStream, K)>);
 
 impl<K: Send + 'static> Drop for Pending<K> {
@@ -83,8 +83,7 @@ pub(crate) async fn request(
         .await
         .map_err(|_| not_sent("timed out waiting for a stream"))?
         .map_err(not_sent)?;
-    // The peer handles complete bodies only. As long as some of it has not left our hands, here
-    // because writing failed or never ended, it is certain that the peer has not seen all.
+    // The peer handles only complete bodies, so a failed or unfinished write means that the request was not handled.
     match timeout_at(deadline, frame::write(&mut send, body)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => return Err(not_sent(error)),
@@ -112,7 +111,7 @@ async fn read_reply(recv: &mut RecvStream) -> Result<Bytes, RequestError> {
     }
 }
 
-/// The room for the requests of one peer. No other takes from it, so the peer can share it out.
+/// The request capacity reserved for one peer, which that peer can therefore allocate as it chooses.
 pub(crate) struct Intake {
     slots: Semaphore,
     bytes: Semaphore,
@@ -127,7 +126,7 @@ impl Default for Intake {
     }
 }
 
-/// Takes a peer's requests until its connection ends.
+/// Serves a peer's requests until its connection closes.
 pub(crate) async fn serve_all(shared: &Arc<Shared>, from: NodeId, connection: &Connection) {
     connection.set_max_concurrent_bi_streams(MAX_REQUEST_STREAMS);
     let intake = shared.intake(from);

@@ -1,4 +1,4 @@
-//! What all tasks of a transport have in common.
+//! The state shared by all tasks of a transport.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,22 +26,22 @@ pub(crate) struct Shared {
     pub(crate) limits: TransportOptions,
     pub(crate) handler: Arc<dyn Handler>,
     pub(crate) hello: Hello,
-    /// The features that every peer must name.
+    /// The features that every peer must support.
     pub(crate) required: watch::Sender<BTreeSet<String>>,
     pub(crate) counters: Counters,
     pub(crate) inbound_slots: Arc<Semaphore>,
-    /// They outlast connections, as requests do. Only nodes with a certificate get one.
+    /// The request capacity of each authenticated node. Like requests, it outlives connections.
     intakes: Mutex<BTreeMap<NodeId, Arc<Intake>>>,
     pub(crate) joins: Joins,
     pub(crate) throttle: Throttle,
     pub(crate) inbound_bulk_slots: Semaphore,
     pub(crate) outbound_bulk_slots: Arc<Semaphore>,
-    /// None once it is closed: a handle kept here would keep the socket open.
+    /// The endpoint, cleared at shutdown because this handle would keep the socket open.
     endpoint: Mutex<Option<Endpoint>>,
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     inbound: Mutex<BTreeMap<NodeId, Connection>>,
     arrived: Mutex<BTreeMap<usize, (NodeId, Connection)>>,
-    /// Why the release of a node was last refused. Only nodes with a certificate get this far.
+    /// The latest release mismatch of each authenticated node.
     mismatches: Mutex<BTreeMap<NodeId, ReleaseMismatch>>,
 }
 
@@ -74,12 +74,12 @@ impl Shared {
         }
     }
 
-    /// What this node shows and whom it trusts, as of now.
+    /// Returns the current TLS configuration.
     pub(crate) fn tls(&self) -> Arc<Tls> {
         Arc::clone(&self.tls.lock().expect("no panic under the settings' lock"))
     }
 
-    /// Exchanges it; connections that stand keep what they were made with.
+    /// Replaces the TLS configuration. Existing connections are unaffected.
     pub(crate) fn set_tls(&self, tls: Tls) {
         *self.tls.lock().expect("no panic under the settings' lock") = Arc::new(tls);
     }
@@ -89,7 +89,7 @@ impl Shared {
         self.lock_endpoint().clone()
     }
 
-    /// Hands the endpoint out for closing; there is none afterwards.
+    /// Removes and returns the endpoint, so that it can be closed.
     pub(crate) fn take_endpoint(&self) -> Option<Endpoint> {
         self.lock_endpoint().take()
     }
@@ -116,14 +116,14 @@ impl Shared {
         self.peers.lock().expect("no panic under the peers' lock")
     }
 
-    /// All connections that nodes made to us, by their ids here.
+    /// Locks the map of all incoming peer connections, keyed by local connection id.
     pub(crate) fn arrived(&self) -> MutexGuard<'_, BTreeMap<usize, (NodeId, Connection)>> {
         self.arrived
             .lock()
             .expect("no panic under the connections' lock")
     }
 
-    /// Waits until a feature is required that this hello does not name, and closes its connection then.
+    /// Waits until a feature that `hello` lacks becomes required, then closes the connection.
     pub(crate) async fn close_once_lacking(
         &self,
         connection: &Connection,
@@ -156,8 +156,8 @@ impl Shared {
         }
     }
 
-    /// Ends the connections of those whose certificate was signed by an authority that is trusted no more. Who has a new
-    /// one dials again at once.
+    /// Closes incoming connections whose certificates are no longer trusted. Peers with a new certificate redial
+    /// immediately.
     pub(crate) fn cut_untrusted(&self) {
         let tls = self.tls();
         for (node, connection) in self.arrived().values() {

@@ -1,7 +1,8 @@
-//! The UDP socket under QUIC.
+//! The UDP socket used by QUIC.
 //!
-//! Tokio's own is always watched for room to write. The kernel reports room after each datagram, and so would wake the
-//! transport's thread for all that a [carrier](crate::carry()) sends. This one is watched for that only while it is full.
+//! Tokio's socket is always registered for writability. The kernel signals it after each datagram, which would wake the
+//! transport's thread whenever a [carrier](crate::carry()) sends. This socket registers for writability only while its
+//! buffer is full.
 
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
@@ -19,7 +20,7 @@ use tokio::io::unix::AsyncFd;
 pub(crate) struct Socket {
     udp: AsyncFd<UdpSocket>,
     offload: UdpSocketState,
-    /// The last datagram found no room.
+    /// Whether the last send found the buffer full.
     is_full: AtomicBool,
 }
 
@@ -43,7 +44,7 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        // Quinn reports only a full socket, and takes every other error for a lost datagram.
+        // quinn returns an error only for a full buffer, and treats other errors as packet loss.
         let sent = self.offload.send((&self.udp).into(), transmit);
         self.is_full.store(sent.is_err(), Ordering::Relaxed);
         sent
@@ -60,7 +61,7 @@ impl AsyncUdpSocket for Socket {
             match self.offload.recv((&self.udp).into(), buffers, meta) {
                 Ok(count) => return Poll::Ready(Ok(count)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => readable.clear_ready(),
-                // Anybody can cause one by ICMP, and it would end the endpoint.
+                // Ignore other errors: anyone can trigger one through ICMP, and it would stop the endpoint.
                 Err(_) => {}
             }
         }
@@ -91,11 +92,11 @@ fn watch(udp: UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
     AsyncFd::with_interest(udp, interest)
 }
 
-/// Lets one connection wait for room in the socket.
+/// Lets one connection wait until the socket is writable.
 #[derive(Debug)]
 struct WritePoller {
     socket: Arc<Socket>,
-    /// A second descriptor, because the interest in one cannot be changed.
+    /// A duplicate descriptor, because the interest of a registered one cannot be changed.
     watched: Option<AsyncFd<UdpSocket>>,
 }
 
@@ -104,7 +105,7 @@ impl UdpPoller for WritePoller {
         if self.watched.is_none() && self.socket.is_full.swap(false, Ordering::Relaxed) {
             let second = self.socket.udp.get_ref().try_clone();
             self.watched = second.and_then(|it| watch(it, Interest::WRITABLE)).ok();
-            // A node that is out of descriptors tries again behind its other tasks.
+            // No descriptor is available, so yield and retry.
             if self.watched.is_none() {
                 context.waker().wake_by_ref();
                 return Poll::Pending;

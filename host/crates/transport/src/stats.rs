@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// What happened since the transport started.
+        /// Counters since the transport started.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
         pub struct Stats {
             $($(#[$doc])* pub $name: u64,)*
@@ -23,7 +23,7 @@ macro_rules! counters {
     };
 }
 
-/// A count that only ever goes up.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -44,35 +44,35 @@ impl Counter {
 counters! {
     /// Frames written to lanes.
     frames_sent,
-    /// Envelopes in them.
+    /// Envelopes written to lanes.
     envelopes_sent,
-    /// Their bytes.
+    /// Bytes written to lanes.
     bytes_sent,
-    /// Bytes that compression took out of them.
+    /// Bytes saved by compressing frames.
     bytes_saved,
     /// Frames read from lanes.
     frames_received,
-    /// Envelopes in them.
+    /// Envelopes read from lanes.
     envelopes_received,
-    /// Their bytes.
+    /// Bytes read from lanes.
     bytes_received,
     /// Envelopes not sent: lane full, peer not connected or unknown, or too large.
     envelopes_dropped,
-    /// Frames refused: malformed, too large, or with another sender than the connection's.
+    /// Frames refused: malformed, too large, or with a spoofed sender.
     frames_refused,
     /// Incoming connections refused: wrong cluster, kind, version, or too many.
     connections_refused,
     /// Outgoing connections made.
     connections_made,
-    /// Those of them that replaced a lost one.
+    /// Outgoing connections that replaced a lost connection.
     reconnects,
     /// Requests handled for peers.
     requests_served,
-    /// Requests turned away because too many were being handled.
+    /// Requests refused at the concurrency limit.
     requests_refused,
     /// Joins answered.
     joins_served,
-    /// Joins turned away: too many, too large, too slow, or not possible here.
+    /// Joins refused: too many, too large, too slow, or not accepted by this node.
     joins_refused,
     /// Bulk bytes written.
     bulk_bytes_sent,

@@ -1,4 +1,4 @@
-//! TLS 1.3 with certificates both ways.
+//! Mutual TLS 1.3 between nodes.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::config::{Config, TransportError};
 use crate::identity::{self, ClusterName, Credentials, IdentityError, Name, Subject};
 use crate::listener_check::{Checked, ListenerCheck};
 
-/// The algorithms of every connection and certificate.
+/// Returns the crypto provider for all connections and certificates.
 #[expect(
     deprecated,
     reason = "ring has no post-quantum key exchange, but the provider that has is a large build in C"
@@ -29,15 +29,15 @@ pub(crate) fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-/// Raft traffic and requests.
+/// The ALPN id for Raft traffic and requests.
 pub const ALPN_RAFT: &[u8] = b"coracle-raft/1";
-/// Snapshots and plugin bytes.
+/// The ALPN id for transfers of snapshots and plugins.
 pub const ALPN_BULK: &[u8] = b"coracle-bulk/1";
 
-/// A node that has no certificate yet asks for one.
+/// The ALPN id for joins by nodes that have no certificate yet.
 pub const ALPN_JOIN: &[u8] = b"coracle-join/1";
 
-/// Sent as TLS server name, which nobody looks at: nodes are named by their certificates.
+/// A placeholder TLS server name. Nodes are identified by their certificates instead.
 pub(crate) const SERVER_NAME: &str = "coracle";
 
 /// Why a peer's certificate is refused.
@@ -57,7 +57,7 @@ pub(crate) enum PeerRefused {
     Unreadable(#[from] IdentityError),
 }
 
-/// What this node shows and whom it trusts.
+/// This node's credentials and trusted authorities.
 #[derive(Debug)]
 pub(crate) struct Tls {
     cluster: ClusterName,
@@ -69,20 +69,21 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Checks that certificate, authority and settings speak of the same node and cluster.
+    /// Builds the TLS configuration, checking that the certificate, authority and settings agree on the node and
+    /// cluster.
     pub(crate) fn new(config: &Config) -> Result<Self, TransportError> {
         let cluster = ClusterName::new(&config.cluster)?;
         let tls = Self::checked(cluster, config.node, &config.identity, &config.trust)?;
         Ok(tls.by(&config.limits.calendar))
     }
 
-    /// Judges certificates by this calendar.
+    /// Sets the time source for certificate validation.
     pub(crate) fn by(self, calendar: &Calendar) -> Self {
         let calendar = Arc::new(calendar.clone());
         Self { calendar, ..self }
     }
 
-    /// As `new`, for the certificate that replaces another.
+    /// Builds the TLS configuration, checking that the credentials and authorities match `node` and `cluster`.
     pub(crate) fn checked(
         cluster: ClusterName,
         node: NodeId,
@@ -106,7 +107,7 @@ impl Tls {
                 });
             }
         }
-        // The one that has signed it stands first.
+        // Put the issuer of this node's certificate first.
         authorities.sort_by_key(|authority| {
             !identity::is_signed_by(identity.cert_pem(), authority).unwrap_or(false)
         });
@@ -127,7 +128,7 @@ impl Tls {
         let own = identity.certificate()?;
         Ok(Self {
             cluster,
-            // The authority's too: one who joins knows only its pin.
+            // Include the authorities, because a joining node knows only a key pin.
             chain: std::iter::once(own).chain(authorities).collect(),
             key: identity.private_key()?,
             roots: Arc::new(roots),
@@ -176,7 +177,7 @@ impl Tls {
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(tls_error)?;
         config.alpn_protocols = vec![ALPN_RAFT.to_vec(), ALPN_BULK.to_vec(), ALPN_JOIN.to_vec()];
-        // A resumed session would not show its certificate again.
+        // Disable resumption, which would skip certificate verification.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         QuicServerConfig::try_from(config).map_err(tls_error)
@@ -214,7 +215,7 @@ pub(crate) fn tls_error(error: impl std::fmt::Display) -> TransportError {
     }
 }
 
-/// The node that a certificate names; only of the own cluster, and only a node.
+/// Returns the node id in a certificate. Fails for another cluster, or for a subject that is not a node.
 pub(crate) fn node_of(
     own: &ClusterName,
     certificate: &CertificateDer<'_>,
@@ -258,8 +259,8 @@ fn refuse(refused: PeerRefused) -> Error {
     Error::Other(OtherError(Arc::new(refused)))
 }
 
-/// Checks who dials us: WebPKI for the chain, then the name. One without a certificate gets as far
-/// as saying what it wants, and may only join.
+/// Verifies a connecting peer's chain with WebPKI, and then its name. A peer without a certificate completes the
+/// handshake, but may only join.
 #[derive(Debug)]
 struct DialerVerifier {
     cluster: ClusterName,
@@ -312,8 +313,8 @@ impl ClientCertVerifier for DialerVerifier {
     }
 }
 
-/// Checks whom we dialled: WebPKI for the chain, then the name, which must be the expected node's.
-/// (WebPKI's own check of names knows DNS names and addresses, not URIs.)
+/// Verifies a server's chain with WebPKI, and then that it is the expected node. WebPKI's own name check does not
+/// support URIs.
 #[derive(Debug)]
 struct ListenerVerifier {
     cluster: ClusterName,

@@ -38,14 +38,14 @@ use crate::shared::Shared;
 use crate::stats::Stats;
 use crate::tls::Tls;
 
-/// The connections of one node. Dropping it cuts them; [`shutdown`](Self::shutdown) first sends
-/// what is queued.
+/// The connections of one node. Dropping the transport closes them immediately, whereas [`shutdown`](Self::shutdown)
+/// first flushes the queues.
 pub struct Transport {
     node: NodeId,
     local_addr: SocketAddr,
     shared: Arc<Shared>,
     tasks: Mutex<Tasks>,
-    /// The runtime in which it was started carries all of its connections.
+    /// The runtime that started the transport, which runs all its connections.
     runtime: tokio::runtime::Handle,
 }
 
@@ -87,18 +87,18 @@ impl Transport {
         Ok(transport)
     }
 
-    /// Where it listens.
+    /// Returns the address that the transport listens on.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// [`set_addresses`](Self::set_addresses) with a single one.
+    /// Calls [`set_addresses`](Self::set_addresses) with a single address.
     pub fn set_peer(&self, node: NodeId, addr: SocketAddr) {
         self.set_addresses(node, vec![addr.into()]);
     }
 
-    /// Adds a peer, or says anew where it may be, the likeliest first. Each attempt to connect looks names up again, and
-    /// a connection stands while its address is among them. This node itself, and any after `shutdown`, is ignored.
+    /// Adds a peer or updates its addresses, in order of preference. Names are resolved on each connection attempt. A
+    /// connection is closed when its address is removed. Has no effect for the local node or after `shutdown`.
     pub fn set_addresses(&self, node: NodeId, addresses: Vec<Address>) {
         let mut tasks = self.tasks();
         if node == self.node || tasks.closed {
@@ -116,9 +116,8 @@ impl Transport {
         tasks.peers.insert(node, task);
     }
 
-    /// Cuts off a node that was removed from the cluster: both connections are closed at once, with
-    /// that reason, and it is not dialled any more. [`Handler::accepts`] must say `Removed` from
-    /// before this is called, so that it is not let in again.
+    /// Closes all connections with a removed node and stops dialling it. [`Handler::accepts`] must already return
+    /// `Removed`, so that the node cannot reconnect.
     pub fn drop_peer(&self, node: NodeId) {
         if let Some(peer) = self.shared.peers().remove(&node) {
             peer.cut(Refusal::Removed);
@@ -127,13 +126,12 @@ impl Transport {
         self.shared.cut_inbound(node, Refusal::Removed);
     }
 
-    /// What this node says of its release.
+    /// Returns the release information that this node advertises.
     pub fn introduction(&self) -> Introduction {
         self.shared.hello.introduction.clone().unwrap_or_default()
     }
 
-    /// Speaks only with nodes that name these features from now on, beside those that were required before.
-    /// Connections with others are closed.
+    /// Adds to the features that peers must support, and closes the connections of peers that lack any.
     pub fn require(&self, features: &BTreeSet<String>) {
         self.shared.required.send_if_modified(|required| {
             let before = required.len();
@@ -147,8 +145,8 @@ impl Transport {
         Some(self.shared.peer(node)?.state())
     }
 
-    /// Queues envelopes for a peer. Never blocks; what does not fit is dropped and reported. `Ok`
-    /// says that they are queued, not that they arrive.
+    /// Queues envelopes for a peer without blocking. Envelopes that do not fit are dropped and reported. `Ok` does not
+    /// guarantee delivery.
     pub fn send(&self, to: NodeId, lane: Lane, envelopes: Vec<Envelope>) -> Result<(), Overflow> {
         let total = envelopes.len();
         let (dropped, reason) = match self.shared.peer(to) {
@@ -167,7 +165,7 @@ impl Transport {
         })
     }
 
-    /// Asks a peer and waits for its reply. The error says whether the peer can have handled it.
+    /// Sends a request and waits for the reply. The error indicates whether the peer may have handled the request.
     pub async fn request(
         &self,
         to: NodeId,
@@ -177,8 +175,8 @@ impl Transport {
         self.request_keeping(to, body, timeout, ()).await
     }
 
-    /// Sends a request, and drops `kept` once that takes no room at the peer any more. That is later than the return if
-    /// the time runs out or the caller gives up.
+    /// Sends a request, and holds `kept` while the request uses capacity on the peer. After a timeout or cancellation,
+    /// that outlasts this call.
     pub async fn request_keeping(
         &self,
         to: NodeId,
@@ -189,9 +187,8 @@ impl Transport {
         request::request(&self.shared, to, body, timeout, kept).await
     }
 
-    /// Sends a large object on a connection of its own and returns the receiver's reply. `progress`
-    /// is told how much was handed to the connection so far; it begins where the receiver asked to
-    /// go on from.
+    /// Sends a large object on a dedicated connection and returns the receiver's reply. `progress` reports the bytes
+    /// written to the connection, starting at the receiver's resume offset.
     pub async fn send_bulk(
         &self,
         to: NodeId,
@@ -202,13 +199,13 @@ impl Transport {
         bulk::send(&self.shared, to, header, source, progress).await
     }
 
-    /// Asks a peer for a large object, on a connection of its own.
+    /// Fetches a large object from a peer on a dedicated connection.
     pub async fn fetch_bulk(&self, from: NodeId, header: Bytes) -> Result<BulkReader, BulkError> {
         bulk::fetch(&self.shared, from, header).await
     }
 
-    /// Exchanges the certificate, its key and the trusted authority, for connections made from now
-    /// on; those that stand are left alone. The same checks as at the start.
+    /// Replaces the credentials and trusted authorities, with the same checks as at startup. Existing connections stay
+    /// open, except for incoming ones whose certificate is no longer trusted.
     pub fn set_credentials(
         &self,
         identity: &Credentials,
@@ -234,12 +231,12 @@ impl Transport {
         self.shared.throttle.set(bytes_per_second);
     }
 
-    /// The rate in force; 0 is no limit.
+    /// Returns the bulk rate limit in bytes per second, or 0 if there is none.
     pub fn bulk_rate(&self) -> u64 {
         self.shared.throttle.rate()
     }
 
-    /// What happened between this node and a peer; `None` if it is unknown.
+    /// Returns the statistics for a peer, or `None` if the peer is unknown.
     pub fn peer_stats(&self, node: NodeId) -> Option<PeerStats> {
         let peer = self.shared.peer(node)?;
         let inbound = self.shared.inbound().get(&node).cloned();
@@ -254,12 +251,12 @@ impl Transport {
         self.shared.peers().keys().copied().collect()
     }
 
-    /// The nodes that have a connection to this one, whether or not they are known as peers, and where it comes from.
+    /// Returns the nodes that have an incoming connection, known peers or not, with their remote addresses.
     pub fn callers(&self) -> Vec<(NodeId, SocketAddr)> {
         let inbound = self.shared.inbound();
         let callers = inbound.iter().map(|(node, connection)| {
             let mut from = connection.remote_address();
-            // A socket of both families shows IPv4 as IPv6.
+            // A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6.
             from.set_ip(from.ip().to_canonical());
             (*node, from)
         });
@@ -271,8 +268,8 @@ impl Transport {
         self.shared.counters.read()
     }
 
-    /// Sends what is queued, tells the peers, and closes. Nothing can be sent afterwards. The
-    /// address is free again, unless a handler's future still holds on to a request or transfer.
+    /// Flushes the queues, notifies the peers and closes the transport. Releases the address, unless a handler's future
+    /// still holds a request or transfer.
     pub async fn shutdown(&self) {
         let (accept, dialers) = {
             let mut tasks = self.tasks();
@@ -299,8 +296,8 @@ impl Transport {
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.released()).await;
     }
 
-    /// Waits until the socket is closed. The last to hold it are tasks of the library, which do
-    /// not say when they end; that the address can be bound does.
+    /// Waits until the socket is closed. quinn's tasks do not report when they exit, so this polls by binding the
+    /// address.
     async fn released(&self) {
         while UdpSocket::bind(self.local_addr).is_err() {
             tokio::time::sleep(RELEASE_POLL).await;

@@ -1,4 +1,4 @@
-//! Wire versions: which ones a node speaks, and which one two nodes agree on.
+//! Wire version negotiation.
 
 use std::fmt;
 
@@ -12,13 +12,13 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// What this build speaks.
+    /// The versions that this build supports.
     pub const SUPPORTED: Self = Self {
         oldest: 1,
         newest: 1,
     };
 
-    /// The highest version that both speak.
+    /// Returns the highest version in both ranges.
     pub fn common(self, other: Self) -> Option<u16> {
         let newest = self.newest.min(other.newest);
         (newest >= self.oldest.max(other.oldest)).then_some(newest)
@@ -44,7 +44,7 @@ pub struct VersionMismatch {
 }
 
 impl VersionMismatch {
-    /// Who has to be upgraded to what: always the older of the two.
+    /// Describes the upgrade that the older of the two nodes needs.
     fn remedy(&self) -> String {
         if self.own.newest < self.peer.oldest {
             let wanted = self.peer.oldest;

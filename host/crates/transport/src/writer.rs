@@ -1,4 +1,4 @@
-//! The tasks that empty a peer's lanes into the connection.
+//! The tasks that write a peer's queued envelopes to its connection.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::shared::Shared;
 /// First byte of a lane's stream.
 pub(crate) const STREAM_ENVELOPES: u8 = 1;
 
-/// One task per lane. They end when the connection does, or flushed once `stop` says so.
+/// Spawns one writer per lane. A writer exits when the connection closes, or after flushing once `stop` is set.
 pub(crate) fn spawn_all(
     shared: &Arc<Shared>,
     peer: &Arc<Peer>,
@@ -34,7 +34,7 @@ pub(crate) fn spawn_all(
             let frames = Frames::new(&shared);
             if let Err(error) = write_lane(frames, peer.queue(lane), lane, &connection, stop).await
             {
-                // The connection's end is reported where it is waited for.
+                // The peer's task reports the loss of the connection.
                 tracing::debug!(%lane, "lane ended: {error}");
                 connection.closed().await;
             }
@@ -56,7 +56,7 @@ async fn write_lane(
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), WriteError> {
     let mut stream = connection.open_uni().await?;
-    // Either fails only if the stream has ended, which the next write reports.
+    // Fails only if the stream is closed, which the next write reports.
     let _ = stream.set_priority(priority(lane));
     stream.write_all(&[STREAM_ENVELOPES]).await?;
     let target = frame_target(lane);
@@ -85,10 +85,10 @@ async fn write_lane(
         .unwrap_or(Ok(()))
 }
 
-/// Makes frames of one lane's batches.
+/// Encodes one lane's batches as frames.
 struct Frames<'a> {
     shared: &'a Shared,
-    /// None if nothing is to be compressed.
+    /// The compressor, or `None` if compression is disabled.
     saver: Option<Saver>,
 }
 
@@ -122,7 +122,7 @@ impl<'a> Frames<'a> {
         Ok(())
     }
 
-    /// The frame with its batch compressed, if that saves something.
+    /// Compresses the frame's batch if the saving is worthwhile.
     fn compressed(&mut self, frame: BytesMut) -> BytesMut {
         let Some(saver) = &mut self.saver else {
             return frame;
@@ -138,7 +138,7 @@ impl<'a> Frames<'a> {
     }
 }
 
-/// Everything that waits for the control lane goes out as one frame.
+/// Returns a lane's target frame size. The control lane sends its whole queue as one frame.
 fn frame_target(lane: Lane) -> usize {
     match lane {
         Lane::Control => MAX_FRAME_BYTES,

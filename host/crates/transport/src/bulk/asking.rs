@@ -1,4 +1,4 @@
-//! The asking side of a transfer.
+//! The initiating side of a bulk transfer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::{
     BUSY, BulkError, BulkReader, BulkSource, FETCH, GO, OK, Progress, REFUSED, SEND, in_time, lost,
 };
 
-/// A peer checks what it has received before it replies, at least so many bytes a second.
+/// The minimum rate, in bytes per second, at which a peer is assumed to verify received data before it replies.
 const LEAST_CHECK_RATE: u64 = 8 << 20;
 
 /// A bulk connection with its stream.
@@ -57,7 +57,7 @@ pub(crate) async fn send(
     in_time(limits.bulk_stall_timeout, asking.send.write_all(&length)).await?;
     let offset = match read_status(limits.bulk_reply_timeout, &mut asking.recv).await? {
         GO => read_number(limits.bulk_stall_timeout, &mut asking.recv).await?,
-        // The peer has decided without seeing the data.
+        // The peer replied without reading the data.
         status => return read_reply(shared, status, &mut asking.recv).await,
     };
     if offset > source.length() {
@@ -67,7 +67,7 @@ pub(crate) async fn send(
     let sending = Sending::new(shared, to, &mut asking.send);
     match sending.run(source, offset, &mut *progress).await {
         Ok(()) => {}
-        // The peer has made up its mind: its reply says how.
+        // The peer stopped the transfer early. Its reply has the result.
         Err(SendError::Stopped) => {}
         Err(SendError::Failed(error)) => return Err(error),
     }
@@ -128,14 +128,14 @@ async fn read_status(limit: Duration, recv: &mut RecvStream) -> Result<u8, BulkE
     Ok(status[0])
 }
 
-/// A number as it stands before data: a length or an offset.
+/// Reads a length or offset, encoded as a little-endian `u64`.
 pub(super) async fn read_number(limit: Duration, recv: &mut RecvStream) -> Result<u64, BulkError> {
     let mut number = [0; 8];
     in_time(limit, recv.read_exact(&mut number)).await?;
     Ok(u64::from_le_bytes(number))
 }
 
-/// The frame that follows a final status.
+/// Reads the frame that follows a final status, and converts a refusal into an error.
 async fn read_reply(
     shared: &Shared,
     status: u8,

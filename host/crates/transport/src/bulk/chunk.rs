@@ -1,5 +1,6 @@
-//! Pieces of a transfer's data: `u8` coding (0 as it is, 1 LZ4 block), `u32`
-//! length of the data, `u32` length of what follows, and that.
+//! The chunks of a bulk transfer.
+//!
+//! The layout is: `u8` coding (0 uncompressed, 1 LZ4 block), `u32` decoded length, `u32` encoded length, encoded bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -7,13 +8,13 @@ use crate::limits::BULK_CHUNK_BYTES;
 
 use super::{BulkError, lost};
 
-/// Bytes before a chunk's data.
+/// The size of a chunk header.
 pub(super) const HEAD_BYTES: usize = 9;
 
 const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
 
-/// Makes a chunk, compressed if that is wanted and saves an eighth.
+/// Encodes a chunk. Compresses it if `compress` is set and that saves more than an eighth.
 pub(crate) fn encode(data: &[u8], compress: bool) -> Bytes {
     let block = compress.then(|| lz4_flex::block::compress(data));
     let block = block.filter(|block| block.len() < data.len() - data.len() / 8);
@@ -30,7 +31,7 @@ pub(crate) fn encode(data: &[u8], compress: bool) -> Bytes {
     chunk.freeze()
 }
 
-/// What a chunk says of itself.
+/// The header of a chunk.
 #[derive(Debug)]
 pub(super) struct Head {
     coding: u8,
@@ -39,7 +40,8 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Checks both lengths before room is made for either; `remaining` is what the transfer lacks.
+    /// Decodes the header and validates both lengths before any allocation. `remaining` is the number of bytes still
+    /// expected.
     pub(super) fn decode(head: [u8; HEAD_BYTES], remaining: u64) -> Result<Self, BulkError> {
         let [coding, l0, l1, l2, l3, c0, c1, c2, c3] = head;
         let length = u32::from_le_bytes([l0, l1, l2, l3]) as usize;

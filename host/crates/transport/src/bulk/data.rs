@@ -1,4 +1,4 @@
-//! Sending the data of a transfer, which both sides do.
+//! Sends the data of a bulk transfer, on either the initiating or the responding side.
 
 use std::io;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use crate::shared::Shared;
 
 use super::{BulkError, BulkSource, Progress, chunk, lost};
 
-/// Code of a stream whose source failed.
+/// The stream reset code for a failure to read the source.
 const SOURCE_FAILED: VarInt = VarInt::from_u32(2);
 
-/// Why data was not sent to its end.
+/// The reason that sending ended early.
 pub(super) enum SendError {
     /// The receiver has ended the transfer; its reply says why.
     Stopped,
@@ -112,7 +112,7 @@ pub(super) async fn write(
     }
 }
 
-/// Reads on a thread that may block; the source goes there and comes back.
+/// Reads a chunk on the blocking thread pool, and returns it together with the source.
 async fn read_chunk(
     mut source: Box<dyn BulkSource>,
     seek: Option<u64>,

@@ -35,9 +35,9 @@ pub(crate) use throttle::Throttle;
 #[cfg(feature = "fuzzing")]
 pub(crate) use chunk::fuzzing;
 
-/// Kind: the asking side sends data.
+/// Transfer kind: the initiator sends data.
 const SEND: u8 = 1;
-/// Kind: the asking side wants data.
+/// Transfer kind: the initiator fetches data.
 const FETCH: u8 = 2;
 
 /// Status: done; the reply, or the data, follows.
@@ -46,19 +46,19 @@ const OK: u8 = 0;
 const REFUSED: u8 = 1;
 /// Status: too many transfers.
 const BUSY: u8 = 2;
-/// Status: the data are wanted, from the offset that follows on.
+/// Status: send the data, starting at the offset that follows.
 const GO: u8 = 3;
 
 /// The progress of a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes that are done, those included that the receiver had already.
+    /// The bytes completed, including those that the receiver already had.
     pub bytes: u64,
-    /// Bytes in all.
+    /// The total size in bytes.
     pub total: u64,
 }
 
-/// Why a bulk transfer failed. The receiver may have all of it unless the error says otherwise.
+/// A failed bulk transfer. Unless the variant says otherwise, the receiver may still have all the data.
 #[derive(Debug, thiserror::Error)]
 pub enum BulkError {
     /// No address is known for this node.
@@ -84,13 +84,13 @@ pub enum BulkError {
         bytes: u64,
         limit: u64,
     },
-    /// Nothing moved for too long.
+    /// The transfer made no progress within the timeout.
     #[error("no progress within {0:?}")]
     Stalled(Duration),
     /// The data ended early.
     #[error("{received} of {expected} bytes arrived")]
     Truncated { received: u64, expected: u64 },
-    /// The connection was lost, or the peer does not keep to the protocol.
+    /// The connection was lost, or the peer violated the protocol.
     #[error("lost: {reason}")]
     Lost { reason: String },
 }
@@ -101,7 +101,7 @@ fn lost(reason: impl ToString) -> BulkError {
     }
 }
 
-/// Gives up on what does not end in time.
+/// Runs `step` with a timeout, which is reported as a stall.
 async fn in_time<T, E: ToString>(
     limit: Duration,
     step: impl Future<Output = Result<T, E>>,

@@ -22,23 +22,23 @@ pub struct BulkReader {
     stream: RecvStream,
     length: u64,
     description: Bytes,
-    /// Bytes of the data that are here, those before the offset included.
+    /// The bytes received, including those before the resume offset.
     received: u64,
     start: Start,
     stall: Duration,
     shared: Arc<Shared>,
     peer: Option<Arc<Peer>>,
-    /// Of a fetch: the connection lives as long as the reader.
+    /// Keeps the connection of a fetch open until the reader is dropped.
     _connection: Option<Guard>,
 }
 
-/// How the other side learns from which offset on the data are wanted.
+/// How the start offset is communicated to the sender.
 pub(super) enum Start {
-    /// The data are sent to us: the task that answers the sender waits for the offset.
+    /// The peer initiated the transfer, and the serving task waits for the offset.
     Answered(oneshot::Sender<u64>),
-    /// We fetch the data: the offset is written to this stream.
+    /// This node initiated a fetch, and writes the offset to the stream.
     Asked(SendStream),
-    /// The other side knows.
+    /// The offset has been sent.
     Done,
 }
 
@@ -73,23 +73,22 @@ impl BulkReader {
         self
     }
 
-    /// How many bytes the sender announced. A claim: check it before making room for them.
+    /// Returns the length announced by the sender. It is untrusted, so check it before allocating.
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// What the giver says of the data; empty if it says nothing.
+    /// Returns the sender's description of the data, which may be empty.
     pub fn description(&self) -> &Bytes {
         &self.description
     }
 
-    /// How many bytes are here, those before the offset included.
+    /// Returns the bytes received, including those before the resume offset.
     pub fn received(&self) -> u64 {
         self.received
     }
 
-    /// Begins at this offset, because what comes before is here already. Once, before the first
-    /// `read`; without it the data come from the beginning.
+    /// Resumes the transfer at `offset` instead of the beginning. May be called once, before the first `read`.
     pub async fn resume_at(&mut self, offset: u64) -> Result<(), BulkError> {
         if offset > self.length {
             return Err(BulkError::TooLarge {
@@ -112,7 +111,7 @@ impl BulkReader {
         Ok(())
     }
 
-    /// The next bytes; `None` once all that were announced have arrived.
+    /// Returns the next chunk, or `None` once the announced length has been received.
     pub async fn read(&mut self) -> Result<Option<Bytes>, BulkError> {
         if !matches!(self.start, Start::Done) {
             self.resume_at(0).await?;
@@ -159,7 +158,7 @@ impl BulkReader {
         }
     }
 
-    /// Everything, if it is at most `limit` bytes.
+    /// Reads all the data. Fails if its length exceeds `limit`.
     pub async fn read_all(mut self, limit: usize) -> Result<Bytes, BulkError> {
         if self.length > limit as u64 {
             return Err(BulkError::TooLarge {

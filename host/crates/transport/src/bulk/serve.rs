@@ -1,4 +1,4 @@
-//! The answering side of a transfer.
+//! The responding side of a bulk transfer.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use super::data::{SendError, Sending};
 use super::reader::Start;
 use super::{BUSY, BulkError, BulkReader, BulkSource, FETCH, GO, OK, REFUSED, SEND, in_time, lost};
 
-/// Takes the transfers of one connection until it ends. There is one, as a rule.
+/// Serves transfers until the connection closes. There is usually only one.
 pub(crate) async fn serve_all(shared: &Arc<Shared>, peer: &Arrived) {
     let from = peer.node;
     while let Ok((mut send, recv)) = peer.connection.accept_bi().await {
@@ -26,7 +26,7 @@ pub(crate) async fn serve_all(shared: &Arc<Shared>, peer: &Arrived) {
             if let Err(error) = serve(&shared, from, &mut send, recv).await {
                 tracing::warn!(peer = %from, "bulk transfer failed: {error}");
             }
-            // The asking side closes the connection once it has read everything.
+            // The initiator closes the connection once it has read everything.
             let _ = send.finish();
             let _ = send.stopped().await;
         });

@@ -1,4 +1,4 @@
-//! Where the bytes of a transfer come from.
+//! Data sources for bulk transfers.
 
 use std::fmt;
 use std::io;
@@ -7,23 +7,23 @@ use bytes::{Buf, Bytes};
 
 /// Bytes to send, read on a thread that may block.
 pub trait BulkSource: Send + fmt::Debug {
-    /// How many bytes there are in all. Asked once, before the first is read.
+    /// Returns the total length in bytes. Called before the first read.
     fn length(&self) -> u64;
 
-    /// What they are, for one who fetches them; at most
+    /// Returns a description for the peer that fetches the data, of at most
     /// [`MAX_BULK_HEADER_BYTES`](crate::MAX_BULK_HEADER_BYTES).
     fn description(&self) -> Bytes {
         Bytes::new()
     }
 
-    /// Goes on reading from here, because the receiver has what comes before.
+    /// Moves the read position to `offset`, to resume a transfer.
     fn seek(&mut self, offset: u64) -> io::Result<()>;
 
     /// Reads the next bytes into `buffer`; returns how many, at least one until all are read.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize>;
 }
 
-/// Bytes in memory.
+/// An in-memory source.
 #[derive(Debug, Clone)]
 pub struct BytesSource {
     all: Bytes,
@@ -31,7 +31,7 @@ pub struct BytesSource {
 }
 
 impl BytesSource {
-    /// A source of these bytes.
+    /// Creates a source that yields `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self {
             rest: bytes.clone(),

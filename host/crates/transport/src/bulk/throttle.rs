@@ -1,4 +1,4 @@
-//! How fast bulk data may leave this node.
+//! Rate limiting of outgoing bulk data.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -8,13 +8,12 @@ use tokio::time::Instant;
 
 use crate::limits::{BULK_CHUNK_BYTES, MIN_BULK_CHUNK_BYTES, MIN_BULK_RATE};
 
-/// A rate that all transfers share. Each chunk is paid for after it was sent, so that a transfer
-/// never waits for more than the chunks before it.
+/// A rate limit shared by all transfers. A chunk is charged after it is sent, so it waits only for earlier chunks.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     /// Bytes per second; zero is no limit.
     rate: watch::Sender<u64>,
-    /// When what has been sent is paid for.
+    /// The earliest time at which the next chunk may be sent.
     paid_at: Mutex<Option<Instant>>,
 }
 
@@ -28,7 +27,7 @@ impl Throttle {
         throttle
     }
 
-    /// Takes effect at once, also for who waits already.
+    /// Changes the rate immediately, including for transfers that are already waiting.
     pub(crate) fn set(&self, rate: u64) {
         let rate = if rate == 0 {
             0
@@ -43,7 +42,7 @@ impl Throttle {
         *self.rate.borrow()
     }
 
-    /// How much to send at once: about a quarter of a second's worth.
+    /// Returns the chunk size: about a quarter of a second at the current rate.
     pub(crate) fn chunk(&self) -> usize {
         let quarter = match self.rate() {
             0 => usize::MAX,
@@ -52,7 +51,7 @@ impl Throttle {
         quarter.clamp(MIN_BULK_CHUNK_BYTES, BULK_CHUNK_BYTES)
     }
 
-    /// Waits until so many bytes may be sent.
+    /// Waits until `bytes` bytes may be sent.
     pub(crate) async fn take(&self, bytes: usize) {
         let mut changes = self.rate.subscribe();
         loop {
@@ -62,13 +61,13 @@ impl Throttle {
             };
             tokio::select! {
                 () = tokio::time::sleep_until(wait_until) => return,
-                // Booked at the old rate, and forgotten by `set`.
+                // `set` discarded the reservation, so reserve again at the new rate.
                 _ = changes.changed() => {}
             }
         }
     }
 
-    /// Books the bytes; answers until when to wait for those before them.
+    /// Reserves bandwidth for `bytes`. Returns the time to wait until, or `None` to send immediately.
     fn book(&self, rate: u64, bytes: usize, now: Instant) -> Option<Instant> {
         if rate == 0 {
             return None;

@@ -1,8 +1,7 @@
-//! One envelope of a batch. What it has in common with the one before it is left out.
+//! Encodes one envelope of a batch, omitting the fields that follow from the previous envelope.
 //!
-//! The first byte, the head, holds the tag and says what is left out, so that a heartbeat of the
-//! next group is the head, the commit index and the round. What can be left out must be: a batch
-//! has one encoding only.
+//! The first byte, the head, holds the tag and the omission flags. A heartbeat of the next group therefore needs only
+//! the head, commit index and round. Omission is mandatory, so that the encoding is canonical.
 
 use bytes::{BufMut, BytesMut};
 use coracle_proto::{Envelope, GroupId, NodeId, ReplicaId, Term};
@@ -10,14 +9,14 @@ use coracle_proto::{Envelope, GroupId, NodeId, ReplicaId, Term};
 use super::reader::Reader;
 use super::{CodecError, read, varint, write};
 
-/// The fewest bytes an envelope can take: its head.
+/// The minimum size of an envelope, which is just its head.
 pub(super) const MIN_BYTES: usize = 1;
 
-/// The tag, which names the message.
+/// The mask for the message tag.
 const TAG: u8 = 0x1f;
 /// The group is the previous one plus one.
 const NEXT_GROUP: u8 = 0x20;
-/// Both replicas are the previous ones.
+/// The sender and recipient are those of the previous envelope.
 const SAME_REPLICAS: u8 = 0x40;
 /// The term is the previous one.
 const SAME_TERM: u8 = 0x80;

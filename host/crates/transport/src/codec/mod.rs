@@ -61,13 +61,13 @@ pub const COPY_BELOW: usize = 256;
 /// Upper bound of what a batch needs besides its envelopes: version and count.
 pub(crate) const BATCH_OVERHEAD: usize = 1 + varint::MAX_BYTES;
 
-/// Why bytes from a peer are not a batch of envelopes.
+/// An error from decoding a batch of envelopes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// Written in a version that this node does not read.
     #[error("batch has version {found}, this node reads version {VERSION}")]
     Version { found: u8 },
-    /// The bytes end in the middle of something.
+    /// The input ends inside a field.
     #[error("batch ends inside {field}")]
     Truncated { field: &'static str },
     /// A varint above 64 bits, or not in its shortest form.
@@ -89,20 +89,20 @@ pub enum CodecError {
     /// Bytes after the last envelope.
     #[error("{bytes} bytes follow the last envelope")]
     Trailing { bytes: usize },
-    /// A field that should have been left out because it is as before.
+    /// A field that should have been omitted, because it follows from the previous envelope.
     #[error("{field} is as before and should have been left out")]
     Redundant { field: &'static str },
     /// A compressed batch that claims more bytes than it can hold or a frame may have.
     #[error("compressed batch claims {claimed} bytes, {possible} are possible")]
     Uncompressed {
         claimed: u64,
-        /// As much as the block can hold, or as is allowed.
+        /// The largest length that is both possible for the block and allowed.
         possible: usize,
     },
-    /// More elements than a frame may take in memory.
+    /// The decoded elements would exceed the memory limit of a frame.
     #[error("{field} would take the batch above {MAX_BATCH_MEMORY_BYTES} bytes of memory")]
     Memory { field: &'static str },
-    /// A compressed batch that does not give as many bytes as it claims.
+    /// A compressed batch that is corrupt or has the wrong length.
     #[error("compressed batch is damaged")]
     Block,
 }
@@ -125,7 +125,7 @@ pub(crate) fn encode_into(envelopes: &[Envelope], out: &mut BytesMut) {
     }
 }
 
-/// Encodes a batch compressed, if that saves something.
+/// Encodes a batch, and compresses it if the saving is worthwhile.
 pub fn encode_packed(envelopes: &[Envelope]) -> Bytes {
     let batch = encode(envelopes);
     let mut out = BytesMut::new();
@@ -135,7 +135,7 @@ pub fn encode_packed(envelopes: &[Envelope]) -> Bytes {
     }
 }
 
-/// Decodes a batch, compressed or not. Nothing is allocated for elements that cannot be there.
+/// Decodes a compressed or uncompressed batch. Element counts are validated before allocation.
 pub fn decode(batch: Bytes) -> Result<Vec<Envelope>, CodecError> {
     let mut reader = Reader::new(batch);
     let first = reader.byte("version")?;

@@ -1,4 +1,4 @@
-//! Compressed batches: the block format of LZ4 around a batch.
+//! Compression of batches with the LZ4 block format.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -8,16 +8,16 @@ use super::{CodecError, varint};
 /// Marks the version byte of a compressed batch.
 pub(super) const PACKED: u8 = 0x80;
 
-/// A batch below so many bytes is not worth the work.
+/// The minimum size of a batch worth compressing.
 pub(crate) const COMPRESS_ABOVE_BYTES: usize = 1 << 10;
 
-/// Compression must save one part in so many.
+/// Compression must save at least `1 / WORTH_ONE_IN` of the size.
 const WORTH_ONE_IN: usize = 8;
 
-/// LZ4 cannot make more of one byte than this.
+/// The maximum compression ratio of LZ4.
 const MAX_RATIO: usize = 255;
 
-/// Decides which batches of a lane to try: after those that saved nothing, fewer.
+/// Compresses a lane's batches, backing off exponentially after incompressible ones.
 #[derive(Debug, Default)]
 pub(crate) struct Saver {
     failures: u32,
@@ -25,7 +25,7 @@ pub(crate) struct Saver {
 }
 
 impl Saver {
-    /// A batch is tried again after at most so many that were not.
+    /// The maximum number of batches skipped between attempts to compress.
     const MAX_SKIPPED: u32 = 64;
 
     /// Appends `batch` to `out` in compressed form, if that saves something. Returns whether it
@@ -70,7 +70,7 @@ fn put(batch: &[u8], block: &[u8], out: &mut BytesMut) {
     out.put_slice(block);
 }
 
-/// The compressed form, worth it or not.
+/// Compresses a batch unconditionally.
 #[cfg(feature = "fuzzing")]
 pub(crate) fn packed(batch: &[u8]) -> BytesMut {
     let mut out = BytesMut::new();
@@ -78,8 +78,7 @@ pub(crate) fn packed(batch: &[u8]) -> BytesMut {
     out
 }
 
-/// The batch in a compressed one of which the first byte has been read. Its claimed size is checked
-/// before room is made for it.
+/// Decompresses a batch whose first byte has been read. Validates the claimed size before allocating.
 pub(super) fn unpack(mut reader: Reader, limit: usize) -> Result<Bytes, CodecError> {
     let claimed = reader.varint("uncompressed length")?;
     let block = reader.rest();

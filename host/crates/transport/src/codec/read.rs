@@ -1,4 +1,4 @@
-//! Bytes to messages.
+//! Decodes messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use super::CodecError;
 use super::reader::Reader;
 use super::write::{flag, tag};
 
-/// The fewest bytes an entry can take: term, index, kind, length.
+/// The minimum encoded size of an entry: term, index, kind and length.
 const MIN_ENTRY: usize = 4;
-/// The fewest bytes a replica id can take.
+/// The minimum encoded size of a replica id.
 const MIN_REPLICA: usize = 2;
 
-/// Memory of a replica id in a set, whose nodes may be half empty.
+/// The memory per replica id in a `BTreeSet`, whose nodes may be half empty.
 pub(super) const REPLICA_BYTES: usize = 3 * size_of::<ReplicaId>();
 
-/// The fields that follow a tag.
+/// Decodes the fields that follow `tag`.
 pub(super) fn message(reader: &mut Reader, tag: u8) -> Result<Message, CodecError> {
     Ok(match tag {
         tag::VOTE => Message::Vote {
@@ -89,7 +89,7 @@ pub(super) fn message(reader: &mut Reader, tag: u8) -> Result<Message, CodecErro
     })
 }
 
-/// Every message has one encoding: what fits the short form is refused in this one.
+/// Decodes the long form of a heartbeat reply. Rejects values that fit the short form, to keep the encoding canonical.
 fn heartbeat_promise(reader: &mut Reader) -> Result<Message, CodecError> {
     let round = reader.varint("round")?;
     let hold = Duration::from_micros(reader.varint("hold")?);

@@ -6,13 +6,13 @@ use super::varint::{self, Parsed};
 use super::{COPY_BELOW, CodecError};
 use crate::limits::MAX_BATCH_MEMORY_BYTES;
 
-/// What an allocator adds to a small payload of its own, about.
+/// The approximate allocator overhead of a copied payload.
 pub(super) const COPY_OVERHEAD: usize = 32;
 
 #[derive(Debug)]
 pub(super) struct Reader {
     rest: Bytes,
-    /// Bytes of memory that elements may still take.
+    /// The remaining memory budget in bytes.
     room: usize,
 }
 
@@ -22,7 +22,7 @@ impl Reader {
         Self { rest: batch, room }
     }
 
-    /// Counts what elements take in memory, before room is made for them.
+    /// Charges `bytes` to the memory budget. Call this before allocating.
     pub(super) fn take(&mut self, field: &'static str, bytes: usize) -> Result<(), CodecError> {
         match self.room.checked_sub(bytes) {
             Some(room) => {
@@ -37,7 +37,7 @@ impl Reader {
         self.rest.len()
     }
 
-    /// All that has not been read.
+    /// Returns the unread bytes.
     pub(super) fn rest(self) -> Bytes {
         self.rest
     }
@@ -68,8 +68,8 @@ impl Reader {
         }
     }
 
-    /// A list of elements that take at least `min_bytes` each on the wire, and `memory` each once
-    /// they are read.
+    /// Reads the length of a list, and charges `memory` bytes per element. Each element takes at least `min_bytes` on
+    /// the wire.
     pub(super) fn list(
         &mut self,
         field: &'static str,
@@ -81,7 +81,7 @@ impl Reader {
         Ok(count)
     }
 
-    /// A count of elements that take at least `min_bytes` each.
+    /// Reads an element count, and checks that the input has `min_bytes` left for each element.
     pub(super) fn count(
         &mut self,
         field: &'static str,
@@ -99,7 +99,7 @@ impl Reader {
         }
     }
 
-    /// A length-prefixed payload.
+    /// Reads a length-prefixed payload.
     pub(super) fn payload(&mut self, field: &'static str) -> Result<Bytes, CodecError> {
         let length = self.count(field, 1)?;
         let payload = self.rest.split_to(length);

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-/// Bytes of the largest 64-bit value.
+/// The maximum encoded size of a `u64`.
 pub(super) const MAX_BYTES: usize = 10;
 
 pub(super) fn put(out: &mut BytesMut, mut value: u64) {
@@ -13,7 +13,7 @@ pub(super) fn put(out: &mut BytesMut, mut value: u64) {
     out.put_u8(value as u8);
 }
 
-/// What taking a varint apart can come to.
+/// The result of parsing a varint.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Parsed {
     /// A value and how many bytes it took.

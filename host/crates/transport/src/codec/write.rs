@@ -1,4 +1,4 @@
-//! Messages to bytes.
+//! Encodes messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,20 +40,19 @@ pub(super) mod flag {
     pub(crate) const WITNESSES: u8 = 2;
 }
 
-/// Address and term of an envelope, in bytes.
+/// The maximum encoded size of an envelope's address and term.
 const ADDRESS: usize = 6 * varint::MAX_BYTES;
-/// The widest message without a list: one tag and four varints.
+/// The maximum encoded size of a message without a list: one tag and four varints.
 const FIXED: usize = 1 + 4 * varint::MAX_BYTES;
-/// An entry without its payload.
+/// The maximum encoded size of an entry, excluding its payload.
 const PER_ENTRY: usize = 3 * varint::MAX_BYTES + 1;
-/// A replica id.
+/// The maximum encoded size of a replica id.
 const PER_REPLICA: usize = 2 * varint::MAX_BYTES;
-/// A configuration without its members.
+/// The maximum encoded size of a configuration, excluding its members.
 const CONFIGURATION: usize = 6 * varint::MAX_BYTES + 1;
 
-/// A frame that a sender fills up to its limit in weight must not be refused by the receiver for
-/// the memory it takes. So no element may need more memory per byte of its weight than
-/// [`MEMORY_PER_WEIGHT`], its bytes on the wire included.
+/// Checks that a full frame cannot exceed the receiver's memory limit. Including its wire bytes, no element may need
+/// more than [`MEMORY_PER_WEIGHT`] bytes of memory per byte of weight.
 const _: () = {
     let room = MEMORY_PER_WEIGHT - 1;
     assert!(size_of::<Envelope>() <= room * (ADDRESS + FIXED));
@@ -61,7 +60,7 @@ const _: () = {
     assert!(REPLICA_BYTES <= room * PER_REPLICA);
 };
 
-/// Upper bound of the encoded size of an envelope, in bytes. Queues count by it.
+/// Returns an upper bound on the encoded size of an envelope. Queue limits use this measure.
 pub fn weight(envelope: &Envelope) -> usize {
     let lists = match &envelope.message {
         Message::Append { entries, .. } => entries
@@ -167,7 +166,7 @@ pub(super) fn fields(out: &mut BytesMut, message: &Message) {
     }
 }
 
-/// The common reply to a heartbeat: no promise, no priority of its own.
+/// Returns whether a heartbeat reply fits the short form: no promise and the default priority.
 fn is_plain(hold: Duration, priority: u8) -> bool {
     hold.is_zero() && priority == DEFAULT_PRIORITY
 }

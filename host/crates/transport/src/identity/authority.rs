@@ -19,13 +19,14 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How long an authority is valid.
 pub const AUTHORITY_VALIDITY: Duration = DAY.saturating_mul(20 * 365);
-/// How long the certificates it issues are valid.
+/// How long node and client certificates are valid.
 pub const CERTIFICATE_VALIDITY: Duration = DAY.saturating_mul(5 * 365);
-/// How far back validity begins, for clocks that are behind.
+/// How far certificates are backdated, to tolerate slow clocks.
 pub(super) const CLOCK_TOLERANCE: Duration = DAY;
-/// How long the certificate is valid that a node shows its clients.
+/// How long a client-facing server certificate is valid.
 pub const SERVER_VALIDITY: Duration = DAY.saturating_mul(90);
-/// How long before that it begins, for a node whose clock is ahead unnoticed. Apple's systems take 825 days in all.
+/// How far a server certificate is backdated, in case the node's clock is ahead. Apple's systems limit the total
+/// validity to 825 days.
 const SERVER_BACKDATING: Duration = DAY.saturating_mul(730);
 
 /// Signs the certificates of one cluster. ECDSA P-256.
@@ -34,12 +35,12 @@ pub struct Authority {
     cluster: ClusterName,
     cert_pem: String,
     key_pem: String,
-    /// The date of what it signs, if not that of this machine's clock.
+    /// Overrides the system clock as the issue time.
     date: Option<SystemTime>,
 }
 
 impl Authority {
-    /// Makes a new authority.
+    /// Generates a new self-signed authority.
     pub fn generate(cluster: &str) -> Result<Self, IdentityError> {
         let cluster = ClusterName::new(cluster)?;
         let name = Name::authority(&cluster);
@@ -77,7 +78,7 @@ impl Authority {
         })
     }
 
-    /// Dates what it signs by this time.
+    /// Sets the time at which certificates are issued.
     #[must_use]
     pub fn at(self, now: SystemTime) -> Self {
         let date = Some(now);
@@ -88,17 +89,17 @@ impl Authority {
         self.date.unwrap_or_else(SystemTime::now)
     }
 
-    /// The cluster.
+    /// Returns the cluster name.
     pub fn cluster(&self) -> &ClusterName {
         &self.cluster
     }
 
-    /// The certificate: what every node trusts.
+    /// Returns the authority's certificate, which every node trusts.
     pub fn cert_pem(&self) -> &str {
         &self.cert_pem
     }
 
-    /// The private key (PKCS#8). Secret: who has it can be any node.
+    /// Returns the private key (PKCS#8). Keep it secret, because it allows impersonating any node.
     pub fn key_pem(&self) -> &str {
         &self.key_pem
     }
@@ -108,10 +109,10 @@ impl Authority {
         self.issue(Name::node(&self.cluster, node), node_purpose)
     }
 
-    /// Issues the certificate of a node, which ends after this time.
+    /// Issues a node certificate that expires after `validity`.
     ///
     /// # Errors
-    /// If it cannot be made.
+    /// Fails if key generation or signing fails.
     pub fn issue_node_for(
         &self,
         node: NodeId,
@@ -128,8 +129,8 @@ impl Authority {
         self.issue(Name::client(&self.cluster, client)?, client_purpose)
     }
 
-    /// Issues a certificate that a node shows its clients, who reach it under these names and addresses; with a new key.
-    /// It has no coracle name, so no node takes its bearer for another one.
+    /// Issues a client-facing server certificate for `names`, with a new key. It has no `coracle://` name, so it cannot
+    /// authenticate a node.
     pub fn issue_server(
         &self,
         names: &[String],
@@ -137,8 +138,8 @@ impl Authority {
         self.issue_server_dated(names, false)
     }
 
-    /// Where the date is disputed, the certificate is valid whenever the authority is: the operator who is to put the time
-    /// right has to get in.
+    /// Issues a server certificate. If the time is disputed, it covers the authority's whole validity period, so that
+    /// an operator can connect to correct the time.
     pub(crate) fn issue_server_dated(
         &self,
         names: &[String],
@@ -158,7 +159,7 @@ impl Authority {
             params.not_before = params.not_before.min(begins.into());
             params.not_after = ends.max(now + SERVER_VALIDITY).into();
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-            // The authority's own name here would make it look as if it had signed itself.
+            // With the authority's name as its subject, the certificate would look self-signed.
             params.distinguished_name = DistinguishedName::new();
             let cluster = self.cluster.as_str();
             params.distinguished_name.push(DnType::CommonName, cluster);
@@ -167,14 +168,14 @@ impl Authority {
         Ok((certificate_from_pem(&certificate)?, key.into()))
     }
 
-    /// Issues the certificate of a node whose key never left it: `csr` is a
-    /// [`CertificateRequest`](super::CertificateRequest) in DER. Only the public key is taken from
-    /// it, once its signature has shown that the asking side holds the private one.
+    /// Issues a node certificate for `csr`, a [`CertificateRequest`](super::CertificateRequest) in DER. Verifies the
+    /// request's signature, and uses only its public key.
     pub fn sign_csr(&self, node: NodeId, csr: &[u8]) -> Result<String, IdentityError> {
         self.sign_csr_for(node, csr, &[])
     }
 
-    /// Signs the request of a node that clients reach at these hosts. It shows them this certificate while it cannot make one.
+    /// Signs a node's request and adds `hosts`, so that the certificate can also serve as a fallback for client
+    /// connections.
     pub fn sign_csr_for(
         &self,
         node: NodeId,
@@ -191,11 +192,11 @@ impl Authority {
         })
     }
 
-    /// Issues a node's certificate again, for the same name and key. It is valid now, and whenever the old one was: if it
-    /// is the clock that is wrong, nothing is spoilt.
+    /// Reissues a node certificate with the same name and key. It is valid now and throughout the old period, so a
+    /// wrong clock does no harm.
     ///
     /// # Errors
-    /// If it is no node's, or this authority has not signed it.
+    /// Fails if `certificate` is not a node certificate signed by this authority.
     pub fn extend(&self, certificate: &str) -> Result<String, IdentityError> {
         let parsed = certificate_from_pem(certificate)?;
         let name = name_of(&parsed)?;
@@ -219,17 +220,17 @@ impl Authority {
         })
     }
 
-    /// Issues a client's certificate for the key of a request, in the same way.
+    /// Issues a client certificate for the public key in `csr`.
     ///
     /// # Errors
-    /// If the request or the name is of no use.
+    /// Fails if the request or the name is invalid.
     pub fn sign_client(&self, client: &str, csr: &[u8]) -> Result<String, IdentityError> {
         let name = Name::client(&self.cluster, client)?;
         let key = request::public_key_of(csr)?;
         self.sign(&name, &key, client_purpose)
     }
 
-    /// What tickets pin this authority by, see [`spki_pin`](super::spki_pin).
+    /// Returns the hash by which join tickets pin this authority, see [`spki_pin`](super::spki_pin).
     pub fn spki_pin(&self) -> Result<[u8; 32], IdentityError> {
         super::spki_pin(&self.cert_pem)
     }
@@ -260,8 +261,7 @@ impl Authority {
         Ok(certificate.pem())
     }
 
-    /// The issuer's name and key identifier follow from the cluster's name and the key, so they
-    /// are made again and not parsed.
+    /// Rebuilds the issuer from the cluster name and key, which avoids parsing the certificate.
     fn issuer(&self) -> Result<Issuer<'static, KeyPair>, IdentityError> {
         let params = params(
             &Name::authority(&self.cluster),
@@ -288,7 +288,7 @@ fn params(
     let mut distinguished_name = DistinguishedName::new();
     distinguished_name.push(DnType::CommonName, uri);
     let mut params = CertificateParams::default();
-    // Nobody reads a date before 1970.
+    // Verifiers reject dates before 1970.
     params.not_before = (now - CLOCK_TOLERANCE).max(SystemTime::UNIX_EPOCH).into();
     params.not_after = (now + validity).into();
     params.distinguished_name = distinguished_name;
@@ -300,7 +300,7 @@ fn client_purpose(params: &mut CertificateParams) {
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
 }
 
-/// A node is both ends: it dials and it is dialled.
+/// Allows both server and client authentication, because nodes both accept and open connections.
 fn node_purpose(params: &mut CertificateParams) {
     params.extended_key_usages = vec![
         ExtendedKeyUsagePurpose::ServerAuth,

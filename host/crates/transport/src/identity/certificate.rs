@@ -1,4 +1,4 @@
-//! Reading the name out of a certificate.
+//! Reads names, keys and validity periods from certificates.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,7 +14,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{IdentityError, Name};
 
-/// When a certificate is valid.
+/// The validity period of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
     pub begins: SystemTime,
@@ -30,18 +30,18 @@ impl Validity {
         Ok(Self { begins, ends })
     }
 
-    /// Whether it is valid at this time.
+    /// Returns whether `time` is within the period.
     pub fn covers(&self, time: SystemTime) -> bool {
         (self.begins..=self.ends).contains(&time)
     }
 }
 
-/// The name in a PEM certificate. Says nothing about who signed it.
+/// Returns the name in a PEM certificate, without verifying its signature.
 pub fn certificate_name(pem: &str) -> Result<Name, IdentityError> {
     name_of(&certificate_from_pem(pem)?)
 }
 
-/// Whether a client that asks for this host finds it in a PEM certificate.
+/// Returns whether a PEM certificate is valid for `host`.
 pub fn certificate_has_host(pem: &str, host: &str) -> bool {
     let (Ok(certificate), Ok(host)) = (certificate_from_pem(pem), ServerName::try_from(host))
     else {
@@ -68,12 +68,12 @@ pub(super) fn hosts_of(certificate: &CertificateDer<'_>) -> Result<Vec<String>, 
     Ok(names.filter_map(host).collect())
 }
 
-/// When a PEM certificate ends, in seconds since 1970.
+/// Returns the expiry of a PEM certificate, in seconds since the Unix epoch.
 pub fn certificate_expiry(pem: &str) -> Result<i64, IdentityError> {
     certificate_validity(pem).map(|(_, ends)| ends)
 }
 
-/// When a certificate begins and when it ends, in seconds since the Unix epoch.
+/// Returns the start and end of a certificate's validity, in seconds since the Unix epoch.
 pub(super) fn certificate_validity(pem: &str) -> Result<(i64, i64), IdentityError> {
     let certificate = certificate_from_pem(pem)?;
     let parsed = parse(&certificate)?;
@@ -104,7 +104,7 @@ pub(crate) fn name_of(certificate: &CertificateDer<'_>) -> Result<Name, Identity
     }
 }
 
-/// SHA-256 of the subject public key info in a PEM certificate: what a ticket pins an authority by.
+/// Returns the SHA-256 of a PEM certificate's subject public key info. Join tickets pin the authority by this hash.
 pub fn spki_pin(pem: &str) -> Result<[u8; 32], IdentityError> {
     pin_of(&certificate_from_pem(pem)?)
 }

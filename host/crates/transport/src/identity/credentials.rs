@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use super::certificate::{certificate_from_pem, name_of, public_key_of};
 use super::{IdentityError, Name};
 
-/// What a node or client shows to prove who it is.
+/// The certificate and private key of a node or client.
 #[derive(Clone)]
 pub struct Credentials {
     name: Name,
@@ -17,7 +17,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Reads them back from PEM; the key must belong to the certificate.
+    /// Parses PEM credentials, and checks that the key matches the certificate.
     pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<Self, IdentityError> {
         let certificate = certificate_from_pem(cert_pem)?;
         let name = name_of(&certificate)?;
@@ -32,12 +32,12 @@ impl Credentials {
         })
     }
 
-    /// Who they name.
+    /// Returns the name in the certificate.
     pub fn name(&self) -> &Name {
         &self.name
     }
 
-    /// The certificate.
+    /// Returns the certificate in PEM.
     pub fn cert_pem(&self) -> &str {
         &self.cert_pem
     }
@@ -72,8 +72,7 @@ impl fmt::Debug for Credentials {
 }
 
 pub(super) fn key_from_pem(pem: &str) -> Result<KeyPair, IdentityError> {
-    // The parser's error can hold a part of the text; it is not passed on, since that text is a
-    // key.
+    // Discard the parser's error, which may quote part of the private key.
     KeyPair::from_pem(pem).map_err(|_| IdentityError::Pem {
         what: "private key",
         reason: "no PKCS#8 key of a known algorithm".to_owned(),

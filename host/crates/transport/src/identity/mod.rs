@@ -1,9 +1,8 @@
-//! Who is who: the cluster's private certificate authority, the certificates it issues, and the
-//! names in them.
+//! The cluster's private certificate authority, its certificates, and their names.
 //!
-//! A node is `coracle://<cluster>/node/<id>` in a URI subject alternative name, a client is
-//! `coracle://<cluster>/client/<name>`, the authority itself `coracle://<cluster>`. Nothing else
-//! in a certificate means anything to a node.
+//! Identities are URI subject alternative names: `coracle://<cluster>/node/<id>` for a node,
+//! `coracle://<cluster>/client/<name>` for a client, and `coracle://<cluster>` for the authority. Nodes ignore all
+//! other names in a certificate.
 
 mod authority;
 mod certificate;
@@ -26,10 +25,10 @@ pub use several::{MAX_AUTHORITIES, authorities, is_fresh, is_signed_by};
 
 pub(crate) use certificate::{name_of, pin_of};
 
-/// Why a certificate, key or name is of no use.
+/// An invalid certificate, key or name.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// A cluster or client name with other characters, or too long.
+    /// A cluster or client name has invalid characters or an invalid length.
     #[error(
         "{value:?} is not a name: 1 to {} of a-z A-Z 0-9 . _ -",
         name::MAX_LABEL_BYTES
@@ -50,7 +49,7 @@ pub enum IdentityError {
     /// A certificate with no coracle name, or more than one.
     #[error("certificate has {found} coracle names, expected 1")]
     Names { found: usize },
-    /// A certificate of another kind than the one needed.
+    /// The certificate is for the wrong kind of subject.
     #[error("certificate names {found}, expected {expected}")]
     Kind { found: Name, expected: &'static str },
     /// The private key is not that of the certificate.
@@ -59,7 +58,7 @@ pub enum IdentityError {
     /// A certificate request that cannot be granted.
     #[error("certificate request refused: {reason}")]
     Request { reason: String },
-    /// The certificate could not be made.
+    /// The certificate could not be issued.
     #[error("certificate for {name} cannot be issued: {reason}")]
     Issue { name: Name, reason: String },
 }

@@ -7,7 +7,7 @@ use coracle_proto::NodeId;
 
 use super::IdentityError;
 
-/// Longest name of a cluster or client, in bytes.
+/// The maximum length of a cluster or client name, in bytes.
 pub const MAX_LABEL_BYTES: usize = 64;
 
 const SCHEME: &str = "coracle://";
@@ -17,13 +17,13 @@ const SCHEME: &str = "coracle://";
 pub struct ClusterName(String);
 
 impl ClusterName {
-    /// Checks a name.
+    /// Validates a cluster name.
     pub fn new(name: &str) -> Result<Self, IdentityError> {
         check_label(name)?;
         Ok(Self(name.to_owned()))
     }
 
-    /// The name.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -35,7 +35,7 @@ impl fmt::Display for ClusterName {
     }
 }
 
-/// What a certificate is for.
+/// The holder of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
     /// The cluster's certificate authority.
@@ -49,9 +49,9 @@ pub enum Subject {
 /// The name in a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name {
-    /// The cluster it belongs to.
+    /// The cluster that the subject belongs to.
     pub cluster: ClusterName,
-    /// Who in that cluster.
+    /// The holder of the certificate.
     pub subject: Subject,
 }
 
@@ -115,7 +115,7 @@ impl FromStr for Name {
     }
 }
 
-/// Decimal without sign or leading zeros, so that a node has one name only.
+/// Parses a nonzero node id. Rejects signs and leading zeros, so that each node has exactly one name.
 fn parse_node(text: &str) -> Option<NodeId> {
     let id: u64 = text.parse().ok()?;
     (id != 0 && id.to_string() == text).then_some(NodeId(id))

@@ -1,4 +1,4 @@
-//! Asking an authority for a certificate without showing it the private key.
+//! Certificate signing requests.
 
 use std::fmt;
 
@@ -11,17 +11,17 @@ use rustls::pki_types::pem::PemObject as _;
 
 use super::{Credentials, IdentityError};
 
-/// Largest certificate request that is looked at, in bytes.
+/// The maximum size of a certificate request, in bytes.
 pub const MAX_REQUEST_BYTES: usize = 4 << 10;
 
-/// A new private key, and the request for a certificate to it. ECDSA P-256.
+/// An ECDSA P-256 private key and its certificate signing request.
 pub struct CertificateRequest {
     key: KeyPair,
     csr: Vec<u8>,
 }
 
 impl CertificateRequest {
-    /// Makes a key. The request names nobody: who the certificate is for is the authority's to say.
+    /// Generates a key and a request. The request has no subject, because the authority assigns the name.
     pub fn generate() -> Result<Self, IdentityError> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(refused)?;
         Self::of(key)
@@ -35,7 +35,7 @@ impl CertificateRequest {
         Ok(Self { key, csr })
     }
 
-    /// A request for a key that was made before.
+    /// Creates a request for an existing key.
     pub fn from_key_pem(pem: &str) -> Result<Self, IdentityError> {
         Self::of(super::credentials::key_from_pem(pem)?)
     }
@@ -50,7 +50,7 @@ impl CertificateRequest {
         self.key.serialize_pem()
     }
 
-    /// The certificate that came for it, with its key; refused if it is another key's.
+    /// Combines the issued certificate with the private key. Fails if they do not match.
     pub fn complete(&self, cert_pem: &str) -> Result<Credentials, IdentityError> {
         Credentials::from_pem(cert_pem, &self.key_pem())
     }
@@ -62,7 +62,7 @@ impl fmt::Debug for CertificateRequest {
     }
 }
 
-/// The key that a request is for, if the request is signed by it.
+/// Verifies a request's signature and returns its public key.
 pub(super) fn public_key_of(csr: &[u8]) -> Result<PublicKey, IdentityError> {
     if csr.len() > MAX_REQUEST_BYTES {
         return Err(refused(format!(
@@ -75,7 +75,7 @@ pub(super) fn public_key_of(csr: &[u8]) -> Result<PublicKey, IdentityError> {
     Ok(request.public_key)
 }
 
-/// A request in DER, as others want it here, from one in PEM.
+/// Converts a request from PEM to DER.
 pub fn request_from_pem(pem: &str) -> Result<Vec<u8>, IdentityError> {
     let der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes());
     let der = der.map_err(|error| IdentityError::Pem {
@@ -85,7 +85,7 @@ pub fn request_from_pem(pem: &str) -> Result<Vec<u8>, IdentityError> {
     Ok(der.to_vec())
 }
 
-/// The public key that a request is for, if the request is signed by it.
+/// Verifies a request's signature and returns the bytes of its public key.
 pub fn request_key(csr: &[u8]) -> Result<Vec<u8>, IdentityError> {
     Ok(public_key_of(csr)?.der_bytes().to_vec())
 }

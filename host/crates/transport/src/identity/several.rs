@@ -1,5 +1,7 @@
-//! Several authorities in one file. While one takes the place of another, a cluster trusts both: `ca.crt` has their
-//! certificates, the older first, and `ca.key` their keys, in any order.
+//! Files with multiple certificate authorities.
+//!
+//! During a rotation, the cluster trusts both authorities. `ca.crt` holds their certificates, oldest first, and
+//! `ca.key` holds their keys in any order.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,10 +14,10 @@ use super::authority::{CERTIFICATE_VALIDITY, CLOCK_TOLERANCE, trusted};
 use super::certificate::{Validity, certificate_from_pem, certificate_validity};
 use super::{Authority, IdentityError};
 
-/// Authorities that a node trusts at a time.
+/// The maximum number of authorities trusted at once.
 pub const MAX_AUTHORITIES: usize = 2;
 
-/// The parts of a text in PEM, each by itself.
+/// Splits PEM text into its sections.
 fn parts(pem: &str) -> Vec<String> {
     let (mut parts, mut part) = (Vec::new(), String::new());
     for line in pem.lines() {
@@ -31,10 +33,10 @@ fn parts(pem: &str) -> Vec<String> {
     parts
 }
 
-/// The certificates of authorities, each by itself, in PEM.
+/// Splits a PEM file into authority certificates.
 ///
 /// # Errors
-/// If there is none, or too many, or one of them is no authority.
+/// Fails if there are none or too many, or if any certificate is not an authority's.
 pub fn authorities(pem: &str) -> Result<Vec<String>, IdentityError> {
     let parts = parts(pem);
     if !(1..=MAX_AUTHORITIES).contains(&parts.len()) {
@@ -53,10 +55,10 @@ pub fn authorities(pem: &str) -> Result<Vec<String>, IdentityError> {
 }
 
 impl Authority {
-    /// The authority with this certificate, if its key is among these.
+    /// Loads the authority for `certificate`, using the matching key from `keys`.
     ///
     /// # Errors
-    /// If it is not.
+    /// Fails if no key matches.
     pub fn find(certificate: &str, keys: &str) -> Result<Self, IdentityError> {
         let keys = parts(keys);
         let mut found = keys.iter().map(|key| Self::from_pem(certificate, key));
@@ -67,7 +69,8 @@ impl Authority {
     }
 }
 
-/// Whether this authority has signed a certificate that has the usual length at most, and a good part of it left. Both in PEM.
+/// Returns whether a certificate needs no renewal: it is signed by `authority`, has at most the standard lifetime, and
+/// has over a third of that left. Both are in PEM.
 pub fn is_fresh(certificate: &str, authority: &str, now: SystemTime) -> bool {
     let has_time = |it: Validity| {
         let left = |from| it.ends.duration_since(from).unwrap_or_default();
@@ -78,7 +81,7 @@ pub fn is_fresh(certificate: &str, authority: &str, now: SystemTime) -> bool {
         && Validity::of(certificate).is_ok_and(has_time)
 }
 
-/// Whether this authority has signed a certificate, whenever that is valid. Both in PEM.
+/// Returns whether `authority` signed `certificate`, regardless of expiry. Both are in PEM.
 pub fn is_signed_by(certificate: &str, authority: &str) -> Result<bool, IdentityError> {
     let invalid = |error: rustls::Error| IdentityError::Certificate {
         reason: error.to_string(),

@@ -1,4 +1,4 @@
-//! The asking side of a join.
+//! The client side of a join.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::tls::SERVER_NAME;
 use super::pinned::{Judgement, PinnedVerifier};
 use super::{ANSWERED, BUSY, JoinError, NOT_HERE, exporter, looks_outdated};
 
-/// Asks the node at `addr` to let this one in. It must show a certificate from the authority whose
-/// public key has the SHA-256 `ca_spki_pin` (see [`spki_pin`](crate::identity::spki_pin)). The
-/// request is made from the secret that only the two ends of this connection know.
+/// Sends a join request to `addr` and returns the reply. The server's certificate must be from the authority that
+/// matches `ca_spki_pin` (see [`spki_pin`](crate::identity::spki_pin)). `request` builds the request from the
+/// connection's TLS exporter secret.
 pub async fn dial(
     addr: SocketAddr,
     ca_spki_pin: [u8; 32],
@@ -34,7 +34,7 @@ pub async fn dial(
     let endpoint = Endpoint::client(local).map_err(|error| unreachable(error.to_string()))?;
     let result = connect_and_ask(&endpoint, addr, ca_spki_pin, request).await;
     endpoint.close(close::DONE, b"done");
-    // Without it the other end would hold the connection until it times out.
+    // Wait for the close to be sent, or the server would keep the connection until it times out.
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, endpoint.wait_idle()).await;
     result
 }
@@ -63,7 +63,7 @@ async fn connect(
     }
 }
 
-/// Connects to a node that does not run 461fb13. One that does would make a member that it cannot speak with.
+/// Connects to `addr` unless it runs 461fb13, which would add a member that it cannot communicate with.
 async fn connect_to_current(
     endpoint: &Endpoint,
     addr: SocketAddr,
@@ -111,7 +111,7 @@ async fn connect_and_ask(
         }))
 }
 
-/// What the verifier thought of the certificate says more than the alert that it caused.
+/// Converts a handshake error, preferring the verifier's reason to the resulting TLS alert.
 fn refused(addr: SocketAddr, verifier: &PinnedVerifier, error: ConnectionError) -> JoinError {
     match verifier.judgement() {
         Some(Judgement::OtherAuthority) => JoinError::WrongAuthority { addr },
@@ -136,7 +136,7 @@ async fn ask(
         },
     };
     let (mut send, mut recv) = connection.open_bi().await.map_err(|error| lost(&error))?;
-    // A side that has made up its mind already stops reading; its status says how.
+    // The server may reply early and stop reading, so ignore write errors and read the status.
     let _ = frame::write(&mut send, request).await;
     let _ = send.finish();
     let mut status = [0];

@@ -1,4 +1,4 @@
-//! Trust in a cluster of which only the authority's key is known.
+//! Verifies a server against the pinned public key of its authority.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,13 +17,13 @@ use crate::tls::{self, ALPN_JOIN, tls_error};
 /// Why a listener's certificate was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Judgement {
-    /// No certificate that it shows has the pinned key.
+    /// No certificate in the chain has the pinned key.
     OtherAuthority,
-    /// One has, but the rest does not follow from it.
+    /// The chain has the pinned key, but fails validation.
     Invalid(String),
 }
 
-/// Takes the certificate with the pinned key for the authority, and any node that it vouches for.
+/// Accepts any node certificate signed by the authority that has the pinned key.
 #[derive(Debug)]
 pub(super) struct PinnedVerifier {
     pin: [u8; 32],
@@ -40,7 +40,7 @@ impl PinnedVerifier {
         }
     }
 
-    /// Why the handshake failed, if it was for the certificate.
+    /// Returns the reason that the certificate was rejected, if it was.
     pub(super) fn judgement(&self) -> Option<Judgement> {
         let judgement = self.judgement.lock();
         judgement.expect("no panic under the lock").clone()

@@ -1,4 +1,4 @@
-//! The answering side of a join.
+//! The server side of a join.
 
 use std::sync::Mutex;
 
@@ -17,11 +17,11 @@ use crate::shared::Shared;
 
 use super::{ANSWERED, BUSY, NOT_HERE, exporter, looks_outdated};
 
-/// How many may join, at once and over time.
+/// The concurrency limit and rate limit for joins.
 #[derive(Debug)]
 pub(crate) struct Joins {
     slots: Semaphore,
-    /// When all of the burst is available again.
+    /// The time at which the token bucket is full again.
     full_at: Mutex<Option<Instant>>,
 }
 
@@ -33,7 +33,7 @@ impl Joins {
         }
     }
 
-    /// Takes one of the burst; it grows back over time.
+    /// Takes a token from the bucket, and returns whether one was available.
     fn admit(&self, now: Instant) -> bool {
         let mut full_at = self.full_at.lock().expect("no panic under the lock");
         let next = full_at.map_or(now, |at| at.max(now)) + JOIN_INTERVAL;
@@ -115,7 +115,7 @@ async fn read(recv: &mut RecvStream) -> Result<Bytes, ServeError> {
     Ok(request.map_err(|_| ServeError::Slow)??)
 }
 
-/// Says it, and waits until it was heard: closing the connection would take it back.
+/// Sends the reply and waits for its acknowledgement, because closing the connection discards undelivered data.
 async fn reply(send: &mut SendStream, status: u8, body: Option<Bytes>) -> Result<(), ServeError> {
     let say = async {
         send.write_all(&[status]).await?;
