@@ -1,4 +1,4 @@
-//! Chunks: pieces of states and plugins, named by their contents.
+//! Chunks: content-addressed pieces of states and plugins.
 
 use std::fmt;
 
@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::key::SEAL_BYTES;
 use crate::{Key, Packing};
 
-/// Bytes of one chunk. That is what the header of a snapshot may have; all others are far smaller.
+/// The maximum size of a chunk. Only a snapshot header can be this large.
 pub const MAX_CHUNK_BYTES: usize = 16 << 20;
 
-/// Bytes of its file.
+/// The maximum size of a chunk's file.
 pub(crate) const MAX_FILE_BYTES: usize = 1 + MAX_CHUNK_BYTES + SEAL_BYTES;
 
 const AS_IS: u8 = 0;
@@ -68,7 +68,7 @@ pub(crate) fn name(key: Option<&Key>, contents: &[u8]) -> Hash {
     key.map_or_else(|| Hash::of(contents), |key| key.name(contents))
 }
 
-/// The file of a chunk, before it is sealed.
+/// Encodes a chunk's file, before encryption.
 pub(crate) fn pack(contents: &[u8], packing: Packing) -> Vec<u8> {
     let packed = (packing == Packing::Compress).then(|| block::compress_prepend_size(contents));
     let (method, body) = match &packed {
@@ -81,7 +81,7 @@ pub(crate) fn pack(contents: &[u8], packing: Packing) -> Vec<u8> {
     file
 }
 
-/// The contents of a file; none unless they are those that its name stands for.
+/// Decrypts and decompresses a chunk's file. Returns `None` unless the contents match `id`.
 pub(crate) fn unpack(key: Option<&Key>, id: Hash, file: Bytes) -> Option<Bytes> {
     let file = match key {
         Some(key) => key.open(&id.0, &file)?.into(),

@@ -1,4 +1,5 @@
-//! The frame of manifests and of the findings: a line with a checksum, and JSON that is sealed if there is a key.
+//! The container format of manifests and findings: a checksum line, followed by JSON that is encrypted if there is a
+//! key.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -6,15 +7,15 @@ use serde::de::DeserializeOwned;
 use crate::manifest::{LINKS_FORMAT, ROWS_FORMAT, is_flipped};
 use crate::{Error, FORMAT, Hash, Key};
 
-/// One file of this kind.
+/// The parameters for encoding or decoding one file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Envelope<'a> {
     /// The first word of the file.
     pub(crate) magic: &'static str,
     pub(crate) key: Option<&'a Key>,
-    /// A sealed file opens only under this.
+    /// The name that the encryption authenticates as associated data.
     pub(crate) name: &'a str,
-    /// What errors call it.
+    /// The file name for error messages.
     pub(crate) file: &'a str,
 }
 
@@ -37,7 +38,7 @@ impl Envelope<'_> {
         Ok([head.as_bytes(), &body].concat())
     }
 
-    /// The value, and the checksum of its file.
+    /// Decodes a file, and returns its value and checksum.
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<(T, Hash), Error> {
         let (body, checksum) = self.body(bytes)?;
         let opened = self.key.map(|key| key.open(self.name.as_bytes(), body));
@@ -48,7 +49,7 @@ impl Envelope<'_> {
         Ok((value, checksum))
     }
 
-    /// What follows the first line, if that is as it was written.
+    /// Verifies the header line, and returns the body and checksum.
     pub(crate) fn body(self, bytes: &[u8]) -> Result<(&[u8], Hash), Error> {
         let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
         let head = lines.next().and_then(|it| str::from_utf8(it).ok());
@@ -82,7 +83,8 @@ impl Envelope<'_> {
     }
 }
 
-/// After the first format it covers the number, so that no flipped bit makes a file one for earlier releases.
+/// Returns the checksum for `format`. After format 1 it also covers the format number, so that a bit flip cannot make
+/// earlier releases accept the file.
 fn checksum_in(format: u32, of_body: Hash) -> Hash {
     match format {
         FORMAT => of_body,

@@ -1,4 +1,4 @@
-//! What can go wrong with a repository.
+//! Repository errors.
 
 use crate::manifest::LINKS_FORMAT;
 use crate::{FORMAT, Location};
@@ -7,7 +7,7 @@ use crate::{FORMAT, Location};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The text is not repeated, since it may hold a password.
+    /// The location is invalid. It is omitted from the message, because it may contain a password.
     #[error("want a folder or s3://BUCKET/PREFIX, without credentials or a query")]
     Location,
     #[error("there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
@@ -52,7 +52,7 @@ pub enum Error {
     Store { location: Location, reason: String },
     #[error("{0} has to begin with https:// or http://")]
     Endpoint(&'static str),
-    /// The file is archived, closed to this user, or on a bad block.
+    /// The file is archived, inaccessible to this user, or on a bad block.
     #[error("{file} cannot be read: {reason}")]
     Unreadable { file: String, reason: String },
     #[error("{0} is full: make room with `coracle backup prune`, or keep fewer backups")]
@@ -82,7 +82,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the error is about one file, which is then of no use.
+    /// Returns whether the error means that a single file is unusable.
     pub fn is_of_a_file(&self) -> bool {
         matches!(
             self,

@@ -1,6 +1,6 @@
-//! What reading and restoring have found out, kept in the repository for the next backup and for pruning.
+//! The results of chunk checks and test restores, stored in the repository for later backups and prunes.
 //!
-//! The file is written without the lock, so a note may get lost. Whatever it says can be found out again.
+//! The file is written without the lock, so an update may be lost. All its contents can be recomputed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -14,38 +14,38 @@ use crate::{Error, Hash, Key, Repository, Surveyed};
 
 pub(crate) const FINDINGS: &str = "findings";
 
-/// Hurt chunks that are remembered. If there are more, each backup reads all chunks back.
+/// The maximum number of damaged chunks recorded. Beyond this, each backup verifies all chunks.
 const MAX_HURT_CHUNKS: usize = 1 << 20;
 
-/// What came of restoring a backup.
+/// The result of a test restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trial {
     Verified,
-    /// All its bytes match their digests, and there was no memory to start its plugins.
+    /// All digests match, but there was not enough memory to start the plugins.
     Read,
-    /// The files are as they were written, and the backup does not restore.
+    /// The files are intact, but the restore failed.
     Failed(String),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Findings {
-    /// Chunks that are listed and cannot be used.
+    /// The chunks that exist but are corrupt or unreadable.
     pub(crate) hurt: BTreeSet<Hash>,
-    /// By the checksum of the manifest.
+    /// The results of test restores, by manifest checksum.
     pub(crate) trials: BTreeMap<Hash, Trial>,
-    /// Where reading back goes on.
+    /// The chunk at which the next verification pass starts.
     pub(crate) next: Option<Hash>,
-    /// Hurt chunks may have been forgotten, so the next backup reads all.
+    /// Whether `hurt` may be incomplete, in which case the next backup verifies all chunks.
     pub(crate) has_gaps: bool,
 }
 
-/// Changes of the findings.
+/// Updates to the findings.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Notes {
-    /// Chunks that were read, and whether each is hurt.
+    /// The chunks that were read, and whether each is damaged.
     pub(crate) chunks: BTreeMap<Hash, bool>,
-    /// None for a backup that has gone.
+    /// New results of test restores, with `None` for a removed backup.
     pub(crate) trials: BTreeMap<Hash, Option<Trial>>,
     pub(crate) next: Option<Hash>,
     pub(crate) has_read_all: bool,
@@ -74,7 +74,7 @@ impl Findings {
 }
 
 impl Repository {
-    /// Notes what came of restoring a backup. After an error, it still counts in this process.
+    /// Records the result of a test restore. If saving fails, the result is still kept in memory.
     pub async fn note_trial(&self, backup: &Surveyed, trial: Trial) -> Result<(), Error> {
         let trials = [(backup.checksum, Some(trial))].into();
         self.note(Notes {
@@ -84,7 +84,7 @@ impl Repository {
         .await
     }
 
-    /// From now on, what is found counts only in this process.
+    /// Stops writing findings to the repository, and keeps them only in memory.
     pub fn keep_notes_in_memory(&self) {
         self.shared.saves_notes.store(false, Ordering::Relaxed);
     }

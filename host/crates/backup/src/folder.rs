@@ -1,7 +1,7 @@
-//! The files of a repository in a folder. All of this blocks.
+//! Blocking I/O for a repository in a local directory.
 //!
-//! Whatever is made gets the owner and the mode of the folder `backups`, so that a run by root, or with another umask,
-//! leaves nothing that is closed to the schedule.
+//! New files and directories inherit the owner and mode of `backups`. A run as root or with another umask therefore
+//! leaves nothing that scheduled backups cannot access.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
@@ -17,10 +17,10 @@ use rustix::io::Errno;
 use crate::repository::EXTENSION;
 use crate::store::{BACKUPS, CHUNKS, LOCKS, Stored};
 
-/// The mode of new folders: for their owner only, also in a folder that others may enter.
+/// The mode of new directories: owner-only, even if the parent is more permissive.
 const PRIVATE: u32 = 0o700;
 
-/// Names that are tried for a draft. Each that is taken was left by a kill, or belongs to another writer.
+/// The maximum number of names tried for a temporary file. A name may be taken by a killed run or a concurrent writer.
 const MAX_DRAFTS: u32 = 1000;
 
 #[derive(Debug)]
@@ -28,17 +28,17 @@ pub(crate) struct Folder {
     root: PathBuf,
 }
 
-/// What a folder holds, by paths from the root.
+/// A directory listing, with paths relative to the root.
 #[derive(Debug, Default)]
 pub(crate) struct Entries {
     pub(crate) files: Vec<Stored>,
     pub(crate) folders: Vec<String>,
-    /// The paths that exist and cannot be looked at, each with the reason.
+    /// The inaccessible paths, each with its error.
     pub(crate) unseen: Vec<(String, io::Error)>,
 }
 
 impl Entries {
-    /// Notes why a path cannot be looked at, unless it has simply gone.
+    /// Records an inaccessible path, unless it was merely deleted.
     fn miss(&mut self, root: &Path, path: &Path, error: io::Error) {
         let error = match error.kind() {
             ErrorKind::NotFound if !root.join(path).is_symlink() => return,
@@ -57,18 +57,18 @@ impl Folder {
         Self { root }
     }
 
-    /// Makes the folders of a new repository. They belong to the owner of the root.
+    /// Creates the directories of a new repository, owned by the owner of the root.
     pub(crate) fn begin(&self) -> io::Result<()> {
         let mut private = DirBuilder::new();
         private.recursive(true).mode(PRIVATE).create(&self.root)?;
         for name in [BACKUPS, CHUNKS, LOCKS] {
             self.make_folder(&self.root.join(name))?;
         }
-        // The folder above may be closed to reading.
+        // The parent directory may not be readable.
         File::open(self.root.join("..")).map_or(Ok(()), |above| sync_folder(&above))
     }
 
-    /// The bytes of a file; or its length, if that is more than `most`.
+    /// Reads a file. The inner error is the file's length, if that exceeds `most`.
     pub(crate) fn read(&self, path: &str, most: u64) -> io::Result<Result<Vec<u8>, u64>> {
         let file = File::open(self.root.join(path))?;
         let length = file.metadata()?.len();
@@ -80,7 +80,7 @@ impl Folder {
         Ok(Ok(bytes))
     }
 
-    /// Writes a file whole or not at all, and durably.
+    /// Writes a file atomically and durably.
     pub(crate) fn write(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let target = self.root.join(path);
         let folder = target.parent().unwrap_or(&self.root);
@@ -92,27 +92,29 @@ impl Folder {
             opened => opened?,
         };
         if let Some((owner, mode)) = self.model() {
-            // Its folder guards it, and a copy that root makes has to stay readable.
+            // Files in subdirectories are world-readable: the directory protects them, and a copy made by root must
+            // stay readable.
             let readable = if folder == self.root { 0 } else { 0o044 };
             give(&file, &owner, mode & 0o666 | readable);
         }
         let written = file.write_all(bytes).and_then(|()| sync(&file));
         if let Err(error) = written.and_then(|()| fs::rename(&draft, &target)) {
-            // One that stays goes with a prune.
+            // If the removal fails, a prune deletes the file.
             let _stays = fs::remove_file(&draft);
             return Err(error);
         }
         sync_folder(&File::open(folder)?)
     }
 
-    /// A folder that is closed and empty was left by a run of another user, which was killed before it gave it away.
+    /// Returns whether to create `folder` after `error`. First removes an empty, inaccessible directory, which another
+    /// user's run leaves if it is killed before `chown`.
     fn may_make(&self, folder: &Path, error: &io::Error) -> bool {
         let is_cleared =
             || error.kind() == ErrorKind::PermissionDenied && fs::remove_dir(folder).is_ok();
         folder != self.root && (error.kind() == ErrorKind::NotFound || is_cleared())
     }
 
-    /// Makes a folder, but never the root, which may be gone because it is not mounted.
+    /// Creates a directory and its parents, but never the root, which may be an unmounted volume.
     fn make_folder(&self, path: &Path) -> io::Result<()> {
         let above = path.parent().unwrap_or(&self.root);
         if above != self.root && !above.exists() {
@@ -123,7 +125,7 @@ impl Folder {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
             made => made?,
         }
-        // Its owner could put a link in its place, and have root open whatever that names to all.
+        // Do not follow symlinks: the owner could substitute one and make root change the permissions of its target.
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let made = File::from(rustix::fs::open(path, flags, Mode::empty())?);
         if let Some((owner, mode)) = model {
@@ -132,7 +134,7 @@ impl Folder {
         sync_folder(&File::open(above)?)
     }
 
-    /// Whose new things are, and their mode.
+    /// Returns the ownership and mode for new files and directories.
     fn model(&self) -> Option<(Metadata, u32)> {
         match fs::metadata(self.root.join(BACKUPS)) {
             Ok(it) => Some((it.clone(), it.mode() & 0o2777)),
@@ -140,14 +142,14 @@ impl Folder {
         }
     }
 
-    /// Lists one folder. Whatever goes meanwhile is passed over.
+    /// Lists one directory, skipping entries that are deleted concurrently.
     pub(crate) fn entries(&self, folder: &str) -> io::Result<Entries> {
         let mut entries = Entries::default();
         let whole = self.root.join(folder);
         // Without this, a folder that may be listed but not entered would seem empty.
         let entered = fs::metadata(whole.join("."));
-        // The path must end in the folder's name. For one that ends in a dot, Linux does not ask the server of NFS for
-        // news, and the listing may be a minute old.
+        // List the path without a trailing dot. With one, Linux does not revalidate its NFS cache, and the listing may
+        // be a minute old.
         let all = match entered.and_then(|_| fs::read_dir(&whole)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 entries.miss(&self.root, Path::new(folder), error);
@@ -199,21 +201,21 @@ impl Folder {
             .try_for_each(|it| sync_folder(&File::open(it)?))
     }
 
-    /// Says that a backup is being written, until the file is closed or its process ends. It is only a hint.
+    /// Takes a shared advisory lock as a hint that a backup is in progress. The lock lasts until the file is closed.
     pub(crate) fn announce(&self, file: &str) -> Option<File> {
         let file = File::open(self.root.join(file)).ok()?;
         file.try_lock_shared().ok().map(|()| file)
     }
 
-    /// Whether nobody has announced a backup. A file system without locks never says so.
+    /// Returns whether no backup holds the advisory lock. Always `false` if the file system has no locks.
     pub(crate) fn is_idle(&self, file: &str) -> bool {
-        // NFS gives this lock only to a writer.
+        // NFS grants an exclusive lock only on a file that is open for writing.
         let file = File::options().write(true).open(self.root.join(file));
         file.is_ok_and(|it| it.try_lock().is_ok())
     }
 }
 
-/// Makes a file durable. On macOS, `sync_all` asks for more than network shares do, so those get a plain `fsync`.
+/// Syncs a file. Falls back to plain `fsync`, because network shares on macOS do not support `sync_all`.
 fn sync(file: &File) -> io::Result<()> {
     match file.sync_all() {
         Err(error) if is_unsupported(&error) => Ok(rustix::fs::fsync(file)?),
@@ -221,7 +223,7 @@ fn sync(file: &File) -> io::Result<()> {
     }
 }
 
-/// Makes the names in a folder durable, where the file system has a way. Some over SMB or FUSE have none.
+/// Syncs a directory where supported. Some SMB and FUSE file systems cannot.
 fn sync_folder(folder: &File) -> io::Result<()> {
     match sync(folder) {
         Err(error) if is_unsupported(&error) => Ok(()),
@@ -234,14 +236,15 @@ fn is_unsupported(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|it| unsupported.contains(&it))
 }
 
-/// Some file systems have no owners, and only root may give a file away. Both leave it as it is.
+/// Sets the owner and mode, ignoring errors: some file systems have no owners, and only root may change the owner.
 fn give(file: &File, owner: &Metadata, mode: u32) {
     let given = fchown(file, Some(owner.uid()), Some(owner.gid()));
     let _as_it_is = given.or_else(|_| fchown(file, None, Some(owner.gid())));
     let _as_it_is = file.set_permissions(Permissions::from_mode(mode));
 }
 
-/// Creates the file that is renamed to `target` when it is whole. Its name ends in `#` and a number, which 0.2.0 passes over too.
+/// Creates a temporary file to be renamed to `target`. Its name ends in `#` and a number, which release 0.2.0 also
+/// ignores.
 fn draft_of(target: &Path) -> io::Result<(PathBuf, File)> {
     for number in 1..=MAX_DRAFTS {
         let mut draft = target.as_os_str().to_owned();
@@ -259,7 +262,7 @@ fn draft_of(target: &Path) -> io::Result<(PathBuf, File)> {
     Err(ErrorKind::AlreadyExists.into())
 }
 
-/// The path for which this is a draft, if it is one.
+/// Returns the target path if `path` is a temporary file.
 pub(crate) fn drafted(path: &str) -> Option<&str> {
     let (target, number) = path.rsplit_once('#')?;
     number.parse::<u32>().ok().map(|_| target)

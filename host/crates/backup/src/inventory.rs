@@ -1,4 +1,4 @@
-//! All that a backup holds beside states and the files of plugins.
+//! The metadata in a backup: everything except states and plugin files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -84,7 +84,8 @@ pub struct LinkRecord {
 }
 
 impl LinkRecord {
-    /// A restored hook has no origin until it is linked again, and backups of 0.3.0 do not record the order.
+    /// Returns whether the link is a hook. Checks both fields: a restored hook has no origin until it is linked again,
+    /// and backups of 0.3.0 do not record the order.
     pub fn is_hook(&self) -> bool {
         self.origin.is_some() || self.is_ordered.is_some()
     }

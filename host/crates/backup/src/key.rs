@@ -9,10 +9,11 @@ use ring::{hkdf, hmac};
 
 use crate::{Error, Hash};
 
-/// Bytes that sealing adds.
+/// The size overhead of encryption.
 pub(crate) const SEAL_BYTES: usize = NONCE_LEN + MAX_TAG_LEN;
 
-/// Encrypts files, and names chunks so that a name confirms no guess of its contents. Their sizes still may.
+/// Encrypts files and names chunks. Names are keyed hashes, so they cannot confirm a guess of the contents, although
+/// sizes still may.
 #[derive(Clone)]
 pub struct Key {
     seal: LessSafeKey,
@@ -27,12 +28,12 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
 }
 
 impl Key {
-    /// The text of a new key.
+    /// Generates a random key, in hex.
     pub fn draw() -> Result<String, Error> {
         Ok(Hash(random()?).to_string())
     }
 
-    /// Tells this key from others, and reveals nothing of it.
+    /// Returns a fingerprint that identifies the key without revealing it.
     pub(crate) fn check(&self) -> Hash {
         Hash::of_digest(hmac::sign(&self.check, &[]).as_ref())
     }
@@ -41,7 +42,7 @@ impl Key {
         Hash::of_digest(hmac::sign(&self.names, contents).as_ref())
     }
 
-    /// The result opens only under the same name, so that no file can stand in for another.
+    /// Encrypts `bytes` with `name` as associated data, so that one file cannot be substituted for another.
     pub(crate) fn seal(&self, name: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
         let drawn = random()?;
         let nonce = Nonce::assume_unique_for_key(drawn);
@@ -61,12 +62,12 @@ impl Key {
         Some(bytes)
     }
 
-    /// What a sealed file holds, without its name and so without any proof. Anybody may have changed it.
+    /// Decrypts a file without its name, and therefore without authentication. The result is untrusted.
     pub(crate) fn peek(&self, sealed: &[u8]) -> Vec<u8> {
         let Some((bytes, nonce)) = sealed.split_last_chunk() else {
             return Vec::new();
         };
-        // GCM adds a stream that depends on key and nonce alone, so sealing once more takes it off. The tag goes nowhere.
+        // GCM's keystream depends only on the key and nonce, so encrypting again decrypts. The tag is discarded.
         let (mut bytes, nonce) = (bytes.to_vec(), Nonce::assume_unique_for_key(*nonce));
         let _tag = self
             .seal

@@ -1,7 +1,7 @@
-//! Repositories of backups, in a folder or in S3. `README.md` of this crate has the format.
+//! Backup repositories in a directory or in S3. The crate's `README.md` describes the format.
 //!
-//! A backup is a [`Manifest`] that names *chunks* by their contents, so backups share what has not changed. Chunks are
-//! written first and the manifest last; a prune goes the other way. So whatever is interrupted leaves only whole backups.
+//! A backup is a [`Manifest`] that refers to content-addressed *chunks*, so backups share unchanged data. Chunks are
+//! written before the manifest and pruned after it, so an interruption never leaves a partial backup.
 
 mod chunk;
 mod envelope;

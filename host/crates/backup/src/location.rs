@@ -1,4 +1,4 @@
-//! Where a repository is.
+//! The location of a repository.
 
 use std::fmt;
 use std::path::PathBuf;

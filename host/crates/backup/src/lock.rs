@@ -1,9 +1,10 @@
-//! The lock that keeps a prune from removing a chunk just when a new backup comes to need it.
+//! The repository lock, which stops a prune from removing a chunk that a new backup is about to use.
 //!
-//! Whoever wants it writes a file and then lists them all, which every store can do. He has the lock if there is no other
-//! fresh one. Ages are measured against his own file, so only the store's clock counts.
+//! A process writes a lock file and then lists all lock files, which works on any store. It holds the lock if no other
+//! file is fresh. Ages are relative to its own file, so only the store's clock matters.
 //!
-//! The file is empty, which a full disk still takes. Credentials that may not delete give it up by writing a word into it.
+//! The file is empty, so that it can be created on a full disk. A process without delete permission releases the lock
+//! by writing a marker into the file.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
@@ -16,26 +17,26 @@ use crate::key::random;
 use crate::store::{LOCKS, Stored};
 use crate::{Error, Hash, Repository};
 
-/// The contents of a lock that was given up, which a listing tells by their length. The lock of 0.2.0 has five bytes.
+/// The contents of a released lock, recognised in listings by their length. The lock file of 0.2.0 has five bytes.
 const RELEASED: &str = "released";
 
-/// The time between two renewals.
+/// The interval between renewals of the lock.
 const RENEWAL: Duration = Duration::from_secs(5);
 
-/// A holder gives up when his last renewal began so long ago. The rest of [`STALE_SECONDS`] is for his requests to end.
+/// How long the lock is valid after a renewal starts. The rest of [`STALE_SECONDS`] lets requests in flight finish.
 const LEASE: Duration = Duration::from_secs(30);
 
-/// The lock of a process that was killed counts no longer.
+/// The age at which a lock is considered abandoned.
 const STALE_SECONDS: i64 = 60;
 
-/// How long another holder is waited for.
+/// The timeout for acquiring the lock.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Times that the lock is taken for one piece of work.
+/// The maximum number of times that one operation acquires the lock.
 const MAX_TAKINGS: u32 = 3;
 
-/// Does `work` under the lock, and gives it the time of the store in seconds since 1970. If the lock is lost because the
-/// store was away, the work is cut off and begins again.
+/// Runs `work` under the lock, passing the store's time in Unix seconds. If an outage causes the lock to be lost,
+/// `work` is cancelled and restarted.
 pub(crate) async fn hold<T, F: Future<Output = Result<T, Error>>>(
     repository: &Repository,
     work: impl Fn(i64) -> F,
@@ -49,12 +50,12 @@ pub(crate) async fn hold<T, F: Future<Output = Result<T, Error>>>(
             .store(false, Ordering::Relaxed);
         let (since, now) = taken?;
         let done = tokio::select! {
-            // A process that was suspended must find that out before it goes on.
+            // After a suspension, check the lease before resuming the work.
             biased;
             () = renew(repository, &own, since) => continue,
             done = work(now) => done,
         };
-        // One that stays grows stale.
+        // If the release fails, the lock expires.
         let _stays = timeout(LEASE, release(repository, &own)).await;
         return done;
     }
@@ -69,13 +70,13 @@ async fn take(repository: &Repository, own: &str) -> Result<(SystemTime, i64), E
         let all: Vec<Stored> = store.list_with(LOCKS, is_lock).try_collect().await?;
         let (mine, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.path == own);
         let now = mine.first().map(|it| it.written);
-        // A holder renews his, so one far in the future was copied, or is from before the clock was set.
+        // A lock far in the future is stale too: holders renew, so it was copied or predates a clock change.
         let is_stale =
             |it: &Stored| now.is_some_and(|now| (now - it.written).abs() > STALE_SECONDS);
         let is_over = |it: &Stored| is_stale(it) || it.bytes == RELEASED.len() as u64;
         others.retain(|it| drafted(&it.path).is_none() || is_stale(it));
         if let Some(now) = now.filter(|_| others.iter().all(is_over)) {
-            // Whoever has just released his may write it again.
+            // Delete only stale locks, because the owner of a released lock may reuse its file.
             let stale = others.into_iter().filter(is_stale).map(|it| it.path);
             let _harmless = store.delete(stale.collect()).await;
             if left(since) > LEASE / 2 {
@@ -87,14 +88,14 @@ async fn take(repository: &Repository, own: &str) -> Result<(SystemTime, i64), E
             .shared
             .waits_for_lock
             .store(true, Ordering::Relaxed);
-        // Two who have seen each other should not meet again.
+        // Back off randomly, so that contenders do not collide again.
         let [lot] = random()?;
         sleep(Duration::from_millis(100 + 4 * u64::from(lot))).await;
     }
     Err(Error::Locked(repository.location().clone()))
 }
 
-/// A lock that cannot be looked at may be held. Over NFS that happens when its holder renews it.
+/// Returns whether `path` names a lock. An inaccessible lock may still be held, as happens during a renewal over NFS.
 fn is_lock(path: &str) -> bool {
     path.rsplit('/').next().and_then(Hash::parse).is_some()
 }
@@ -106,7 +107,7 @@ async fn release(repository: &Repository, own: &str) -> Result<(), Error> {
     }
 }
 
-/// Returns when the lock is lost.
+/// Renews the lock periodically, and returns when it is lost.
 async fn renew(repository: &Repository, own: &str, mut since: SystemTime) {
     loop {
         sleep(RENEWAL.min(left(since))).await;
@@ -119,7 +120,7 @@ async fn renew(repository: &Repository, own: &str, mut since: SystemTime) {
     }
 }
 
-/// What is left of the lease, by the wall clock, which also counts the time for which a machine sleeps.
+/// Returns the remaining lease time. Uses the wall clock, which includes time spent suspended.
 fn left(since: SystemTime) -> Duration {
     LEASE.saturating_sub(since.elapsed().unwrap_or_default())
 }

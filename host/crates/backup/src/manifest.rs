@@ -1,4 +1,4 @@
-//! The file that makes a backup out of chunks.
+//! The manifest, which lists the contents and chunks of a backup.
 
 use std::collections::BTreeMap;
 
@@ -13,40 +13,42 @@ pub const FORMAT: u32 = 1;
 /// The format of a manifest with rows. Earlier releases must refuse it, or their prunes would remove the chunks of the rows.
 pub(crate) const ROWS_FORMAT: u32 = 2;
 
-/// The format of a manifest with links. Earlier releases would restore it without them, and take one that is no cut for complete.
+/// The format of a manifest with links. Earlier releases must refuse it, because they would drop the links and treat an
+/// inconsistent cut as complete.
 pub(crate) const LINKS_FORMAT: u32 = 3;
 
-/// Whether one flipped bit makes this higher digit out of ours. A later format differs in more than its number.
+/// Returns whether `format` is a higher digit that a single bit flip could produce from `FORMAT`. A real later format
+/// differs in more than its number.
 pub(crate) fn is_flipped(format: u64) -> bool {
     (u64::from(FORMAT)..10).contains(&format) && (format ^ u64::from(FORMAT)).is_power_of_two()
 }
 
-/// Bytes of a manifest. A gigabyte of state takes about 140 KB of it.
+/// The maximum size of a manifest. Each gigabyte of state adds about 140 KB.
 pub(crate) const MAX_MANIFEST_BYTES: usize = 128 << 20;
 
 const MAGIC: &str = "coracle-backup";
 
-/// Bytes of the first line, with the format's digit and the checksum in hex.
+/// The length of the header line, including the format digit and the hex checksum.
 pub(crate) const HEAD_BYTES: usize = MAGIC.len() + " 1 \n".len() + 2 * size_of::<Hash>();
 
-/// One backup.
+/// The description of one backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The release that has written it.
+    /// The release that wrote the backup.
     pub release: String,
-    /// Whether the cluster's schedule has taken it.
+    /// Whether this is a scheduled backup.
     pub is_scheduled: bool,
     pub inventory: Inventory,
     /// The chunks of each plugin's file, by its digest.
     pub plugins: BTreeMap<Hash, Vec<Hash>>,
-    /// By the name of the fsm.
+    /// The saved states, by fsm name.
     pub states: BTreeMap<String, State>,
     /// The fsms that could not be saved, and why.
     pub missing: BTreeMap<String, String>,
-    /// Orders the backups of a cluster whatever its clock has done. 0 if 0.2.0 has written it.
+    /// Orders a cluster's backups independently of its clock. Zero in backups from 0.2.0.
     #[serde(default)]
     pub sequence: u64,
-    /// The linked fsms that could only be saved one after another, and why.
+    /// The linked fsms that could not be saved as a consistent cut, with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub uncut: BTreeMap<String, String>,
 }
@@ -54,7 +56,7 @@ pub struct Manifest {
 /// The chunks of a snapshot, by its sections.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// Of all its chunks.
+    /// The total size of the chunks.
     pub bytes: u64,
     pub header: Hash,
     pub sessions: Vec<Hash>,
@@ -66,18 +68,18 @@ pub struct State {
 }
 
 impl Manifest {
-    /// Whether the backup has all its fsms, and the linked ones as one cut.
+    /// Returns whether all fsms were saved, and linked fsms form a consistent cut.
     pub fn is_complete(&self) -> bool {
         self.missing.is_empty() && self.uncut.is_empty()
     }
 
-    /// Bytes of all its states.
+    /// Returns the total size of the states.
     pub fn bytes(&self) -> u64 {
         let each = self.states.values().map(|it| it.bytes);
         each.fold(0, u64::saturating_add)
     }
 
-    /// All that it needs.
+    /// Returns all chunks that the backup refers to.
     pub fn chunks(&self) -> impl Iterator<Item = Hash> {
         let states = self.states.values().flat_map(|it| {
             let sections = [&it.sessions, &it.rows, &it.state, &it.pages];
@@ -86,7 +88,7 @@ impl Manifest {
         self.plugins.values().flatten().chain(states).copied()
     }
 
-    /// The oldest format that can hold it.
+    /// Returns the oldest format that can represent this manifest.
     pub(crate) fn format(&self) -> u32 {
         match self.states.values().all(|it| it.rows.is_empty()) {
             _ if !self.inventory.links.is_empty() || !self.uncut.is_empty() => LINKS_FORMAT,
@@ -95,7 +97,7 @@ impl Manifest {
         }
     }
 
-    /// Reads the manifest of the backup `id`. `file` is what errors call it.
+    /// Decodes the manifest of backup `id`. `file` identifies it in errors.
     pub fn decode(bytes: &[u8], key: Option<&Key>, id: &str, file: &str) -> Result<Self, Error> {
         Ok(envelope(key, id, file).decode(bytes)?.0)
     }
@@ -105,7 +107,7 @@ pub(crate) fn envelope<'a>(key: Option<&'a Key>, id: &'a str, file: &'a str) -> 
     Envelope {
         magic: MAGIC,
         key,
-        // One that was moved into a folder still opens.
+        // Use only the base name, so that a manifest still decrypts after a move to a subdirectory.
         name: id.rsplit('/').next().unwrap_or(id),
         file,
     }

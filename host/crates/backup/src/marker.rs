@@ -1,6 +1,7 @@
-//! The file that says that a location is a repository, and under which key.
+//! The marker file, which identifies a repository and its key.
 //!
-//! The manifests tell the same. So if it is damaged or gone they decide, and the next backup writes it again.
+//! If the marker is corrupt or missing, the key is checked against the manifests, and the next backup rewrites the
+//! marker.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -15,24 +16,24 @@ pub(crate) const MARKER: &str = "repository.json";
 const MAX_MARKER_BYTES: usize = 4096;
 const MARKER_FIELDS: usize = 2;
 
-/// Manifests that are read in its place, the latest by their names.
+/// The maximum number of recent manifests checked when the marker is unusable.
 const MAX_WITNESSES: usize = 16;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Marker {
     format: u32,
-    // With this it may be null but not absent, so a damaged name does not read as "no key".
+    // The key's fingerprint. It may be null but not absent, so that a corrupt field name is not read as "no key".
     #[serde(deserialize_with = "Option::deserialize")]
     key_check: Option<String>,
 }
 
-/// How a repository has opened.
+/// The result of checking a repository's marker.
 #[derive(Debug)]
 pub(crate) enum Opened {
     Marked,
-    /// The manifests fit the key, and the marker has to be written.
+    /// The manifests match the key, but the marker must be rewritten.
     Unmarked,
-    /// Some manifests fit the key, and others do not. It may be read, and this keeps it from being written.
+    /// Only some manifests match the key. Reads are allowed, and writes fail with this error.
     Mixed(Error),
 }
 
@@ -59,7 +60,7 @@ pub(crate) async fn check(repository: &Repository) -> Result<Opened, Error> {
     match (fits, misfit.or(silent.filter(|_| !fits)), objection) {
         (true, None, _) => Ok(Opened::Unmarked),
         (true, Some(misfit), _) => Ok(Opened::Mixed(misfit)),
-        // One file that is brought back from an archive is enough for backups to go on.
+        // Report the marker's error, because restoring that one file from the archive lets backups resume.
         (false, Some(Error::Unreadable { .. }), objection @ Error::Unreadable { .. }) => {
             Err(objection)
         }
@@ -67,7 +68,7 @@ pub(crate) async fn check(repository: &Repository) -> Result<Opened, Error> {
         (false, _, Error::Missing { .. }) => {
             Err(Error::NoRepository(repository.location().clone()))
         }
-        // Alone, the file may be another program's.
+        // Without chunks or manifests, the file may belong to another program.
         (false, _, Error::Damaged { .. } | Error::TooLarge { .. })
             if has_chunks || !ids.is_empty() =>
         {
@@ -114,12 +115,12 @@ async fn read(repository: &Repository) -> Result<(), Error> {
         (its, given) if its == given => Ok(()),
         (Some(_), Some(_)) => Err(Error::WrongKey(location)),
         (Some(_), None) => Err(Error::KeyNeeded(location)),
-        // Or whoever can write there could put a backup of his own in the place of an encrypted one.
+        // Accepting this would let anyone with write access replace an encrypted backup with a forged plaintext one.
         (None, _) => Err(Error::NotEncrypted(location)),
     }
 }
 
-/// Whether a manifest was written with this key, or with none if there is none.
+/// Checks that a manifest is encrypted with the repository's key, or is unencrypted if there is no key.
 pub(crate) async fn testify(repository: &Repository, id: &str) -> Result<(), Error> {
     let (path, location) = (manifest_path(id), repository.location().clone());
     let bytes = repository.store.get(&path, MAX_MANIFEST_BYTES).await?;

@@ -1,4 +1,4 @@
-//! Removing backups, the chunks that only they need, and what killed runs have left.
+//! Removes backups, their unshared chunks, and the leftovers of interrupted runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -16,16 +16,16 @@ use crate::repository::{EXTENSION, chunk_at, chunk_path, manifest_path};
 use crate::store::{BACKUPS, CHUNKS, Stored};
 use crate::{Error, Hash, Location, Manifest, Repository, Survey, lock};
 
-/// What no backup names stays so long if a backup may be under way.
+/// The grace period for unreferenced files when a backup may be in progress.
 const ORPHAN_SECONDS: i64 = 24 * 60 * 60;
 
-/// What programs that compress a file add to its name.
+/// The file extensions added by compression tools.
 const COMPRESSED: [&str; 5] = [".bz2", ".gz", ".xz", ".zip", ".zst"];
 
-/// What a prune has done.
+/// The result of a prune.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Pruned {
-    /// Ids, the newest first.
+    /// The ids of the removed backups, newest first.
     pub removed: Vec<String>,
     pub kept: u64,
     pub freed_bytes: u64,
@@ -34,27 +34,28 @@ pub struct Pruned {
 /// How much a prune removes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pruning {
-    /// Also what killed runs have left today goes, in a folder into which nobody seems to write.
+    /// Also removes recent leftovers of interrupted runs, if the directory appears idle.
     Real,
-    /// Chunks that no backup names always stay for a day. A backup by 0.2.0, or over NFS without locks, does not show that it runs.
+    /// Always keeps unreferenced chunks for a day, because a running backup is undetectable with 0.2.0 or NFS without
+    /// locks.
     ///
-    /// They also stay until a backup goes. A schedule that has lost sight of its manifests writes a new one before each
-    /// prune, and must not clear the others' chunks away before those backups would have gone anyway.
+    /// Also keeps them until a backup is removed. A schedule that cannot see its old manifests still writes a new one
+    /// before each prune, and must not delete the old backups' chunks before they would have expired.
     Routine,
-    /// Nothing is removed, and the result says what would go.
+    /// Reports what would be removed, without removing anything.
     DryRun,
 }
 
-/// Names the backups that are to go.
+/// Selects the ids of the backups to remove.
 type Choose<'a> = &'a (dyn Fn(&Survey) -> Vec<String> + Sync);
 
-/// What goes.
+/// The planned deletions of a prune.
 #[derive(Debug, Default)]
 struct Plan {
     pruned: Pruned,
-    /// The chunks of the backups that go.
+    /// The chunks of the backups to remove.
     released: BTreeSet<Hash>,
-    /// Chunks and drafts.
+    /// The paths of the chunks and temporary files to delete.
     files: Vec<String>,
     notes: Notes,
     /// The removed backups that have a record.
@@ -105,11 +106,11 @@ impl Plan {
 }
 
 impl Repository {
-    /// Removes the backups that `choose` names, and all that no other needs.
+    /// Removes the backups that `choose` selects, and the chunks that no other backup needs.
     ///
-    /// Nothing is removed while a manifest that stays is of a newer release, has another ending, or cannot be read or
-    /// listed, nor while a folder of manifests seems not to be mounted. A [missing](Survey::missing) backup keeps its
-    /// chunks until `choose` names it.
+    /// Removes nothing if a remaining manifest is from a newer release, has the wrong extension, or cannot be read or
+    /// listed, or if a manifest directory appears unmounted. A [missing](Survey::missing) backup keeps its chunks until
+    /// `choose` selects it.
     pub async fn remove(&self, how: Pruning, choose: Choose<'_>) -> Result<Pruned, Error> {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -122,7 +123,8 @@ impl Repository {
             Err(Error::Full(_)) => {}
             pruned => return pruned,
         }
-        // Not even the lock fits. Only the removal of chunks needs it, so manifests make room for it.
+        // There is no space even for the lock. Only deleting chunks needs the lock, so delete the manifests first to
+        // free space.
         let first = self.plan((how, choose), &nothing, now).await?;
         self.remove_manifests(&first).await?;
         let mut pruned = lock::hold(self, |now| {
@@ -133,7 +135,8 @@ impl Repository {
         Ok(pruned)
     }
 
-    /// Of the backups that `may_go`, keeps the last so many of each series by their ids, whether they restore or not.
+    /// Removes the backups that `may_go` allows, except for the last `keep` of each series by id. Ignores whether the
+    /// kept backups can be restored.
     #[deprecated(note = "use `remove`, with `coracle_driver::backups::Series::to_prune`")]
     pub async fn prune(
         &self,
@@ -170,7 +173,7 @@ impl Repository {
         self.store.delete(plan.files).await?;
         // The disk may still be full. The next backup or prune finds the same changes.
         let _postponed = self.update_records(&plan.records).await;
-        // Notes of what has gone do no harm.
+        // Stale findings about deleted files are harmless.
         let _unsaved = self.note(plan.notes).await;
         Ok(plan.pruned)
     }
@@ -188,7 +191,7 @@ impl Repository {
         now: i64,
     ) -> Result<Plan, Error> {
         let (survey, drafts) = (self.whole_survey().await?, self.drafts().await?);
-        // Asked after the listings, so that these hold nothing of a backup that begins meanwhile.
+        // Check after listing, so that the listings contain no files of a backup that starts after the check.
         let is_idle = self.store.is_idle(MARKER).await;
         let is_old = |written: i64| now - written > ORPHAN_SECONDS;
         let mut plan = Plan::default();
@@ -203,7 +206,7 @@ impl Repository {
             Pruning::Real | Pruning::DryRun => is_idle || is_old(written),
         };
         let mut is_all_known = !survey.has_renamed;
-        // Unreadable manifests can be given up one by one, since no chunk goes with them.
+        // Unreadable manifests may be removed individually, because that deletes no chunks.
         let (removed, is_readable) = (&plan.pruned.removed, |id: &String| {
             survey.get(id).is_some() || survey.missing().any(|missing| missing == id)
         });
@@ -231,7 +234,7 @@ impl Repository {
                 plan.pruned.kept += 1;
             }
         }
-        // A renamed manifest may get its name back, and a damaged one come back from a copy.
+        // Keep the chunks of renamed and corrupt manifests, which may yet be repaired.
         let unopened = survey.unread.iter().map(|it| &it.id).chain(&survey.strays);
         let unopened = Vec::from_iter(unopened.filter(|it| !plan.pruned.removed.contains(it)));
         for id in unopened {
@@ -240,7 +243,7 @@ impl Repository {
         plan.notes.trials = stale.into_keys().map(|it| (it, None)).collect();
         let mut hurt = survey.findings.hurt.clone();
         for (id, it) in &survey.listed {
-            // What seems to be nobody's may be named in the part of a manifest that is lost.
+            // An apparent orphan may be referenced by the unreadable part of a manifest.
             let is_orphan = is_all_known && is_left(it.written);
             if !needed.contains(id) && (plan.released.contains(id) || is_orphan) {
                 plan.files.push(chunk_path(*id));
@@ -263,7 +266,7 @@ impl Repository {
         Ok(plan)
     }
 
-    /// A survey that fails if manifests may be out of sight, since their chunks would seem to be nobody's.
+    /// Surveys the repository, but fails if any manifest may be hidden, because its chunks would look unreferenced.
     async fn whole_survey(&self) -> Result<Survey, Error> {
         let published = self.list_records().await?;
         let (ids, others) = self.backups_with(may_hold_manifests).await?;
@@ -283,9 +286,10 @@ impl Repository {
         Ok(survey)
     }
 
-    /// Fails if a folder of manifests is empty while a backup that was once tried is gone.
+    /// Fails if a manifest directory is empty and a previously tested backup has disappeared.
     ///
-    /// A prune takes the note of a trial away with its backup, so a folder that it has emptied does not count.
+    /// A prune removes the test result along with the backup, so a directory that it emptied does not trigger this
+    /// check.
     async fn check_mounted(&self, survey: &Survey) -> Result<(), Error> {
         let mut gone = survey.findings.trials.clone();
         for backup in &survey.backups {
@@ -299,7 +303,8 @@ impl Repository {
         empty.map_or(Ok(()), |folder| Err(Error::EmptyFolder { folder }))
     }
 
-    /// Whether a file that does not end like a manifest is a whole one, or is named after one and cannot be looked into.
+    /// Returns whether a file with the wrong extension is a valid manifest, or is named after one and cannot be
+    /// inspected.
     async fn is_misnamed(&self, file: &Stored) -> Result<bool, Error> {
         let path = file.path.as_str();
         if file.bytes < HEAD_BYTES as u64 || drafted(path).is_some_and(|it| it.ends_with(EXTENSION))
@@ -321,7 +326,7 @@ impl Repository {
         }
     }
 
-    /// Files that were not written to their end. S3 has none.
+    /// Lists unfinished temporary files. S3 has none.
     async fn drafts(&self) -> Result<Vec<Stored>, Error> {
         let is_ours = |it: &str| {
             chunk_at(it).is_some()
@@ -344,7 +349,7 @@ impl Repository {
     }
 }
 
-/// Hidden folders and `lost+found` are the file system's own.
+/// Returns `false` for hidden directories and `lost+found`, which belong to the file system.
 fn may_hold_manifests(path: &str) -> bool {
     !path.contains("/.") && !path.ends_with("/lost+found")
 }

@@ -17,7 +17,7 @@ pub(crate) const RECORD_EXTENSION: &str = ".chunks";
 /// An empty file, which says that records have been kept since the repository was empty.
 pub(crate) const COMPLETE: &str = "published/complete";
 
-/// What a prune must know of a backup whose manifest is missing.
+/// The information that a prune needs about a backup whose manifest is missing.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     /// The checksum of the manifest, which identifies it after a move.
@@ -33,7 +33,7 @@ pub(crate) struct Published {
     pub(crate) is_complete: bool,
     /// The records without a manifest, by backup id.
     pub(crate) missing: Vec<(String, Result<Record, Error>)>,
-    /// The chunks of those records that no readable manifest names.
+    /// The chunks of missing backups that no readable manifest refers to.
     pub(crate) unshared: BTreeSet<Hash>,
     /// The ids whose manifests were moved, or pruned by a release that keeps no records.
     obsolete: Vec<String>,

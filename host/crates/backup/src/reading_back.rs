@@ -1,4 +1,4 @@
-//! Reads chunks that were written earlier, so that no backup goes on relying on one that is of no use.
+//! Verifies stored chunks, so that new backups do not reuse damaged ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,26 +7,26 @@ use futures_util::StreamExt as _;
 use crate::findings::Notes;
 use crate::{Error, Hash, Repository, Survey};
 
-/// Bytes that every backup reads back, if there are so many.
+/// The minimum bytes that each backup verifies, unless the repository is smaller.
 const MIN_TURN_BYTES: u64 = 64 << 20;
 
-/// Scheduled backups after which every chunk has been read back.
+/// The number of scheduled backups over which all chunks are verified.
 const MAX_TURNS: u64 = 30;
 
-/// How much a backup reads back before it begins. Whatever it finds, it reads all.
+/// How much stored data a backup verifies first. If it finds new damage, it verifies all chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadBack {
     /// The next 64 MiB.
     Little,
-    /// The next thirtieth, and at least as much.
+    /// The next thirtieth of the repository, but at least 64 MiB.
     Turn,
     All,
 }
 
 impl Repository {
-    /// Reads these chunks, and notes which are hurt. `progress` is given the bytes of each.
+    /// Verifies `chunks` and records which are damaged. `progress` receives the size of each intact chunk.
     ///
-    /// The outer error is why they could not be read, and the inner one why that could not be noted.
+    /// The outer error is a failure to read, and the inner error is a failure to record the results.
     pub async fn check(
         &self,
         chunks: BTreeSet<Hash>,
@@ -41,7 +41,7 @@ impl Repository {
             .await)
     }
 
-    /// Reads chunks, and answers whether each is hurt. One that has gone is not among them.
+    /// Reads chunks and returns whether each is damaged. Omits missing chunks.
     async fn read_each(
         &self,
         ids: BTreeSet<Hash>,
@@ -62,7 +62,7 @@ impl Repository {
         Ok(found)
     }
 
-    /// Answers the chunks that are listed and hurt.
+    /// Verifies the chunks that are due, and returns all chunks known to be damaged.
     pub(crate) async fn read_back(
         &self,
         survey: &Survey,
@@ -81,7 +81,7 @@ impl Repository {
         turn.extend(oldest_of_each_size(survey));
         let rest = &all - &turn;
         let mut chunks = self.read_each(turn, &drop).await?;
-        // Damage and rules seldom hit one file alone.
+        // Corruption and lifecycle rules rarely affect only one file.
         let has_news = chunks
             .iter()
             .any(|(id, is_hurt)| *is_hurt && !known.contains(id));
@@ -92,7 +92,7 @@ impl Repository {
         let unread = known.iter().filter(|id| !chunks.contains_key(id));
         let found = chunks.iter().filter(|it| *it.1).map(|it| it.0);
         let hurt = unread.chain(found).copied().collect();
-        // This backup writes them again all the same, and fails by itself if nothing can be written.
+        // Ignore errors: this backup rewrites damaged chunks anyway, and fails later if the store is unwritable.
         let _unsaved = self
             .note(Notes {
                 chunks,
@@ -105,7 +105,7 @@ impl Repository {
     }
 }
 
-/// The chunks whose turn it is, and the first of the next turn.
+/// Returns the chunks to verify in this pass, and the first chunk of the next pass.
 fn turn(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
     let total: u64 = survey.listed.values().map(|it| it.bytes).sum();
     let mut left = match how {
@@ -131,7 +131,7 @@ fn turn(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
     (chunks, None)
 }
 
-/// Lifecycle rules go by age and size, so they reach these first.
+/// Returns the oldest chunk of each size class. Lifecycle rules select by age and size, so they affect these first.
 fn oldest_of_each_size(survey: &Survey) -> impl Iterator<Item = Hash> {
     let mut oldest = BTreeMap::new();
     for (id, it) in survey

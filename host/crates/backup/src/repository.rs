@@ -15,20 +15,20 @@ use crate::marker::{self, MARKER, Opened};
 use crate::store::{BACKUPS, CHUNKS, Store, Stored};
 use crate::{Error, Hash, Key, Location, Manifest, chunk, lock, s3};
 
-/// Files that are read or written at a time.
+/// The maximum number of files read or written concurrently.
 pub(crate) const IN_FLIGHT: usize = 8;
 
 pub(crate) const EXTENSION: &str = ".backup";
 
-/// A chunk as a listing shows it.
+/// The metadata of a chunk in a listing.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Listed {
     pub(crate) bytes: u64,
-    /// By the clock of the store, in seconds since 1970.
+    /// The modification time by the store's clock, in Unix seconds.
     pub(crate) written: i64,
 }
 
-/// A repository that is open. Clones share it.
+/// An open backup repository. Clones share its state.
 #[derive(Clone)]
 pub struct Repository {
     pub(crate) store: Store,
@@ -39,13 +39,13 @@ pub(crate) struct Shared {
     key: Option<Key>,
     is_marked: AtomicBool,
     pub(crate) waits_for_lock: AtomicBool,
-    /// What was found and could not be written, as on a full disk.
+    /// Findings that have not been saved, for example because the disk is full.
     pub(crate) unsaved: Mutex<Notes>,
     pub(crate) saves_notes: AtomicBool,
 }
 
 impl Repository {
-    /// Opens one that exists, and changes nothing in it.
+    /// Opens an existing repository without modifying it.
     pub async fn open(location: &Location, key: Option<Key>) -> Result<Self, Error> {
         if let Location::Folder(path) = location
             && let Some(outer) = repository_around(path)
@@ -60,7 +60,7 @@ impl Repository {
         Ok(Self { store, ..first })
     }
 
-    /// Opens one, and begins it if there is none.
+    /// Opens a repository, creating it if necessary.
     pub async fn create(location: &Location, key: Option<Key>) -> Result<Self, Error> {
         let repository = match Self::open(location, key.clone()).await {
             Err(Error::NoRepository(_)) => {
@@ -85,7 +85,7 @@ impl Repository {
         Self { store, shared }
     }
 
-    /// Writes the marker, if that is gone or damaged. Nothing else may be written before.
+    /// Writes the marker if it is missing or corrupt. Must precede all other writes.
     pub(crate) async fn mark(&self) -> Result<(), Error> {
         let mark = |_| async {
             match marker::check(self).await {
@@ -105,17 +105,18 @@ impl Repository {
         &self.store.location
     }
 
-    /// Whether a backup or a prune of this process waits for another one to end, or for a dead one's lock to expire.
+    /// Returns whether a backup or prune in this process is waiting for the repository lock.
     pub fn waits_for_lock(&self) -> bool {
         self.shared.waits_for_lock.load(Ordering::Relaxed)
     }
 
-    /// The ids of its backups, sorted as text. A [survey](Self::survey) has what orders them.
+    /// Returns the backup ids in lexical order. Use a [survey](Self::survey) to determine their true order.
     pub async fn backups(&self) -> Result<Vec<String>, Error> {
         Ok(self.backups_with(|_| false).await?.0)
     }
 
-    /// Lists the ids of its backups and the other files among them, and fails at a path that `is_needed` and cannot be looked at.
+    /// Lists the backup ids and any other files among the manifests. Fails on an inaccessible path that matches
+    /// `is_needed`.
     pub(crate) async fn backups_with(
         &self,
         is_needed: fn(&str) -> bool,
@@ -148,7 +149,8 @@ impl Repository {
             .await
     }
 
-    /// The chunks that a damaged or renamed manifest seems to name. That is good for nothing but keeping them.
+    /// Scans a corrupt or renamed manifest for chunk ids. The result is untrusted, and is used only to protect chunks
+    /// from pruning.
     pub(crate) async fn mentioned(&self, id: &str) -> Result<Vec<Hash>, Error> {
         let bytes = match self.store.get(&manifest_path(id), MAX_MANIFEST_BYTES).await {
             Err(error) if error.is_of_a_file() => return Ok(Vec::new()),
@@ -167,7 +169,7 @@ impl Repository {
         .await
     }
 
-    /// The contents of a chunk, verified.
+    /// Reads and verifies a chunk.
     pub async fn chunk(&self, id: Hash) -> Result<Bytes, Error> {
         let (this, path) = (self.clone(), chunk_path(id));
         let file = self.store.get(&path, chunk::MAX_FILE_BYTES).await?;
@@ -180,7 +182,7 @@ impl Repository {
         .await
     }
 
-    /// The verified contents of many chunks, in their order. The next few are fetched meanwhile.
+    /// Streams verified chunks in order, prefetching a few.
     pub fn chunks(&self, ids: Vec<Hash>) -> BoxStream<'static, Result<Bytes, Error>> {
         let this = self.clone();
         let fetch = move |id| {
@@ -195,7 +197,7 @@ impl Repository {
         self.shared.key.as_ref()
     }
 
-    /// The chunks that are there. Other people's files are passed over.
+    /// Lists the stored chunks, ignoring unrelated files.
     pub(crate) async fn listed(&self) -> Result<BTreeMap<Hash, Listed>, Error> {
         let (mut chunks, mut files) = (BTreeMap::new(), self.store.list(CHUNKS));
         while let Some(file) = files.try_next().await? {
@@ -205,7 +207,7 @@ impl Repository {
         Ok(chunks)
     }
 
-    /// Computes on a thread that serves nobody.
+    /// Runs `work` on the blocking thread pool.
     pub(crate) async fn apart<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
@@ -215,14 +217,14 @@ impl Repository {
     }
 }
 
-// The store knows credentials.
+// Omits the store, which holds credentials.
 impl fmt::Debug for Repository {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Repository").field(self.location()).finish()
     }
 }
 
-/// The repository whose manifests or chunks are at this path.
+/// Returns the enclosing repository if `path` is within its manifest or chunk directory.
 fn repository_around(path: &std::path::Path) -> Option<&std::path::Path> {
     let parts = path
         .ancestors()
@@ -232,7 +234,7 @@ fn repository_around(path: &std::path::Path) -> Option<&std::path::Path> {
         .find(|it| it.join(MARKER).exists())
 }
 
-/// No id leads out of the folder.
+/// Returns the path of a manifest. Escapes `../` to prevent path traversal.
 pub(crate) fn manifest_path(id: &str) -> String {
     format!("{BACKUPS}/{}{EXTENSION}", id.replace("../", "%2E%2E/"))
 }
@@ -241,7 +243,7 @@ pub(crate) fn chunk_path(id: Hash) -> String {
     format!("{CHUNKS}/{:02x}/{id}", id.0[0])
 }
 
-/// The chunk whose place this is.
+/// Returns the chunk id for `path`, if it is a valid chunk path.
 pub(crate) fn chunk_at(path: &str) -> Option<Hash> {
     Hash::parse(path.rsplit('/').next()?).filter(|id| chunk_path(*id) == path)
 }

@@ -1,4 +1,4 @@
-//! The authorities in a file of certificates, for S3 and for a node's hooks.
+//! Loads trusted root certificates for S3 and for hooks.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-/// The authorities in a PEM file, without those that are malformed. A file that cannot be read has none.
+/// Reads the roots in a PEM file, skipping malformed ones. An unreadable file yields an empty store.
 pub fn read_roots(file: &Path) -> RootCertStore {
     let bytes = std::fs::read(file).unwrap_or_default();
-    // Each is parsed by itself, or one that lacks its end would spoil the next.
+    // Parse each section separately, so that a truncated one does not break the next.
     let mut sections: Vec<Vec<u8>> = Vec::new();
     for line in bytes.split_inclusive(|it| matches!(*it, b'\n' | b'\r')) {
         if line.starts_with(b"-----BEGIN ") {

@@ -1,8 +1,8 @@
-//! S3, set up by the usual variables, over the HTTP client that the program has anyway.
+//! The S3 client, configured by the standard environment variables and using the program's existing HTTP stack.
 //!
-//! The library makes the requests and parses the results. Its own retries are off: they know few of the answers that
-//! pass, and send an old signature again. So each request goes through `retry`, which has it signed anew (`signature`),
-//! sends it (`transport`, `proxy`, `progress`) and judges what comes back (`answer`, `listing`).
+//! `object_store` builds the requests and parses the responses. Its retries are disabled, because they recognise few
+//! transient errors and reuse stale signatures. Instead, `retry` signs each attempt (`signature`), sends it
+//! (`transport`, `proxy`, `progress`) and classifies the response (`answer`, `listing`).
 
 mod answer;
 mod listing;
@@ -32,16 +32,17 @@ use self::transport::Transport;
 use self::variables::Variables;
 use crate::Error;
 
-/// How long the first answer may take. Whoever has mistyped the endpoint should hear of it soon.
+/// The timeout while opening a repository. It is short, so that a mistyped endpoint fails quickly.
 pub(crate) const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a server that has answered before may be away.
+/// The longest outage tolerated once the server has responded.
 pub(crate) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long one try may stand still.
+/// The maximum time that an attempt may make no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Each names a source of credentials. Without any, the library would try the address of EC2's metadata unasked.
+/// The sets of variables that select a credential source. One is required, or `object_store` would implicitly query the
+/// EC2 metadata service.
 const CREDENTIALS: [&[&str]; 5] = [
     &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
     &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
@@ -53,10 +54,10 @@ const CREDENTIALS: [&[&str]; 5] = [
     &["AWS_METADATA_ENDPOINT"],
 ];
 
-/// The first that is set counts, as in the library.
+/// The endpoint variables, in the order of precedence used by `object_store`.
 const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
-/// A bucket whose requests are tried again for so long.
+/// Configures a bucket client that retries requests for up to `timeout`.
 pub(crate) fn bucket(name: &str, timeout: Duration) -> Result<AmazonS3Builder, Error> {
     bucket_by(&Variables::of_process(), name, timeout)
 }
@@ -98,7 +99,7 @@ fn configured(variables: &Variables) -> AmazonS3Builder {
         max_retries: 0,
         ..RetryConfig::default()
     });
-    // Object Lock takes no file without a checksum. This one costs nothing, since the signature needs it too.
+    // Object Lock requires a checksum. SHA-256 is free, because the signature needs it too.
     let wanted = variables.get("AWS_REQUEST_CHECKSUM_CALCULATION");
     if !wanted.is_some_and(|it| it.eq_ignore_ascii_case("when_required")) {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
@@ -111,7 +112,7 @@ fn configured(variables: &Variables) -> AmazonS3Builder {
     builder
 }
 
-/// Whether the endpoint does without TLS.
+/// Returns whether the endpoint uses plain HTTP.
 fn is_plain(variables: &Variables) -> Result<bool, Error> {
     let Some((name, url)) = variables.first(&ENDPOINTS) else {
         return Ok(false);

@@ -1,4 +1,4 @@
-//! Files by their paths, in a folder or in S3.
+//! A common file interface for directories and S3.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -23,15 +23,15 @@ pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const CHUNKS: &str = "chunks";
 pub(crate) const LOCKS: &str = "locks";
 
-/// Folders within each other that are listed. Links may make a circle.
+/// The maximum directory depth of a listing, which guards against symlink cycles.
 const MAX_DEPTH: usize = 4;
 
-/// A file as a listing shows it.
+/// The metadata of a file in a listing.
 #[derive(Debug, Clone)]
 pub(crate) struct Stored {
     pub(crate) path: String,
     pub(crate) bytes: u64,
-    /// By the clock of the store, in seconds since 1970.
+    /// The modification time by the store's clock, in Unix seconds.
     pub(crate) written: i64,
 }
 
@@ -43,11 +43,11 @@ enum Kind {
 
 struct Bucket {
     files: PrefixStore<AmazonS3>,
-    /// The same files, deleted one by one. Only so do all servers say the same of a file that is gone.
+    /// A client without bulk deletes. Servers report missing files consistently only for single deletes.
     without_batches: PrefixStore<AmazonS3>,
 }
 
-/// The files of one repository. This has no `Debug`, since it knows credentials.
+/// The files of one repository. Does not implement `Debug`, because it holds credentials.
 #[derive(Clone)]
 pub(crate) struct Store {
     pub(crate) location: Location,
@@ -55,7 +55,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// `timeout`: for how long S3 may be away.
+    /// Creates a store for `location`. `timeout` limits the retries of each S3 request.
     pub(crate) fn at(location: &Location, timeout: Duration) -> Result<Self, Error> {
         match location {
             Location::Folder(path) => Ok(Self {
@@ -87,7 +87,7 @@ impl Store {
         })
     }
 
-    /// Makes what a new repository needs before its first file.
+    /// Creates the directories of a new repository. Does nothing on S3.
     pub(crate) async fn begin(&self) -> Result<(), Error> {
         match &self.kind {
             Kind::Folder(folder) => self.in_folder(folder, Folder::begin).await,
@@ -121,7 +121,7 @@ impl Store {
         read.map_err(|bytes| Error::TooLarge { file, bytes, most })
     }
 
-    /// Writes a file whole or not at all, and durably.
+    /// Writes a file atomically and durably.
     pub(crate) async fn put(&self, path: &str, bytes: Vec<u8>) -> Result<(), Error> {
         match &self.kind {
             Kind::Folder(folder) => {
@@ -136,12 +136,12 @@ impl Store {
         }
     }
 
-    /// All files below a folder, drafts too.
+    /// Recursively lists the files under `below`, including temporary files.
     pub(crate) fn list(&self, below: &str) -> BoxStream<'_, Result<Stored, Error>> {
         self.list_with(below, |_| false)
     }
 
-    /// Lists like [`list`](Self::list), but fails at a path that `is_needed` and cannot be looked at.
+    /// Like [`list`](Self::list), but fails on an inaccessible path that matches `is_needed`.
     pub(crate) fn list_with(
         &self,
         below: &str,
@@ -164,7 +164,7 @@ impl Store {
             };
             let entries = self.in_folder(folder, move |it| match it.entries(&path) {
                 Err(error) if depth > 0 && error.kind() == ErrorKind::PermissionDenied => {
-                    // The folder is somebody else's, or its chunks count as missing.
+                    // Skip the directory: either it is unrelated, or its chunks are reported as missing.
                     Ok(Entries {
                         unseen: vec![(path, error)],
                         ..Entries::default()
@@ -194,7 +194,7 @@ impl Store {
             .boxed()
     }
 
-    /// A folder within `below` that `counts`, and holds nothing that does. S3 has none.
+    /// Finds an empty subdirectory of `below`, considering only paths that match `counts`. Always `None` on S3.
     pub(crate) async fn empty_folder(
         &self,
         below: &str,
@@ -221,7 +221,7 @@ impl Store {
         Ok(None)
     }
 
-    /// The files beside the folders, if this is a folder. Only there can a kill leave any.
+    /// Lists the top-level files. Returns none on S3, where an interrupted run leaves no temporary files.
     pub(crate) async fn list_top(&self) -> Result<Vec<Stored>, Error> {
         match &self.kind {
             Kind::Folder(folder) => Ok(self.in_folder(folder, |it| it.entries("")).await?.files),
@@ -245,7 +245,7 @@ impl Store {
         singly.await.map(drop)
     }
 
-    /// Answers the keys that have met an error that `is_harmless`.
+    /// Deletes `keys`, and returns those that failed with an error matching `is_harmless`.
     async fn delete_in(
         &self,
         files: &PrefixStore<AmazonS3>,
@@ -279,7 +279,7 @@ impl Store {
             .ok()?
     }
 
-    /// See [`Folder::is_idle`]. S3 cannot tell.
+    /// See [`Folder::is_idle`]. Always `false` on S3.
     pub(crate) async fn is_idle(&self, file: &'static str) -> bool {
         let Kind::Folder(folder) = &self.kind else {
             return false;
@@ -288,7 +288,7 @@ impl Store {
         asked.await.unwrap_or(false)
     }
 
-    /// What errors call a file.
+    /// Formats a path for error messages.
     pub(crate) fn name(&self, path: &str) -> String {
         let location = self.location.to_string();
         format!(
@@ -349,7 +349,7 @@ impl Store {
     fn ungot(&self, file: String, error: &object_store::Error) -> Error {
         match (Refusal::of(error), error) {
             (None, object_store::Error::NotFound { .. }) => Error::Missing { file },
-            // One file alone is denied if another key of the server has encrypted it.
+            // Access to a single file can be denied if it uses a different server-side encryption key.
             (Some(Refusal::Archived | Refusal::Denied | Refusal::KeyGone), _) => {
                 let reason = s3::explain(&error.to_string());
                 Error::Unreadable { file, reason }

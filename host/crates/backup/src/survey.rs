@@ -1,4 +1,4 @@
-//! All that a repository shows without a chunk being read.
+//! Surveys a repository's backups and their health without reading any chunks.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +9,20 @@ use crate::published::Published;
 use crate::repository::{Listed, chunk_path};
 use crate::{Error, Hash, Manifest, Repository, Trial, marker};
 
-/// Manifests that are read at a time. Each may be large.
+/// The maximum number of manifests read concurrently. Each may be large.
 const IN_FLIGHT: usize = 4;
 
-/// What the ids look like that Coracle gives, with `0` for a digit and `a` for a hex digit.
+/// The pattern of generated backup ids, with `0` for a digit and `a` for a hex digit.
 const ID: &str = "00000000T000000.000Z-aaaa";
 
 #[derive(Debug)]
 pub struct Survey {
-    /// Sorted by their ids.
+    /// The readable backups, sorted by id.
     pub backups: Vec<Surveyed>,
     pub unread: Vec<Unread>,
-    /// Files that end like a manifest, are none, and have a name that Coracle does not give.
+    /// Files with the manifest extension that have neither valid contents nor a generated id.
     pub strays: Vec<String>,
-    /// A stray is an encrypted manifest, which opens again once it has its own name.
+    /// Whether any stray is a renamed encrypted manifest, which decrypts only under its original name.
     pub(crate) has_renamed: bool,
     /// A manifest that was listed, and was gone when it was read.
     pub(crate) vanished: Option<String>,
@@ -31,13 +31,13 @@ pub struct Survey {
     pub(crate) published: Published,
 }
 
-/// A backup whose manifest is sound.
+/// A backup with a valid manifest.
 #[derive(Debug, Clone)]
 pub struct Surveyed {
     pub id: String,
-    /// Without the chunks of its states, which take most of the memory.
+    /// The manifest, with the chunk lists of its states cleared to save memory.
     pub manifest: Manifest,
-    /// A file that it needs and cannot have, for people.
+    /// A description of a missing or damaged chunk that the backup needs.
     pub hurt: Option<String>,
     pub trial: Option<Trial>,
     pub(crate) checksum: Hash,

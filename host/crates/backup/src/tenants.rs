@@ -1,11 +1,12 @@
-//! Decides whether two inventories mean the same tenant by a name.
+//! Decides whether a tenant name refers to the same tenant in two inventories.
 
 use std::collections::BTreeSet;
 
 use crate::Inventory;
 
 impl Inventory {
-    /// Whether the tenant with this name in `present` is known to be another tenant than in this earlier inventory.
+    /// Returns whether tenant `name` in `present` is known to differ from the tenant of that name in this earlier
+    /// inventory.
     pub fn is_other_tenant(&self, name: &str, present: &Self) -> bool {
         let Some(tenant) = present.tenants.get(name) else {
             return false;

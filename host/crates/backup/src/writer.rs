@@ -21,20 +21,20 @@ pub enum Packing {
     AsIs,
 }
 
-/// A backup that is being written. If it is dropped, its chunks stay for the next one.
+/// Writes one backup. If the writer is dropped, the next backup can reuse its chunks.
 #[derive(Debug)]
 pub struct Writer {
     repository: Repository,
-    /// The length of the file of each chunk that can be used.
+    /// The file length of each reusable chunk.
     known: BTreeMap<Hash, u64>,
-    /// The chunks that the findings call hurt.
+    /// The chunks known to be damaged.
     hurt: BTreeSet<Hash>,
     /// The chunks that were not there before this backup.
     added: Vec<Hash>,
     writing: JoinSet<Result<(), Error>>,
     written: u64,
     records: RecordChanges,
-    /// Keeps a prune from clearing its chunks away.
+    /// The advisory lock that stops a prune from deleting this backup's new chunks.
     _announced: Option<File>,
 }
 
@@ -44,7 +44,7 @@ impl Writer {
         Ok(Self::surveying(repository, ReadBack::Little).await?.0)
     }
 
-    /// Begins one, and answers what the repository held then.
+    /// Starts a backup, and returns the writer and a survey of the repository.
     pub async fn surveying(
         repository: &Repository,
         how: ReadBack,
@@ -70,7 +70,7 @@ impl Writer {
         Ok((writer, survey))
     }
 
-    /// Begins to write a chunk, unless it is there. After an error the writer is of no more use.
+    /// Starts writing a chunk unless it is already stored. The writer must not be used after an error.
     pub async fn add(&mut self, contents: Bytes, packing: Packing) -> Result<Hash, Error> {
         let repository = self.repository.clone();
         let packed = self.repository.apart(move || {
@@ -84,7 +84,7 @@ impl Writer {
         });
         let (id, file, repository) = packed.await?;
         let length = (file.len() + repository.key().map_or(0, |_| SEAL_BYTES)) as u64;
-        // By its length, a file that was cut short is noticed and written again.
+        // Comparing lengths detects a truncated file, which is then rewritten.
         let before = self.known.insert(id, length);
         if before != Some(length) {
             if let Err(error) = self.wait_until(IN_FLIGHT - 1).await {
@@ -114,22 +114,22 @@ impl Writer {
         Ok(())
     }
 
-    /// Takes its own chunks back if they have filled a repository that has no backup, and answers the error.
+    /// Deletes this writer's chunks if they filled a repository that has no backup, then returns `error`.
     ///
-    /// No prune could, since only this writer knows that they belong to no manifest that is out of sight.
+    /// A prune cannot do this, because only the writer knows that no hidden manifest refers to them.
     async fn give_up(&mut self, error: Error) -> Error {
         if !matches!(error, Error::Full(_)) || self.added.is_empty() {
             return error;
         }
-        // A write that is under way would bring its chunk back.
+        // A write in flight could recreate a deleted chunk.
         while self.writing.join_next().await.is_some() {}
         let (repository, added) = (&self.repository, &self.added);
-        // The error that says the most is the first.
+        // Ignore cleanup errors, because the original error is more useful.
         let _stay = lock::hold(repository, |_| take_back(repository, added)).await;
         error
     }
 
-    /// Makes the backup exist, durably. Answers the bytes that were written for it in all.
+    /// Durably publishes the backup, and returns the total bytes written.
     pub async fn commit(mut self, id: &str, manifest: &Manifest) -> Result<u64, Error> {
         match self.finish(id, manifest).await {
             Ok(written) => Ok(written),
@@ -143,7 +143,7 @@ impl Writer {
         let healed = self.hurt.iter().filter(|id| self.known.contains_key(id));
         let chunks = BTreeMap::from_iter(healed.map(|id| (*id, false)));
         if !chunks.is_empty() {
-            // Without this note, the new backup would count as hurt.
+            // Record the rewritten chunks as intact, or the new backup would be reported as damaged.
             repository
                 .note(Notes {
                     chunks,
@@ -169,7 +169,7 @@ impl Writer {
     }
 }
 
-/// Removes the chunks unless there is a backup, which may have come to need them. The caller holds the lock.
+/// Deletes the chunks unless a backup exists, since it may now refer to them. The caller holds the lock.
 async fn take_back(repository: &Repository, chunks: &[Hash]) -> Result<(), Error> {
     if !repository.backups().await?.is_empty() {
         return Ok(());

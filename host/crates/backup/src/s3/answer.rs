@@ -1,4 +1,4 @@
-//! Which answers are worth another try: those that Amazon's libraries repeat.
+//! Classifies S3 responses for retry, following the AWS SDKs.
 
 use bytes::Bytes;
 use http::header::LAST_MODIFIED;
@@ -9,17 +9,17 @@ pub(super) type Answer = http::Response<Bytes>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// A success, or a refusal that stands.
+    /// A success or a permanent error.
     Final,
-    /// The server is busy or unwell, so the request is repeated until its time is over.
+    /// A transient server error, which is retried until the timeout.
     Passing,
-    /// The failure may be an accident on the way, so the request is repeated a few times.
+    /// A possibly spurious failure, which is retried a few times.
     Doubtful,
-    /// The credentials have expired, so the request is repeated a few times with fresh ones.
+    /// The credentials expired, so the request is retried a few times with fresh ones.
     Expired,
 }
 
-/// Codes that pass, whatever their status.
+/// The error codes that are transient regardless of the HTTP status.
 const PASSING: &[&str] = &[
     "BandwidthLimitExceeded",
     "ConditionalRequestConflict",
@@ -62,17 +62,18 @@ pub(super) const EXPIRED: &[&str] = &[
     "TokenRefreshRequired",
 ];
 
-/// The status that a batch of deletions is given if the server has objected to some of its files.
+/// The status assigned to a bulk delete that failed for some of its files.
 const HALF_DONE: StatusCode = StatusCode::PRECONDITION_FAILED;
 
-/// A failure that came with the status 200 is given one that fits, or the library would take it for a success.
+/// Classifies a response. Rewrites the status of an error sent with status 200, which `object_store` would treat as a
+/// success.
 pub(super) fn judge(request: &HttpRequest, answer: &mut Answer) -> Verdict {
     if !answer.status().is_success() {
         let by_code = element(xml(answer), "Code").and_then(by_code);
         return by_code.unwrap_or_else(|| by_status(answer.status()));
     }
     let wants_xml = request.uri().query() == Some("delete") || is_listing(request);
-    // A file may hold anything.
+    // A downloaded file may contain anything, including text that looks like an error.
     if !wants_xml && request.method() == Method::GET && answer.headers().contains_key(LAST_MODIFIED)
     {
         return Verdict::Final;
@@ -85,7 +86,7 @@ pub(super) fn judge(request: &HttpRequest, answer: &mut Answer) -> Verdict {
     };
     let (status, verdict) = match failure {
         Some("AccessDenied") => (StatusCode::FORBIDDEN, Verdict::Final),
-        // To repeat it would not help where the server objects to files that are gone, each server with another code.
+        // Do not retry: some servers reject already deleted files, each with a different code.
         Some(_) if root(text) == Some("DeleteResult") => (HALF_DONE, Verdict::Final),
         Some(code) => (
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -115,7 +116,7 @@ fn by_code(code: &str) -> Option<Verdict> {
 
 fn by_status(status: StatusCode) -> Verdict {
     match status.as_u16() {
-        // The server lacks a function, or space.
+        // The operation is unsupported, or the storage is full.
         501 | 505 | 507 => Verdict::Final,
         408 | 429 | 500..=599 => Verdict::Passing,
         _ => Verdict::Final,
@@ -137,7 +138,7 @@ pub(super) fn root(text: &str) -> Option<&str> {
     tag.split(['>', '/', ' ', '\t', '\r', '\n']).next()
 }
 
-/// An answer without a length ends with its connection, so only its text shows that it was cut.
+/// Returns whether the XML root element is closed. Without a content length, this is the only way to detect truncation.
 pub(super) fn is_whole(text: &str) -> bool {
     let last = text.rsplit('<').next().unwrap_or_default();
     root(text).is_some_and(|root| {

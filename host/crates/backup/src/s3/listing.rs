@@ -1,13 +1,13 @@
-//! Checks a page of a listing before the library reads it.
+//! Validates listing pages before `object_store` parses them.
 //!
-//! The library takes any XML for a page, and a page without a token for the last. A prune would so miss manifests. It
-//! also refuses a whole listing for one key that S3 allows and its own paths do not.
+//! `object_store` accepts any XML as a page and treats a page without a token as the last, so a prune could miss
+//! manifests. It also rejects a whole listing if one key is valid in S3 but not as one of its paths.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::answer::{Answer, element, is_whole, root, xml};
 
-/// Why an answer does not show all files.
+/// The reason that a listing is incomplete.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Flaw {
     #[error("the server's answer is no whole listing of a bucket")]
@@ -16,12 +16,13 @@ pub(super) enum Flaw {
     NoNextPage,
 }
 
-/// Refuses a page that hides files, and escapes the keys that the library cannot read.
+/// Rejects an incomplete page, and escapes the keys that `object_store` cannot parse.
 ///
-/// No file is found under an escaped key. So a manifest that has one stops a prune, and other files are passed over.
+/// An escaped key cannot be fetched. A manifest with such a key therefore stops a prune, and other such files are
+/// ignored.
 pub(super) fn prepare(answer: &mut Answer) -> Result<(), Flaw> {
     let text = xml(answer);
-    // Servers do not agree on the rest of the name.
+    // The exact name of the root element varies between servers.
     let is_page = |root: &str| root.contains("ListBucket") || root.contains("ListObjects");
     if !root(text).is_some_and(is_page) || !is_whole(text) {
         return Err(Flaw::NoListing);
@@ -51,7 +52,7 @@ fn escaped(segment: &str) -> String {
     }
 }
 
-/// Whether text of XML has a control character, as it is or by its number.
+/// Returns whether XML text contains a control character, literally or as a numeric reference.
 fn has_control(text: &str) -> bool {
     let numbered = text.split("&#").skip(1).filter_map(|rest| {
         let (number, _) = rest.split_once(';')?;

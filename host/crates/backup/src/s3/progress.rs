@@ -1,4 +1,4 @@
-//! Tells a slow transfer from one that stands still. No fixed time fits both a large file and a slow link.
+//! Distinguishes stalled transfers from slow ones. No fixed timeout suits all file sizes and link speeds.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -12,15 +12,15 @@ use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// Bytes of a request that are handed over at a time. The client takes the next piece when it has room.
+/// The size of the pieces in which the HTTP client pulls a request body.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// Hears of each piece of one request and of its answer.
+/// Tracks the progress of one request and its response.
 #[derive(Clone, Default)]
 pub(super) struct Progress(Arc<Notify>);
 
 impl Progress {
-    /// The result of `work`; none if nothing has moved for so long.
+    /// Runs `work`, or returns `None` if it makes no progress for `longest`.
     pub(super) async fn watch<T>(
         &self,
         longest: Duration,
@@ -52,7 +52,7 @@ impl Progress {
     }
 }
 
-/// The body of a request.
+/// A request body that reports its progress.
 pub(super) struct Upload {
     rest: Bytes,
     progress: Progress,

@@ -1,4 +1,4 @@
-//! Which proxy leads to an address, by the variables that curl and Amazon's libraries read.
+//! Selects a proxy from the environment variables that curl and the AWS SDKs use.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,13 +9,13 @@ use percent_encoding::percent_decode_str;
 
 use super::variables::Variables;
 
-/// The first that is set counts.
+/// The proxy variables for plain HTTP, in order of precedence.
 #[rustfmt::skip]
 const FOR_HTTP: [&str; 5] = ["AWS_PROXY_URL", "http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"];
 #[rustfmt::skip]
 const FOR_HTTPS: [&str; 5] = ["AWS_PROXY_URL", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
 
-/// All of these count.
+/// The variables that list hosts to reach directly. Their lists are combined.
 const EXCEPTIONS: [&str; 3] = ["AWS_PROXY_EXCLUDES", "no_proxy", "NO_PROXY"];
 
 const SOCKS_PORT: u16 = 1080;
@@ -33,7 +33,7 @@ pub(super) enum Protocol {
     Socks { resolves_names: bool },
 }
 
-/// A proxy that a variable names. `Display` leaves its login out, and it has no `Debug` that would show that.
+/// A configured proxy. To protect its login, `Display` omits it and `Debug` is not implemented.
 pub(super) struct Proxy {
     pub(super) variable: &'static str,
     pub(super) protocol: Protocol,
@@ -41,7 +41,7 @@ pub(super) struct Proxy {
     pub(super) login: Option<(String, String)>,
 }
 
-/// The value is not repeated, since it may hold a password.
+/// An invalid proxy variable. The message omits the value, which may contain a password.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} names no proxy")]
 pub(super) struct BadProxy(&'static str);
@@ -54,7 +54,8 @@ impl Proxies {
         }
     }
 
-    /// A source of credentials without TLS is this machine's own, and no proxy may read what it gives.
+    /// Returns the proxies for credential requests. Plain HTTP bypasses them, because such a source is local and a
+    /// proxy could read the credentials.
     pub(super) fn for_credentials(variables: &Variables) -> Self {
         Self {
             variables: variables.clone(),
@@ -109,7 +110,7 @@ impl Proxy {
         })
     }
 
-    /// Whether the proxy is handed the requests themselves, and not a tunnel's bytes.
+    /// Returns whether requests to `target` are forwarded by the proxy instead of tunnelled.
     pub(super) fn forwards(&self, target: &Uri) -> bool {
         self.protocol == Protocol::Http && is_plain(target)
     }
@@ -134,7 +135,7 @@ pub(super) fn is_plain(target: &Uri) -> bool {
     target.scheme_str() == Some("http")
 }
 
-/// The colons of an IPv6 address begin no port.
+/// Splits off the port, ignoring the colons within an IPv6 address.
 fn split_port(place: &str) -> (&str, Option<&str>) {
     match place.rsplit_once(':') {
         Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port)),
@@ -142,7 +143,8 @@ fn split_port(place: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Whether an entry of `NO_PROXY` means this host: all, a domain, an address or a network, each perhaps with a port.
+/// Returns whether a `NO_PROXY` entry matches. An entry is `*`, a domain, an address or a network, with an optional
+/// port.
 fn covers(entry: &str, host: &str, port: u16) -> bool {
     let (entry, only_port) = split_port(entry);
     if only_port.is_some_and(|it| it.parse() != Ok(port)) {

@@ -1,16 +1,16 @@
-//! What an error of the library means for an operator. The library has the server's answer only as text.
+//! Explains `object_store` errors to operators. The server's response is available only as error text.
 
 use super::answer::{EXPIRED, element};
 use super::transport::NO_ANSWER;
 
-/// The codes for a key of KMS that is disabled, about to be deleted, or deleted.
+/// The codes for a KMS key that is disabled, pending deletion or deleted.
 const KEY_GONE: [&str; 3] = [
     "KMS.DisabledException",
     "KMS.KMSInvalidStateException",
     "KMS.NotFoundException",
 ];
 
-/// An answer of the server that a repository acts on.
+/// A server error that the repository handles specially.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
     NoBucket,
@@ -34,21 +34,21 @@ impl Refusal {
     }
 }
 
-/// Whether a deletion has failed only because its file was gone, as it is when a request is repeated.
+/// Returns whether a deletion failed only because the file was already deleted, as happens on a retry.
 pub(crate) fn is_gone(error: &object_store::Error) -> bool {
-    // Amazon calls that a success.
+    // AWS itself reports this case as a success.
     matches!(error, object_store::Error::NotFound { .. })
         && Refusal::of(error) != Some(Refusal::NoBucket)
 }
 
-/// Whether the answer to a batch of deletions leaves open which of its files are still there.
+/// Returns whether a bulk delete may have deleted only some of its files.
 pub(crate) fn is_half_done(error: &object_store::Error) -> bool {
-    // The first is what `judge` makes of objections to single files.
+    // `judge` maps per-file failures to `Precondition`.
     matches!(error, object_store::Error::Precondition { .. }) || is_gone(error)
 }
 
-/// The cause in an error of the library, and its remedy. The rest stays out: S3 repeats a request that it refuses, with
-/// the session's token in it, and so do the pages of proxies.
+/// Extracts the cause from an error and adds a remedy. Omits the remaining text, because S3 and proxies may echo the
+/// request, including its session token.
 pub(crate) fn explain(said: &str) -> String {
     if let Some(code) = element(said, "Code") {
         return format!("the server answers {code}: {}", remedy(code, said));
@@ -95,7 +95,8 @@ fn remedy(code: &str, said: &str) -> String {
     remedy.to_owned()
 }
 
-/// The one that the server names, which may be for a key of KMS, or else the one that the request needs.
+/// Returns the missing permission as named by the server, which may be a KMS permission, or else as inferred from the
+/// request.
 fn right(said: &str) -> &str {
     let named = said.split_once("authorized to perform");
     let named =
@@ -109,7 +110,7 @@ fn right(said: &str) -> &str {
     } else if request.contains("list-type=2") {
         "s3:ListBucket"
     } else {
-        // Without the second, S3 does not even say that a file is missing.
+        // Without `s3:ListBucket`, S3 reports a missing file as access denied.
         "s3:GetObject, and s3:ListBucket"
     })
 }

@@ -1,4 +1,4 @@
-//! Tries a request until it has an answer that stands, or its time is over.
+//! Retries a request until it gets a final response or times out.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,17 +19,17 @@ use super::signature::{Corrections, Credentials};
 use super::transport::Transport;
 use crate::key::random;
 
-/// The pause between two tries doubles from the one to the other.
+/// The initial backoff, which doubles up to `MAX_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
-/// Answers to one request that are doubted, or that correct it. The last one stands.
+/// The maximum number of doubtful, expired or corrective responses per request. The last one is returned.
 pub(super) const MAX_DOUBTS: usize = 6;
 
 #[derive(Clone)]
 pub(super) struct Retrying {
     transport: Transport,
-    /// Requests for credentials are not signed.
+    /// The signing credentials, or `None` for the unsigned requests that fetch credentials.
     credentials: Option<Arc<Credentials>>,
     corrections: Arc<Mutex<Corrections>>,
     timeout: Duration,
@@ -54,7 +54,7 @@ impl Retrying {
         locked.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One try, after which `request` is as the next one needs it.
+    /// Makes one attempt. Updates `request` if the server redirects it.
     async fn attempt(&self, request: &mut HttpRequest) -> (Result<Answer, HttpError>, Verdict) {
         let (mut sent, used) = (request.clone(), self.corrections().clone());
         if let Some(credentials) = &self.credentials {
@@ -91,7 +91,7 @@ impl Retrying {
     }
 }
 
-/// Where the server sends a request on to, as Amazon does for a new bucket. Never from TLS to plain HTTP.
+/// Returns the target of a redirect, as AWS sends for a new bucket. Never downgrades from TLS to plain HTTP.
 pub(super) fn redirection(from: &Uri, answer: &Answer) -> Option<Uri> {
     let keeps_method = matches!(
         answer.status(),
@@ -108,7 +108,7 @@ fn failed(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
 
 #[async_trait::async_trait]
 impl HttpService for Retrying {
-    /// Every request of a repository may be repeated.
+    /// Sends a request with retries, which is safe because all repository requests are idempotent.
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let deadline = Instant::now() + self.timeout;
         let (mut pause, mut doubts) = (FIRST_PAUSE, 0);
@@ -118,7 +118,7 @@ impl HttpService for Retrying {
             if verdict == Verdict::Final || doubts == MAX_DOUBTS || Instant::now() >= deadline {
                 return result.map(|answer| answer.map(Into::into));
             }
-            // Requests that were turned away together should not come back together.
+            // Add jitter, so that requests rejected together do not retry together.
             let [lot] = random().unwrap_or([u8::MAX]);
             sleep(pause / 2 + pause * u32::from(lot) / 512).await;
             pause = MAX_PAUSE.min(pause * 2);
@@ -132,7 +132,7 @@ impl HttpConnector for Retrying {
     }
 }
 
-// The fields stay out, since they hold credentials.
+// Omits the fields, which hold credentials.
 impl fmt::Debug for Retrying {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Retrying").finish_non_exhaustive()

@@ -1,6 +1,7 @@
-//! Signs each try anew, with today's credentials and with what the server has said of its clock and region.
+//! Signs each attempt with AWS Signature Version 4, using current credentials and the server's reported time and
+//! region.
 //!
-//! The library signs a request once, and only by this machine's clock. The method is Amazon's Signature Version 4.
+//! `object_store` signs a request only once, and only with the local clock.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -23,10 +24,10 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const CHECKSUM: &str = "x-amz-checksum-sha256";
 const TOKEN: &str = "x-amz-security-token";
 
-/// A directory bucket is signed for with credentials that only the library has.
+/// The header of requests to directory buckets, whose session credentials only `object_store` has.
 const SESSION: &str = "x-amz-s3session-token";
 
-/// Clocks that differ by more may be the reason for a refusal. Amazon allows 15 minutes, and other servers 5.
+/// The clock skew above which a rejection triggers a correction. AWS allows 15 minutes, and other servers allow 5.
 const MAX_SKEW: Duration = Duration::from_secs(4 * 60);
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -35,7 +36,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// The library's source of credentials, which can be made to forget those that it keeps.
+/// A credential provider whose cache can be invalidated.
 pub(super) struct Credentials {
     settings: AmazonS3Builder,
     source: Mutex<Option<AwsCredentialProvider>>,
@@ -80,10 +81,10 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// What refusals have shown of the server. It holds for all later requests.
+/// Server properties learned from rejections, which apply to all later requests.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Corrections {
-    /// The server's time, and when it said so.
+    /// The server's reported time, and the instant at which it was received.
     clock: Option<(SystemTime, Instant)>,
     region: Option<String>,
     refuses_checksums: bool,
@@ -95,7 +96,7 @@ impl Corrections {
         its.unwrap_or_else(SystemTime::now)
     }
 
-    /// Better ones, if the answer shows what was wrong with a request that was signed with these.
+    /// Returns updated corrections if the response reveals a wrong region, clock skew or unsupported checksums.
     pub(super) fn after(&self, sent: &HttpRequest, answer: &Answer) -> Option<Self> {
         let status = answer.status().as_u16();
         if !matches!(status, 301 | 302 | 307 | 400 | 403 | 501) {
@@ -126,7 +127,7 @@ impl Corrections {
         })
     }
 
-    /// Leaves a request as it is if the library has not signed it, or if it cannot be signed here.
+    /// Re-signs a request. Leaves it unchanged if it was unsigned or cannot be signed here.
     pub(super) fn sign_again(&self, request: &mut HttpRequest, credential: &AwsCredential) {
         if let Some(signed) = self.signed(request.clone(), credential) {
             *request = signed;
@@ -176,7 +177,7 @@ fn signed_region(request: &HttpRequest) -> Option<&str> {
         .next()
 }
 
-/// The digest of the body is the one that the library has put into the request. `time` reads `20260131T235959Z`.
+/// Signs a request, using the body digest already in its headers. `time` has the form `20260131T235959Z`.
 pub(super) fn sign(
     request: &mut HttpRequest,
     credential: &AwsCredential,
@@ -221,7 +222,7 @@ fn host(target: &Uri) -> Option<String> {
     })
 }
 
-/// The names of the headers that are signed, and the request in the form that is.
+/// Returns the signed header names and the canonical request.
 fn canonical(request: &HttpRequest) -> Option<(String, String)> {
     let encode = |part: &str| {
         let part = part.replace('+', " ");

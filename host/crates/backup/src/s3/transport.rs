@@ -1,4 +1,4 @@
-//! One try of a request: the connection, perhaps through a proxy, and the whole answer.
+//! Performs one HTTP attempt: connects, optionally through a proxy, and reads the whole response.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -27,10 +27,10 @@ use super::progress::{Progress, Upload};
 use super::proxy::{BadProxy, Protocol, Proxies, Proxy};
 use crate::manifest::MAX_MANIFEST_BYTES;
 
-/// The connector divides this among the addresses of a host, of which Amazon has eight.
+/// The connect timeout, which is divided among a host's addresses. AWS hosts have eight.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(16);
 
-/// How the text of each [`Fault`] begins.
+/// The prefix of every [`Fault`] message.
 pub(super) const NO_ANSWER: &str = "no answer from ";
 
 type Cause = Box<dyn Error + Send + Sync>;
@@ -42,11 +42,11 @@ type TunnelError = <Tunnel<HttpConnector> as Service<Uri>>::Error;
 pub(super) struct Transport {
     client: Client<HttpsConnector<Dialer>, Upload>,
     proxies: Proxies,
-    /// How long a try may stand still.
+    /// The maximum time that an attempt may make no progress.
     timeout: Duration,
 }
 
-/// Why a try has brought no answer.
+/// The error for an attempt that received no response.
 #[derive(Debug, thiserror::Error)]
 #[error("{NO_ANSWER}{route} ({cause}): {remedy}")]
 pub(super) struct Fault {
@@ -94,7 +94,7 @@ impl Transport {
         answer.map_err(|error| Fault::new(&target, proxy.as_ref(), &*error))
     }
 
-    /// With the whole body, so that an answer that breaks off is asked for again too.
+    /// Sends the request and buffers the whole response, so that a truncated body is retried too.
     async fn exchange(
         &self,
         mut request: HttpRequest,
@@ -114,7 +114,8 @@ impl Transport {
         }
         let body = Limited::new(body, MAX_MANIFEST_BYTES);
         let body = progress.download(body).await?;
-        // The library wants a length, which a proxy may take away. The last chunk shows just as well that all has come.
+        // `object_store` requires a length, which a proxy may remove. The final chunk also proves that the body is
+        // complete.
         let encoding = parts.headers.get(TRANSFER_ENCODING);
         if encoding.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"chunked")) {
             let length = HeaderValue::from(body.len());
@@ -150,7 +151,7 @@ impl Fault {
     }
 }
 
-/// The `source` of an I/O error passes over the error that it wraps.
+/// Returns the next error in the chain, including a wrapped error that `io::Error::source` would skip.
 fn deeper<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
     match error
         .downcast_ref::<io::Error>()
@@ -161,7 +162,7 @@ fn deeper<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'stat
     }
 }
 
-/// What to do about an error that waiting does not cure.
+/// Returns the remedy for a permanent error, or `None` if a retry may succeed.
 fn lasting_remedy(error: &(dyn Error + 'static)) -> Option<&'static str> {
     use rustls::{CertificateError, Error as Tls};
     if error.is::<BadProxy>() {
@@ -188,7 +189,7 @@ fn lasting_remedy(error: &(dyn Error + 'static)) -> Option<&'static str> {
     }
 }
 
-/// Opens the way to a host. TLS with that host is laid over it.
+/// Connects to a host, directly or through a proxy. TLS to the host is layered on top.
 #[derive(Clone)]
 struct Dialer {
     tcp: HttpConnector,
@@ -248,7 +249,7 @@ impl Service<Uri> for Dialer {
 
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
 
-/// A connection that tells the client whether requests have to name their host, as a proxy needs it.
+/// A connection that reports whether requests need absolute URIs, as a forwarding proxy requires.
 struct Way {
     stream: Stream,
     is_forwarded: bool,
@@ -279,7 +280,7 @@ impl Write for Way {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
-    // Without these two, each body would be copied before it is sent.
+    // Forwards vectored write support, which avoids copying each body.
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()
     }

@@ -1,10 +1,10 @@
-//! The variables of the environment, read once.
+//! A snapshot of the environment variables.
 
 use std::collections::BTreeMap;
 use std::env;
 use std::sync::Arc;
 
-/// The variables that have a value. They hold secrets, so this has no `Debug`.
+/// The non-empty environment variables. Does not implement `Debug`, because they include secrets.
 #[derive(Clone)]
 pub(super) struct Variables(Arc<BTreeMap<String, String>>);
 
@@ -15,7 +15,7 @@ impl Variables {
     }
 
     pub(super) fn new(all: impl Iterator<Item = (String, String)>) -> Self {
-        // A file of variables that was saved on Windows leaves a carriage return in each.
+        // An environment file saved on Windows leaves a carriage return in each value.
         let all = all.map(|(name, value)| (name, value.trim().to_owned()));
         let mut all: BTreeMap<_, _> = all.collect();
         all.retain(|_, value| !value.is_empty());
@@ -26,7 +26,7 @@ impl Variables {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The first of these that is set, and its value.
+    /// Returns the name and value of the first variable in `names` that is set.
     pub(super) fn first(&self, names: &[&'static str]) -> Option<(&'static str, &str)> {
         names.iter().find_map(|name| Some((*name, self.get(name)?)))
     }
