@@ -6,9 +6,10 @@ use crate::quorum::committed_index;
 use crate::{Index, ReplicaId};
 
 impl Leader {
-    /// Commits what a majority has on its disk, this leader included, and enough zones; true if the commit
-    /// index moved. Only an entry of the own term is committed by counting, and those before it with it.
-    /// An older entry may be on a majority and be lost all the same (figure 3.7 of the thesis):
+    /// Commits the entries that are durable on a majority and in enough zones, and returns whether the commit index
+    /// advanced. The leader's own copy counts only once it is durable. Only entries of the current term are committed
+    /// by counting replicas, which also commits all earlier entries. An older entry can be lost even if a majority has
+    /// it (figure 3.7 of the thesis):
     ///
     /// ```text
     /// index   1 2

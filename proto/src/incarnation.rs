@@ -1,4 +1,4 @@
-//! Which of two replicas of a node is the valid one.
+//! Decides which of two replicas on the same node is current.
 //!
 //! A node that is removed and added again is another replica, named after the index of the entry
 //! that adds it (see [`ReplicaId`](crate::ReplicaId)). The valid one is not simply the one with the

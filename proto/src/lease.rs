@@ -1,19 +1,18 @@
-//! The lease of a leader (thesis §6.4.1): while it lasts, nobody else can have been elected, and the
-//! leader answers reads without asking anybody.
+//! Leader leases (thesis §6.4.1). While a lease is valid, no other leader can be elected, so the leader serves reads
+//! without contacting its peers.
 //!
-//! A heartbeat may ask for a promise. Whoever answers it helps to elect nobody else for an election
-//! timeout T. The follower counts T from when it received the heartbeat, the leader from when it
-//! sent it, which is earlier; and the leader takes off how far the two clocks may drift apart:
+//! A heartbeat may request a *promise*: the follower that replies votes for no other candidate for an election timeout
+//! T. The follower measures T from receipt. The leader measures it from the earlier send time, and subtracts the
+//! maximum clock drift:
 //!
 //! ```text
 //! leader    sends ------------------------- lease ends (T - drift)
 //! follower        receives ----------------------------- free to vote (T)
 //! ```
 //!
-//! Promises of a quorum make a lease: any quorum that could elect another leader has a member in
-//! common with it, and that member does not vote yet. A transfer of leadership is the exception,
-//! since its target is elected in spite of all promises. So a leader that told somebody to campaign
-//! has no lease for the rest of its term.
+//! Promises from a quorum form a lease, because every election quorum then includes a replica that withholds its vote.
+//! A leadership transfer overrides promises, so a leader that has sent `TimeoutNow` has no lease for the rest of its
+//! term.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

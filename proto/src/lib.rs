@@ -1,8 +1,7 @@
 //! The Raft protocol as a pure state machine, as quinn-proto is to quinn.
 //!
-//! Nothing here does I/O, reads a clock, draws a random number or starts a thread. The one
-//! entry point is [`Raft::step`]; what it wants done comes back as [`Effect`]s, and an effect is
-//! only ever emitted when it is safe to do it now.
+//! This crate performs no I/O, reads no clock, generates no random numbers and starts no threads. [`Raft::step`] takes
+//! each input and returns the required actions as [`Effect`]s, each of which is safe to perform immediately.
 //!
 //! To read the protocol, begin with `raft` (which input goes where) and `receive` (what the term of
 //! a message means). Then follow a question:

@@ -77,10 +77,9 @@ impl Leader {
         Ok(())
     }
 
-    /// The configuration that is asked for, if it may be appended now: the one before must be
-    /// committed, and so must an entry of the leader's own term. Without the second rule two leaders
-    /// could each change one voter and end up with majorities that have nobody in common (Ongaro's
-    /// correction of 2015 to thesis §4.1). With the voters 1, 2, 3 and 4:
+    /// Returns the requested configuration if it may be appended now. Both the previous configuration and an entry of
+    /// the current term must be committed. Without the second rule, two leaders could each change one voter and produce
+    /// disjoint majorities (Ongaro's 2015 correction to thesis §4.1). With the voters 1, 2, 3 and 4:
     ///
     /// ```text
     /// term 1  n1 adds n5; only n1 and n5 have the entry        voters 1 2 3 4 5

@@ -1,6 +1,7 @@
 //! Linearizable reads at a follower or learner (thesis §6.4).
 //!
-//! It asks its leader for a read point and answers from its own state once that is applied:
+//! The replica requests a read index (read point) from the leader, and serves the read locally after applying that
+//! index:
 //!
 //! ```text
 //! reader    follower                 leader
@@ -10,10 +11,9 @@
 //!       <-- value of a
 //! ```
 //!
-//! So the leader does no more for it than for a read of its own, and sends no data. One question is
-//! asked at a time; reads that come in meanwhile share the next. Questions are counted from a random
-//! number on, so that a late answer to a question from before a restart is not taken for an answer
-//! to a new one: its read point would be too old.
+//! This costs the leader no more than a local read, and transfers no data. One request is in flight at a time, and
+//! reads that arrive meanwhile share the next. Request ids start at a random value, so that a stale reply from before a
+//! restart is not mistaken for a current one.
 
 use crate::core::Core;
 use crate::role::{Follower, State};

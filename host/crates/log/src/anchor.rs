@@ -1,13 +1,11 @@
-//! The anchor: a small file beside redb that says how far the log had come.
+//! The anchor: a small file that records the log's last durable commit, to detect lost writes.
 //!
-//! A disk that lies about a sync, or a file restored from an old copy, gives redb an older state
-//! that looks perfectly sound, and a node that votes from it votes twice in a term. So the anchor
-//! names a commit as soon as it is durable, before anything that depends on it is sent. If the log
-//! does not hold the commit that the anchor names, acknowledged data is gone.
+//! A disk that ignores syncs, or a file restored from an old copy, gives redb an older but valid state. A node could
+//! then vote twice in a term. The anchor therefore records each commit once it is durable, before any dependent message
+//! is sent. If the log lacks the anchored commit, acknowledged data was lost.
 //!
-//! The anchor is synced after a commit with a new term or vote and after every 256th. After the
-//! others it is written without a sync, which a killed process leaves behind and a power cut
-//! perhaps not.
+//! The anchor is synced after each commit with a new term or vote, and at least every 256 commits. Other updates are
+//! not synced, so they survive a process crash but may not survive a power failure.
 //!
 //! ```text
 //! file    slot | slot | slot               4096 bytes each: no write touches two
@@ -15,10 +13,10 @@
 //! record  u64 counter | identity | u64 first key of the commit | SHA-256 of its stream | u32 CRC-32C
 //! ```
 //!
-//! The record with the highest counter counts. The slot that was synced last is never the next to
-//! be written; the other two take turns, so that the last two commits always stand in two slots. If
-//! both records of a slot are unreadable, it may have named a later commit than the other slots do.
-//! Then the log must hold a later one, because a commit is durable before it is named.
+//! The record with the highest counter is current. The last synced slot is never overwritten, and the other two
+//! alternate, so the last two commits are always in different slots. A slot with two unreadable records may have been
+//! the newest. The log must then contain a later commit than the other slots name, because a commit is durable before
+//! it is anchored.
 
 use std::path::Path;
 

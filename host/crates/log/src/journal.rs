@@ -1,16 +1,15 @@
 //! The journal: a small file in front of redb, in which a commit costs one write and one sync.
 //!
-//! redb writes seven pages for the smallest transaction. So small commits stand here, one behind the other, until the
-//! file is full. Then one transaction *merges* them into redb, and the journal begins at its start again.
+//! redb writes seven pages for even the smallest transaction, so small commits are appended here instead. When the file
+//! is full, one transaction *merges* them into redb, and the journal restarts from its beginning.
 //!
 //! ```text
 //! frame   u64 first key of the commit | u64 lowest key in the table | u32 length | seal | stream | zeros to the block's end
 //! seal    SHA-256 of: name of the store | the 20 bytes before the seal | SHA-256 of the stream
 //! ```
 //!
-//! A frame shares no block with another, so a torn write harms nothing that was acknowledged. Behind the last frame stand
-//! the remains of earlier rounds, and their commands came from clients. None of those can pass for a frame, because no
-//! client knows the store's random name.
+//! Frames never share a block, so a torn write cannot corrupt acknowledged data. The stale bytes after the last frame
+//! include client commands. A client cannot forge a frame there, because it does not know the store's random id.
 
 use std::path::Path;
 

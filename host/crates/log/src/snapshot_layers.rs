@@ -1,8 +1,8 @@
 //! A snapshot with the layers below it.
 //!
-//! A node writes each layer into a file of its own, so that a checkpoint writes only what has changed. Whoever reads or
-//! sends a snapshot sees one file: all its layers one behind the other, the lowest first. A node that receives it keeps it
-//! like that. So a layer is looked for before the one that names it, and then in the folder:
+//! Each layer is written to its own file, so that a checkpoint writes only the changes. Readers see the concatenation
+//! of all layers, lowest first, and a receiving node stores that as one file. A lower layer is therefore either earlier
+//! in the same file, or in another file of the directory:
 //!
 //! ```text
 //! here:    [5]  [9 on 5]  [12 on 9]            three files

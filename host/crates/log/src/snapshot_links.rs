@@ -1,7 +1,7 @@
 //! The files of tables that a snapshot links.
 //!
-//! The files lie under their numbers in a folder named like the snapshot. That is complete before the snapshot has its
-//! name, and goes after it. Snapshots share a file by hard links, so nobody counts who needs it.
+//! The files are numbered and stored in a directory named after the snapshot. The directory is complete before the
+//! snapshot is published. Snapshots share files through hard links, so no reference counting is needed.
 //!
 //! ```text
 //! snapshots/g7-...-3f2a.snapshot

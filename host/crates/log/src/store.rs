@@ -1,8 +1,7 @@
 //! The store: the writing side of a node's log.
 //!
-//! A write of [`Log::commit`] takes three steps, and all safety hangs on their order. Whatever
-//! depends on the write (a vote, an acknowledgement, the answer to a client) is sent only after
-//! `commit` has returned.
+//! [`Log::commit`] has three steps, whose order is essential for safety. Any message that depends on the write (a vote,
+//! an acknowledgement or a reply to a client) is sent only after `commit` returns.
 //!
 //! ```text
 //! commit --- 1 rows ------- 2 anchor ------- 3 index ------- return --- vote, acknowledgement
@@ -21,13 +20,11 @@
 //! - **c, d**: Nothing is missing. The index is in memory only, and built from the rows at every
 //!   start.
 //!
-//! In another order a crash would do harm. An anchor that names rows which never became durable
-//! makes the next start refuse a sound log as [`LogError::Lost`]. An index that shows them lets a
-//! state machine apply an entry which is gone after a power cut.
+//! Any other order is unsafe. If the anchor named rows that never became durable, startup would reject an intact log as
+//! [`LogError::Lost`]. If the index exposed them, a state machine could apply an entry that a power failure then loses.
 //!
-//! The anchor is what notices a disk that forgets: if it names a commit that the log does not hold,
-//! the node has lost what it acknowledged, and does not start. After an error no step is tried
-//! again ([`Store::guarded`]), because nobody knows what a failed write or sync has left behind.
+//! The anchor detects lost writes: if the log lacks the anchored commit, the node refuses to start. No step is retried
+//! after an error ([`Store::guarded`]), because a failed write or sync leaves the file in an unknown state.
 
 mod reclaim;
 mod rewrite;

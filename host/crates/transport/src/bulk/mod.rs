@@ -1,8 +1,7 @@
-//! Bulk transfers: snapshots and plugin bytes, each on a connection of its own, so that they do
-//! not stand in the way of heartbeats.
+//! Bulk transfers of snapshots and plugins. Each uses a dedicated connection, so that it cannot delay heartbeats.
 //!
-//! After the hello there is one stream. The asking side begins it; the data go from the one to the
-//! other in chunks, and not before their receiver has said from which offset on:
+//! After the hello, the initiator (the asking side) opens one stream. Data is sent in chunks, once the receiver has
+//! chosen the start offset:
 //!
 //! ```text
 //! a send                                      a fetch
@@ -12,8 +11,8 @@
 //! answering  u8 0, reply                      answering  chunks from there
 //! ```
 //!
-//! Header, description and reply are frames. Instead of what stands here the answering side may say
-//! at any time `u8` 1 and a reason, or `u8` 2 if it has too many transfers.
+//! The header, description and reply are frames. In place of any status, the responder may send `u8` 1 and a reason to
+//! refuse, or `u8` 2 if it has too many transfers.
 
 mod asking;
 mod chunk;

@@ -1,8 +1,8 @@
-//! The encoding of what nodes send each other all the time: batches of [`Envelope`]s.
+//! The wire encoding of Raft traffic: batches of [`Envelope`]s.
 //!
-//! It is written by hand because it is hot: a heartbeat of one more group takes six bytes. Integers
-//! are LEB128 varints in their shortest form, and what can be left out must be, so that every batch
-//! has exactly one encoding. `golden/envelopes.v1.hex` holds one of every message.
+//! The codec is custom because this is a hot path: each additional group's heartbeat takes six bytes. Integers are
+//! minimal LEB128 varints and redundant fields must be omitted, so the encoding is canonical. `golden/envelopes.v1.hex`
+//! has an example of every message.
 //!
 //! ```text
 //! batch      u8 version = 1, count, envelope*
