@@ -1,4 +1,4 @@
-//! Settings of a node: every bound of its queues and loops has its name here.
+//! The settings of a node, including the limits of all its queues and loops.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use coracle_proto::{Config, GroupId, NodeId, ReplicaId};
 
 use crate::payload::{MAX_GROUP_BYTES, MAX_GROUP_COMMANDS};
 
-/// Heartbeats of group 0 in an election timeout, at most. It never falls silent, so they are most of what an idle
-/// cluster does.
+/// The maximum number of group 0's heartbeats per election timeout. Group 0 never quiesces, so its heartbeats are most
+/// of an idle cluster's work.
 const SYSTEM_HEARTBEATS: u32 = 4;
 
 /// Settings of one node, the same for all its groups.
@@ -15,47 +15,45 @@ const SYSTEM_HEARTBEATS: u32 = 4;
 pub struct NodeConfig {
     /// This node.
     pub id: NodeId,
-    /// Settings of every replica on this node. Each replica puts in its own `group` and `id`, and
-    /// group 0 never falls silent.
+    /// The Raft settings of every replica. Each replica sets its own `group` and `id`, and group 0 never quiesces.
     pub raft: Config,
-    /// In how many zones an entry must be durable before a leader on this node commits it; below 2, zones play no part.
+    /// The number of zones in which an entry must be durable before this node commits it. Values below 2 ignore zones.
     pub commit_zones: usize,
 
-    /// Bytes of one command; a larger one is refused.
+    /// The maximum size of a command. Larger commands are refused.
     pub max_command_bytes: usize,
-    /// Commands in one entry.
+    /// The maximum number of commands in an entry.
     pub max_group_commands: usize,
-    /// Bytes of commands in one entry; a single larger command goes alone.
+    /// The maximum total size of an entry's commands. A larger command gets its own entry.
     pub max_group_bytes: usize,
-    /// Commands that wait to be proposed, per group; beyond, they are refused as busy.
+    /// The maximum number of queued commands per group. Further commands are refused as busy.
     pub max_queued_commands: usize,
-    /// Bytes of commands that wait to be proposed, per group.
+    /// The maximum total size of queued commands per group.
     pub max_queued_bytes: usize,
-    /// Entries of a leader that are appended and not yet applied at it, above which commands wait
-    /// in the queue (and so gather into larger entries).
+    /// The maximum number of unapplied entries at a leader. Further commands are queued, and so form larger batches.
     pub max_inflight_groups: u64,
-    /// How long commands wait at most for others to share their entry, while many are on their way.
+    /// The maximum time that commands wait to be batched while many others are in flight.
     pub gather_time: Duration,
-    /// How long the notice of a commit waits at most for an entry that takes it along to a follower.
+    /// The maximum time that a commit notice waits to be piggybacked on an entry.
     pub notice_time: Duration,
-    /// Entries read from the log for lagging peers in one turn, in reads.
+    /// The maximum number of log reads for lagging peers per turn.
     pub max_log_reads: usize,
-    /// Bytes of payload read from the log for lagging peers in one turn, above which the rest waits
-    /// for the next: events and timers go first.
+    /// The payload bytes read for lagging peers per turn. Further reads are deferred, so that events and timers go
+    /// first.
     pub max_log_read_bytes: usize,
     /// Entries kept below the newest snapshot, so that a peer that is a little behind does not
     /// need the snapshot.
     pub retained_entries: u64,
     /// Bytes of payload kept below the newest snapshot.
     pub retained_bytes: u64,
-    /// Entries above the last checkpoint, while checkpoints fail; beyond, commands are refused.
+    /// The maximum number of entries after the last checkpoint while checkpoints fail. Further commands are refused.
     pub max_tail_entries: u64,
-    /// Applied entries after which a hint of the applied index goes into the log.
+    /// The number of applied entries between two hints of the applied index in the log.
     pub applied_hint_entries: u64,
     /// How far the time of the last entry may be ahead of this node's clock; a leader further
     /// behind refuses commands, because time would stand still for them.
     pub max_clock_lag: Duration,
-    /// The least time between two entries that fire timers of one fsm.
+    /// The minimum interval between two entries that fire an fsm's timers.
     pub timer_interval: Duration,
     /// Entries that a leader keeps below its newest snapshot for a follower that catches up from an older one.
     pub max_catch_up_entries: u64,

@@ -1,4 +1,4 @@
-//! Everything that can happen to a node.
+//! The input events of a node.
 
 use std::collections::BTreeSet;
 
@@ -24,35 +24,35 @@ pub enum Event {
     Persisted {
         /// The group.
         group: GroupId,
-        /// Its id.
+        /// The write's id.
         id: PersistId,
     },
     /// A client's command, or a run of them. Ends in exactly one answer to `waiter`, from here or from the worker.
     Propose {
         /// The group.
         group: GroupId,
-        /// What is to be applied.
+        /// The commands to apply.
         proposal: Proposal,
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
     },
-    /// An entry of the host itself.
+    /// Propose a host entry.
     ProposeHost {
         /// The group.
         group: GroupId,
         /// The entry.
         entry: Body,
-        /// Whom to answer, if anybody waits.
+        /// The waiting client, if any.
         waiter: Option<WaiterId>,
     },
-    /// Have an entry skipped at which the state machines of the group stand still, this node's among
-    /// them. Answered by [`Answer::Changed`](crate::task::Answer::Changed) once that is committed.
+    /// Skip an entry at which the group's state machines, including this node's, are stalled. Answered by
+    /// [`Answer::Changed`](crate::task::Answer::Changed) once the skip is committed.
     Skip {
         /// The group.
         group: GroupId,
         /// The entry.
         index: Index,
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
     },
     /// A change of a group's members. Answered by
@@ -60,9 +60,9 @@ pub enum Event {
     ChangeMembers {
         /// The group.
         group: GroupId,
-        /// What is to change.
+        /// The requested change.
         change: ConfigurationChange,
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
     },
     /// Hand the leadership of a group over. Answered by
@@ -70,44 +70,44 @@ pub enum Event {
     Transfer {
         /// The group.
         group: GroupId,
-        /// To whom; `None`: to the voter that is best placed.
+        /// The new leader, or `None` for the most suitable voter.
         to: Option<NodeId>,
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
     },
-    /// Follow nobody in this group until a leader speaks again, see
+    /// Forget the group's leader until a leader makes contact. See
     /// [`Input::ForgetLeader`](coracle_proto::Input::ForgetLeader).
     ForgetLeader {
         /// The group.
         group: GroupId,
     },
-    /// The election priority of this node in all its groups.
+    /// Set this node's election priority in all its groups.
     SetPriority(u8),
-    /// The settings of this node from now on, for all groups. The election priority stays as
-    /// `SetPriority` left it.
+    /// Replace this node's settings in all groups, except the election priority.
     Tune(Box<NodeConfig>),
-    /// What a node, this one or another, says of its zone. It holds until the node says otherwise, also while it is down.
+    /// A node, possibly this one, reported its zone. The zone is valid until the next report, even while the node is
+    /// down.
     Zone { node: NodeId, zone: Option<String> },
-    /// A read point: the worker answers [`Answer::ReadAt`](crate::task::Answer::ReadAt).
+    /// Request a read index. The worker answers [`Answer::ReadAt`](crate::task::Answer::ReadAt).
     Read {
         /// The group.
         group: GroupId,
-        /// How the leader makes sure that it leads.
+        /// How the leader confirms its leadership.
         mode: ReadMode,
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
     },
-    /// What a worker reports to its group's consensus.
+    /// A worker reported progress.
     Worker {
         /// The group.
         group: GroupId,
-        /// What it says.
+        /// The worker's report.
         progress: Progress,
     },
     /// A peer would like to send a snapshot; answered in [`Outbox::offers`](super::Outbox::offers)
     /// before its data is received.
     SnapshotOffered {
-        /// The host's name for the offer.
+        /// The host's id for the offer.
         offer: u64,
         /// The group.
         group: GroupId,
@@ -115,7 +115,7 @@ pub enum Event {
         to: ReplicaId,
         /// The sender's term.
         term: Term,
-        /// The last entry it covers.
+        /// The snapshot's last entry.
         last: LogId,
     },
     /// A snapshot has been received from a leader and its file is durable here.
@@ -128,7 +128,7 @@ pub enum Event {
         to: ReplicaId,
         /// The leader's term.
         term: Term,
-        /// What arrived.
+        /// The received snapshot.
         snapshot: SnapshotRef,
     },
     /// A snapshot was fetched from a peer because this replica's own is gone or damaged; its file
@@ -136,7 +136,7 @@ pub enum Event {
     SnapshotFetched {
         /// The group.
         group: GroupId,
-        /// What was fetched.
+        /// The fetched snapshot.
         snapshot: SnapshotRef,
     },
     /// A transfer of [`Outbox::snapshots`](super::Outbox::snapshots) ended.
@@ -148,21 +148,20 @@ pub enum Event {
         /// Whether the whole file arrived.
         delivered: bool,
     },
-    /// A file of [`Outbox::snapshots`](super::Outbox::snapshots) is damaged or gone on this node's
-    /// own disk. Nobody can be given it: if it is still the newest, a checkpoint takes its place.
+    /// A file in [`Outbox::snapshots`](super::Outbox::snapshots) is corrupt or missing locally, and cannot be sent. If
+    /// it is still the newest snapshot, a checkpoint replaces it.
     SnapshotDamaged {
         /// The group.
         group: GroupId,
-        /// The last entry it covers.
+        /// The snapshot's last entry.
         last: LogId,
     },
     /// The connection to a node is lost.
     PeerDown(NodeId),
-    /// There is a connection to a node (again).
+    /// A connection to a node was established.
     PeerUp(NodeId),
-    /// Start to host a replica. A record of it goes into the log first; the replica starts when
-    /// that is durable. For a group that is hosted already only `create` is taken. What was
-    /// removed here does not come back: only a replica that was born later does.
+    /// Start hosting a replica, once its record in the log is durable. If the group is already hosted, only `create` is
+    /// used. A removed replica never returns: only a replica that was born later can be hosted.
     Host {
         /// The group.
         group: GroupId,
@@ -172,16 +171,15 @@ pub enum Event {
         configuration: Configuration,
         /// The log begins right above this index; the same for all replicas of the group.
         base: Index,
-        /// What its leader proposes as first entry. Not needed for group 0.
+        /// The machine that the leader proposes in the first entry. Not needed for group 0.
         create: Option<MachineSpec>,
     },
-    /// Stop and forget a replica, for good. It names the replica and the configuration that this was
-    /// decided on. If either has changed since, nothing happens: a deletion cannot be taken back, and
-    /// whoever wants it looks again.
+    /// Stop and permanently delete a replica. Deletion is irreversible, so the event is ignored if the replica or its
+    /// configuration has changed since the decision. The caller must then decide again.
     Remove {
         /// The group.
         group: GroupId,
-        /// When the replica was born.
+        /// The index of the configuration entry that added the replica.
         born: Index,
         /// Index of the configuration in force at the replica
         /// ([`GroupStatus::raft`](super::GroupStatus::raft)).
@@ -192,24 +190,25 @@ pub enum Event {
         /// The group.
         group: GroupId,
     },
-    /// A reason for which this node must not lead begins, or ends. While there is any, it hands its leaderships over
-    /// and stands for election late.
+    /// Set or clear a reason why this node must not lead. An unfit node transfers its leaderships and campaigns late.
     Unfit(Unfit, bool),
-    /// The other nodes that would not take over from this one while it is unfit: they are unfit too, drained or silent.
+    /// The peers that would not take over leadership from this unfit node, because they are unfit, drained or
+    /// unreachable.
     Unwilling(BTreeSet<NodeId>),
-    /// Whether the node is still [comparing](crate::timekeeper::Standing::Comparing) its clock: for so long, commands wait.
+    /// Whether the node is still [comparing](crate::timekeeper::Standing::Comparing) its clock. Commands wait
+    /// meanwhile.
     Comparing(bool),
-    /// What earlier releases had for [`Unfit::Disk`].
+    /// The equivalent of [`Unfit::Disk`] in earlier releases.
     #[doc(hidden)]
     LowSpace(bool),
-    /// Keep the state machine from applying an entry for a while, because its leader is about to have that skipped.
-    /// Answered by [`Answer::Changed`](crate::task::Answer::Changed), with the entry, once that holds.
+    /// Temporarily keep the state machine from applying an entry that the leader is about to skip. Answered by
+    /// [`Answer::Changed`](crate::task::Answer::Changed) with the entry's index once the hold is in place.
     Hold {
         /// The group.
         group: GroupId,
         /// The entry.
         index: Index,
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
     },
     /// The feature [`timer-order`](crate::features::Feature::TimerOrder) is in use.

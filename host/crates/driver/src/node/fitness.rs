@@ -1,27 +1,27 @@
-//! Whether this node should lead. One that is unfit hands its leaderships over, and stands for election late.
+//! Tracks whether this node should lead. An unfit node transfers its leaderships and campaigns late.
 //!
-//! It leads nevertheless where nobody else can: without a leader nothing could be read, and nothing put right.
+//! An unfit node still leads if no other node can, because reads and repairs require a leader.
 
 use std::collections::BTreeSet;
 
 use coracle_proto::{DEFAULT_PRIORITY, NodeId};
 
-/// The highest priority of a node that is unfit: the others have had two tries before it campaigns.
+/// The maximum priority of an unfit node, which gives other nodes two attempts before it campaigns.
 const UNFIT_PRIORITY: u8 = DEFAULT_PRIORITY - 2;
 
 /// Why a node must not lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unfit {
-    /// Its disk is nearly full: commands are refused, votes and the entries of other leaders are not.
+    /// The disk is nearly full. The node refuses commands, but still votes and accepts entries from other leaders.
     Disk,
-    /// Its clock is far from those of a majority. What it stamps until another leads has their time.
+    /// The clock disagrees with a majority. Until another node leads, entries are stamped with the majority's time.
     Clock,
-    /// A write to its log does not end. Nothing that it leads is committed meanwhile.
+    /// A log write has stalled, so the groups that the node leads cannot commit.
     Stall,
 }
 
 impl Unfit {
-    /// What `status` and `/readyz` call it.
+    /// Returns the name shown by `status` and `/readyz`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Disk => "disk",
@@ -34,7 +34,7 @@ impl Unfit {
 #[derive(Debug)]
 pub(super) struct Fitness {
     reasons: BTreeSet<Unfit>,
-    /// The priority that it has while it is fit.
+    /// The node's priority while it is fit.
     pub(super) given_priority: u8,
     /// Nodes that would not take a leadership over.
     pub(super) unwilling: BTreeSet<NodeId>,
@@ -67,7 +67,7 @@ impl Fitness {
         !self.reasons.is_empty()
     }
 
-    /// The priority in force.
+    /// Returns the effective election priority.
     pub(super) fn priority(&self) -> u8 {
         match self.is_unfit() {
             true => self.given_priority.min(UNFIT_PRIORITY),

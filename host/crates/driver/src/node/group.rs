@@ -1,4 +1,4 @@
-//! One replica of one group: its core, and what the core's effects mean for the rest of the node.
+//! A replica of one group: drives its Raft core and performs the core's effects.
 
 mod alarm;
 mod availability;
@@ -70,11 +70,11 @@ pub(super) struct Group {
     availability: Availability,
     /// Why the availability is not `Open`.
     reason: String,
-    /// Why commands are refused while checkpoints fail and the tail above the last one is at its limit. Only a checkpoint
-    /// ends that, whatever becomes of the worker meanwhile.
+    /// The reason for refusing commands after failed checkpoints let the log reach its limit. Only a successful
+    /// checkpoint clears this, regardless of the worker's state.
     suspended: Option<String>,
 
-    /// The index before the first entry that the log ever had. A log that was shortened does not say it.
+    /// The index before the log's original first entry. A compacted log does not record it.
     base: Option<Index>,
     indexes: Indexes,
     /// The last configuration that is known to be committed.
@@ -90,7 +90,7 @@ pub(super) struct Group {
     callers: Callers,
     gathering: Gathering,
     notices: Notices,
-    /// What became of the proposal that is being made.
+    /// The core's response to the current proposal.
     verdict: Option<Verdict>,
     reads: BTreeMap<ReadId, WaiterId>,
     changes: Changes,
@@ -98,11 +98,11 @@ pub(super) struct Group {
     write_pause: Option<WritePause>,
     /// The last abort of a schema change that this replica has appended in its current term, or 0.
     last_abort: Index,
-    /// The same for the entries of operations.
+    /// The last operation entry that this replica has appended in its current term, or 0.
     last_operation: Index,
     hand_over: HandOver,
     founding: Option<Founding>,
-    /// The highest time stamped into an entry that this node has seen, as far as it knows that entry to count.
+    /// The highest timestamp in the entries that this node has seen, excluding overwritten and rewound ones.
     time: u64,
     checkpoint: Checkpoint,
     alarm: Alarm,
@@ -119,7 +119,7 @@ struct Wanted {
 }
 
 impl Group {
-    /// A replica that starts to exist, on this first floor.
+    /// Creates a new replica whose log starts at `floor`.
     pub(super) fn first(
         turn: &mut Turn<'_>,
         id: GroupId,
@@ -145,7 +145,7 @@ impl Group {
         group
     }
 
-    /// A replica as the log held it.
+    /// Restores a replica from the log.
     pub(super) fn recovered(turn: &mut Turn<'_>, id: GroupId, found: &RecoveredGroup) -> Self {
         let indexes = Indexes::recovered(found);
         let mut group = Self::new(turn, id, found.born, found.initial.clone(), indexes);
@@ -214,14 +214,14 @@ impl Group {
         }
     }
 
-    /// What its leader proposes as first entry.
+    /// Sets the machine that the leader proposes in the first entry.
     pub(super) fn set_create(&mut self, create: Option<MachineSpec>) {
         if let Some(spec) = create {
             self.creation.set_spec(spec);
         }
     }
 
-    /// The directory says where the log began.
+    /// Sets the log's base index, as recorded in the directory.
     pub(super) fn set_base(&mut self, base: Index) {
         self.base = Some(base);
     }
@@ -300,7 +300,7 @@ impl Group {
         !self.is_stopped() && self.leader == Some(self.replica)
     }
 
-    /// Fires the core's timer if it is due.
+    /// Handles all expired timers, including the core's.
     pub(super) fn timeout(&mut self, turn: &mut Turn<'_>) {
         self.notices.release(turn);
         self.give_up_snapshots(turn);
@@ -318,12 +318,12 @@ impl Group {
         }
     }
 
-    /// Follows nobody until a leader speaks again.
+    /// Forgets the leader until a leader makes contact.
     pub(super) fn forget_leader(&mut self, turn: &mut Turn<'_>) {
         self.step(turn, Input::ForgetLeader);
     }
 
-    /// The settings of the node have changed.
+    /// Applies the node's changed settings.
     pub(super) fn tune(&mut self, turn: &mut Turn<'_>) {
         let config = turn.config.replica(self.id, self.replica);
         self.step(turn, Input::Configure(config));
@@ -335,7 +335,7 @@ impl Group {
         self.step(turn, Input::Campaign { jitter });
     }
 
-    /// Asks for a linearizable read point.
+    /// Requests a linearizable read index.
     pub(super) fn read(&mut self, turn: &mut Turn<'_>, mode: ReadMode, waiter: WaiterId) {
         if let Some(refusal) = self.unavailable() {
             turn.refuse(waiter, refusal);
@@ -346,7 +346,7 @@ impl Group {
         self.step(turn, Input::Read { id, mode });
     }
 
-    /// The worker has applied everything up to here.
+    /// Records that the worker has applied all entries up to `index`.
     pub(super) fn applied(&mut self, turn: &mut Turn<'_>, index: Index) {
         // A worker of an earlier replica may report once more.
         if !self.indexes.may_be_applied(index) {
@@ -357,7 +357,7 @@ impl Group {
         self.recover(Availability::Quarantined);
         self.recover(Availability::Starved);
         self.forget_hand_over();
-        // It goes on after it had stood still behind the last entry.
+        // The worker has resumed after stalling at the end of the log.
         if index == self.indexes.applied() {
             return;
         }
@@ -368,7 +368,7 @@ impl Group {
         self.alarm
             .reached(turn.now, index, is_wanted, turn.config.timer_interval);
         self.creation.reached(index);
-        // Group 0's mark says at the next start from where on its directory may be believed.
+        // After a restart, group 0's hint marks the index from which the directory can be trusted.
         let every = match self.id {
             GroupId::SYSTEM => 1,
             _ => turn.config.applied_hint_entries,
@@ -378,22 +378,22 @@ impl Group {
         }
     }
 
-    /// The worker stands still until it has another snapshot, or an entry is skipped.
+    /// Records that the worker is halted until it gets another snapshot or an entry is skipped.
     pub(super) fn halt(&mut self, turn: &mut Turn<'_>, reason: String) {
         self.worsen(Availability::Halted, reason);
         self.want_hand_over(turn);
         self.refuse_waiting(turn);
     }
 
-    /// The worker stands still, and its state may be wrong.
+    /// Records that the worker is halted, and that its state may be wrong.
     pub(super) fn quarantine(&mut self, turn: &mut Turn<'_>, reason: String) {
         self.worsen(Availability::Quarantined, reason.clone());
-        // Another replica may just have been let go on, however long nobody could.
+        // Another replica may just have been allowed to continue, so reset the transfer backoff.
         self.hand_over.end_rest();
         self.halt(turn, reason);
     }
 
-    /// Answers everybody who waits here with why the group is not available.
+    /// Refuses all queued commands and reads with the reason why the group is unavailable.
     pub(super) fn refuse_waiting(&mut self, turn: &mut Turn<'_>) {
         let refusal = self.unavailable().unwrap_or(NotApplied::NoGroup);
         for waiter in self.queue.drain() {
@@ -409,7 +409,7 @@ impl Group {
         self.raft.gives_way_to(envelope)
     }
 
-    /// What the replica that takes this one's place begins with; none while the base of the log is unknown.
+    /// Returns the state that this replica's successor inherits, or `None` while the log's base is unknown.
     pub(super) fn heritage(&self, proof: &Envelope) -> Option<Heritage> {
         Some(Heritage {
             base: self.base?,
@@ -421,13 +421,13 @@ impl Group {
         })
     }
 
-    /// This replica is removed.
+    /// Answers all waiters before this replica is removed.
     pub(super) fn end(&mut self, turn: &mut Turn<'_>) {
         self.refuse_waiting(turn);
         self.end_changes(turn);
     }
 
-    /// The worker stands still before a checkpoint for which there is no room.
+    /// Handles a worker that is stalled because there is no disk space for a checkpoint.
     pub(super) fn no_room(&mut self, turn: &mut Turn<'_>) {
         if !self.stands_still() {
             self.want_hand_over(turn);
@@ -439,9 +439,9 @@ impl Group {
         }
     }
 
-    /// The worker stands still because it has no memory for its instance.
+    /// Handles a worker that is stalled because there is no memory for its instance.
     pub(super) fn starved(&mut self, turn: &mut Turn<'_>, reason: String) {
-        // It says so again whenever it has tried.
+        // The worker repeats this report after every retry.
         if !self.stands_still() {
             self.want_hand_over(turn);
         }
@@ -452,7 +452,7 @@ impl Group {
         }
     }
 
-    /// A checkpoint failed: beyond a limit the log must not grow on.
+    /// Handles a failed checkpoint, and suspends commands if the log has reached its limit.
     pub(super) fn checkpoint_failed(&mut self, turn: &mut Turn<'_>, tail: u64) {
         let limit = turn.config.max_tail_entries;
         if tail < limit {
@@ -468,13 +468,13 @@ impl Group {
         }
     }
 
-    /// Feeds the core and does what it asks for.
+    /// Passes `input` to the core and performs the resulting effects.
     pub(super) fn step(&mut self, turn: &mut Turn<'_>, input: Input) {
         if self.is_stopped() {
             return;
         }
         let mut effects = std::mem::take(&mut self.effects);
-        // Every node acts on what the directory says, so it has to hear that at once.
+        // Every node acts on the directory, so commit notices of group 0 are never delayed.
         let may_wait = self.id != GroupId::SYSTEM && Notices::follow_from(&input);
         self.raft.step(turn.now, input, &mut effects);
         if effects
@@ -576,7 +576,7 @@ impl Group {
         for entry in entries {
             let is_stamped = entry.kind == EntryKind::Normal;
             let overwrites = entry.index <= self.indexes.last();
-            // What is overwritten or brought back must not come into the stamps of this node.
+            // Overwritten or rewound times must not affect this node's timestamps.
             if overwrites || is_stamped && payload::rewinds(&entry.payload) {
                 self.time = 0;
             }
@@ -632,7 +632,7 @@ impl Group {
         });
     }
 
-    /// Stops the group: its state, its disk or a peer did the impossible.
+    /// Stops the group after its state, its disk or a peer has violated an invariant.
     fn stop(&mut self, turn: &mut Turn<'_>, reason: String) {
         self.worsen(Availability::Stopped, reason.clone());
         self.wanted.clear();

@@ -1,4 +1,4 @@
-//! The groups during one turn: which event is for whom.
+//! Dispatches a turn's events to the groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -192,7 +192,7 @@ impl Groups<'_> {
         }
     }
 
-    /// Calls into one group and notes what it waits for afterwards. False: it is not here.
+    /// Runs `call` on a group, and updates its deadline and pending work. Returns false if the group is not hosted.
     pub(super) fn with(
         &mut self,
         turn: &mut Turn<'_>,
@@ -216,7 +216,7 @@ impl Groups<'_> {
         self.with(turn, group, |replica, turn| replica.step(turn, input));
     }
 
-    /// Hands a client's wish to its group, or refuses it.
+    /// Passes a client's request to its group, or refuses it if the group is not hosted.
     fn ask(
         &mut self,
         turn: &mut Turn<'_>,
@@ -247,7 +247,7 @@ impl Groups<'_> {
             }
             return;
         }
-        // Another snapshot counts only once its file is here: see `SnapshotArrived`.
+        // A full replica accepts a snapshot only once the file has arrived: see `SnapshotArrived`.
         let bare = matches!(envelope.message, Message::Snapshot { .. });
         if !bare || replica.takes_bare_snapshots() {
             self.step(turn, envelope.group, Input::Received(envelope));
@@ -367,7 +367,7 @@ impl Groups<'_> {
         }
     }
 
-    /// The replica here is dead; another one of this node takes its place.
+    /// Replaces a dead replica with a new replica of this node.
     fn replace(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index, heritage: Heritage) {
         self.with(turn, group, Group::end);
         self.all.remove(&group);
@@ -375,8 +375,7 @@ impl Groups<'_> {
         self.with(turn, group, |_, _| {});
     }
 
-    /// Ends a replica for good, unless another one is here, or it has other members, than when that
-    /// was decided.
+    /// Removes a replica permanently, unless the replica or its configuration has changed since the decision.
     fn remove(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index, configuration: Index) {
         let as_decided = |replica: &Group| {
             replica.replica().born == born && replica.configuration_index() == configuration
@@ -387,7 +386,7 @@ impl Groups<'_> {
         self.with(turn, group, Group::end);
         self.all.remove(&group);
         self.with(turn, group, |_, _| {});
-        // It may have been elected in this very turn, and is no leader that anybody should turn to.
+        // The replica may have been elected in this turn, and must not be announced as leader.
         turn.out.leadership.retain(|change| change.group != group);
         self.hosting.end(turn, group, born);
     }

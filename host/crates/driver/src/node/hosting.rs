@@ -1,4 +1,4 @@
-//! Which groups live here: beginning, and ending for good.
+//! Creates and permanently removes this node's replicas.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::{Floor, Write, WriteKind};
 use super::group::Group;
 use super::turn::Turn;
 
-/// Replicas whose beginning or end is on its way to the disk, and those that have ended.
+/// The replicas whose creation or removal is being written, and those already removed.
 #[derive(Debug, Default)]
 pub(super) struct Hosting {
     beginning: BTreeMap<GroupId, Beginning>,
@@ -28,7 +28,7 @@ struct Beginning {
     create: Option<MachineSpec>,
 }
 
-/// What a replica takes over from the one whose place it takes.
+/// The state that a replica inherits from the replica that it replaces.
 #[derive(Debug)]
 pub(super) struct Heritage {
     pub(super) succession: Succession,
@@ -36,11 +36,11 @@ pub(super) struct Heritage {
     pub(super) create: Option<MachineSpec>,
 }
 
-/// What consensus has to know of the replica that gave way.
+/// The consensus state of a replaced replica.
 #[derive(Debug)]
 pub(super) struct Succession {
     pub(super) hard_state: HardState,
-    /// The message that proved it dead.
+    /// The message that proved the replica dead.
     pub(super) proof: Envelope,
 }
 
@@ -52,19 +52,18 @@ impl Hosting {
         }
     }
 
-    /// Whether nobody needs to be told of messages for this replica: it was removed here, or it
-    /// is about to begin.
+    /// Returns true if `replica` was removed or its group is being created, so that messages for it need no report.
     pub(super) fn knows(&self, group: GroupId, replica: ReplicaId) -> bool {
         self.was_removed(group, replica.born) || self.beginning.contains_key(&group)
     }
 
-    /// Whether a replica was removed here: it never comes back.
+    /// Returns true if the replica was removed from this node. Removal is permanent.
     pub(super) fn was_removed(&self, group: GroupId, born: Index) -> bool {
         self.removed.get(&group).is_some_and(|gone| born <= *gone)
     }
 
-    /// Writes the record that must be durable before the replica says anything. A founder of whom
-    /// it is not said who the founders are does not begin: no entry says it either.
+    /// Writes the record that must be durable before a new replica sends any message. A founder is not created without
+    /// the list of founders, because no log entry contains that list.
     pub(super) fn begin(
         &mut self,
         turn: &mut Turn<'_>,
@@ -73,7 +72,7 @@ impl Hosting {
         floor: Floor,
         create: Option<MachineSpec>,
     ) {
-        // What is known of the former replica goes before the next one comes.
+        // The previous replica's removal must complete first.
         let ending = self.ending.values().any(|ending| *ending == group);
         if ending || self.was_removed(group, born) || self.beginning.contains_key(&group) {
             return;
@@ -91,8 +90,8 @@ impl Hosting {
         self.beginning.insert(group, beginning);
     }
 
-    /// Another replica of this node takes the place of one that is dead: with an empty log, but
-    /// with its term and vote, since nobody has removed the dead one (see `Raft::gives_way_to`).
+    /// Replaces a dead replica with one that has an empty log. The term and vote are inherited, because the dead
+    /// replica was never removed (see `Raft::gives_way_to`).
     pub(super) fn replace(
         &mut self,
         turn: &mut Turn<'_>,
@@ -122,7 +121,7 @@ impl Hosting {
         self.beginning.insert(group, beginning);
     }
 
-    /// The record is durable: the replica, if it still is to begin.
+    /// Returns the new replica, if the durable write `id` is its pending creation record.
     pub(super) fn begun(
         &mut self,
         turn: &mut Turn<'_>,
@@ -154,7 +153,7 @@ impl Hosting {
         Some(replica)
     }
 
-    /// Writes the record of an end.
+    /// Writes a replica's removal record.
     pub(super) fn end(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index) {
         let gone = self.removed.entry(group).or_insert(born);
         *gone = born.max(*gone);
@@ -167,7 +166,7 @@ impl Hosting {
         self.ending.insert(id, group);
     }
 
-    /// Whether this was the record of an end.
+    /// Completes a removal. Returns false if the durable write `id` is not a removal record.
     pub(super) fn ended(&mut self, turn: &mut Turn<'_>, id: PersistId) -> bool {
         let ended = self.ending.remove(&id);
         turn.out.removed.extend(ended);
@@ -186,8 +185,8 @@ fn write_host(turn: &mut Turn<'_>, group: GroupId, born: Index, floor: Floor) ->
     id
 }
 
-/// Whether this node campaigns at once in a new group, so that nobody has to wait for a timer: one
-/// voter of the initial configuration, by the group's id, so that leaders spread over the nodes.
+/// Returns true if this node should campaign immediately in a new group, to avoid an election timeout. The group id
+/// selects one initial voter, which spreads the leaders over the nodes.
 fn goes_first(group: GroupId, own: ReplicaId, configuration: &Configuration) -> bool {
     let voters = &configuration.voters;
     let turn = group.0.checked_rem(voters.len() as u64).unwrap_or(0);

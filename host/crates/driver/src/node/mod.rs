@@ -45,7 +45,7 @@ pub struct Node {
     config: NodeConfig,
     log: Arc<dyn LogReader>,
     shared: Shared,
-    /// Boxed: a group is large, and with ascending keys half of the room in a map stays empty.
+    /// The hosted groups. Boxed, because a group is large and ascending keys leave a map's nodes half empty.
     groups: BTreeMap<GroupId, Box<Group>>,
     hosting: Hosting,
     timers: Timers,
@@ -53,22 +53,22 @@ pub struct Node {
     proposing: BTreeSet<GroupId>,
     /// Groups whose peers wait for entries from the log.
     reading: BTreeSet<GroupId>,
-    /// Replicas that were found at start to be removed, to be told in the first turn.
+    /// The replicas found to be evicted at startup, which the first turn reports.
     evicted: Vec<(GroupId, ReplicaId)>,
 }
 
 impl Node {
-    /// Events that one turn should be given at most, so that timers are not held up.
+    /// The maximum number of events to pass to one turn, so that timers are not delayed.
     pub const MAX_EVENTS: usize = 1024;
 
-    /// Timers that fire in one turn. The others fire in the next, which is due at once: a lost
-    /// node that led thousands of groups must not hold up messages while all of them campaign.
+    /// The maximum number of timers fired per turn. The rest fire in the next turn, which is due immediately. This
+    /// keeps messages flowing while thousands of groups campaign after losing their leader's node.
     pub const MAX_TIMERS: usize = 256;
 
-    /// A node with the groups the log held. Their workers are started by the caller, for every
-    /// group in `recovered` that is [`ReplicaKind::Full`]; other workers when
-    /// [`Outbox::started`] names them.
-    /// `seed`: for the jitter of timers.
+    /// Creates a node with the groups in `recovered`. `seed` seeds the timer jitter.
+    ///
+    /// The caller starts a worker for each recovered group that is [`ReplicaKind::Full`], and later for each group in
+    /// [`Outbox::started`].
     pub fn new(
         config: NodeConfig,
         recovered: &Recovered,
@@ -100,9 +100,9 @@ impl Node {
         node
     }
 
-    /// Takes events, fires the timers that are due, and proposes what waits. `wall`: nanoseconds
-    /// since the Unix epoch, for the time stamped into entries. What is to be done is appended to
-    /// `out`.
+    /// Handles `events`, fires due timers, proposes queued commands, and appends the resulting actions to `out`.
+    ///
+    /// `wall` is the time for stamping entries, in nanoseconds since the Unix epoch.
     pub fn turn(
         &mut self,
         now: Instant,
@@ -113,7 +113,7 @@ impl Node {
         self.turn_reading(self.config.max_log_reads, now, wall, events, out);
     }
 
-    /// A turn for a thread that must not wait for the disk. If peers need entries from the log, the next one is due at once.
+    /// Like `turn`, but never blocks on the disk. If peers need entries from the log, the next turn is due immediately.
     pub fn turn_in_memory(
         &mut self,
         now: Instant,
@@ -149,7 +149,7 @@ impl Node {
         }
     }
 
-    /// When to call `turn` at the latest, with or without events; `None`: not before an event.
+    /// Returns the latest time for the next call of `turn`, or `None` if only an event requires one.
     pub fn deadline(&self) -> Option<Instant> {
         if self.reading.is_empty() {
             self.timers.next()
@@ -158,12 +158,12 @@ impl Node {
         }
     }
 
-    /// A picture of one group; `None` if it is not hosted here.
+    /// Returns a group's status, or `None` if this node does not host it.
     pub fn status(&self, group: GroupId) -> Option<GroupStatus> {
         self.groups.get(&group).map(|it| it.status())
     }
 
-    /// A picture of all groups hosted here, ascending by id.
+    /// Returns the status of all hosted groups, in order of id.
     pub fn statuses(&self) -> Vec<GroupStatus> {
         self.groups.values().map(|it| it.status()).collect()
     }
@@ -190,13 +190,13 @@ impl Node {
         &self.shared.zones
     }
 
-    /// The last entry of a group that an earlier run of this node may have applied, 0 if there was none. What was
-    /// applied and answered then is not remembered.
+    /// Returns the last entry of `group` that may have been applied before this node restarted, or 0. The node does not
+    /// remember what it applied and answered then.
     pub fn inherited(&self, group: GroupId) -> Option<Index> {
         self.groups.get(&group).map(|it| it.inherited())
     }
 
-    /// Nodes that any group would like to talk to, ascending, without this one.
+    /// Returns the peers that any group needs to contact, in ascending order.
     pub fn contacts(&self) -> Vec<NodeId> {
         let contacts: BTreeSet<_> = self.groups.values().flat_map(|it| it.contacts()).collect();
         let others = contacts.into_iter().filter(|id| *id != self.config.id);

@@ -1,50 +1,47 @@
-//! Everything a node wants done.
+//! The actions that a node asks its caller to perform.
 
 use coracle_proto::{Configuration, Envelope, GroupId, ReplicaId, Term};
 
 use crate::task::{Answer, Task, WaiterId};
 use crate::{SnapshotRef, Write};
 
-/// What one or several turns want done. The parts are independent of one another: everything in
-/// it is safe to do now. Within a part the order counts.
+/// The actions produced by one or more turns. All are safe to perform immediately. The fields are independent unless
+/// noted, but the order within a field matters.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    /// For the log. Each with an id is answered by [`Event::Persisted`](super::Event::Persisted).
+    /// Log writes. Acknowledge each one that has an id with [`Event::Persisted`](super::Event::Persisted).
     pub writes: Vec<Write>,
-    /// For the peers. May be lost.
+    /// Messages to peers, which may be dropped.
     pub sends: Vec<Envelope>,
-    /// For the workers.
+    /// Tasks for the workers.
     pub tasks: Vec<(GroupId, Task)>,
-    /// For clients.
+    /// Answers to clients.
     pub answers: Vec<(WaiterId, Answer)>,
     /// Snapshots to send over the bulk connections; each is answered by
     /// [`Event::SnapshotSent`](super::Event::SnapshotSent).
     pub snapshots: Vec<SendSnapshot>,
-    /// Answers to [`Event::SnapshotOffered`](super::Event::SnapshotOffered): whether it is wanted.
+    /// Whether each snapshot of [`Event::SnapshotOffered`](super::Event::SnapshotOffered) is accepted.
     pub offers: Vec<(u64, bool)>,
     /// Snapshot files that are still needed, for [`SnapshotStore::retain`](crate::SnapshotStore::retain). To
     /// be done before later `offers` are answered: a file that arrives after them is not among
     /// these.
     pub retain: Vec<(GroupId, Vec<SnapshotRef>)>,
-    /// Replicas that started to exist (their record is durable) or learned that they are no
-    /// witnesses: start their workers, before `tasks` are handed out.
+    /// Replicas whose creation is durable, or that have learned that they are not witnesses. Start their workers before
+    /// delivering `tasks`.
     pub started: Vec<GroupId>,
-    /// Replicas whose removal is durable, or that another replica of this node has replaced: their
-    /// workers and files go, before those in `started` begin.
+    /// Replicas that were durably removed or replaced. Delete their workers and files before handling `started`.
     pub removed: Vec<GroupId>,
-    /// Messages came for replicas of this node that it does not host: a leader added them. Those
-    /// that the directory wants are hosted by [`Event::Host`](super::Event::Host); each is told
-    /// again while its leader goes on asking.
+    /// Replicas that a leader has added, but that this node does not host. Send [`Event::Host`](super::Event::Host) for
+    /// those that the directory wants. Each is reported again while its leader keeps sending messages.
     pub strangers: Vec<Stranger>,
     /// Configurations that were committed.
     pub configurations: Vec<(GroupId, Configuration)>,
-    /// Replicas of this node that are no members any more, as far as is committed. To be ended by
-    /// [`Event::Remove`](super::Event::Remove) once the directory agrees. Told when it is learned
-    /// and once after each start.
+    /// Local replicas that a committed configuration has removed. Send [`Event::Remove`](super::Event::Remove) once the
+    /// directory agrees. Each is reported when discovered, and once after each restart.
     pub evicted: Vec<(GroupId, ReplicaId)>,
     /// Changes of role, term or leader.
     pub leadership: Vec<LeaderChange>,
-    /// Groups that were stopped because their state, disk or peers did the impossible.
+    /// Groups that were stopped because their state, disk or peers violated an invariant.
     pub fatal: Vec<(GroupId, String)>,
 }
 
@@ -68,8 +65,8 @@ impl Outbox {
     }
 }
 
-/// A snapshot on its way out. The receiver's host says
-/// [`Event::SnapshotArrived`](super::Event::SnapshotArrived) with these values.
+/// A snapshot to send. The receiving host passes these values to
+/// [`Event::SnapshotArrived`](super::Event::SnapshotArrived).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SendSnapshot {
     /// The group.
@@ -84,14 +81,14 @@ pub struct SendSnapshot {
     pub snapshot: SnapshotRef,
 }
 
-/// A replica of this node that a leader speaks to and that is not hosted.
+/// A replica that a leader addresses on this node, but that is not hosted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stranger {
     /// The group.
     pub group: GroupId,
     /// The replica: this node, and when it was added.
     pub replica: ReplicaId,
-    /// Who speaks.
+    /// The sender of the message.
     pub from: ReplicaId,
 }
 
@@ -104,6 +101,6 @@ pub struct LeaderChange {
     pub term: Term,
     /// The leader, if known.
     pub leader: Option<ReplicaId>,
-    /// Whether it is the replica of this node.
+    /// Whether this node's replica is the leader.
     pub leads: bool,
 }

@@ -19,7 +19,7 @@ pub(super) struct CommandQueue {
     bytes: usize,
 }
 
-/// Commands that go into one entry, with whom to answer, in order.
+/// The proposals of one entry and their waiters, in order.
 #[derive(Debug, Default)]
 pub(super) struct CommandGroup {
     pub(super) proposals: Vec<Proposal>,
@@ -37,12 +37,12 @@ impl CommandQueue {
         self.waiting.is_empty()
     }
 
-    /// Whether the next entry will be as large as entries may be.
+    /// Returns true if the queued commands fill an entry.
     pub(super) fn fills_an_entry(&self, config: &NodeConfig) -> bool {
         self.commands >= config.max_group_commands || self.bytes >= config.max_group_bytes
     }
 
-    /// Takes a proposal in, or says why not.
+    /// Queues a proposal. Fails if a command is too large or the queue is full.
     pub(super) fn push(
         &mut self,
         config: &NodeConfig,
@@ -59,7 +59,7 @@ impl CommandQueue {
         let bytes = self.bytes.saturating_add(proposal.bytes());
         let is_full =
             self.commands >= config.max_queued_commands || bytes > config.max_queued_bytes;
-        // A run that is larger than the whole queue would never get in.
+        // An empty queue accepts any run. Otherwise, a run larger than the limit could never be proposed.
         if is_full && !self.is_empty() {
             return Err(NotApplied::Busy);
         }
@@ -69,8 +69,8 @@ impl CommandQueue {
         Ok(())
     }
 
-    /// The proposals of the next entry: as many as fit, but at least one, no two of one session, and no two that
-    /// create a group.
+    /// Removes the proposals for the next entry: as many as fit, and at least one. An entry has at most one proposal
+    /// per session, and at most one that creates a group.
     pub(super) fn take(&mut self, config: &NodeConfig, of: GroupId) -> CommandGroup {
         let mut group = CommandGroup::default();
         let (mut sessions, mut has_created) = (BTreeSet::new(), false);
@@ -105,7 +105,7 @@ impl CommandQueue {
         }
     }
 
-    /// Everybody who waits; the queue is empty then.
+    /// Empties the queue and returns its waiters.
     pub(super) fn drain(&mut self) -> Vec<WaiterId> {
         (self.commands, self.bytes) = (0, 0);
         self.waiting.drain(..).map(|(_, waiter)| waiter).collect()

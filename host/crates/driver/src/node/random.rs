@@ -1,9 +1,9 @@
-//! Random numbers as arguments.
+//! Sources of randomness, injected by the caller.
 
 use std::fmt;
 
-/// Where the random bytes of entries come from: the operating system in a host, a seeded generator
-/// in the simulator. Guests see them, so they must not be guessable.
+/// The source of the entries' random seeds: the operating system in a host, or a seeded generator in the simulator.
+/// Guests use the seeds, so they must be unpredictable.
 pub trait Entropy: Send + fmt::Debug {
     /// Fresh random bytes for one entry.
     fn bytes(&mut self) -> [u8; 32];

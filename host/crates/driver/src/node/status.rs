@@ -1,15 +1,15 @@
-//! A picture of one group at one node.
+//! Status reports of a node's groups.
 
 use coracle_proto::{GroupId, Index, LogId, Status};
 
 use crate::SnapshotRef;
 
-/// A picture of one group at this node.
+/// The status of one group on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStatus {
     /// The group.
     pub group: GroupId,
-    /// Its consensus.
+    /// The status of the Raft core.
     pub raft: Status,
     /// Last index the worker reported as applied.
     pub applied: Index,
@@ -17,7 +17,7 @@ pub struct GroupStatus {
     pub snapshot: Option<SnapshotRef>,
     /// The log's floor: entries up to here are gone.
     pub floor: LogId,
-    /// Commands that wait to be proposed.
+    /// The number of queued commands.
     pub queued: usize,
     /// Why the group was stopped, if it was.
     pub stopped: Option<String>,

@@ -1,4 +1,4 @@
-//! Leaders that speak to replicas of this node which it does not host.
+//! Reports messages addressed to replicas that this node does not host.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,15 @@ use coracle_proto::{Envelope, GroupId};
 use super::Stranger;
 use super::turn::Turn;
 
-/// Groups about which one turn tells. A leader that goes unheard here speaks again.
+/// The maximum number of groups reported per turn. The leaders of other groups will resend their messages.
 const MAX_STRANGERS: usize = 256;
 
-/// The groups that this turn has told of.
+/// The groups already reported in this turn.
 #[derive(Debug, Default)]
 pub(super) struct Strangers(BTreeSet<GroupId>);
 
 impl Turn<'_> {
-    /// A message for a replica of this node that is not hosted.
+    /// Reports a message for a replica that this node does not host.
     pub(super) fn stranger(&mut self, envelope: &Envelope) {
         let told = &mut self.strangers.0;
         if envelope.to.node == self.config.id

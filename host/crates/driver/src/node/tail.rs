@@ -6,14 +6,13 @@ use coracle_proto::Index;
 
 use crate::NodeConfig;
 
-/// Rows of up to so many bytes are copied quickly. The default tail is a tenth of that.
+/// The amount of rows that can be copied quickly. The default retained tail is a tenth of this size.
 const ROW_BYTES_PER_TAIL: u64 = 160 << 20;
 
 /// Bytes between two samples.
 const SAMPLE_BYTES: u64 = 64 << 10;
 
-/// Sizes of the entries appended since the start, by samples. Entries from before the start count
-/// as empty: they are bounded by their number alone.
+/// Sampled sizes of the entries appended since startup. Older entries count as empty, so only their number is limited.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     /// (index, bytes of all entries up to it), ascending.
@@ -23,7 +22,7 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// An entry was appended, replacing any at or above its index.
+    /// Records an appended entry, which replaces any at or above its index.
     pub(super) fn append(&mut self, index: Index, bytes: u64) {
         if index <= self.last {
             self.truncate(index);
@@ -43,7 +42,7 @@ impl Tail {
         }
     }
 
-    /// The highest index that may go when a snapshot covers everything up to `covered`.
+    /// Returns the highest index that may be compacted when a snapshot covers all entries up to `covered`.
     pub(super) fn floor(&self, covered: Index, keep_entries: u64, keep_bytes: u64) -> Index {
         let by_entries = covered.saturating_sub(keep_entries);
         let below = |bound: u64| {
@@ -58,7 +57,7 @@ impl Tail {
         by_entries.max(by_bytes)
     }
 
-    /// Forgets what lies at or below the floor.
+    /// Discards the samples that are no longer needed after compaction to `floor`.
     pub(super) fn compact(&mut self, floor: Index) {
         while self.samples.len() > 1 && self.samples[1].0 <= floor {
             self.samples.pop_front();
@@ -66,8 +65,8 @@ impl Tail {
     }
 }
 
-/// The entries and the bytes that stay below a snapshot. They grow with the rows, or a follower's restart would cost a copy
-/// of those.
+/// Returns the entries and bytes to retain below a snapshot. Both grow with the tables, so that a restarted follower
+/// need not copy all rows.
 pub(super) fn retained(config: &NodeConfig, row_bytes: u64) -> (u64, u64) {
     let times = row_bytes / ROW_BYTES_PER_TAIL;
     let grown = |usual: u64, most| usual.saturating_mul(times).min(most).max(usual);

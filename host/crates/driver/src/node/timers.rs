@@ -1,4 +1,4 @@
-//! When which group wants to be woken. Idle groups cost nothing until their time comes.
+//! The deadlines of a node's groups. An idle group costs nothing until its deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ impl Timers {
         self.order.first().map(|(at, _)| *at)
     }
 
-    /// Groups whose deadline has come, those that have waited longest first.
+    /// Returns up to `limit` groups whose deadline has passed, earliest first.
     pub(super) fn due(&self, now: Instant, limit: usize) -> Vec<GroupId> {
         self.order
             .iter()

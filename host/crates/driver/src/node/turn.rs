@@ -1,4 +1,4 @@
-//! What one turn of a node has at hand.
+//! The context of one turn of a node.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +12,16 @@ use super::random::Jitter;
 use super::strangers::Strangers;
 use super::{Entropy, NodeConfig, Outbox};
 
-/// The term in the ids of the node's own writes; no core ever gets there.
+/// The term that marks the ids of the node's own writes. No Raft core reaches it.
 const OWN: u64 = u64::MAX;
 
-/// What the groups of a node share.
+/// The state shared by a node's groups.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) entropy: Box<dyn Entropy>,
     pub(super) jitter: Jitter,
     pub(super) fitness: Fitness,
-    /// Nobody knows yet whether the time of a turn is right.
+    /// Whether the node's clock is still unverified.
     pub(super) is_comparing: bool,
     /// The feature `timer-order` is in use.
     pub(super) orders_timers: bool,
@@ -48,13 +48,13 @@ impl Shared {
         }
     }
 
-    /// A name that was not given before.
+    /// Returns a new unique id.
     pub(super) fn name(&mut self) -> u64 {
         self.names += 1;
         self.names
     }
 
-    /// The id of a write of the node itself.
+    /// Returns a new id for a write that no core requested.
     pub(super) fn own_id(&mut self) -> PersistId {
         PersistId {
             term: OWN,
@@ -63,7 +63,7 @@ impl Shared {
     }
 }
 
-/// One turn: time, settings, and where to put what is to be done.
+/// The time, settings and outbox of one turn.
 #[derive(Debug)]
 pub(super) struct Turn<'a> {
     pub(super) now: Instant,

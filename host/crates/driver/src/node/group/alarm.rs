@@ -1,41 +1,41 @@
-//! When a leader has the timers of its fsm fired.
+//! Decides when a leader proposes an entry that fires its fsm's timers.
 //!
-//! One such entry is under way at a time, and the next follows after a pause. If anything was proposed meanwhile, the
-//! pause is at least as long as the last one took. So timers have a rate, and never more than half of a busy fsm's time,
-//! however often they set themselves again.
+//! Only one such entry is in flight at a time, followed by a pause. If anything else was proposed meanwhile, the pause
+//! is at least as long as the entry took. Timers therefore use at most half of a busy fsm's time, however often they
+//! reschedule themselves.
 
 use std::time::Duration;
 
 use coracle_proto::{Index, Instant};
 
-/// A leader compares the next timer with the wall clock at least so often, because that clock may jump.
+/// The maximum interval between checks of the next timer against the wall clock, which may jump.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// The pause behind an entry that took long, at most: a change of leaders or a slow disk is not the timers' doing.
+/// The maximum pause after a slow entry. The delay may be due to a leader change or a slow disk rather than the timers.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// If nothing else wants the fsm, the pause is shorter by this factor.
+/// The factor by which the pause is shortened if the fsm is otherwise idle.
 const HASTE: u32 = 8;
 
-/// Timers may lose so much on the clock before any of them loses its place. One round counts for no more than this, so
-/// that a stall of the leader alone costs none its place.
+/// How far timers may lag before any is reordered. One round adds at most this much lag, so that a leader stall alone
+/// reorders no timer.
 const TOLERATED_ARREARS: Duration = Duration::from_secs(2);
 
 /// When the next timer is due, and whether an entry for it may be proposed.
 #[derive(Debug, Default)]
 pub(super) struct Alarm {
-    /// By the wall clock, as the worker has last said.
+    /// The wall-clock time of the next timer, as last reported by the worker.
     due: Option<u64>,
-    /// The entry that is under way, and when it was proposed.
+    /// The entry in flight, and when it was proposed.
     proposed: Option<(Index, Instant)>,
     paused_until: Instant,
     /// When to ask [`rings`](Self::rings) again.
     deadline: Option<Instant>,
-    /// When this leader last had timers fired, and when the first of them was due.
+    /// When this leader last fired timers, and when the first of them was due.
     last_round: Option<(Instant, u64)>,
-    /// How much they have lost on the clock since they last kept up with it.
+    /// The lag that the timers have accumulated since they last kept up with the clock.
     arrears: Duration,
-    /// Whether the last round counts for that. A backlog that does not feed itself ends without help.
+    /// Whether the last round adds to `arrears`. A backlog that sets no further overdue timers drains by itself.
     has_chained: bool,
 }
 
@@ -45,15 +45,15 @@ impl Alarm {
         self.look_at(now);
     }
 
-    /// What an earlier leader has proposed may be lost. Nothing rings until `held_until`, so that clients who could not
-    /// renew their leases during the election go first.
+    /// Forgets the entry in flight, which may be lost. No timer fires until `held_until`, so that clients can first
+    /// renew the leases that they could not renew during the election.
     pub(super) fn leader_changed(&mut self, held_until: Instant) {
         (self.proposed, self.paused_until) = (None, held_until);
         self.last_round = None;
         self.look_at(held_until);
     }
 
-    /// The fsm is only being created, so nobody has anything to renew.
+    /// Ends the pause after an election, for a new fsm that has no leases to renew.
     pub(super) fn release(&mut self, now: Instant) {
         self.paused_until = now;
     }
@@ -66,7 +66,7 @@ impl Alarm {
         self.deadline
     }
 
-    /// Whether an entry is to be proposed, which would have this time. The deadline moves on in any case.
+    /// Returns true if an entry stamped with `time` should be proposed. Advances an expired deadline either way.
     pub(super) fn rings(&mut self, now: Instant, time: u64, interval: Duration) -> bool {
         let Some(due) = self
             .due
@@ -81,10 +81,10 @@ impl Alarm {
         left.is_zero()
     }
 
-    /// The least step of a timer that keeps its place in a round whose entry has this time, in nanoseconds.
+    /// Returns the minimum step, in nanoseconds, with which a chained timer keeps its order in a round stamped `time`.
     ///
-    /// That step is what the timers have lost on the clock by setting one another. Those that can catch up at all gain on it within
-    /// one of their steps, so only those that never would go behind the others.
+    /// The step is the lag that timers have accumulated by setting one another. A timer that can catch up reduces the
+    /// lag within one of its steps, so only timers that never would are moved after the others.
     pub(super) fn least_step(&self, now: Instant, time: u64) -> u64 {
         let arrears = self.arrears_at(now, time);
         arrears.saturating_sub(TOLERATED_ARREARS).as_nanos() as u64
@@ -106,7 +106,7 @@ impl Alarm {
         arrears.unwrap_or_default().min(late)
     }
 
-    /// In the last round a timer has set one that has kept its place.
+    /// Records that a timer in the last round set an overdue timer that kept its order.
     pub(super) fn chained(&mut self) {
         self.has_chained = true;
     }
@@ -117,7 +117,8 @@ impl Alarm {
         (self.proposed, self.deadline) = (Some((index, now)), None);
     }
 
-    /// The worker has applied everything up to `index`. `is_wanted`: there are entries or commands behind that.
+    /// Records that the worker has applied up to `index`. `is_wanted` is true if further entries or commands are
+    /// waiting.
     pub(super) fn reached(
         &mut self,
         now: Instant,

@@ -1,17 +1,17 @@
-//! Whether a group takes commands.
+//! Tracks whether a group accepts commands.
 
 use super::Group;
 use crate::task::NotApplied;
 
-/// What keeps a replica from taking commands, from nothing to the worst. The worst is what counts.
+/// The condition that keeps a replica from accepting commands, in order of severity. The most severe one applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Availability {
-    /// Nothing.
+    /// The replica accepts commands.
     #[default]
     Open,
     /// Too much of the log is not committed. Commands wait, and are refused once the queue is full.
     Uncommitted,
-    /// The worker has no room for a checkpoint.
+    /// The worker has no disk space for a checkpoint.
     NoRoom,
     /// The worker has no memory for its instance.
     Starved,
@@ -19,7 +19,7 @@ pub(super) enum Availability {
     Halted,
     /// The chain of the worker differs from that of another replica.
     Quarantined,
-    /// The state, the disk or a peer did the impossible: the replica does nothing any more.
+    /// The replica has stopped, because the state, the disk or a peer violated an invariant.
     Stopped,
 }
 
@@ -30,14 +30,14 @@ impl Group {
         }
     }
 
-    /// Nothing changes if something else is wrong.
+    /// Clears the condition `from`, if it is the current one.
     pub(super) fn recover(&mut self, from: Availability) {
         if self.availability == from {
             self.availability = Availability::Open;
         }
     }
 
-    /// Whether its own state machine stands still, and that of another replica may not.
+    /// Returns true if the local state machine is stalled for a reason that may not affect other replicas.
     pub(super) fn stands_still(&self) -> bool {
         matches!(
             self.availability,
@@ -52,13 +52,13 @@ impl Group {
         self.availability == Availability::Stopped
     }
 
-    /// Why the replica neither takes nor reads anything, whoever leads.
+    /// Returns the reason why the replica refuses both commands and reads, regardless of leadership.
     pub(super) fn unavailable(&self) -> Option<NotApplied> {
         self.refusal()
             .filter(|_| self.availability >= Availability::Halted)
     }
 
-    /// Why a leader takes no commands.
+    /// Returns the reason why a leader refuses commands, if any.
     pub(super) fn refusal(&self) -> Option<NotApplied> {
         let reason = || self.reason.clone();
         match self.availability {

@@ -4,14 +4,14 @@ use coracle_proto::Index;
 
 #[derive(Debug, Default)]
 pub(super) struct Callers {
-    /// No entry behind this one may bring another plugin.
+    /// The last entry that may have changed the plugin.
     changed: Index,
-    /// The plugin that ran behind this entry ignores them.
+    /// The last entry after which the plugin was known to ignore callers.
     ignored: Option<Index>,
 }
 
 impl Callers {
-    /// The entry at `index` may bring another plugin, or nothing is known of the entries up to it.
+    /// Records that the entry at `index`, or an unknown earlier entry, may change the plugin.
     pub(super) fn may_change_at(&mut self, index: Index) {
         self.changed = self.changed.max(index);
     }

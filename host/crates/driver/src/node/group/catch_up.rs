@@ -1,7 +1,7 @@
-//! The log that a leader keeps for followers to which it sends a snapshot.
+//! Retains the log for followers that are receiving a snapshot.
 //!
-//! A transfer may outlast the time between two checkpoints. If the log behind its snapshot were gone by then, the
-//! follower would need the next one, and so on for ever.
+//! A transfer may outlast the checkpoint interval. If the entries after its snapshot were compacted meanwhile, the
+//! follower would need another snapshot, and might never catch up.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use coracle_proto::{Index, PeerStatus, ReplicaId};
 
 use crate::SnapshotRef;
 
-/// The times that a follower may fail to take one snapshot, or be down at a checkpoint, before no log is kept for it.
+/// The number of failed transfers, or checkpoints while a follower is down, after which its log is no longer retained.
 const MAX_SETBACKS: u32 = 8;
 
 /// The followers that were sent a snapshot and have not caught up yet.
@@ -18,15 +18,15 @@ pub(super) struct CatchUps(BTreeMap<ReplicaId, CatchUp>);
 
 #[derive(Debug)]
 struct CatchUp {
-    /// The last entry that it has, or gets with its snapshot.
+    /// The last entry that the follower has, or will have with its snapshot.
     has: Index,
-    /// The snapshot that is being sent, until it has arrived. A transfer that breaks off can be resumed only with the same one.
+    /// The snapshot in transfer. An interrupted transfer can be resumed only with the same snapshot.
     snapshot: Option<SnapshotRef>,
     setbacks: u32,
 }
 
 impl CatchUps {
-    /// The snapshot to send: the one that it has a part of, or else the `newest`.
+    /// Returns the snapshot to send: the one that `follower` has partly received, or else `newest`.
     pub(super) fn begin(&mut self, follower: ReplicaId, newest: SnapshotRef) -> SnapshotRef {
         if let Some(begun) = self.0.get(&follower).and_then(|it| it.snapshot.clone()) {
             return begun;
@@ -53,7 +53,7 @@ impl CatchUps {
         });
     }
 
-    /// Forgets all followers, because the older snapshots may be no good any more.
+    /// Forgets all followers, because the older snapshots may no longer be valid.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }
@@ -62,8 +62,8 @@ impl CatchUps {
         self.0.values().flat_map(|it| &it.snapshot)
     }
 
-    /// The floor that they allow: no higher than `usual`, and no lower than `lowest`. Whoever is not among these `peers`,
-    /// has caught up, or needs more than that is forgotten.
+    /// Returns the floor that the followers allow, between `lowest` and `usual`. Forgets followers that are not in
+    /// `peers`, have caught up, or need entries below `lowest`.
     pub(super) fn floor(&mut self, peers: &[PeerStatus], lowest: Index, usual: Index) -> Index {
         self.0.retain(|follower, CatchUp { has, .. }| {
             let Some(peer) = peers.iter().find(|it| it.id == *follower) else {

@@ -1,4 +1,4 @@
-//! Who waits for a change of members, for an entry to be skipped, or for a transfer of leadership.
+//! Tracks the clients that wait for a membership change, a skip or a leadership transfer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::task::{Answer, Doubt, NotApplied, WaiterId};
 use super::propose::Verdict;
 use super::{Group, Turn, not_applied};
 
-/// Election timeouts for which the fate of a change is waited for after leadership was lost.
+/// The number of election timeouts to wait for the result of a change after losing leadership.
 const FATE_TIMEOUTS: u32 = 4;
 
 /// Changes that were appended, and transfers that were begun.
@@ -21,27 +21,27 @@ const FATE_TIMEOUTS: u32 = 4;
 pub(super) struct Changes {
     waiting: BTreeMap<(Index, Term), WaiterId>,
     transfers: BTreeMap<TransferId, WaiterId>,
-    /// When those who wait are told that nobody knows; set while another replica leads.
+    /// The deadline for answering the waiters with `Unknown`. Set while this replica does not lead.
     give_up_at: Option<Instant>,
 }
 
 impl Changes {
-    /// When those who wait are told that the fate of their change is unknown.
+    /// Returns the time at which the waiters are told that the result is unknown.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.give_up_at
     }
 
-    /// Somebody waits for this entry. Few do: at most one change of members is uncommitted per leadership, and
-    /// entries are skipped by people.
+    /// Registers a waiter for the entry at `position`. Waiters are few: each leadership has at most one uncommitted
+    /// membership change, and skips are manual.
     fn expect(&mut self, position: LogId, waiter: WaiterId) {
         self.waiting.insert((position.index, position.term), waiter);
     }
 
-    /// Leadership was won or lost.
+    /// Starts or clears the deadline after a leader change.
     pub(super) fn leader_changed(&mut self, leads: bool, now: Instant, timeout: Duration) {
         self.give_up_at = match self.waiting.is_empty() || leads {
             true => None,
-            // Further changes of leader do not extend it.
+            // Further leader changes do not extend the deadline.
             false => self
                 .give_up_at
                 .or(Some(now + timeout.saturating_mul(FATE_TIMEOUTS))),
@@ -88,7 +88,7 @@ impl Group {
         self.answer_once_committed(turn, verdict, waiter);
     }
 
-    /// Answers when the fate of what was just proposed is known.
+    /// Answers `waiter` once the result of the latest proposal is known.
     pub(super) fn answer_once_committed(
         &mut self,
         turn: &mut Turn<'_>,
@@ -130,7 +130,7 @@ impl Group {
         self.step(turn, Input::Transfer { id, to });
     }
 
-    /// A transfer ended.
+    /// Handles the end of a leadership transfer.
     pub(super) fn transferred(
         &mut self,
         turn: &mut Turn<'_>,
@@ -144,7 +144,7 @@ impl Group {
         }
     }
 
-    /// Answers those whose entry, or another at its place, is committed.
+    /// Answers the waiters whose entry, or its replacement, is committed.
     pub(super) fn settle_changes(&mut self, turn: &mut Turn<'_>) {
         for (position, waiter) in self.changes.committed(self.indexes.commit()) {
             let answer = match self.raft.term_at(position.index) {
@@ -160,7 +160,7 @@ impl Group {
         }
     }
 
-    /// Answers those who have waited for too long since this replica lost its leadership.
+    /// Answers the waiters with `Unknown` if their deadline has passed.
     pub(super) fn give_up_changes(&mut self, turn: &mut Turn<'_>) {
         if self.changes.give_up_at.is_some_and(|at| at <= turn.now) {
             for waiter in self.changes.drain() {
@@ -174,7 +174,7 @@ impl Group {
         }
     }
 
-    /// This replica stops, or is removed.
+    /// Answers all waiters when this replica stops or is removed.
     pub(super) fn end_changes(&mut self, turn: &mut Turn<'_>) {
         self.end_skips(turn);
         for waiter in self.changes.drain() {

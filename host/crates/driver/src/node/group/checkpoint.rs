@@ -12,12 +12,12 @@ pub(super) struct Checkpoint {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
     Soon,
-    /// Before any further group of commands.
+    /// The checkpoint must precede the next batch of commands.
     Urgent,
 }
 
 impl Checkpoint {
-    /// The worker finds one due. What was found before a proposed one is applied, is its affair.
+    /// Records that a checkpoint is due. Ignored while a checkpoint is in flight, since that one covers the report.
     pub(super) fn report(&mut self, urgent: bool) {
         if self.proposed.is_none() {
             let due = if urgent { Due::Urgent } else { Due::Soon };
@@ -25,36 +25,36 @@ impl Checkpoint {
         }
     }
 
-    /// Whether a leader is to propose one.
+    /// Returns true if a leader should propose a checkpoint.
     pub(super) fn wanted(&self) -> bool {
         self.due.is_some() && self.proposed.is_none()
     }
 
-    /// Whether commands have to wait until it is proposed.
+    /// Returns true if commands must wait until the checkpoint is proposed.
     pub(super) fn holds_commands(&self) -> bool {
         self.wanted() && self.due == Some(Due::Urgent)
     }
 
-    /// The checkpoint was appended at this index.
+    /// Records that the checkpoint was appended at `index`.
     pub(super) fn proposed(&mut self, index: Index) {
         self.proposed = Some(index);
     }
 
-    /// The worker has applied everything up to `index`, this one included or not.
+    /// Resets the state if the applied `index` has reached the proposed checkpoint.
     pub(super) fn reached(&mut self, index: Index) {
         if self.proposed.is_some_and(|at| at <= index) {
             *self = Self::default();
         }
     }
 
-    /// The worker has taken a checkpoint, whoever proposed it.
+    /// Records that the worker has taken a checkpoint, regardless of which leader proposed it.
     pub(super) fn taken(&mut self, index: Index) {
         if self.proposed.is_none_or(|at| at <= index) {
             *self = Self::default();
         }
     }
 
-    /// What was proposed by a leader of before may be lost.
+    /// Forgets the proposed checkpoint, which a leader change may have lost.
     pub(super) fn leader_changed(&mut self) {
         self.proposed = None;
     }

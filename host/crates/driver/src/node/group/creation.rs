@@ -12,7 +12,7 @@ pub(super) struct Creation {
 }
 
 impl Creation {
-    /// Only group 0 knows its machine without being told.
+    /// Creates the initial state. Only the machine of group 0 is known in advance.
     pub(super) fn new(group: GroupId) -> Self {
         Self {
             spec: (group == GroupId::SYSTEM).then(native),
@@ -29,7 +29,7 @@ impl Creation {
         self.spec = Some(spec);
     }
 
-    /// The worker has found no `Create` in the log.
+    /// Records that the worker has found no `Create` in the log.
     pub(super) fn report_missing(&mut self) {
         self.is_missing = true;
     }
@@ -45,13 +45,13 @@ impl Creation {
         self.proposed = Some(index);
     }
 
-    /// The worker has applied everything up to `index`. If there is still no `Create`, it says so again.
+    /// Records that the worker has applied up to `index`. The worker reports again if `Create` is still missing.
     pub(super) fn reached(&mut self, index: Index) {
         self.is_missing = false;
         self.proposed = self.proposed.filter(|at| *at > index);
     }
 
-    /// What an earlier leader has proposed may be lost.
+    /// Forgets the proposed entry, which a leader change may have lost.
     pub(super) fn leader_changed(&mut self) {
         self.proposed = None;
     }

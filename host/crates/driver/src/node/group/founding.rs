@@ -1,7 +1,7 @@
-//! The first campaign of a new group is repeated soon.
+//! Retries the first campaign of a new group quickly.
 //!
-//! One founder campaigns as soon as it has the group. The others may begin a moment later, and have dropped its request
-//! then. Without this, whoever creates the fsm would wait for an election timeout.
+//! One founder campaigns as soon as it hosts the group. Founders that start a moment later miss its vote request.
+//! Without quick retries, creating an fsm would then take an election timeout.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use coracle_proto::Instant;
 
 use super::{Group, Turn};
 
-/// Until the second try. Each further pause is twice as long, until the election timer is as quick.
+/// The delay before the first retry. The delay doubles until it reaches the election timeout.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
 /// When the first campaign is tried again, and the pause before that.
@@ -25,7 +25,7 @@ impl Group {
         self.campaign_and_pause(turn, FIRST_PAUSE);
     }
 
-    /// None once a term has begun: a majority has the group then.
+    /// Returns the time of the next retry, or `None` once a term has begun, since a majority then hosts the group.
     pub(super) fn founding_deadline(&self) -> Option<Instant> {
         let founding = self.founding.filter(|_| self.term == 0);
         founding.map(|it| it.until)

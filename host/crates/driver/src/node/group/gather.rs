@@ -1,12 +1,13 @@
-//! Commands gather for their entry while others are on their way, because an entry costs as much as dozens of commands.
+//! Batches commands while others are in flight, because an entry costs as much as dozens of commands.
 //!
-//! A few commands are faster one by one: the disks, the network and the guest then work at the same time. So the first
-//! [`FEW`] go at once. Whoever comes while so many are on their way waits until some of those are applied, the entry is
-//! full, or [`NodeConfig::gather_time`] has passed.
+//! A few commands are faster individually, since the disks, the network and the guest then work in parallel. The first
+//! [`FEW`] are therefore proposed immediately. Further commands wait until some are applied, the entry is full, or
+//! [`NodeConfig::gather_time`] has passed.
 //!
-//! A *crowd* of clients that each send one command is mostly still in the sockets by then. So behind a crowd's entry
-//! commands gather on for as long as they keep coming. If that entry took 2 ms, they do so for 8 ms at most, and a lull of
-//! 1 ms ends it. Both follow the machine: where entries are cheap, nobody waits long for a larger one.
+//! With a *crowd* of clients that each send one command, most commands are still in the sockets by then. After a
+//! crowd's entry, batching therefore continues while commands keep arriving. If that entry took 2 ms, batching lasts at
+//! most 8 ms, and a gap of 1 ms ends it. Both limits scale with the entry's latency, so cheap entries cause short
+//! waits.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,25 +17,25 @@ use coracle_proto::{Index, Instant};
 use super::super::NodeConfig;
 use super::super::queue::CommandQueue;
 
-/// With fewer commands on their way, the next ones go at once. So many proposals in one entry are a crowd.
+/// The number of commands in flight at which batching starts, and the number of proposals per entry that make a crowd.
 const FEW: usize = 24;
-/// A crowd gathers for so many times as long as its last entry took.
+/// The maximum batching time for a crowd, as a multiple of its last entry's latency.
 const CROWD_TIMES: u32 = 4;
 
-/// The commands of a leader that are on their way, and when those that wait have gathered for long enough.
+/// A leader's commands in flight, and the batching deadline of its queued commands.
 #[derive(Debug, Default)]
 pub(super) struct Gathering {
     entries: VecDeque<Proposed>,
     commands: usize,
-    /// Since when commands wait, and until when.
+    /// The start and end of the current wait.
     waiting: Option<(Instant, Instant)>,
-    /// When the last one came.
+    /// The arrival time of the last command.
     came: Instant,
     /// When the last entry was applied and how long it took, if it was a crowd's.
     crowd: Option<(Instant, Duration)>,
 }
 
-/// An entry on its way.
+/// An entry in flight.
 #[derive(Debug)]
 struct Proposed {
     index: Index,
@@ -44,7 +45,7 @@ struct Proposed {
 }
 
 impl Gathering {
-    /// When the commands that wait go, unless more come.
+    /// Returns the time at which the queued commands are proposed, unless more arrive.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.waiting.map(|(_, until)| until)
     }
@@ -53,7 +54,7 @@ impl Gathering {
         self.came = now;
     }
 
-    /// Whether the commands that wait should do so for others to come.
+    /// Returns true if the queued commands should wait for a larger batch.
     pub(super) fn waits(
         &mut self,
         now: Instant,

@@ -1,11 +1,11 @@
-//! A leader whose own state machine stands still, or whose node is unfit, gives its leadership to somebody who can serve.
+//! Transfers leadership away from a replica whose state machine is stalled or whose node is unfit.
 //!
-//! Of the state machines of the others it knows nothing, so each voter has its turn. If all of them stand still, leadership comes
-//! back soon, and stays for a while: somebody has to lead when an operator has the entry skipped that is to blame.
-//! It stays for longer each time, because every new leader adds an entry to a log that cannot be compacted.
+//! The leader does not know the state of other replicas' machines, so it tries the voters in turn. If all are stalled,
+//! leadership soon returns and stays for a while, because skipping the offending entry requires a leader. This backoff
+//! grows, because every new leader appends an entry to a log that cannot be compacted.
 //!
-//! An unfit node to which leadership keeps coming back stays for longer each time as well. It may be the only voter that is to
-//! remain, and then the others can only be removed while it leads.
+//! An unfit node also backs off if leadership keeps returning. It may be the only voter that is meant to remain, in
+//! which case the others can be removed only while it leads.
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ use super::{Group, Turn};
 use crate::Unfit;
 use crate::task::NotApplied;
 
-/// Election timeouts within which leadership comes back if nobody can serve, for each voter: a transfer may time out.
+/// The election timeouts per voter within which leadership returns if no replica can serve. A transfer may time out.
 const SOON_TIMEOUTS: u32 = 2;
 
-/// Election timeouts for which it stays then, the first time.
+/// The initial backoff after leadership has returned, in election timeouts.
 const REST_TIMEOUTS: u32 = 10;
 
-/// From here on it stays no longer than the last time.
+/// The backoff stops doubling once it reaches this duration.
 const LONG_REST: Duration = Duration::from_secs(60);
 
-/// Election timeouts within which leadership counts as having come back to an unfit node, and for which it stays there at most.
+/// The election timeouts within which leadership counts as having returned to an unfit node. Also its maximum backoff.
 const UNFIT_TIMEOUTS: u32 = 10;
 
 /// Whether a hand-over is being tried, and when it is tried again.
@@ -33,15 +33,15 @@ const UNFIT_TIMEOUTS: u32 = 10;
 pub(super) struct HandOver {
     under_way: Option<TransferId>,
     due: Option<Instant>,
-    /// Who had the last turn.
+    /// The target of the last transfer.
     last: Option<NodeId>,
-    /// When it last succeeded.
+    /// The time of the last successful transfer.
     done: Option<Instant>,
-    /// The time that leadership stayed when it last came back.
+    /// The backoff used when leadership last returned.
     rest: Duration,
-    /// The time that leadership stays if it comes back once more while the node is unfit.
+    /// The backoff to use if leadership returns again while the node is unfit.
     next_stay: Duration,
-    /// Leadership stays until then, though the node is unfit.
+    /// The time until which the node keeps leadership despite being unfit.
     stays_until: Instant,
 }
 
@@ -54,7 +54,7 @@ impl HandOver {
         (self.next_stay, self.stays_until) = Default::default();
     }
 
-    /// This replica has begun to lead, and should not. The first return may be chance, and costs no time.
+    /// Records the election of a replica that should not lead. The first return may be chance, and adds no backoff.
     pub(super) fn elected(&mut self, now: Instant, timeout: Duration) {
         let longest = timeout * UNFIT_TIMEOUTS;
         if self.done.is_some_and(|at| now.since(at) < longest) {
@@ -75,7 +75,7 @@ impl Group {
         self.leads() && (self.stands_still() || turn.shared.fitness.is_unfit())
     }
 
-    /// The node has another reason not to lead.
+    /// Handles a new reason why the node must not lead.
     pub(in super::super) fn became_unfit(&mut self, turn: &mut Turn<'_>) {
         self.hand_over.end_stay();
         self.release_log(turn);
@@ -92,7 +92,8 @@ impl Group {
         }
     }
 
-    /// What a client hears while the disk is nearly full. If another node is about to lead, it is to try again.
+    /// Returns the refusal for clients while the disk is nearly full. It asks for a retry if another node is about to
+    /// lead.
     pub(super) fn short_of_room(&self, turn: &Turn<'_>) -> Option<NotApplied> {
         if !turn.shared.fitness.has(Unfit::Disk) && self.availability != Availability::NoRoom {
             return None;
@@ -105,7 +106,7 @@ impl Group {
         })
     }
 
-    /// To be tried when the timer fires next, or after a rest.
+    /// Schedules a transfer for the next timer tick, or after the backoff.
     pub(super) fn want_hand_over(&mut self, turn: &Turn<'_>) {
         if self.hand_over.under_way.is_some() {
             return;
@@ -113,7 +114,7 @@ impl Group {
         let timeout = turn.config.raft.election_timeout;
         let done = self.hand_over.done;
         if turn.shared.fitness.is_unfit() {
-            // Two that are unfit and do not know it of each other yet must not pass it to and fro without a pause.
+            // Two nodes that do not yet know that both are unfit must not bounce leadership without a pause.
             let earliest = turn.now.max(self.hand_over.stays_until);
             self.hand_over.due = Some(done.map_or(earliest, |at| earliest.max(at + timeout)));
             return;
@@ -131,12 +132,12 @@ impl Group {
         self.hand_over.due = Some(turn.now + *rest);
     }
 
-    /// Its own state machine goes on. If it stands still again, that is another matter.
+    /// Resets the backoff, so that a later stall starts afresh.
     pub(super) fn forget_hand_over(&mut self) {
         self.hand_over.rest = Duration::ZERO;
     }
 
-    /// A node is back, perhaps without what was wrong there: nobody waits for the end of a rest.
+    /// Handles a reconnected peer. The peer may have been repaired, so any backoff ends.
     pub(in super::super) fn peer_up(&mut self, turn: &mut Turn<'_>, node: NodeId) {
         if self.hand_over.due.is_some() {
             self.forget_hand_over();
@@ -163,14 +164,14 @@ impl Group {
             self.hand_over.under_way = Some(id);
             self.hand_over.last = Some(to);
             if turn.shared.fitness.is_unfit() {
-                // A transfer lets nothing into the log. If it fails, what makes room has its turn.
+                // A transfer blocks proposals. If it fails, leave time for entries that free disk space.
                 self.hand_over.due = Some(turn.now + timeout * 2);
             }
             self.step(turn, Input::Transfer { id, to: Some(to) });
         }
     }
 
-    /// In a circle, the node behind the one that had the last turn that can lead, is there and is willing.
+    /// Returns the next voter, in round-robin order, that can lead and is connected and willing.
     fn next_to_lead(&self, turn: &Turn<'_>) -> Option<NodeId> {
         let configuration = self.raft.configuration();
         let able = configuration.voters.difference(&configuration.witnesses);
@@ -182,7 +183,7 @@ impl Group {
         others.clone().find(|node| *node > last).or(others.min())
     }
 
-    /// A transfer ended, this one or another.
+    /// Records the end of transfer `id`, if this module started it.
     pub(super) fn hand_over_ended(&mut self, now: Instant, id: TransferId, done: bool) {
         if self.hand_over.under_way.take_if(|own| *own == id).is_some() && done {
             self.hand_over.done = Some(now);

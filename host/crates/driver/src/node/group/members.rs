@@ -1,4 +1,4 @@
-//! Who belongs to the group as far as is committed, and what kind of replica this one is.
+//! A group's committed membership, and the kind of the local replica.
 
 use coracle_proto::{Configuration, Envelope, ReplicaId};
 
@@ -7,8 +7,7 @@ use crate::{RecoveredGroup, WriteKind};
 
 use super::{Group, Turn};
 
-/// What a replica keeps. It never changes: a node that is to be of another kind is removed first
-/// and born again.
+/// The kind of a replica, which never changes. To change kind, a node is removed and added as a new replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaKind {
     /// Not known yet: it was added later, and its log has not reached the entry that added it.
@@ -20,7 +19,7 @@ pub enum ReplicaKind {
 }
 
 impl ReplicaKind {
-    /// What `configuration` says about a replica, if it is a member.
+    /// Returns the kind that `configuration` assigns to `replica`, if it is a member.
     fn of(replica: ReplicaId, configuration: &Configuration) -> Option<Self> {
         if configuration.witnesses.contains(&replica) {
             return Some(Self::Witness);
@@ -28,7 +27,7 @@ impl ReplicaKind {
         configuration.is_member(replica).then_some(Self::Full)
     }
 
-    /// That of a replica that begins.
+    /// Returns the kind of a new replica.
     pub(super) fn begun(replica: ReplicaId, configuration: &Configuration) -> Self {
         match (Self::of(replica, configuration), replica.born) {
             (Some(kind), _) => kind,
@@ -37,7 +36,7 @@ impl ReplicaKind {
         }
     }
 
-    /// That of a replica as the log held it.
+    /// Returns the kind of a replica restored from the log.
     pub(super) fn recovered(replica: ReplicaId, found: &RecoveredGroup) -> Self {
         let configurations = found.initial.configurations.iter();
         let known = configurations
@@ -55,7 +54,7 @@ impl ReplicaKind {
 }
 
 impl RecoveredGroup {
-    /// What kind of replica this is at `node`; only a full one has a worker.
+    /// Returns the kind of this replica on `node`. Only a full replica has a worker.
     pub fn kind(&self, node: coracle_proto::NodeId) -> ReplicaKind {
         let replica = ReplicaId {
             node,
@@ -66,8 +65,8 @@ impl RecoveredGroup {
 }
 
 impl Group {
-    /// Whether a snapshot may come without a file: leaders send such only to witnesses, and this
-    /// replica may not know yet that it is one.
+    /// Returns true if a snapshot may arrive without a file. Leaders send such snapshots only to witnesses, and this
+    /// replica may not know its kind yet.
     pub(in super::super) fn takes_bare_snapshots(&self) -> bool {
         self.kind != ReplicaKind::Full
     }
@@ -89,7 +88,7 @@ impl Group {
         }
     }
 
-    /// A configuration is committed.
+    /// Handles a committed configuration.
     pub(super) fn configuration_committed(
         &mut self,
         turn: &mut Turn<'_>,
@@ -106,9 +105,9 @@ impl Group {
         self.settle_changes(turn);
     }
 
-    /// Whether this replica's node is committed to be no member any more. (Configurations from
-    /// before its birth do not have it either. If another replica of the node is a member, that
-    /// one takes its place when the leader speaks to it.)
+    /// Returns true if a committed configuration has removed this replica's node. Configurations from before the
+    /// replica's birth do not count. If another replica of the node is a member, it replaces this one when the leader
+    /// contacts it.
     pub(in super::super) fn is_evicted(&self) -> bool {
         let committed = &self.committed;
         let node = self.replica.node;
@@ -126,7 +125,7 @@ impl Group {
         }
     }
 
-    /// This is what this replica is.
+    /// Sets the replica's kind if it is unknown, and starts the worker of a full replica.
     pub(super) fn set_kind(&mut self, turn: &mut Turn<'_>, kind: ReplicaKind) {
         if self.kind != ReplicaKind::Unknown {
             return;
@@ -141,7 +140,7 @@ impl Group {
         }
     }
 
-    /// Something for the worker, if there is one.
+    /// Passes `task` to the worker. Without a worker, refuses reads and drops other tasks.
     pub(super) fn task(&mut self, turn: &mut Turn<'_>, task: Task) {
         if self.kind == ReplicaKind::Full {
             turn.task(self.id, task);

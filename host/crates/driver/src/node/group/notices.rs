@@ -1,14 +1,14 @@
-//! Commit notices wait a moment for an entry on which they can ride.
+//! Delays commit notices briefly, to piggyback them on the next entry.
 //!
-//! The core tells each follower of a commit at once, by an append without entries, and the follower answers it. That
-//! doubles the messages of a command, and no client waits for any of them. The next entry carries the commit index anyway.
-//! To the core a notice that is held back or dropped is a late or a lost message.
+//! The core announces each commit immediately with an empty append, which the follower answers. This doubles the
+//! messages per command, although no client waits for them and the next entry carries the commit index anyway. To the
+//! core, a delayed or dropped notice is just a late or lost message.
 
 use coracle_proto::{AppendOutcome, Envelope, Input, Instant, Message};
 
 use super::Turn;
 
-/// The notices of a leader that wait, one for each follower at most.
+/// A leader's delayed commit notices, at most one per follower.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
     held: Vec<Envelope>,
@@ -16,7 +16,7 @@ pub(super) struct Notices {
 }
 
 impl Notices {
-    /// Whether the empty appends that follow from this input are notices. Others look for the end of a follower's log.
+    /// Returns true if empty appends caused by `input` are commit notices, rather than probes of a follower's log.
     pub(super) fn follow_from(input: &Input) -> bool {
         match input {
             Input::Received(envelope) => matches!(
@@ -27,7 +27,7 @@ impl Notices {
         }
     }
 
-    /// When they go in any case.
+    /// Returns the time at which the delayed notices must be sent.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.until
     }
@@ -47,7 +47,7 @@ impl Notices {
         turn.out.sends.push(envelope);
     }
 
-    /// Sends those that wait.
+    /// Sends all delayed notices.
     pub(super) fn release(&mut self, turn: &mut Turn<'_>) {
         self.until = None;
         turn.out.sends.append(&mut self.held);

@@ -1,4 +1,4 @@
-//! Forming entries out of what waits, and proposing them.
+//! Builds log entries from queued commands and host requests, and proposes them.
 
 use bytes::Bytes;
 use coracle_proto::{GroupId, Index, Input, LogId, ProposalId, RefuseReason};
@@ -14,17 +14,17 @@ use super::super::queue::CommandGroup;
 use super::availability::Availability;
 use super::{Group, Turn, not_applied};
 
-/// What became of a proposal.
+/// The core's response to a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The entry was appended here.
+    /// The entry was appended at this position.
     Accepted(LogId),
     /// The entry was not appended, and never will be.
     Refused(RefuseReason),
 }
 
 impl Group {
-    /// Takes a command in, to be proposed at the end of the turn.
+    /// Queues a proposal until the end of the turn, or refuses it.
     pub(in super::super) fn enqueue(
         &mut self,
         turn: &mut Turn<'_>,
@@ -67,7 +67,7 @@ impl Group {
         })
     }
 
-    /// Whether something waits to be proposed.
+    /// Returns true if this replica leads and has something to propose.
     pub(in super::super) fn wants_to_propose(&self) -> bool {
         self.leads() && (!self.queue.is_empty() || self.checkpoint.wanted() || self.wants_create())
     }
@@ -76,17 +76,17 @@ impl Group {
         self.creation.wanted().is_some()
     }
 
-    /// The worker found no `Create` in the log.
+    /// Records that the worker found no `Create` in the log.
     pub(in super::super) fn not_created(&mut self) {
         self.creation.report_missing();
     }
 
-    /// The worker finds a checkpoint due.
+    /// Records that a checkpoint is due.
     pub(in super::super) fn checkpoint_due(&mut self, urgent: bool) {
         self.checkpoint.report(urgent);
     }
 
-    /// Proposes what waits, as far as it may go.
+    /// Proposes the pending `Create`, checkpoint and commands, within the in-flight limit.
     pub(in super::super) fn propose_waiting(&mut self, turn: &mut Turn<'_>) {
         if !self.leads() || turn.shared.is_comparing {
             return;
@@ -107,7 +107,7 @@ impl Group {
     }
 
     fn may_append(&mut self, turn: &Turn<'_>) -> bool {
-        // First, because its timer must not be left behind when something else holds the commands.
+        // `waits` must run first, to update its deadline even if another condition blocks the commands.
         !self.gathering.waits(turn.now, turn.config, &self.queue)
             && self.leads()
             && self.write_pause.is_none()
@@ -132,7 +132,7 @@ impl Group {
         self.alarm.chained();
     }
 
-    /// The worker says when the next timer is due.
+    /// Records when the next timer is due.
     pub(in super::super) fn next_timer(&mut self, turn: &Turn<'_>, due: Option<u64>) {
         self.alarm.set(turn.now, due);
     }
@@ -143,7 +143,7 @@ impl Group {
         if !self.leads() || !self.alarm.rings(turn.now, time, interval) {
             return;
         }
-        // They wait for whatever commands wait for.
+        // The conditions that block commands also block timers.
         if self.write_pause.is_some() || self.refusal().is_some() || self.stamp(turn).is_none() {
             return;
         }
@@ -191,16 +191,17 @@ impl Group {
         }
     }
 
-    /// Proposes an entry of the host itself; where it went, if it was appended.
+    /// Proposes a host entry, and returns its position if it was appended.
     pub(in super::super) fn propose_host(
         &mut self,
         turn: &mut Turn<'_>,
         entry: &Body,
         waiter: Option<WaiterId>,
     ) -> Option<LogId> {
-        // These make room again.
+        // These entries free disk space.
         let frees = matches!(entry, Body::Checkpoint | Body::Retire);
-        // An fsm is removed only behind its links. Unlike the two above, these need a worker that goes on.
+        // An fsm can be removed only after its links have ended. Unlike the two above, these entries need a running
+        // worker.
         let ends_link = matches!(
             entry,
             Body::Link(
@@ -221,14 +222,15 @@ impl Group {
                 .short_of_room(turn)
                 .filter(|_| !ends_link && !deletes_tables && !settles),
         };
-        // A quarantine ends by a checkpoint of the others or with the fsm, and neither may wait for another leader.
+        // A quarantine ends with the other replicas' checkpoint or the fsm's removal. Neither may wait for a new
+        // leader.
         let cures = frees && (waiter.is_none() || *entry == Body::Retire);
         let is_let_in = cures && self.availability == Availability::Quarantined;
         // With no other replica to heal it, a halted fsm can only be removed and restored.
         let is_let_in =
             is_let_in || (*entry == Body::Retire && self.availability == Availability::Halted);
         let refusal = self.unavailable().filter(|_| !is_let_in).or(full);
-        // Whoever hears this tries again in a moment.
+        // `Transferring` makes the client retry shortly.
         let too_early = turn.shared.is_comparing.then_some(NotApplied::Transferring);
         if let Some(refusal) = refusal.or(too_early) {
             waiter.inspect(|waiter| turn.refuse(*waiter, refusal));
@@ -256,7 +258,7 @@ impl Group {
         self.settle(turn, verdict, waiter.into_iter().collect())
     }
 
-    /// Proposes an entry of the host itself, however the state machine is.
+    /// Proposes a host entry, regardless of the state machine's availability.
     pub(super) fn propose_at_once(&mut self, turn: &mut Turn<'_>, entry: &Body) -> Option<Verdict> {
         let entry = match entry {
             Body::Rewind if turn.shared.orders_timers => &Body::RewindWithHooks,
@@ -271,7 +273,7 @@ impl Group {
         self.propose(turn, payload)
     }
 
-    /// Proposes a group of commands. False: no more for now.
+    /// Proposes a batch of commands. Returns false if no more can be proposed now.
     fn propose_commands(&mut self, turn: &mut Turn<'_>, group: CommandGroup) -> bool {
         let Some(time) = self.stamp(turn) else {
             self.refuse_for_clock(turn, group.waiters);
@@ -280,7 +282,7 @@ impl Group {
         let (seed, has_callers) = (turn.shared.entropy.bytes(), self.callers.are_wanted());
         let payload = encode_batch(time, seed, &group.proposals, has_callers);
         match self.propose(turn, payload) {
-            // Room comes with the next commit.
+            // Retry after the next commit has freed capacity.
             Some(Verdict::Refused(reason @ (RefuseReason::Busy | RefuseReason::Uncommitted)))
                 if self.leads() =>
             {
@@ -302,11 +304,11 @@ impl Group {
         }
     }
 
-    /// The time of the next entry; none if it would stand still for too long.
+    /// Returns the next entry's timestamp, or `None` if the clock lags the log by more than `max_clock_lag`.
     fn stamp(&self, turn: &Turn<'_>) -> Option<u64> {
         let lag = self.time.saturating_sub(turn.wall);
         let bearable = u128::from(lag) <= turn.config.max_clock_lag.as_nanos();
-        // The directory has to revoke tokens and to audit the way back, whatever the time.
+        // Group 0 is exempt: the directory must still be able to revoke tokens and audit a rewind.
         (bearable || self.id == GroupId::SYSTEM).then_some(self.time.max(turn.wall))
     }
 
@@ -327,7 +329,7 @@ impl Group {
         self.verdict.take()
     }
 
-    /// Tells the worker, or the clients, what became of a proposal.
+    /// Passes an accepted proposal's waiters to the worker, or answers those of a failed one.
     fn settle(
         &mut self,
         turn: &mut Turn<'_>,
@@ -348,7 +350,7 @@ impl Group {
                 }
                 None
             }
-            // The group was stopped in the middle of it.
+            // The group stopped during the proposal.
             None => {
                 for waiter in waiters {
                     let reason = Doubt::Stopped;

@@ -9,7 +9,7 @@ use super::{Group, Turn};
 use crate::SnapshotRef;
 use crate::recovery::{ForcedEntries, TERMS_AHEAD};
 
-/// The sender of those messages. No node has the id 0.
+/// The fictitious leader that sends forced changes. No node has the id 0.
 pub(super) const RECOVERY_LEADER: ReplicaId = ReplicaId {
     node: NodeId(0),
     born: 0,

@@ -1,9 +1,9 @@
-//! Having an entry skipped, without a state machine getting past it meanwhile.
+//! Skips an entry, while ensuring that no state machine applies it in the meantime.
 //!
-//! What a state machine waits for may come at any moment. If it applied the entry while the skip is on its way, it would
-//! answer clients with what is then undone, and might save a snapshot with that effect in it. So the workers hold before
-//! the entry first. The leader's goes on when the skip is committed or never can be. The others do not learn of a skip
-//! that comes to nothing, and go on after [`HOLD_LEASE`].
+//! A stalled state machine may resume at any moment. If it applied the entry while the skip is in flight, it would
+//! report outcomes that are then undone, and might save them in a snapshot. The workers therefore first *hold* before
+//! the entry. The leader's worker resumes once the skip is committed or can no longer be. The others are not told of a
+//! failed skip, and resume after [`HOLD_LEASE`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,21 +16,21 @@ use crate::task::{Answer, NotApplied, Task, WaiterId};
 use super::propose::Verdict;
 use super::{Group, Turn};
 
-/// How long a replica holds for a skip that another proposes: many times what it takes to ask all and to commit.
+/// How long a replica holds for another replica's skip. Far longer than it takes to contact all replicas and commit.
 const HOLD_LEASE: Duration = Duration::from_secs(20);
 
-/// The skips for which the worker holds. They are few, because people ask for them.
+/// The skips for which the worker holds. Skips are manual, so there are few.
 #[derive(Debug, Default)]
 pub(super) struct Skips {
-    /// The entries before which it was told to hold, until it answers.
+    /// The holds that the worker has not acknowledged yet.
     asked: BTreeMap<WaiterId, (Index, Proposer)>,
-    /// Where the skips were appended, until their fate is known.
+    /// The positions of proposed skips whose result is not known yet.
     proposed: BTreeMap<WaiterId, LogId>,
     /// When the holds for other proposers end.
     leases: BTreeMap<WaiterId, Instant>,
 }
 
-/// Who proposes the skip for which a worker holds.
+/// The replica that proposes the skip for which a worker holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) enum Proposer {
     This,
@@ -51,8 +51,8 @@ impl Skips {
 }
 
 impl Group {
-    /// Has the worker hold before an entry, and then proposes the skip if that is this replica's task.
-    /// A skip is of use while the state machine is halted, and takes next to no room, so neither refuses it.
+    /// Tells the worker to hold before `index`, and then proposes the skip if `by` is this replica. Neither a halted
+    /// state machine nor a full disk prevents this: a skip repairs the former, and takes almost no space.
     pub(in super::super) fn hold(
         &mut self,
         turn: &mut Turn<'_>,
@@ -68,7 +68,7 @@ impl Group {
         self.task(turn, Task::Hold { waiter, index });
     }
 
-    /// The worker has taken the hold of this waiter, and had applied so much by then.
+    /// Handles the worker's acknowledgement of a hold, with its `applied` index at that point.
     pub(in super::super) fn held(&mut self, turn: &mut Turn<'_>, waiter: WaiterId, applied: Index) {
         // A worker of an earlier replica may report once more.
         let Some((index, by)) = self.skips.asked.remove(&waiter) else {
@@ -96,7 +96,7 @@ impl Group {
     }
 
     fn why_not_hold(&self, index: Index, by: Proposer, applied: Index) -> Option<NotApplied> {
-        // A snapshot that was fetched is here before the worker has gone on from it.
+        // A fetched snapshot may be ahead of the worker, which has yet to install it.
         let saved = self.snapshots.newest().map_or(0, |it| it.last.index);
         let reason = if self.is_stopped() {
             self.reason.clone()
@@ -111,7 +111,7 @@ impl Group {
         Some(NotApplied::Unavailable { reason })
     }
 
-    /// Lets the worker go on where its lease has ended.
+    /// Releases the holds whose lease has expired.
     pub(super) fn end_leases(&mut self, turn: &mut Turn<'_>) {
         let now = turn.now;
         let ended = self.skips.leases.extract_if(.., |_, end| *end <= now);
@@ -120,7 +120,7 @@ impl Group {
         }
     }
 
-    /// Lets the worker go on where it has been told of the skip, or of an entry that rules the skip out.
+    /// Releases the holds whose skip, or an entry that rules it out, has been announced to the worker.
     pub(super) fn release_holds(&mut self, turn: &mut Turn<'_>) {
         if self.skips.proposed.is_empty() {
             return;
@@ -136,7 +136,7 @@ impl Group {
         }
     }
 
-    /// This replica stops, or is removed. What was not proposed yet never will be.
+    /// Refuses the skips that are not proposed yet, when this replica stops or is removed.
     pub(super) fn end_skips(&mut self, turn: &mut Turn<'_>) {
         for waiter in std::mem::take(&mut self.skips.asked).into_keys() {
             turn.refuse(waiter, self.unavailable().unwrap_or(NotApplied::NoGroup));

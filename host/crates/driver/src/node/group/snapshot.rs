@@ -1,4 +1,4 @@
-//! Snapshots of one group: sending, installing, and the floor that rises below them.
+//! Sends and installs a group's snapshots, and compacts the log below them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,14 +16,14 @@ use super::availability::Availability;
 use super::catch_up::CatchUps;
 use super::{Group, ReplicaKind, Turn};
 
-/// Which snapshots a group has and what is being done with them.
+/// A group's snapshots, and the transfers, installations and compactions in progress.
 #[derive(Debug, Default)]
 pub(super) struct Snapshotting {
-    /// The newest one of this replica's state.
+    /// This replica's newest snapshot.
     newest: Option<SnapshotRef>,
-    /// The one the durable floor names.
+    /// The snapshot that the durable floor references.
     durable: Option<SnapshotRef>,
-    /// The floor that was last asked for.
+    /// The last requested floor, which may not be durable yet.
     floor: Index,
     /// The first entry that is kept for a rollback.
     kept: Option<Index>,
@@ -32,14 +32,14 @@ pub(super) struct Snapshotting {
     row_bytes: u64,
     /// The floor is lower than it would be without the followers that catch up.
     is_held: bool,
-    /// Received, and not yet wanted by the core.
+    /// A received snapshot that the core has not accepted yet.
     arrived: Option<SnapshotRef>,
-    /// Floor rows on their way to the disk.
+    /// The installed snapshots whose floor write is in flight.
     installing: BTreeMap<PersistId, SnapshotRef>,
     compacting: VecDeque<(PersistId, LogId, Option<SnapshotRef>)>,
-    /// Asked for, but there was none or the peer is down.
+    /// The peers that could not be sent a snapshot, because none was available or the peer is down.
     unsent: Vec<ReplicaId>,
-    /// Floor rows of a witness on their way to the disk.
+    /// A witness's floor writes in flight.
     installing_bare: BTreeMap<PersistId, SnapshotMeta>,
 }
 
@@ -57,7 +57,7 @@ impl Snapshotting {
         self.newest.as_ref()
     }
 
-    /// The floor that was last asked for.
+    /// Returns the last requested floor.
     pub(super) fn floor(&self) -> Index {
         self.floor
     }
@@ -66,8 +66,7 @@ impl Snapshotting {
         self.installing_bare.insert(id, meta);
     }
 
-    /// Every snapshot whose file is still needed: a floor row on its way to the disk may be the last
-    /// that gets there.
+    /// Returns the snapshots whose files are still needed. Any floor write in flight may be the last before a crash.
     fn needed(&self) -> Vec<SnapshotRef> {
         let mut needed: Vec<SnapshotRef> = Vec::new();
         let all = self.durable.iter().chain(&self.newest).chain(&self.arrived);
@@ -83,12 +82,12 @@ impl Snapshotting {
 }
 
 impl Group {
-    /// Whether a snapshot of a peer would be of use.
+    /// Returns true if this replica needs the snapshot that a peer offers.
     pub(in super::super) fn wants_snapshot(&self, to: ReplicaId, term: Term, last: LogId) -> bool {
         !self.is_stopped() && to == self.replica && self.raft.wants_snapshot(term, last)
     }
 
-    /// A leader's snapshot is durable here: the core decides what it is good for.
+    /// Passes a leader's snapshot, now durable locally, to the core, which decides whether to install it.
     pub(in super::super) fn snapshot_arrived(
         &mut self,
         turn: &mut Turn<'_>,
@@ -115,7 +114,7 @@ impl Group {
     pub(super) fn send_snapshot(&mut self, turn: &mut Turn<'_>, to: ReplicaId) {
         let newest = self.snapshots.newest.clone();
         if newest.is_none() {
-            // The peer does not know that this log begins above 1, and nothing else gets it there.
+            // The peer does not know that this log begins above 1, and only a snapshot can bring it there.
             self.checkpoint_due(false);
         }
         let newest = newest.filter(|_| self.availability != Availability::Quarantined);
@@ -156,8 +155,8 @@ impl Group {
         }
     }
 
-    /// Lets go of the log that no follower needs any more, or for which there is no room. An idle fsm has no next
-    /// checkpoint, and neither has one whose disk is full.
+    /// Compacts the log that was retained for followers, once they no longer need it or disk space is low. This cannot
+    /// wait for the next checkpoint, which never comes if the fsm is idle or the disk is full.
     pub(super) fn release_log(&mut self, turn: &mut Turn<'_>) {
         let Some(newest) = self.snapshots.newest().filter(|_| self.snapshots.is_held) else {
             return;
@@ -202,17 +201,17 @@ impl Group {
         self.write(turn, Some(id), kind);
     }
 
-    /// The log begins above a snapshot.
+    /// Restarts the log after the snapshot at `index`.
     pub(super) fn raise(&mut self, index: Index) {
         self.snapshots.floor = index;
         self.indexes.set_last(index);
         self.snapshots.catch_ups.clear();
         self.callers.may_change_at(index);
-        // It may cover an entry that has brought time back.
+        // The snapshot may cover a rewind.
         self.time = 0;
     }
 
-    /// What a snapshot covers is committed, and no tail stands above it yet.
+    /// Marks the entries of an installed snapshot as committed, and ends any suspension.
     fn installed(&mut self, turn: &mut Turn<'_>, meta: SnapshotMeta) {
         self.suspended = None;
         self.indexes.raise_commit(meta.last.index);
@@ -223,14 +222,14 @@ impl Group {
         self.forget_as_witness(turn);
     }
 
-    /// A write is durable.
+    /// Handles a write that has become durable.
     pub(in super::super) fn persisted(&mut self, turn: &mut Turn<'_>, id: PersistId) {
         if is_own(id) {
             self.compacted(turn, id);
             return;
         }
         if let Some(snapshot) = self.snapshots.installing.remove(&id) {
-            // Before anything above it is committed.
+            // The worker must get the snapshot before any later entry is committed.
             let task = Task::Install {
                 snapshot: snapshot.clone(),
             };
@@ -246,13 +245,13 @@ impl Group {
         self.step(turn, Input::Persisted { id });
     }
 
-    /// The worker has taken a checkpoint whose file is durable: the floor may rise below it.
+    /// Handles a durable checkpoint by compacting the log below it.
     pub(in super::super) fn checkpointed(&mut self, turn: &mut Turn<'_>, snapshot: SnapshotRef) {
         self.checkpoint.taken(snapshot.last.index);
         self.suspended = None;
         let newest = self.snapshots.newest.as_ref();
         let newest = newest.map_or(0, |newest| newest.last.index);
-        // One that is not committed here is that of an earlier replica.
+        // A checkpoint beyond the commit index comes from an earlier replica's worker.
         let foreign = snapshot.last.index > self.indexes.commit();
         if foreign || snapshot.last.index <= newest.max(self.snapshots.floor) {
             self.retain(turn);
@@ -270,7 +269,8 @@ impl Group {
         self.snapshots.row_bytes = bytes;
     }
 
-    /// Keeps the entries from this one on. Those that were kept below it go at once: an idle fsm has no next checkpoint.
+    /// Retains the entries from `from` on. Compacts earlier ones immediately, because an idle fsm has no next
+    /// checkpoint.
     pub(in super::super) fn keep(&mut self, turn: &mut Turn<'_>, from: Option<Index>) {
         self.snapshots.kept = from;
         let (present, is_full) = (self.snapshots.floor, self.kind == ReplicaKind::Full);
@@ -282,8 +282,8 @@ impl Group {
         }
     }
 
-    /// What was to be sent is damaged here. A follower that needs it would wait until enough was
-    /// written for the next checkpoint, and in a group at rest for ever.
+    /// Requests a checkpoint to replace a corrupt snapshot. Otherwise, a follower that needs the snapshot would wait
+    /// for the next regular checkpoint, which an idle group never takes.
     pub(in super::super) fn snapshot_damaged(&mut self, turn: &mut Turn<'_>, last: LogId) {
         self.snapshots.catch_ups.clear();
         let newest = self.snapshots.newest.as_ref();
@@ -293,43 +293,44 @@ impl Group {
         }
     }
 
-    /// A peer's snapshot is here in place of one that was lost: one of the same entry, or a newer one that
-    /// the log matches. The worker restores from it; anything else is of no use.
+    /// Installs a peer's snapshot in place of a lost one. It must end at the same entry, or at a later entry that
+    /// matches the log. Other snapshots are ignored.
     pub(in super::super) fn snapshot_fetched(
         &mut self,
         turn: &mut Turn<'_>,
         snapshot: SnapshotRef,
     ) {
-        // It was fetched for an earlier replica of this node. This one may be a witness, and would take itself for a
-        // full one at the next start, with a log that has no payloads.
+        // The snapshot was fetched for an earlier replica of this node. If this one is a witness, it would restart as a
+        // full replica whose log has no payloads.
         if self.kind != ReplicaKind::Full {
             return;
         }
         let last = snapshot.last;
-        // A leader's snapshot has overtaken it. That raises the floor at once, and `newest` only when it is durable.
+        // A leader's snapshot has overtaken this one. That raises the floor immediately, but `newest` only once
+        // durable.
         if last.index < self.snapshots.floor {
             self.retain(turn);
             return;
         }
         let newest = self.snapshots.newest.clone();
         let same = newest.as_ref().is_some_and(|newest| newest.last == last);
-        // Replicas make up the file of an image in their own ways.
+        // Image files for the same entry can differ between replicas.
         let is_other_file = same
             && newest
                 .as_ref()
                 .is_some_and(|it| it.digest != snapshot.digest);
         let newer = newest.is_none_or(|newest| newest.last.index < last.index);
-        // A snapshot can be quicker than the news that its last entry is committed. The log must not be compacted up to
-        // there before; the next attempt finds it in order.
+        // A snapshot can arrive before its last entry is known to be committed. The log must not be compacted that far
+        // yet, so leave it to the next attempt.
         let committed = last.index <= self.indexes.announced();
         let fits = newer && committed && self.raft.term_at(last.index) == Some(last.term);
-        // It has the effect of the entry that is being skipped, and this may be the last replica that does not.
+        // The snapshot includes the entry being skipped, and this may be the last replica that has not applied it.
         let fits = fits && !self.skips.is_under_way();
         if !same && !fits {
             self.retain(turn);
             return;
         }
-        // The state that this replica had may have been wrong, and that of another plugin.
+        // This replica's previous state may have been wrong, and may belong to another plugin.
         self.snapshots.catch_ups.clear();
         self.callers.forget();
         if is_other_file || (newer && last.index > self.snapshots.floor) {
@@ -381,7 +382,7 @@ impl Group {
         self.write(turn, Some(id), WriteKind::Compact { floor });
     }
 
-    /// A floor row is durable: the core forgets what is below, and older files may go.
+    /// Handles a durable floor: the core forgets the entries below it, and older files may be deleted.
     fn compacted(&mut self, turn: &mut Turn<'_>, id: PersistId) {
         let at = self
             .snapshots
@@ -406,8 +407,8 @@ impl Group {
         self.retain(turn);
     }
 
-    /// What is newer than all that is needed stays anyhow. Where nothing is needed nothing is said:
-    /// the next snapshot may be arriving.
+    /// Tells the host which snapshot files to retain. Newer files are always kept. An empty list is not sent, because
+    /// it would delete a snapshot that may be arriving.
     fn retain(&self, turn: &mut Turn<'_>) {
         let needed = self.snapshots.needed();
         if !needed.is_empty() {

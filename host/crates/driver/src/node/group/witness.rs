@@ -1,5 +1,6 @@
-//! A witness: no state machine and no snapshot files. What it need not keep of its log it simply
-//! forgets, and what it lacks it gets as a snapshot that has no file.
+//! Log compaction for witnesses, which have no state machine and no snapshot files.
+//!
+//! A witness simply discards old entries, and catches up through a snapshot that has no file.
 
 use coracle_proto::{Configuration, HardState, Index, Input, LogId, PersistId, SnapshotMeta};
 
@@ -7,12 +8,11 @@ use crate::{Floor, WriteKind};
 
 use super::{Group, ReplicaKind, Turn};
 
-/// Entries by which a witness's log may exceed what is to be retained before it is cut, so that
-/// a floor is not written for every entry.
+/// The number of excess entries at which a witness compacts its log, to avoid a floor write per entry.
 const SLACK_ENTRIES: u64 = 256;
 
 impl Group {
-    /// The floor of a witness rises to a leader's snapshot.
+    /// Raises a witness's floor to a leader's snapshot.
     pub(super) fn install_bare(
         &mut self,
         turn: &mut Turn<'_>,
@@ -28,7 +28,7 @@ impl Group {
         self.snapshots.installing_bare(id, meta.clone());
     }
 
-    /// Cuts the log of a witness once it is long enough.
+    /// Compacts a witness's log once it is long enough.
     pub(super) fn forget_as_witness(&mut self, turn: &mut Turn<'_>) {
         if self.kind != ReplicaKind::Witness {
             return;
@@ -51,7 +51,7 @@ impl Group {
         Some(bare(LogId { term, index }, configuration))
     }
 
-    /// A floor row without a snapshot is durable: the core forgets what is below.
+    /// Tells the core that a floor without a snapshot is durable.
     pub(super) fn compacted_bare(&mut self, turn: &mut Turn<'_>, floor: LogId) {
         let configuration = self.raft.configuration_at(floor.index);
         let snapshot = SnapshotMeta {
