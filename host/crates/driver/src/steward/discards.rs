@@ -1,4 +1,4 @@
-//! Plugins and images that are here and that nobody needs any more.
+//! Garbage collection of local plugins and images.
 //!
 //! ```text
 //! both     stay while a log here needs them to start again
@@ -6,9 +6,8 @@
 //! image    stays while an operation names it, and for a while after it was last used
 //! ```
 //!
-//! What was discarded here can still be missed: an entry that names it may come to a replica that was
-//! behind. Such a replica fetches it from a node whose log needs it, or else a snapshot that was taken
-//! after that entry.
+//! A lagging replica may later receive an entry that references a discarded file. It then fetches the file from a node
+//! whose log needs it, or else fetches a snapshot taken after that entry.
 
 use std::time::Duration;
 
@@ -18,13 +17,13 @@ use crate::payload::Attachment;
 
 use super::{View, Wish};
 
-/// How long an upload may rest before it counts as given up. The longest restore has its entry in the
-/// log before. That holds for a second restore from the same image as well, while slow nodes still fetch it.
+/// How long an unused upload is kept. Even the slowest restore logs its entry within this time, including a second
+/// restore from the same image while slow nodes still fetch it.
 const UPLOAD_REST: Duration = Duration::from_secs(20 * 60);
 
-/// What is to go.
+/// Returns the actions that discard unneeded plugins and images.
 pub(super) fn unneeded(now: Instant, view: &View) -> Vec<Wish> {
-    // What the logs name is known only from a look at all of them.
+    // Only a view of all groups shows which files the logs reference.
     if view.only.is_some() {
         return Vec::new();
     }

@@ -1,4 +1,4 @@
-//! Which errands are under way, and what rests for a while before it is tried again.
+//! Limits the steward's concurrent tasks, and delays their retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
@@ -13,46 +13,46 @@ use crate::recovery::RecoveryStep;
 
 use super::{Ended, Errand, Fetch, Wish};
 
-/// Groups whose members change at the same time: each new member is sent a whole state.
+/// The maximum number of concurrent membership changes. Each new member needs a full state transfer.
 const MAX_CHANGES: usize = 4;
 
-/// Errands of every other kind that are under way at the same time.
+/// The default maximum number of concurrent tasks of one kind.
 const MAX_ERRANDS: usize = 16;
 
-/// After something was refused or did not end in time.
+/// The delay before retrying a task that was refused or timed out.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
-/// After a command of the directory was applied, until this node's copy has it as well.
+/// The delay after a directory command, which lets this node's copy catch up.
 const ECHO_PAUSE: Duration = Duration::from_millis(100);
 
-/// Between two steps of an operation. Its members are frozen meanwhile, and a repeated step is harmless.
+/// The delay between an operation's steps. Short, since its members are frozen and a repeated step is harmless.
 const OPERATION_PAUSE: Duration = Duration::from_millis(20);
 
-/// Between two tries to fetch a plugin, or to tell an address.
+/// The delay between attempts to fetch a plugin or announce an address.
 const FETCH_PAUSE: Duration = Duration::from_millis(500);
 
-/// Between two tries to get a worker going that lacks a snapshot, an image or room.
+/// The delay between attempts to resume a worker that lacks a snapshot, an image or disk space.
 const HEAL_PAUSE: Duration = Duration::from_secs(1);
 
-/// After an fsm was to go on under another engine epoch: a try that fails costs it a checkpoint.
+/// The delay before retrying an engine epoch change. Each failed attempt costs the fsm a checkpoint.
 const EPOCH_PAUSE: Duration = Duration::from_secs(60);
 
-/// Between two rounds of asking for the authority's key.
+/// The delay between attempts to fetch the certificate authority's key.
 const KEY_PAUSE: Duration = Duration::from_secs(2);
 
-/// Between two inquiries of a replica that may be a stray.
+/// The delay between membership inquiries of a replica that may be a stray.
 const INQUIRY_PAUSE: Duration = Duration::from_secs(2);
 
-/// What a wish is about. Of wishes about the same only one is under way.
+/// The target of an action. At most one action per subject is in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     /// The members of a group.
     Members(GroupId),
-    /// The end of an fsm.
+    /// The removal of an fsm.
     Retirement(GroupId),
     /// The engine epoch of a group.
     Epoch(GroupId),
-    /// What the directory is told of a group.
+    /// A group's reports to the directory.
     Report(GroupId),
     /// The part of a group in an operation.
     Participant(GroupId),
@@ -102,7 +102,7 @@ impl Subject {
         }
     }
 
-    /// How many of its kind may be under way.
+    /// Returns the maximum number of concurrent tasks of this kind.
     fn limit(self) -> usize {
         match self {
             Self::Members(_) => MAX_CHANGES,
@@ -112,7 +112,7 @@ impl Subject {
         }
     }
 
-    /// How long it rests after a wish.
+    /// Returns the delay before the next action on this subject.
     fn pause(self, done: bool) -> Duration {
         match self {
             Self::Members(_) if done => Duration::ZERO,
@@ -131,7 +131,7 @@ impl Subject {
     }
 }
 
-/// The group that an errand is for, if it is for one.
+/// Returns the group that a task concerns, if any.
 pub(super) fn group_of(errand: &Errand) -> Option<GroupId> {
     match Subject::of(errand) {
         Subject::Members(group)
@@ -148,7 +148,7 @@ pub(super) fn group_of(errand: &Errand) -> Option<GroupId> {
     }
 }
 
-/// What is under way and what rests.
+/// The subjects with a task in progress, and those waiting for a retry.
 #[derive(Debug, Default)]
 pub(super) struct Errands {
     under_way: BTreeSet<Subject>,
@@ -156,7 +156,7 @@ pub(super) struct Errands {
 }
 
 impl Errands {
-    /// Takes note of how errands ended.
+    /// Records finished tasks, and clears expired delays.
     pub(super) fn note(&mut self, now: Instant, ended: &[Ended]) {
         for Ended { errand, done } in ended {
             let subject = Subject::of(errand);
@@ -167,7 +167,7 @@ impl Errands {
         self.resting.retain(|_, until| *until > now);
     }
 
-    /// Whether a wish may be made now; if so, it counts as made.
+    /// Returns true if the action may start now, and if so records it as started.
     pub(super) fn admit(&mut self, now: Instant, wish: &Wish) -> bool {
         match wish {
             Wish::Begin(errand) => {
@@ -200,7 +200,7 @@ impl Errands {
         self.under_way.is_empty() && self.resting.is_empty()
     }
 
-    /// When something may be tried again.
+    /// Returns the time at which the first retry delay expires.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.resting.values().min().copied()
     }

@@ -1,7 +1,7 @@
-//! Which groups a steward has to see: mostly those that have changed, and now and then all.
+//! Selects the groups that the steward examines: usually the changed ones, and periodically all.
 //!
-//! What is wanted for the group of an fsm depends on no other such group. So a look at some groups leads to the same
-//! wishes for them as a look at all, and a change that nobody has named is only seen later.
+//! The actions for one fsm's group do not depend on other fsms' groups. A partial scan therefore yields the same
+//! actions for its groups as a full scan, and an unreported change is merely handled later.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,29 +15,28 @@ use crate::operations::Operation;
 
 use super::{View, Wish, errands};
 
-/// Without any change a steward looks again after this long.
+/// The interval between scans when nothing changes.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time between two looks at a group that moves. The next move of its nodes waits for it.
+/// The interval between checks of a moving group. The next move on its nodes waits for this one.
 const MOVE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A look at all groups costs some microseconds for each. If there are many, so much time for each passes
-/// between two such looks.
+/// The full-scan interval per group on a node with many groups. A scan costs a few microseconds per group.
 const INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
 
-/// [`INTERVAL`] and [`INTERVAL_PER_GROUP`] while nothing is under way and all groups are silent.
+/// The values of [`INTERVAL`] and [`INTERVAL_PER_GROUP`] while no task is in progress and all groups are quiescent.
 const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 const IDLE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(16);
 
 #[derive(Debug, Default)]
 pub(super) struct Focus {
-    /// Groups that have changed since the last turn, or for which something was wanted in it.
+    /// The groups that have changed since the last turn, or that needed an action in it.
     groups: BTreeSet<GroupId>,
-    /// The directory up to which its changes are in `groups`.
+    /// The last directory state whose changes were added to `groups`.
     directory: Arc<DirectoryState>,
-    /// When all groups are to be seen.
+    /// The time of the next full scan.
     all_due: Instant,
-    /// The time between two looks at all groups while something happens.
+    /// The interval between full scans while the node is not idle.
     interval: Duration,
     /// Whether the directory was trusted in the last turn.
     trusted: bool,
@@ -69,22 +68,22 @@ impl Focus {
         (now < self.all_due).then(|| self.groups.clone())
     }
 
-    /// Takes note of all that was wanted in a turn, also of what has to wait.
+    /// Records the groups of all of a turn's actions, including deferred ones.
     pub(super) fn wanted(&mut self, wishes: &[Wish]) {
         self.groups = wishes.iter().filter_map(group_of).collect();
     }
 
-    /// Has the next turn see these groups that move. Returns when that is due, if there are any.
+    /// Includes the `moving` groups in the next turn. Returns that turn's deadline, if there are any.
     pub(super) fn follow(&mut self, now: Instant, moving: Vec<GroupId>) -> Option<Instant> {
         let due = (!moving.is_empty()).then(|| now + MOVE_INTERVAL);
         self.groups.extend(moving);
         due
     }
 
-    /// Ends a turn, and returns when the next look is due.
+    /// Ends a turn, and returns the time of the next scan.
     pub(super) fn looked(&mut self, now: Instant, view: &View, is_idle: bool) -> Instant {
         if view.only.is_some() {
-            // It was no idle time, and what has happened may have had effects that nobody names.
+            // The node is not idle, and recent activity may have had unreported effects.
             self.all_due = self.all_due.min(now + self.interval);
             return self.all_due.min(now + INTERVAL);
         }
@@ -98,7 +97,7 @@ impl Focus {
         now + INTERVAL
     }
 
-    /// What changed while the directory was not trusted has not been acted upon.
+    /// Schedules a full scan when the directory becomes trusted, because earlier changes were ignored.
     pub(super) fn trusts(&mut self, now: Instant, trusted: bool) {
         if trusted && !self.trusted {
             self.all_due = now;

@@ -1,5 +1,7 @@
-//! Workers that stand still: a plugin, an image or a snapshot is not here, there is no room, or this node could
-//! not apply an entry that others may have applied.
+//! Repairs stalled workers.
+//!
+//! A worker stalls if it lacks a plugin, an image, a snapshot or disk space, or if it failed to apply an entry that
+//! other replicas may have applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,37 +13,37 @@ use crate::fsm::{WorkerState, WorkerStatus};
 
 use super::{Ended, Errand, Fetch, Peer, View, Wish};
 
-/// After the first try to get a halted worker going. Each further one is followed by twice the pause.
+/// The initial backoff between attempts to repair a halted worker. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
-/// From here on the pause grows no more.
+/// The backoff stops doubling once it reaches this duration.
 const LONG_PAUSE: Duration = Duration::from_secs(60);
 
-/// What was tried for the groups.
+/// The state of each group's repair attempts.
 #[derive(Debug, Default)]
 pub(super) struct Healing {
-    /// Groups whose last snapshot that was fetched did not get the worker going.
+    /// The groups whose worker is still stalled after a snapshot was fetched.
     unhelped: BTreeSet<GroupId>,
-    /// Groups that wait for a plugin which no node gave.
+    /// The groups that wait for a plugin that no node could supply.
     unplugged: BTreeSet<GroupId>,
-    /// Groups whose worker is halted, and that were not helped lately.
+    /// The backoff of each group whose worker is still halted after a repair attempt.
     hopeless: BTreeMap<GroupId, Hopeless>,
-    /// The group whose fetch ended last. Only so many fetches run at a time, so the next ones are for
-    /// the groups behind it; otherwise those that can never be helped would keep the others waiting.
+    /// The group whose fetch finished last. Concurrent fetches are limited, so groups take turns from here. Otherwise,
+    /// unrepairable groups would starve the others.
     last: Option<GroupId>,
 }
 
-/// No other node had a snapshot behind the entry that halted a worker. It may be that none ever will.
+/// The backoff of a halted worker for which no peer had a newer snapshot. Such a snapshot may never exist.
 #[derive(Debug, Clone, Copy)]
 struct Hopeless {
-    /// No snapshot is taken before the log grows.
+    /// The commit index at the last attempt. No new snapshot can exist until it rises.
     commit: Index,
     pause: Duration,
     until: Instant,
 }
 
 impl Healing {
-    /// What gets the workers going that stand still.
+    /// Returns the actions that repair stalled workers.
     pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
         self.note(now, view);
         let workers = view.workers.values();
@@ -52,7 +54,7 @@ impl Healing {
         workers.flat_map(heal).collect()
     }
 
-    /// Takes note of how errands ended, and forgets what is over.
+    /// Records finished fetches, and forgets the groups that have recovered.
     fn note(&mut self, now: Instant, view: &View) {
         for Ended { errand, done } in &view.ended {
             let Errand::Fetch { what, .. } = errand else {
@@ -98,7 +100,7 @@ impl Healing {
         });
     }
 
-    /// A snapshot of this group was asked for.
+    /// Starts or extends a group's backoff after a snapshot fetch.
     fn rest(&mut self, now: Instant, view: &View, group: GroupId) {
         let commit = commit(view, group);
         let before = self.hopeless.get(&group);
@@ -125,8 +127,7 @@ impl Healing {
         let group = worker.group;
         let needed: Vec<_> = match &worker.state {
             WorkerState::WaitingForRoom { .. } => return vec![Wish::Retry(group)],
-            // If no node has the plugin any more, they have all gone on from snapshots behind the entry
-            // that names it.
+            // If no node has the plugin any more, they all have snapshots after the entry that references it.
             WorkerState::WaitingForPlugin { plugin } => {
                 let (plugin, at_least) = (*plugin, worker.applied + 1);
                 let behind = Fetch::Snapshot { group, at_least };
@@ -164,8 +165,8 @@ impl Healing {
         needed.into_iter().map(fetch).collect()
     }
 
-    /// The same snapshot as was lost, or a newer one. If one that was fetched did not help, only a
-    /// newer one can: another replica that stands still at the same entry has no better one.
+    /// Returns a fetch for the lost snapshot or a newer one. If a fetched snapshot did not help, only a newer one can:
+    /// a replica that is stalled at the same entry has nothing better.
     fn snapshot(&self, view: &View, group: GroupId) -> Fetch {
         let status = view.groups.get(&group);
         let lost = status.and_then(|status| status.snapshot.as_ref());
@@ -179,9 +180,8 @@ fn commit(view: &View, group: GroupId) -> Index {
     view.groups.get(&group).map_or(0, |it| it.raft.commit)
 }
 
-/// The nodes that may have what a group needs: those that answer first, and the leader, who has
-/// enough to do, late. A node on its way out, or one that runs no fsms any more, may be the only one
-/// that still has it, and comes last.
+/// Returns the peers to fetch from: connected ones first, and the busy leader late. Nodes that are leaving or no longer
+/// run fsms come last, but may have the only copy.
 fn sources(view: &View, group: GroupId) -> Vec<NodeId> {
     let leader = view.groups.get(&group).and_then(|it| it.raft.leader);
     let leads = |node: NodeId| leader.is_some_and(|leader| leader.node == node);

@@ -1,4 +1,4 @@
-//! Which replicas begin on this node, and which end.
+//! Decides which replicas this node creates and removes.
 
 use coracle_contract::MachineSpec;
 use coracle_proto::{Configuration, GroupId, Index, NodeId, ReplicaId, Role};
@@ -11,12 +11,12 @@ use super::members::first_epoch;
 use super::{Steward, StewardConfig, View, Wish};
 
 impl Steward {
-    /// Fsms that begin on this node, and first entries that a leader has forgotten over a restart.
+    /// Returns the actions that host new fsms, or resupply a first entry that a leader lost in a restart.
     pub(super) fn begun(&self, view: &View) -> Vec<Wish> {
         let epoch = first_epoch(view, self.config.epoch);
         let fsms = view.fsms().into_iter();
         let wanted = fsms.filter(|fsm| match view.groups.get(&fsm.group) {
-            // Also if it is retiring: its log has to say so first, and that takes a majority.
+            // Host even a retiring fsm: its log must record the retirement, which needs a majority.
             None => is_founder(self.config.node, fsm),
             Some(_) if view.directory.1.is_for_restore(fsm.group) => false,
             Some(status) => status.raft.role == Role::Leader && is_starting(view, fsm.group),
@@ -25,8 +25,8 @@ impl Steward {
         wanted.map(host).collect()
     }
 
-    /// Replicas that a leader has added here: they begin when it speaks to them. One that is not
-    /// hosted yet is shown again while its leader goes on asking.
+    /// Returns the actions that host replicas which a leader has added and contacted. An unhosted replica is reported
+    /// again while its leader keeps sending messages.
     pub(super) fn welcomed(&self, view: &View) -> Vec<Wish> {
         let strangers = view.strangers.iter();
         let welcome = |stranger| self.welcome(&view.directory.1, stranger);
@@ -42,7 +42,7 @@ impl Steward {
             // A founder has group 0 from the beginning.
             return (replica.born > 0).then(|| host(group, replica.born, &[], 0, None));
         }
-        // One that the directory does not know yet is told again; one that is gone stays gone.
+        // A group that the directory does not know yet is reported again. A removed group stays removed.
         let (_, fsm) = directory.fsm_of(group)?;
         // No entry of the log names the founders.
         (replica.born > 0 || is_founder(replica.node, fsm))
@@ -62,13 +62,13 @@ impl Steward {
     }
 }
 
-/// Replicas that are to go, for good.
+/// Returns the actions that permanently remove replicas.
 pub(super) fn ended(view: &View) -> Vec<Wish> {
     let (index, directory) = &view.directory;
     let groups = view.groups.values();
     let gone = groups.filter(|status| match directory.fsm_of(status.group) {
         Some((_, fsm)) => has_left(status.raft.id, fsm),
-        // One that was created after what this node has seen of the directory is not unwanted.
+        // Keep a group that is newer than this node's copy of the directory.
         None => status.group != GroupId::SYSTEM && status.group.0 <= *index,
     });
     gone.map(remove).collect()
@@ -129,7 +129,7 @@ fn host(
     })
 }
 
-/// What the first entry of the fsm's log says.
+/// Returns the machine for the first entry of the fsm's log.
 fn spec(config: &StewardConfig, directory: &DirectoryState, fsm: &Fsm, epoch: u32) -> MachineSpec {
     MachineSpec {
         plugin: fsm.plugin,
@@ -145,18 +145,18 @@ fn is_starting(view: &View, group: GroupId) -> bool {
     worker.is_none_or(|status| status.state == WorkerState::Starting)
 }
 
-/// Whether the node is to begin a replica of its own accord. Who was added later begins when the
-/// group's leader speaks to it, and who was removed does not begin again.
+/// Returns true if `node` should create its replica without being contacted. A node that was added later waits for the
+/// group's leader, and a removed founder does not return.
 fn is_founder(node: NodeId, fsm: &Fsm) -> bool {
     let first = ReplicaId { node, born: 0 };
     let members = fsm.members.as_ref();
     fsm.nodes.contains(&node) && members.is_none_or(|members| members.all().any(|id| id == first))
 }
 
-/// Whether the group's committed configuration, which is newer than this replica, is without it.
+/// Returns true if a committed configuration that is newer than `replica` excludes it.
 ///
-/// If that has an earlier replica of the same node, this one was added by an entry that was overwritten. It gives way
-/// when the leader speaks. To remove it would leave a tombstone that bars the member too.
+/// If the configuration has an earlier replica of the same node, `replica` was added by an overwritten entry, and is
+/// replaced when the leader makes contact. Removing it would leave a tombstone that also bars the real member.
 fn has_left(replica: ReplicaId, fsm: &Fsm) -> bool {
     let is_it_or_earlier = |id: ReplicaId| id.node == replica.node && id.born <= replica.born;
     fsm.members.as_ref().is_some_and(|members| {

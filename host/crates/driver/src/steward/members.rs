@@ -1,4 +1,4 @@
-//! The members of the groups that this node leads, and what their leaders tell the directory.
+//! Reconciles the members of the groups that this node leads, and reports them to the directory.
 
 use coracle_proto::{Change, Configuration, ConfigurationChange, GroupId, NodeId, Role};
 
@@ -9,11 +9,10 @@ use crate::fsm::WorkerState;
 use super::plan::{Step, next_step};
 use super::{Errand, Peer, View, Wish, command, moves};
 
-/// So many voters with the state can repair each other, so none is verified before another goes.
+/// The number of full voters that can repair each other, so that a removal needs no prior verification.
 const AMPLE_COPIES: usize = 3;
 
-/// What the leaders of the groups of fsms want. Only one wish about each group is carried out at a
-/// time, the first.
+/// Returns the actions for the fsms that this node leads. Of competing actions for a group, only the first runs.
 pub(super) fn led(view: &View) -> Vec<Wish> {
     let mut wishes = Vec::new();
     let epoch = common_epoch(view);
@@ -33,10 +32,11 @@ pub(super) fn led(view: &View) -> Vec<Wish> {
             .get(&fsm.group)
             .is_none_or(|it| it.quarantine().is_none())
         {
-            // A quarantined leader could give a new member no snapshot, and might let the only right one go.
+            // A quarantined leader cannot send a new member a snapshot, and might remove the only correct replica.
             let report = reported(status, fsm);
-            // The directory drops a leaving node unless its copy of some group's members names it. So a learner gets its vote
-            // only once it is named there: a voter that is gone from the cluster may cost the group its majority for good.
+            // The directory drops a leaving node unless it lists the node as a member of some group. A learner is
+            // therefore promoted only after it is reported: a voter that has left the cluster could cost the group its
+            // majority permanently.
             let wanted = view.directory.1.wanted(fsm);
             let next = |wanted: &Wanted| match fsm.replica_set() {
                 Some(_) => moves::next(view, status, wanted),
@@ -58,7 +58,7 @@ pub(super) fn led(view: &View) -> Vec<Wish> {
     wishes
 }
 
-/// The next step of a group that this node leads towards the members that are wanted.
+/// Returns the next step towards the `wanted` members, if this node leads the group.
 pub(super) fn changed(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
     let group = status.group;
     if status.raft.role != Role::Leader || status.raft.commit == 0 {
@@ -97,7 +97,7 @@ fn is_sound(view: &View, status: &GroupStatus) -> bool {
     })
 }
 
-/// The wanted members together with the full replicas that are to go; none if all wanted voters have their votes.
+/// Returns the wanted members plus the departing full replicas, or `None` if all wanted voters already vote.
 fn grown(status: &GroupStatus, wanted: &Wanted) -> Option<Wanted> {
     let present = GroupMembers::of(&status.raft.configuration).nodes();
     let voters = &wanted.voters | &present.voters;
@@ -108,9 +108,9 @@ fn grown(status: &GroupStatus, wanted: &Wanted) -> Option<Wanted> {
     })
 }
 
-/// Whether a wish removes a replica that may be the only sound one.
+/// Returns true if an action removes a replica that may be the only intact one.
 ///
-/// A witness has no state, and the operator has given up that of a node which is removed while it is down.
+/// A witness has no state, and an operator who removes an unreachable node has given up that node's state.
 fn deletes(view: &View, status: &GroupStatus, wish: &Wish) -> bool {
     let Wish::Begin(Errand::ChangeMembers { change, .. }) = wish else {
         return false;
@@ -152,7 +152,7 @@ fn has_applied_configuration(status: &GroupStatus) -> bool {
     status.applied >= status.raft.configuration.index
 }
 
-/// First the group's own log says that it is retired, then the directory forgets it.
+/// Returns the next step of a removal: first retire the fsm in its own log, then drop it from the directory.
 fn retire(view: &View, group: GroupId) -> Wish {
     let worker = view.workers.get(&group);
     match worker.is_some_and(|worker| worker.state == WorkerState::Retired) {
@@ -161,8 +161,8 @@ fn retire(view: &View, group: GroupId) -> Wish {
     }
 }
 
-/// The directory's copy of the members, for the listing and for those who wait for a node to be
-/// gone. It knows the first ones by itself.
+/// Returns the command that updates the directory's copy of the members, which listings and node removals use. The
+/// directory already knows the initial members.
 fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<Wish> {
     let raft = &status.raft;
     let configuration = &raft.configuration;
@@ -177,7 +177,7 @@ fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<Wish> {
     }))
 }
 
-/// The directory's copy of the plugin that the group's own log says.
+/// Returns the command that updates the directory if the group's log has changed the plugin.
 fn upgraded(view: &View, fsm: &Fsm) -> Option<Wish> {
     let spec = view.workers.get(&fsm.group)?.spec.as_ref()?;
     let report = DirectoryCommand::SetFsmPlugin {
@@ -187,13 +187,13 @@ fn upgraded(view: &View, fsm: &Fsm) -> Option<Wish> {
     (spec.plugin != fsm.plugin).then_some(command(report))
 }
 
-/// The newest engine epoch that every node of the cluster runs; 0 while one has not said which it
-/// runs. A node without it could not apply what comes after.
+/// Returns the newest engine epoch that all nodes support, or 0 until all have reported. A node without an epoch could
+/// not apply the entries after the switch.
 pub(super) fn common_epoch(view: &View) -> u32 {
     common_epoch_with(view, 0)
 }
 
-/// The epoch of an fsm that is created. A node that is down must not leave it without callers, which the first one lacks.
+/// Returns the epoch for a new fsm. A node that is down must not force the first epoch, which lacks callers.
 pub(super) fn first_epoch(view: &View, assumed: u32) -> u32 {
     match common_epoch_with(view, assumed) {
         0 => assumed,
@@ -201,7 +201,7 @@ pub(super) fn first_epoch(view: &View, assumed: u32) -> u32 {
     }
 }
 
-/// A node that has not said which epochs it runs is taken to run those up to `assumed`.
+/// Returns the newest common epoch, assuming that nodes without a report support those up to `assumed`.
 fn common_epoch_with(view: &View, assumed: u32) -> u32 {
     let nodes = view.directory.1.members.nodes.keys();
     let said = |node| view.epochs.get(node).filter(|it| !it.is_empty());
@@ -214,7 +214,7 @@ fn common_epoch_with(view: &View, assumed: u32) -> u32 {
     common.and_then(|it| it.last().copied()).unwrap_or(0)
 }
 
-/// An fsm that runs under an older epoch than it could.
+/// Returns the action that moves a running fsm to `epoch`, if it uses an older one.
 fn aged(view: &View, group: GroupId, epoch: u32) -> Option<Wish> {
     let worker = view.workers.get(&group)?;
     let older = worker.spec.as_ref()?.epoch < epoch;

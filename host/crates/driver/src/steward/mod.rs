@@ -1,19 +1,16 @@
-//! The steward of a node: decides which groups live here, who their members are, and what is
-//! fetched from other nodes.
+//! The reconciler of a node: decides which groups the node hosts, their members, and what to fetch from peers.
 //!
-//! The directory (group 0) says what is wanted. Each node's steward compares that with what it sees
-//! and returns the next steps as [`Wish`]es. It does nothing itself: it has no thread, no clock and
-//! no randomness, so that the host and the simulator run the same decisions.
+//! The directory (group 0) holds the desired state. The steward on each node compares that with the observed state, and
+//! returns the next actions as [`Wish`]es. It has no thread, clock or randomness, so the host and the simulator make
+//! the same decisions.
 //!
-//! Whoever polls it does three things, again and again:
+//! The caller runs this loop:
 //!
-//! 1. Take a [`View`], in the order of its fields, and call [`Steward::turn`]. It may be a view of only
-//!    those groups that [`Steward::focus`] asks for.
-//! 2. Carry the wishes out, in their order. An [`Errand`] takes time and runs beside the others; show
-//!    in [`View::ended`] how it ended.
-//! 3. Wait until [`Steward::deadline`], or until something has happened: an errand has ended, a leader
-//!    has spoken to a replica that is not here, group 0 has applied something, a group has another
-//!    leader or another configuration.
+//! 1. Capture a [`View`], in the order of its fields, and call [`Steward::turn`]. The view may be limited to the
+//!    groups that [`Steward::focus`] returns.
+//! 2. Perform the actions in order. Run each [`Errand`] in the background, and report its result in [`View::ended`].
+//! 3. Wait until [`Steward::deadline`], or until a task finishes, a leader contacts an unhosted replica, group 0
+//!    applies an entry, or a group changes its leader or configuration.
 //!
 //! For example, node 4 has joined a cluster of three, and an fsm runs in group 9, which node 1 leads:
 //!
@@ -66,12 +63,12 @@ pub use spread::{Led, Move, spread};
 pub use view::{Ended, Peer, View};
 pub use wish::{Errand, Fetch, Stop, Wish};
 
-/// What a steward is told once, when its node starts.
+/// The settings of a steward, fixed at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StewardConfig {
     pub node: NodeId,
-    /// The entry up to which group 0 was applied here in the last run, 0 in the first. Until it is
-    /// applied again the directory is older than what was acted upon, and is not trusted.
+    /// Group 0's applied index before the restart, or 0 on the first start. The directory is not trusted until it
+    /// reaches this index again, because the node has already acted on newer states.
     pub mark: Index,
     /// The name of the cluster, if this node has to found it.
     pub cluster: String,
@@ -79,22 +76,22 @@ pub struct StewardConfig {
     pub founders: Vec<Founder>,
     /// SHA-256 of the first access token, if this node has to found the cluster.
     pub admin: Option<Digest>,
-    /// Where this node is reached now, if the others may have been told another place.
+    /// This node's current address, if peers may know a different one.
     pub moved: Option<Address>,
-    /// The contract of fsms that are created.
+    /// The contract of new fsms.
     pub contract: String,
-    /// The newest engine epoch that a node is taken to run while it has not said which it does.
+    /// The newest engine epoch assumed for a node that has not reported its epochs.
     pub epoch: u32,
 }
 
-/// Where a node is reached.
+/// The network addresses of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     pub quic: String,
     pub http: String,
 }
 
-/// Decides for one node; see the [module](self).
+/// Reconciles one node with the directory. See the [module](self).
 #[derive(Debug)]
 pub struct Steward {
     config: StewardConfig,
@@ -107,7 +104,7 @@ pub struct Steward {
 }
 
 impl Steward {
-    /// The steward of a node that starts.
+    /// Creates the steward of a starting node.
     pub fn new(config: StewardConfig) -> Self {
         Self {
             nodes: Nodes::new(config.moved.clone()),
@@ -120,10 +117,10 @@ impl Steward {
         }
     }
 
-    /// The groups that the next turn has to see, for [`View::only`]; none if it has to see all.
+    /// Returns the groups that the next view must include, for [`View::only`], or `None` for all groups.
     ///
-    /// `changed`: the groups that have begun or ended here, or have another leader, configuration or state of
-    /// their worker, since the last call. `ended`: what the view is going to show.
+    /// `changed` lists the groups that were created or removed locally, or whose leader, configuration or worker state
+    /// has changed, since the last call. `ended` lists the finished tasks that the view will report.
     pub fn focus(
         &mut self,
         now: Instant,
@@ -136,7 +133,7 @@ impl Steward {
             .next(now, directory, changed.into_iter().chain(ended))
     }
 
-    /// Looks at the view and returns what is to be done now, in this order.
+    /// Returns the actions that `view` calls for, in the order in which to perform them.
     pub fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
         self.errands.note(now, &view.ended);
         let mut wishes = Vec::new();
@@ -167,14 +164,13 @@ impl Steward {
         wishes
     }
 
-    /// When to call `turn` at the latest, though nothing has happened.
+    /// Returns the latest time for the next call of `turn`, even without events.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// Whether the directory may be acted upon. A replica of group 0 that is halted or waits may have
-    /// no state though its log says how far it has come: every fsm would seem to be unwanted, and
-    /// would be removed for good.
+    /// Returns true if it is safe to act on the directory. A halted or waiting replica of group 0 may have an applied
+    /// index but no state. Every fsm would then appear unwanted, and be removed permanently.
     pub fn trusts(&self, view: &View) -> bool {
         let system = view.workers.get(&GroupId::SYSTEM);
         system.is_some_and(|system| {
@@ -183,8 +179,7 @@ impl Steward {
         })
     }
 
-    /// Whether nothing is under way, nothing waits for its time, group 0 has a leader, and all other
-    /// groups are silent.
+    /// Returns true if no task is running or scheduled, group 0 has a leader, and all other groups are quiescent.
     fn is_idle(&self, view: &View) -> bool {
         let silent = view.groups.values().all(|status| match status.group {
             GroupId::SYSTEM => status.raft.leader.is_some(),

@@ -1,7 +1,7 @@
-//! The next step of a group whose replicas the cluster moves.
+//! Plans the membership changes of automatic replica moves.
 //!
-//! An operator who removes a voter has decided to do without it. Nobody has asked for a move, so it waits for as long as it
-//! would leave the group with fewer current copies.
+//! An operator who removes a voter accepts the loss of a copy. An automatic move has no such approval, so it waits
+//! while it would leave the group with fewer up-to-date copies.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option
     };
     let is_safe = is_reported(view, status.group, &status.raft)
         && keeps_copies(view, &status.raft, wanted, &change.changes);
-    // Without changes, it only leaves a joint configuration, which is never reported.
+    // An empty change only leaves a joint configuration, which is never reported.
     (is_safe || change.changes.is_empty()).then_some(wish)
 }
 
@@ -36,7 +36,8 @@ fn is_reported(view: &View, group: GroupId, raft: &Status) -> bool {
     known >= raft.configuration.index
 }
 
-/// The groups that this node leads and that move. No event says that a learner has caught up, so they are looked at often.
+/// Returns the moving groups that this node leads. They are polled, because no event reports that a learner has caught
+/// up.
 pub(super) fn under_way(view: &View) -> Vec<GroupId> {
     let led = view
         .groups
@@ -51,7 +52,7 @@ pub(super) fn under_way(view: &View) -> Vec<GroupId> {
     led.map(|it| it.group).filter(moves).collect()
 }
 
-/// A leader that is to go first hands over to a voter that stays, so that one change swaps it for its successor.
+/// Transfers leadership from a departing leader to a remaining voter, so that one change can swap in the successor.
 fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
     if wanted.voters.contains(&status.raft.id.node) {
         return None;
@@ -61,9 +62,9 @@ fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
     changed(status, &staying).filter(|it| matches!(it, Wish::Begin(Errand::HandOver { .. })))
 }
 
-/// Whether these changes give votes only to current replicas, and take none before its successor has one.
+/// Returns true if `changes` promote only up-to-date replicas, and remove no vote before its successor has one.
 fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change]) -> bool {
-    // A witness has to go before its node can get a full replica, so it cannot wait for that successor.
+    // A witness must be removed before its node can get a full replica, so it cannot wait for that successor.
     let present = GroupMembers::of(&raft.configuration).nodes();
     let before = &present.voters | &(&present.witnesses - &wanted.voters);
     let mut after = before.clone();
@@ -91,7 +92,7 @@ fn is_current(view: &View, raft: &Status, node: NodeId) -> bool {
     // In a short log, a replica that still waits for its snapshot is not many entries behind.
     let mut peers = raft.peers.iter();
     let has_state = peers.any(|it| it.id.node == node && it.matched >= raft.configuration.index);
-    // A silent group does not find out by itself who has gone.
+    // A quiescent group does not detect unreachable peers itself.
     let is_there = view.peers.get(&node) == Some(&Peer::Connected);
     node == raft.id.node || has_state && is_there && has_caught_up(raft, node)
 }

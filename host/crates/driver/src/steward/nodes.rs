@@ -1,4 +1,4 @@
-//! The nodes of the cluster: who becomes what, who is gone, and what each does for itself.
+//! Reconciles the cluster's nodes: role changes, removals, and this node's own address, priority and key.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use super::plan::has_caught_up;
 use super::since::Since;
 use super::{Address, Errand, Fetch, Peer, StewardConfig, Stop, View, Wish, command, members};
 
-/// A learner is given its vote when it has kept up for so long.
+/// How long a learner must keep up before it is promoted.
 const STABLE_FOR: Duration = Duration::from_secs(2);
 
-/// A node that was removed stays a member of group 0 for so long, so that it hears of it.
+/// How long a removed node stays in group 0, so that it learns of its removal.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// What is remembered of the nodes between two turns.
+/// The state about cluster nodes that persists between turns.
 #[derive(Debug)]
 pub(super) struct Nodes {
     /// Learners that keep up.
@@ -30,9 +30,9 @@ pub(super) struct Nodes {
     /// Members of group 0 that the directory has dropped.
     dropped: Since,
     orphans: Orphans,
-    /// The election priority that the node was told.
+    /// The election priority last given to the node.
     priority: u8,
-    /// Where this node is reached, until the directory has it.
+    /// This node's new address, until the directory has it.
     moved: Option<Address>,
 }
 
@@ -47,21 +47,21 @@ impl Nodes {
         }
     }
 
-    /// Whether nothing waits for its time.
+    /// Returns true if no promotion, removal or address change is pending.
     pub(super) fn are_settled(&self) -> bool {
         let waiting = [&self.caught_up, &self.dropped];
         waiting.iter().all(|since| since.is_empty()) && self.moved.is_none()
     }
 
-    /// What a node that has moved tells the others. It needs no directory for that: until they know,
-    /// they cannot bring it up to date.
+    /// Returns the task that announces this node's new address. It must not depend on the directory, which peers cannot
+    /// replicate to this node until they know the address.
     pub(super) fn tell_address(&self, view: &View) -> Option<Wish> {
         let to = view.peers.keys().copied().collect();
         let quic = self.moved.as_ref()?.quic.clone();
         Some(Wish::Begin(Errand::TellAddress { to, quic }))
     }
 
-    /// What a member of group 0 wants, given a directory that can be trusted.
+    /// Returns the actions of a member of group 0. The directory must be trusted.
     pub(super) fn turn(&mut self, now: Instant, config: &StewardConfig, view: &View) -> Vec<Wish> {
         let directory = &*view.directory.1;
         let Some(system) = view.groups.get(&GroupId::SYSTEM) else {
@@ -95,7 +95,7 @@ impl Nodes {
                 founders: config.founders.clone(),
             }));
         }
-        // An older node could not apply it.
+        // An older node could not apply `FoundAccess`.
         let is_known = || Gate::Access.is_open_in(members::common_epoch(view));
         if let Some(token) = config.admin.filter(|_| directory.access.is_empty())
             && is_known()
@@ -106,7 +106,7 @@ impl Nodes {
         let staged = self.staged(now, directory, system);
         let staged = staged.map(|node| DirectoryCommand::CompleteStaging { node, expected });
         let departed = || {
-            // It may take a look at all fsms, in every turn.
+            // Only the leader checks, because this may scan all fsms in every turn.
             if system.raft.role != Role::Leader {
                 return None;
             }
@@ -116,7 +116,7 @@ impl Nodes {
         staged.or_else(departed).map(command)
     }
 
-    /// The learner that is to become something else and has kept up for long enough.
+    /// Returns a learner that awaits another role and has kept up for long enough.
     fn staged(
         &mut self,
         now: Instant,
@@ -133,7 +133,7 @@ impl Nodes {
         lasting.first().copied()
     }
 
-    /// The members that group 0 is to have. A node that was removed stays a little longer.
+    /// Returns the desired members of group 0. A removed node stays a little longer.
     fn wanted_system(
         &mut self,
         now: Instant,
@@ -159,7 +159,7 @@ impl Nodes {
         wanted
     }
 
-    /// The election priority that the directory gives this node.
+    /// Returns the action that applies this node's election priority, if the directory has changed it.
     fn own_priority(&mut self, node: NodeId, directory: &DirectoryState) -> Option<Wish> {
         let priority = directory.members.nodes.get(&node)?.priority;
         let changed = priority != self.priority;
@@ -167,7 +167,7 @@ impl Nodes {
         changed.then_some(Wish::Tell(Event::SetPriority(priority)))
     }
 
-    /// A node that was started elsewhere than the directory says tells it.
+    /// Returns the command that updates this node's address in the directory.
     fn own_address(
         &mut self,
         node: NodeId,
@@ -178,7 +178,7 @@ impl Nodes {
         let known = nodes.get(&node)?;
         let Address { mut quic, http } = self.moved.clone()?;
         if nodes.iter().any(|(id, it)| *id != node && it.quic == quic) {
-            // Nodes that have swapped addresses would wait for each other for ever, so each gives up its old one first.
+            // Nodes that have swapped addresses would deadlock, so each releases its old address first.
             let nowhere = format!("moving-{node}");
             if known.quic != nowhere {
                 quic = nowhere;
@@ -201,9 +201,8 @@ impl Nodes {
     }
 }
 
-/// Whether a node has left for good: the directory has dropped it, and group 0 is committed to be
-/// without it. Until then everybody goes on talking to it, and it must not stop: group 0 may need its
-/// vote, even to let it go.
+/// Returns true if the directory has dropped `node`, and a committed configuration of group 0 excludes it. Until then,
+/// the node must keep running and stay connected: group 0 may need its vote, even to remove it.
 pub fn has_left(
     node: NodeId,
     directory: &(Index, Arc<DirectoryState>),
@@ -211,7 +210,7 @@ pub fn has_left(
 ) -> bool {
     let (index, directory) = directory;
     let members = system.configuration.members();
-    // Members from before the directory's state say nothing: the node may have joined since.
+    // A configuration older than the directory proves nothing: the node may have joined since.
     system.applied >= *index
         // No entry names the founders, so a node that joined knows no members before the first change.
         && !members.is_empty()
@@ -219,15 +218,15 @@ pub fn has_left(
         && members.iter().all(|id| id.node != node)
 }
 
-/// A node that was removed while it was away learns it from those who refuse it. It needs no
-/// directory for that: nobody brings it up to date any more.
+/// Stops this node if a peer refuses it as removed. A node that was removed while down cannot learn this from the
+/// directory, which it no longer receives.
 pub(super) fn refused(view: &View) -> Option<Wish> {
     let mut peers = view.peers.iter();
     let refusing = peers.find(|(_, peer)| **peer == Peer::RefusesRemoved);
     refusing.map(|(by, _)| Wish::Stop(Stop::RefusedBy(*by)))
 }
 
-/// A leaving node that no fsm's group counts on any more.
+/// Returns a leaving node on which no fsm's group depends any more.
 fn departed(directory: &DirectoryState) -> Option<NodeId> {
     let mut leaving = directory.members.nodes.iter().filter(|(_, it)| it.leaving);
     let free = |node: &NodeId| {
@@ -240,9 +239,9 @@ fn departed(directory: &DirectoryState) -> Option<NodeId> {
     leaving.find(|(node, _)| free(node)).map(|(node, _)| *node)
 }
 
-/// A node that may lead group 0 may have to let others in, and needs the authority's key for it. Also
-/// one that is a witness of the fsms: group 0 runs on it in full. Those that vote are asked first; one
-/// that voted once may be the only one that has it.
+/// Returns the task that fetches the certificate authority's key, which any potential leader of group 0 needs to admit
+/// nodes. This includes witnesses, which run group 0 in full. Voters are asked first, but a former voter may have the
+/// only copy.
 fn lacks_authority(node: NodeId, view: &View) -> Option<Wish> {
     let nodes = &view.directory.1.members.nodes;
     let votes = |node: &NodeId| {
@@ -257,7 +256,7 @@ fn lacks_authority(node: NodeId, view: &View) -> Option<Wish> {
     wanted.then_some(Wish::Begin(Errand::Fetch { what, from }))
 }
 
-/// A node that has left stops, and is cut off by the others, which tells it.
+/// Stops this node if it has left. Otherwise disconnects the peers that have left, which notifies them.
 fn parted(own: NodeId, view: &View) -> Vec<Wish> {
     let Some(system) = view.workers.get(&GroupId::SYSTEM) else {
         return Vec::new();

@@ -1,6 +1,7 @@
-//! Fsms that are to be removed, and whose majority is lost for good.
+//! Drops retiring fsms whose majority is permanently lost.
 //!
-//! Their logs can never say that they are retired. They would keep their names, and their lost nodes in the cluster.
+//! Their logs can never record the retirement, so they would keep their names and block the removal of their lost
+//! nodes.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::since::Since;
 use super::{Peer, View, Wish, command};
 use crate::directory::DirectoryCommand;
 
-/// A node that an operator has removed counts as lost once it has not answered for so long.
+/// How long a leaving node must be unreachable before it counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
@@ -20,7 +21,7 @@ pub(super) struct Orphans {
 }
 
 impl Orphans {
-    /// What the leader of group 0 wants.
+    /// Returns the commands with which the leader of group 0 drops such fsms.
     pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
         let leaving = view
             .directory

@@ -1,4 +1,4 @@
-//! The next step of one group from the members it has to those that are wanted.
+//! Plans the next step from a group's current members to its desired members.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,7 @@ use coracle_proto::{
 
 use crate::directory::Wanted;
 
-/// A learner whose log is at most so many entries behind may be given a vote: it makes up for
-/// them while the change is being committed.
+/// The maximum lag, in entries, at which a learner is promoted. It catches up while the change commits.
 const MAX_LAG: u64 = 250;
 
 /// Whether the leader with this status has heard from a node lately.
@@ -19,24 +18,24 @@ pub fn is_active(status: &Status, node: NodeId) -> bool {
     node == status.id.node || peers.any(|peer| peer.id.node == node && peer.active)
 }
 
-/// Whether a learner of the leader with this status may be given a vote.
+/// Returns true if the learner on `node` may be promoted, according to its leader's `status`.
 pub(super) fn has_caught_up(status: &Status, node: NodeId) -> bool {
-    // One below the floor still waits for a snapshot, however short the log is.
+    // A learner below the floor still needs a snapshot, however short the log is.
     let least = (status.last.index.saturating_sub(MAX_LAG)).max(status.floor.index);
     let mut peers = status.peers.iter();
     peers.any(|peer| peer.id.node == node && peer.active && peer.matched >= least)
 }
 
-/// What the leader of a group does next.
+/// The next membership action of a group's leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing: its members are those that are wanted.
+    /// The group has the desired members.
     Done,
-    /// Nothing now: something is under way, or has to catch up first.
+    /// Wait for a change in progress, or for a replica to catch up.
     Wait,
-    /// This node is to lose its vote: another has to lead first.
+    /// Transfer leadership, because this node is about to lose its vote.
     HandOver(NodeId),
-    /// This.
+    /// Propose this membership change.
     Change(ConfigurationChange),
 }
 
@@ -75,7 +74,7 @@ pub(super) fn next_step(status: &Status, wanted: &Wanted) -> Step {
     let changes: Vec<Change> = match (promotions.is_empty(), departures.is_empty()) {
         (true, true) if late => return Step::Wait,
         (true, true) => return Step::Done,
-        // The place of one that goes is taken by one that comes: wait for it.
+        // Delay removals until the replacement has caught up.
         (_, false) if late => promotions,
         _ if departs && !promotions.is_empty() => promotions,
         _ if departs => match members.successor(wanted, own) {
@@ -128,7 +127,7 @@ impl<'a> LedMembers<'a> {
             || self.witnesses.contains(&node)
     }
 
-    /// Those who come. Who is to vote learns first; a witness has nothing to learn.
+    /// Returns the changes that add members. Future voters join as learners, and witnesses join directly.
     fn newcomers(&self, wanted: &Wanted) -> Vec<Change> {
         let full = wanted.voters.iter().chain(&wanted.learners);
         let learners = full
@@ -141,8 +140,8 @@ impl<'a> LedMembers<'a> {
             .map(|node| Change::Witness(*node));
         let newcomers: Vec<Change> = learners.collect();
         if newcomers.is_empty() {
-            // One at a time: it counts at once, and has to be reached first. It may also be gone from the
-            // cluster, which this leader hears of later. So the others must be able to go on without it.
+            // Add one witness at a time: it counts towards the quorum before it has been reached. It may even have left
+            // the cluster without this leader's knowledge, so the others must form a majority without it.
             let may_come = self.all_active() && self.witnesses.len() + 1 < self.voters.len();
             return witnesses.take(1).filter(|_| may_come).collect();
         }
@@ -157,8 +156,8 @@ impl<'a> LedMembers<'a> {
             .collect()
     }
 
-    /// Witnesses that are to be voters. They go first and alone, and come back as other replicas: if the
-    /// voters of today went with them, nobody would be left who has the data.
+    /// Returns the removals of witnesses that are to rejoin as full voters. They are removed first and separately: if
+    /// the current voters left with them, no replica with the data would remain.
     fn returning(&self, wanted: &Wanted) -> Vec<Change> {
         let returning = self.witnesses.intersection(&wanted.voters);
         returning.map(|node| Change::Remove(*node)).collect()
@@ -170,8 +169,8 @@ impl<'a> LedMembers<'a> {
         learners.any(|node| is_active(self.status, *node) && !has_caught_up(self.status, *node))
     }
 
-    /// Those who go or lose their vote. A witness cannot become anything else, nor the other way
-    /// round: it goes, and comes back as another replica.
+    /// Returns the removals and demotions. A replica cannot change to or from a witness, so it is removed and added
+    /// again.
     fn departures(&self, wanted: &Wanted) -> Vec<Change> {
         let demoted = self.voters.intersection(&wanted.learners);
         let demoted = demoted.map(|node| Change::Learner(*node));
@@ -184,7 +183,7 @@ impl<'a> LedMembers<'a> {
             .collect()
     }
 
-    /// Who leads best once `own` has gone: the voter that stays and has the most of the log.
+    /// Returns the best successor of the leader `own`: the remaining voter with the longest matched log.
     fn successor(&self, wanted: &Wanted, own: NodeId) -> Option<NodeId> {
         let stay = self.status.peers.iter().filter(|peer| {
             let node = peer.id.node;
@@ -195,7 +194,7 @@ impl<'a> LedMembers<'a> {
             .map(|peer| peer.id.node)
     }
 
-    /// Whether the voters of the configuration that results and can be reached are a majority.
+    /// Returns true if a majority of the voters is reachable after `changes`.
     fn keep_quorum(&self, changes: &[Change]) -> bool {
         let mut voters: BTreeSet<NodeId> = self.voters.union(&self.witnesses).copied().collect();
         for change in changes {

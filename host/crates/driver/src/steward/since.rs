@@ -1,16 +1,16 @@
-//! For how long something has been so.
+//! Tracks how long nodes have met a condition.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coracle_proto::{Instant, NodeId};
 
-/// Since when each of some nodes has been in a state.
+/// The time since which each node has continuously met a condition.
 #[derive(Debug, Default)]
 pub(super) struct Since(BTreeMap<NodeId, Instant>);
 
 impl Since {
-    /// These nodes are in the state now, and no others. Returns those that have been for so long.
+    /// Records that exactly `nodes` meet the condition now. Returns those that have met it for at least `time`.
     pub(super) fn lasting(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! How the leaderships of fsms are spread over the nodes.
+//! Balances the leaderships of fsms across the nodes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ pub struct Led {
     pub configuration: Configuration,
 }
 
-/// A leadership that is to go to another node.
+/// A planned leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     pub fsm: String,
@@ -25,18 +25,18 @@ pub struct Move {
     pub to: NodeId,
 }
 
-/// One group to be spread.
+/// A group to balance.
 #[derive(Debug, Clone)]
 struct Placed {
     fsm: String,
     group: GroupId,
     leader: NodeId,
-    /// The voters that may lead it.
+    /// The voters that may lead the group.
     candidates: BTreeSet<NodeId>,
 }
 
-/// The transfers after which no node leads two more groups than another that could lead one of
-/// them. `drained`: the nodes that are to lead nothing.
+/// Returns the transfers after which no node leads two more groups than another that could lead one of them. Nodes in
+/// `drained` should lead nothing.
 pub fn spread(directory: &DirectoryState, drained: &BTreeSet<NodeId>, led: &[Led]) -> Vec<Move> {
     let placed = led.iter().map(|led| {
         let voters = led
@@ -54,8 +54,7 @@ pub fn spread(directory: &DirectoryState, drained: &BTreeSet<NodeId>, led: &[Led
     plan(&mut placed.collect::<Vec<_>>())
 }
 
-/// Those of the voters that stay and have the highest priority among them. A drained one counts
-/// only if all are.
+/// Returns the remaining voters with the highest priority. Drained voters count only if all are drained.
 fn preferred(
     directory: &DirectoryState,
     drained: &BTreeSet<NodeId>,
@@ -75,8 +74,7 @@ fn preferred(
         .collect()
 }
 
-/// The transfers after which the leaders are as even as the groups' voters allow: each makes the
-/// fullest node's load one less and that of an emptier one, at least two below, one more.
+/// Balances the leaders greedily: each transfer moves a group to a node that leads at least two groups fewer.
 fn plan(groups: &mut [Placed]) -> Vec<Move> {
     let before: Vec<_> = groups.iter().map(|group| group.leader).collect();
     let mut loads = Loads::default();
@@ -105,7 +103,7 @@ fn plan(groups: &mut [Placed]) -> Vec<Move> {
     moves
 }
 
-/// What the nodes lead. A move is chosen among the pairs of nodes, which are few however many groups there are.
+/// The leadership load of each node. Moves are chosen among node pairs, whose number does not grow with the groups.
 #[derive(Debug, Default)]
 struct Loads {
     led: BTreeMap<NodeId, usize>,

@@ -1,4 +1,4 @@
-//! What a steward is shown.
+//! The input of the steward.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,46 +12,45 @@ use crate::{GroupStatus, Stranger};
 
 use super::Errand;
 
-/// Everything that a steward sees in one turn. The parts are pictures of different moments: take
-/// them in the order in which they stand here, so that nothing looks unwanted only because the
-/// directory is older than the group.
+/// The input of one steward turn. The fields are not captured atomically: capture them in declaration order, so that no
+/// group appears unwanted merely because the directory is older than the group.
 #[derive(Debug, Clone, Default)]
 pub struct View {
-    /// The groups that `workers` and `groups` are about ([`Steward::focus`](super::Steward::focus)); none if they
-    /// are about all. With some, `stored` and `named` are not looked at.
+    /// The groups that `workers` and `groups` cover ([`Steward::focus`](super::Steward::focus)), or `None` for all. If
+    /// set, `stored` and `named` are ignored.
     pub only: Option<BTreeSet<GroupId>>,
-    /// The plugins and images that are here, and when each was last stored or asked for, by the clock of
+    /// The local plugins and images, each with the time when it was last stored or requested, by the clock of
     /// [`Steward::turn`](super::Steward::turn).
     pub stored: BTreeMap<Attachment, Instant>,
-    /// Those that the logs here name, and whether this node needs them if it starts again now.
+    /// The files that local logs reference, and whether a restart would need each.
     pub named: BTreeMap<Attachment, bool>,
-    /// What the workers say of themselves ([`Worker::status`](crate::fsm::Worker::status)).
+    /// The status of each worker ([`Worker::status`](crate::fsm::Worker::status)).
     pub workers: BTreeMap<GroupId, WorkerStatus>,
-    /// What the node says of its groups ([`Node::statuses`](crate::Node::statuses)).
+    /// The status of each group ([`Node::statuses`](crate::Node::statuses)).
     pub groups: BTreeMap<GroupId, GroupStatus>,
-    /// The directory as this node has it, and the index of the entry that it is the state after
+    /// This node's copy of the directory, with its applied index
     /// ([`DirectoryHandle::latest`](crate::directory::DirectoryHandle::latest)).
     pub directory: (Index, Arc<DirectoryState>),
-    /// The other nodes that this one knows, and how it stands with them.
+    /// The connection state of each known peer.
     pub peers: BTreeMap<NodeId, Peer>,
-    /// The engine epochs that each node runs, this one included, as far as it has said so.
+    /// The engine epochs that each node has reported, including this node.
     pub epochs: BTreeMap<NodeId, BTreeSet<u32>>,
-    /// Replicas of this node that leaders speak to and that it does not host
-    /// ([`Outbox::strangers`](crate::Outbox::strangers)). Each is shown once.
+    /// The replicas that leaders address but this node does not host ([`Outbox::strangers`](crate::Outbox::strangers)).
+    /// Each appears in one view.
     pub strangers: Vec<Stranger>,
-    /// How errands ended. Each is shown once.
+    /// The finished tasks. Each appears in one view.
     pub ended: Vec<Ended>,
-    /// This node has not got the key with which new nodes are let in.
+    /// Whether this node lacks the certificate authority's key, which is needed to admit nodes.
     pub lacks_authority: bool,
 }
 
 impl View {
-    /// Whether it says anything of this group, if only that it is not here.
+    /// Returns true if the view covers `group`, whether or not the group is hosted.
     pub(super) fn shows(&self, group: GroupId) -> bool {
         self.only.as_ref().is_none_or(|only| only.contains(&group))
     }
 
-    /// The fsms of the groups that it shows.
+    /// Returns the fsms that the view covers.
     pub(super) fn fsms(&self) -> Vec<&Fsm> {
         let directory = &self.directory.1;
         let Some(only) = &self.only else {
@@ -62,21 +61,21 @@ impl View {
     }
 }
 
-/// How this node stands with another.
+/// The state of the connection to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Peer {
-    /// It answers.
+    /// The peer is reachable.
     Connected,
-    /// It cannot be reached.
+    /// The peer is unreachable.
     Away,
-    /// It refuses this node, which was removed from the cluster.
+    /// The peer refuses this node, because this node was removed from the cluster.
     RefusesRemoved,
 }
 
-/// How an errand ended.
+/// The result of a steward's task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
     pub errand: Errand,
-    /// Whether it was done. If not, it may have been done all the same.
+    /// Whether the task succeeded. A failed task may still have taken effect.
     pub done: bool,
 }

@@ -1,4 +1,4 @@
-//! What a steward wants done.
+//! The actions that the steward requests.
 
 use coracle_contract::Digest;
 use coracle_proto::{ConfigurationChange, GroupId, Index, Instant, NodeId};
@@ -8,20 +8,18 @@ use crate::directory::DirectoryCommand;
 use crate::operations::OperationEntry;
 use crate::payload::Attachment;
 
-/// Something that a steward wants done: plain data, which whoever polls the steward carries out.
+/// An action that the steward's caller performs.
 ///
-/// A wish is made for what was seen, and the world may have moved on until it is carried out. So it
-/// names what it was decided on, and those who would be harmed refuse it if that has changed: a
-/// removal names the replica and its configuration ([`Event::Remove`]), a change of members the
-/// configuration that it changes, a command about a node the index of the members, and what is to be
-/// discarded when it was last used.
+/// The state may change before an action is performed, so harmful actions carry a precondition and are refused if it no
+/// longer holds. A removal names the replica and its configuration ([`Event::Remove`]), a membership change the current
+/// configuration, a node command the membership index, and a discard the time of last use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wish {
     /// Give this event to the node.
     Tell(Event),
     /// Have the group's worker try again ([`Task::Retry`](crate::task::Task::Retry)).
     Retry(GroupId),
-    /// Cut the connections with a node that is no member any more.
+    /// Close the connections to a node that is no longer a member.
     Disconnect(NodeId),
     /// Stop this node.
     Stop(Stop),
@@ -31,12 +29,12 @@ pub enum Wish {
         /// As in [`View::stored`](super::View::stored).
         since: Instant,
     },
-    /// Begin something that takes time, beside whatever else is under way.
+    /// Start a background task.
     Begin(Errand),
 }
 
-/// Something that takes time. How it ended is shown to the steward once
-/// ([`View::ended`](super::View::ended)); until then it wants nothing else of the same kind.
+/// A background task. Its result is reported once in [`View::ended`](super::View::ended). Until then, the steward
+/// starts no other task on the same subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Errand {
     /// Change the members of a group that this node leads ([`Event::ChangeMembers`]).
@@ -49,8 +47,7 @@ pub enum Errand {
     HandOver { group: GroupId, to: NodeId },
     /// Retire a group that this node leads ([`Body::Retire`](crate::payload::Body::Retire)).
     Retire(GroupId),
-    /// Have an fsm that this node leads go on under a newer engine epoch
-    /// ([`Body::Epoch`](crate::payload::Body::Epoch)).
+    /// Switch an fsm that this node leads to a newer engine epoch ([`Body::Epoch`](crate::payload::Body::Epoch)).
     Epoch {
         /// The group.
         group: GroupId,
@@ -62,51 +59,50 @@ pub enum Errand {
         group: GroupId,
         entry: OperationEntry,
     },
-    /// Have the directory apply a command, at the leader of group 0.
+    /// Submit a directory command to the leader of group 0.
     Command(DirectoryCommand),
-    /// Get something from another node.
+    /// Fetch an item from another node.
     Fetch {
-        /// What is needed.
+        /// The item to fetch.
         what: Fetch,
-        /// Whom to ask, one after the other.
+        /// The nodes to try, in order.
         from: Vec<NodeId>,
     },
-    /// Tell these nodes at which QUIC address this one is reached now.
+    /// Announce this node's current QUIC address to these nodes.
     TellAddress { to: Vec<NodeId>, quic: String },
 }
 
-/// What is fetched from another node.
+/// An item to fetch from another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fetch {
-    /// A plugin. When it is here, the group's worker is to try again.
+    /// A plugin. Once it has arrived, tell the group's worker to retry.
     Plugin {
-        /// The group whose worker waits for it.
+        /// The group whose worker needs the plugin.
         group: GroupId,
         plugin: Digest,
     },
-    /// An image. When it is here, the group's worker is to try again.
+    /// An image. Once it has arrived, tell the group's worker to retry.
     Image {
-        /// The group whose worker waits for it.
+        /// The group whose worker needs the image.
         group: GroupId,
         image: Digest,
     },
-    /// The newest snapshot that the other node has. When it is here, the node is told
-    /// ([`Event::SnapshotFetched`]).
+    /// The peer's newest snapshot. Report its arrival with [`Event::SnapshotFetched`].
     Snapshot {
-        /// The group whose worker waits for it.
+        /// The group whose worker needs the snapshot.
         group: GroupId,
-        /// One that is older than this is of no use.
+        /// The minimum acceptable snapshot index.
         at_least: Index,
     },
-    /// The key with which new nodes are let in.
+    /// The certificate authority's key, which is needed to admit nodes.
     AuthorityKey,
 }
 
 /// Why a node has to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
-    /// The directory says that it was removed from the cluster, and no group needs it any more.
+    /// The directory has removed the node, and no group needs it any more.
     Removed,
-    /// It was removed while it was away: this node says so.
+    /// The given peer reports that the node was removed while it was unreachable.
     RefusedBy(NodeId),
 }
