@@ -1,7 +1,6 @@
-//! Who may do what: the access tokens of the cluster's clients.
+//! The access tokens of the cluster's clients, with their roles and scopes.
 //!
-//! A token is a secret word. The directory keeps only its SHA-256, so that nobody who reads the
-//! directory can use it.
+//! The directory stores only the SHA-256 of each secret, so reading the directory reveals no usable token.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -14,27 +13,27 @@ use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState, check_fsm_name, check_name};
 use super::tenant::tenant_of;
 
-/// Access tokens that a cluster may have.
+/// The maximum number of access tokens in a cluster.
 pub const MAX_ACCESS_TOKENS: usize = 4096;
 
-/// Tokens that may be made with one that is not an admin's.
+/// The maximum number of tokens that one non-admin token may create.
 pub(super) const MAX_MADE_TOKENS: usize = 64;
 
-/// Whom the first token of a cluster names.
+/// The principal of a cluster's first token.
 pub const FIRST_PRINCIPAL: &str = "admin";
 
-/// What somebody may do. Each role includes the lesser ones. They are stored by their places here, which are not their ranks.
+/// A permission level. Each role includes the lower ones. The variant order is the storage format, not the rank.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Role {
-    /// Look, and query fsms.
+    /// Inspect and query fsms.
     Read,
     /// Apply commands.
     Write,
     /// Create, upgrade, restore and remove fsms.
     Deploy,
-    /// Everything.
+    /// Perform any operation.
     Admin,
-    /// The least: metrics, health and status, and no data of any fsm. Only with the feature `monitor`.
+    /// The lowest role: metrics, health and status, but no fsm data. Only with the feature `monitor`.
     Monitor,
 }
 
@@ -52,7 +51,7 @@ impl PartialOrd for Role {
 }
 
 impl Role {
-    /// Every one there is, the least first.
+    /// All roles, lowest first.
     pub const ALL: [Self; 5] = [
         Self::Monitor,
         Self::Read,
@@ -72,18 +71,18 @@ impl Role {
     }
 }
 
-/// Where a role holds.
+/// The resources to which a role applies.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Scope {
     Cluster,
     /// One fsm, also before it is created and after it is removed.
     Fsm(String),
-    /// All fsms of a tenant, and what else it has.
+    /// All fsms and other resources of a tenant.
     Tenant(String),
 }
 
 impl Scope {
-    /// Whether the other one is a part of it.
+    /// Returns true if this scope includes `other`.
     pub fn covers(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Cluster, _) => true,
@@ -92,7 +91,7 @@ impl Scope {
         }
     }
 
-    /// The tenant that it belongs to; none if that is the whole cluster.
+    /// Returns the scope's tenant, or `None` for the whole cluster.
     pub fn tenant(&self) -> Option<&str> {
         match self {
             Self::Cluster => None,
@@ -102,7 +101,7 @@ impl Scope {
     }
 }
 
-/// As in `write on fsm kv`.
+/// Formats the scope as in `write on fsm kv`.
 impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -113,22 +112,22 @@ impl fmt::Display for Scope {
     }
 }
 
-/// An access token, by its SHA-256.
+/// The identity and permissions of an access token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessToken {
-    /// Whom it names. Several tokens may name the same. Only an admin gives names freely: what `shop` names `till` is
-    /// `shop/till`, so that nobody can pass for somebody else.
+    /// The name of the token's holder, which several tokens may share. To prevent impersonation, only an admin chooses
+    /// names freely: a token that `shop` creates as `till` is named `shop/till`.
     pub principal: String,
     pub role: Role,
     pub scope: Scope,
-    /// From this time on it is of no use: nanoseconds since the Unix epoch. None: it does not end.
+    /// The expiry time in nanoseconds since the Unix epoch, or `None` if the token never expires.
     pub expires: Option<u64>,
-    /// The token that it was made with, and with which it goes; it makes no others. None if that was an admin's of the
-    /// cluster: an admin who gets a new token takes nothing from others.
+    /// The token that created this one, and with which it is revoked. A token with a parent cannot create others.
+    /// `None` if a cluster admin created it, so that replacing an admin's token revokes no others.
     pub parent: Option<Digest>,
 }
 
-/// What it is good for: `write on fsm kv`.
+/// Formats the token's permissions, such as `write on fsm kv`.
 impl fmt::Display for AccessToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} on {}", self.role.word(), self.scope)
@@ -136,7 +135,7 @@ impl fmt::Display for AccessToken {
 }
 
 impl AccessToken {
-    /// What the first token of a cluster is good for.
+    /// Returns the permissions of a cluster's first token.
     pub fn first() -> Self {
         Self {
             principal: FIRST_PRINCIPAL.into(),
@@ -147,17 +146,17 @@ impl AccessToken {
         }
     }
 
-    /// Whether it is good for this role there.
+    /// Returns true if the token grants `role` on `place`.
     pub fn allows(&self, role: Role, place: &Scope) -> bool {
         self.scope.covers(place) && self.role >= role
     }
 
-    /// Whether it has ended at this time, nanoseconds since the Unix epoch.
+    /// Returns true if the token has expired at `time`, in nanoseconds since the Unix epoch.
     pub fn has_ended(&self, time: u64) -> bool {
         self.expires.is_some_and(|expires| expires <= time)
     }
 
-    /// Whether it is good for nothing that `parent` is not good for.
+    /// Returns true if the token exceeds `parent` in neither role, scope nor lifetime.
     fn is_within(&self, parent: &Self) -> bool {
         let ends_in_time = match (self.expires, parent.expires) {
             (_, None) => true,
@@ -167,15 +166,14 @@ impl AccessToken {
         parent.allows(self.role, &self.scope) && ends_in_time
     }
 
-    /// Whether it will always let somebody in who can make other tokens.
+    /// Returns true for a cluster admin's token that never expires.
     pub fn is_lasting_admin(&self) -> bool {
         self.allows(Role::Admin, &Scope::Cluster) && self.expires.is_none()
     }
 }
 
 impl DirectoryState {
-    /// The token that the cluster's first leader has from its configuration. Without effect once there
-    /// is one.
+    /// Registers the initial token from the leader's configuration. Does nothing if any token exists.
     pub(super) fn found_access(&mut self, token: Digest) -> CommandResult {
         if self.access.is_empty() {
             self.access.insert(token, AccessToken::first());
@@ -209,7 +207,7 @@ impl DirectoryState {
             let same = *known == token;
             return same.then(Vec::new).ok_or(Refusal::TokenExists);
         }
-        // Those that have ended make room at once, or whoever makes short ones would fill the list.
+        // Remove expired children first, or short-lived tokens would fill the list.
         self.access
             .retain(|_, it| it.parent != Some(by) || !it.has_ended(time));
         let made = |it: &&AccessToken| it.parent == Some(by);
@@ -217,7 +215,7 @@ impl DirectoryState {
             return Err(Refusal::TooManyAccess);
         }
         if self.access.len() >= MAX_ACCESS_TOKENS {
-            // What was made with a token that has ended has ended as well.
+            // The children of an expired token have expired too.
             let lasting = self.access.iter().filter(|(_, it)| !it.has_ended(time));
             let lasting: AccessTokens = lasting.map(|(id, it)| (*id, it.clone())).collect();
             if lasting.len() >= MAX_ACCESS_TOKENS {
@@ -229,7 +227,7 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// Takes a token back, with all that were made with it. Repeating it is fine.
+    /// Revokes a token and all tokens that it created. Idempotent.
     pub(super) fn revoke_access(&mut self, digest: Digest) -> CommandResult {
         let stays =
             |id: &Digest, token: &AccessToken| *id != digest && token.parent != Some(digest);

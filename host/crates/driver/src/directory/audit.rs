@@ -1,6 +1,6 @@
-//! The audit trail: who wanted to change what, and what came of it.
+//! The audit trail: who requested each change, and its outcome.
 //!
-//! An operation is written down before it begins, so that none is missing if a node dies, and again with its outcome.
+//! An operation is recorded before it begins, so that a crash loses no record, and again with its outcome.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,49 +8,49 @@ use super::access::Scope;
 use super::deeds::Deeds;
 use super::state::CommandResult;
 
-/// Bytes of a text in a deed; what is longer is cut.
+/// The maximum size of a text field in bytes. Longer texts are truncated.
 const MAX_TEXT: usize = 256;
 
-/// An operation that changes something.
+/// An audited operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deed {
-    /// The access token that it came with, by the first eight bytes of its digest.
+    /// The first eight bytes of the access token's digest.
     pub token: u64,
-    /// Whom the token names.
+    /// The token's principal.
     pub principal: String,
     /// The address that the request came from.
     pub from: String,
-    /// As the description of the interface calls it.
+    /// The operation's name in the API description.
     pub operation: String,
     pub place: Scope,
-    /// What the request names: a path.
+    /// The path that the request targets.
     pub target: String,
-    /// The code with which it failed; empty if it did not.
+    /// The error code, an empty string for success, or `None` if no outcome is recorded.
     pub outcome: Option<String>,
 }
 
-/// The latest deeds.
+/// The most recent audit records.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Trail {
-    /// How often something was written down.
+    /// The number of writes to the trail so far.
     pub last: u64,
     pub deeds: Deeds,
 }
 
-/// A deed in the trail.
+/// A record in the audit trail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// Drawn by the node that carries it out.
+    /// A random id, chosen by the node that performs the operation.
     pub id: u64,
     /// The value of [`Trail::last`] when this was last written.
     pub number: u64,
-    /// When it began, nanoseconds since the Unix epoch.
+    /// The operation's start time, in nanoseconds since the Unix epoch.
     pub time: u64,
     pub deed: Deed,
 }
 
 impl Trail {
-    /// Writes down that a deed begins.
+    /// Records the start of an operation.
     pub(super) fn begin_deed(&mut self, time: u64, id: u64, mut deed: Deed) -> CommandResult {
         let texts = [
             &mut deed.principal,
@@ -72,7 +72,7 @@ impl Trail {
         Ok(Vec::new())
     }
 
-    /// Writes down what came of a deed. One that is forgotten stays so.
+    /// Records an operation's outcome, unless its record has been evicted.
     pub(super) fn end_deed(&mut self, id: u64, mut outcome: String) -> CommandResult {
         outcome.truncate(outcome.floor_char_boundary(MAX_TEXT));
         if let Some(written) = self.deeds.get_mut(id) {

@@ -1,39 +1,39 @@
-//! Replacing the cluster's authority while the cluster runs.
+//! Online rotation of the cluster's certificate authority.
 //!
-//! A certificate is of use only to those who trust the authority that has signed it. So first all nodes come to trust the
-//! new authority beside the old one. Then it signs new certificates for all of them. Last they trust the old one no more.
+//! A certificate works only with peers that trust its authority. All nodes therefore first trust the new authority
+//! alongside the old one, then get certificates from it, and finally stop trusting the old one.
 
 use serde::{Deserialize, Serialize};
 
 use super::refusal::Refusal;
 use super::state::CommandResult;
 
-/// Bytes that the certificate of an authority may have, in PEM.
+/// The maximum size of an authority's PEM certificate.
 const MAX_CERTIFICATE_BYTES: usize = 4 << 10;
 
 /// The certificates of the cluster's authorities, in PEM.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Authorities {
-    /// Those that every node trusts, the older first. None before the first replacement: then each node trusts the one
-    /// that it was started with.
+    /// The authorities that every node trusts, oldest first. Empty before the first rotation, when each node trusts the
+    /// authority that it was started with.
     pub trusted: Vec<String>,
     /// Whether the newest signs certificates of nodes, or still the one before it.
     pub newest_signs: bool,
 }
 
-/// A step of the replacement. Each of them may be repeated.
+/// An idempotent step of the rotation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuthorityStep {
-    /// All nodes are to trust this authority as well. `old` is the one that they trust so far.
+    /// Trust the authority `new` in addition to the current authority `old`.
     Trust { old: String, new: String },
-    /// This one, the newest, signs from now on: all nodes trust it.
+    /// Sign with the newest authority, once all nodes trust it.
     Sign { new: String },
-    /// Only the newest is trusted: all nodes have certificates of it.
+    /// Trust only the newest authority, once all nodes have certificates from it.
     Finish,
 }
 
 impl Authorities {
-    /// The one that signs certificates of nodes.
+    /// Returns the authority that signs node certificates.
     pub fn signer(&self) -> Option<&String> {
         match self.newest_signs {
             true => self.trusted.last(),
@@ -41,7 +41,7 @@ impl Authorities {
         }
     }
 
-    /// Whether one is being replaced.
+    /// Returns true if a rotation is in progress.
     pub fn is_changing(&self) -> bool {
         self.trusted.len() > 1
     }
@@ -58,7 +58,7 @@ impl Authorities {
                 {
                     return Err(Refusal::Malformed);
                 }
-                // One that was to come and has signed nothing yet may be replaced as well: its key may be lost.
+                // A pending authority that has signed nothing can be replaced too, since its key may be lost.
                 self.trusted.truncate(1);
                 if self.trusted.is_empty() {
                     self.trusted.push(old);
@@ -66,7 +66,7 @@ impl Authorities {
                 self.trusted.push(new);
                 self.newest_signs = false;
             }
-            // Another one may have taken its place meanwhile, which not all nodes trust.
+            // Another authority, which not all nodes trust yet, may have replaced `new`.
             AuthorityStep::Sign { new } if self.trusted.last() != Some(&new) => {
                 return Err(Refusal::AuthorityUnused);
             }

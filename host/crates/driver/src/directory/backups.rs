@@ -1,6 +1,6 @@
-//! The cluster's schedule of backups, and how its last runs went. Only with the feature `backups`.
+//! The cluster's backup schedule and recent runs. Only with the feature `backups`.
 //!
-//! Times are seconds since 1970.
+//! Times are seconds since the Unix epoch.
 
 use std::collections::VecDeque;
 use std::num::NonZeroU32;
@@ -11,23 +11,23 @@ use serde::{Deserialize, Serialize};
 use super::state::{CommandResult, DirectoryState};
 use super::verification::{DEFAULT_VERIFY_SECONDS, Verification, Verified};
 
-/// Runs that are remembered.
+/// The maximum number of runs in the history.
 pub const MAX_BACKUP_RUNS: usize = 20;
 
-/// From a failure to the next try. It doubles with each further one, up to the interval.
+/// The delay before retrying a failed run. It doubles with each failure, up to the schedule's interval.
 const FIRST_RETRY_SECONDS: u64 = 30;
 
-/// What an admin has asked for. It holds no secret.
+/// The settings of scheduled backups. Contains no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSchedule {
     pub to: String,
     pub every_seconds: u64,
     pub keep: NonZeroU32,
-    /// A path on every node.
+    /// The path of the key file on every node.
     pub key_file: Option<String>,
 }
 
-/// What came of a run. It may have both a backup and an error.
+/// The result of a run, which may include both a backup and an error.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupOutcome {
     pub backup: Option<String>,
@@ -40,7 +40,7 @@ pub struct BackupOutcome {
 /// The beginning of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupStart {
-    /// Of the entry that has begun it.
+    /// The index of the entry that started the run.
     pub index: Index,
     pub node: NodeId,
     pub time: u64,
@@ -54,45 +54,45 @@ pub struct BackupRun {
     pub outcome: BackupOutcome,
 }
 
-/// A schedule, and how far it has come.
+/// A backup schedule and its progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backups {
     pub schedule: BackupSchedule,
-    /// When it was set.
+    /// The time at which the schedule was set.
     pub since: u64,
-    /// A run is wanted now, whatever the interval says.
+    /// Whether a run is requested now, regardless of the interval.
     pub is_wanted: bool,
     pub running: Option<BackupStart>,
     /// When the last run without an error began.
     pub last_good: Option<u64>,
-    /// In a row.
+    /// The number of consecutive failed runs.
     pub failures: u32,
-    /// The newest first.
+    /// The recent runs, newest first.
     pub runs: VecDeque<BackupRun>,
 }
 
 /// A change of [`Backups`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupStep {
-    /// Sets the schedule, which then runs at once, or ends it.
+    /// Sets the schedule and requests an immediate run, or removes the schedule.
     Set(Option<BackupSchedule>),
     /// Asks for a run now.
     Want,
-    /// This node begins a run, in the place of any that is under way.
+    /// Starts a run on this node, replacing any run in progress.
     Begin(NodeId),
     /// The run that began at this index has ended. Without effect if it was replaced.
     End(Index, BackupOutcome),
     /// Like `Set`, with the seconds between two verifications. Only with the feature `verified-backups`.
     SetVerified(BackupSchedule, u64),
-    /// What the run that began at this index has found. Only with the feature `verified-backups`.
+    /// Records the verification result of the run that began at this index. Only with the feature `verified-backups`.
     Verified(Index, Verified),
 }
 
 impl Backups {
-    /// When a leader that runs no backup is to begin one.
+    /// Returns the time at which a leader with no backup in progress should start one.
     pub fn due(&self, now: u64) -> u64 {
         let every = self.schedule.every_seconds;
-        // A run that seems to be under way has lost its node. One in the future is from before a rewind of the time.
+        // A run that appears to be in progress has lost its node. A run dated in the future predates a time rewind.
         let waits = |last: &&BackupRun| {
             !self.is_wanted && self.running.is_none() && last.ended <= now.saturating_add(every)
         };
@@ -109,7 +109,7 @@ impl Backups {
         }
     }
 
-    /// For how long there has been no good backup.
+    /// Returns the seconds since the last successful backup, or since the schedule was set.
     pub fn age(&self, now: u64) -> u64 {
         now.saturating_sub(self.last_good.unwrap_or(self.since))
     }
@@ -179,7 +179,7 @@ impl DirectoryState {
                 });
             }
         }
-        // Without the feature there is neither, and the state keeps its earlier version.
+        // Without `verified-backups`, both are `None`, and the state keeps its earlier format version.
         if every.is_some() || self.verification.is_some() {
             self.verification = Some(Verification {
                 every_seconds: every.unwrap_or(DEFAULT_VERIFY_SECONDS),

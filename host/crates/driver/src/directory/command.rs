@@ -1,4 +1,4 @@
-//! What the directory can be asked to change.
+//! The commands that change the directory.
 
 use std::collections::BTreeSet;
 
@@ -33,28 +33,27 @@ const VERSION: u8 = 1;
 /// the change is refused if the members have changed since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DirectoryCommand {
-    /// Registers a plugin that is valid: the nodes may store it from now on. Repeating it is fine.
+    /// Registers a validated plugin, which the nodes may then store. Idempotent.
     RegisterPlugin {
-        /// SHA-256 of its bytes.
+        /// The SHA-256 of the plugin's bytes.
         digest: Digest,
         plugin: Plugin,
     },
     /// Creates an fsm. Answered with its group (u64, little-endian): the index of this entry, or
     /// that of the group that was created by the same request before.
     CreateFsm(NewFsm),
-    /// Notes which plugin a group runs. For the listing; the group's own log is the truth.
+    /// Records which plugin a group runs, for listings. The group's own log is authoritative.
     SetFsmPlugin { group: GroupId, plugin: Digest },
-    /// Asks for the end of an fsm. Repeating it is fine. Its name is free again after `DropFsm`.
+    /// Starts the removal of an fsm, whose name becomes free after `DropFsm`. Idempotent.
     RetireFsm { name: String },
-    /// Forgets an fsm whose group is retired in its own log. Repeating it is fine.
+    /// Deletes an fsm whose group is retired in its own log. Idempotent.
     DropFsm { group: GroupId },
     /// Registers the first nodes of a cluster. Without effect once there are nodes.
     FoundCluster {
         cluster: String,
         founders: Vec<Founder>,
     },
-    /// Admits a node that has a token, and takes one use of it. Answered with the node's id (u64,
-    /// little-endian).
+    /// Admits a node, consuming one use of its join token. Answered with the node's id (u64, little-endian).
     AddNode(NewNode),
     /// Changes the role of a node. A learner gets a vote once it has caught up.
     SetNodeRole {
@@ -86,91 +85,90 @@ pub enum DirectoryCommand {
         priority: u8,
         expected: Option<Index>,
     },
-    /// Asks a node to leave. Repeating it is fine. Its id is never used again.
+    /// Starts the removal of a node, whose id is never reused. Idempotent.
     RemoveNode {
         node: NodeId,
         expected: Option<Index>,
     },
-    /// Forgets a leaving node on which no fsm's group counts any more.
+    /// Deletes a leaving node on which no fsm's group depends any more.
     DropNode {
         node: NodeId,
         expected: Option<Index>,
     },
     /// Creates a token that new nodes may join with.
     CreateToken {
-        /// Drawn by the node that was asked.
+        /// A random id, chosen by the node that received the request.
         id: u64,
         token: JoinToken,
     },
-    /// Revokes a token. Repeating it is fine.
+    /// Revokes a join token. Idempotent.
     RevokeToken { id: u64 },
-    /// Notes the configuration in a group's own log. For the listing, and for those who wait.
+    /// Records a copy of a group's configuration, for listings and for callers that wait for a change.
     ReportMembers {
         group: GroupId,
         members: GroupMembers,
     },
     /// Changes where an fsm runs.
     PlaceFsm { name: String, placement: Placement },
-    /// Has a plugin stay, because a group is about to be upgraded to it. Repeating it is fine.
+    /// Retains a plugin to which a group is about to be upgraded. Idempotent.
     PlanUpgrade { group: GroupId, plugin: Digest },
     /// Registers the first access token of a cluster, by its SHA-256. Without effect once there is one.
     FoundAccess { token: Digest },
-    /// Creates an access token that may do no more than the one it is made with.
+    /// Creates an access token with at most the permissions of the token that creates it.
     CreateAccess {
         /// SHA-256 of the new token.
         digest: Digest,
-        /// SHA-256 of the token it is made with.
+        /// SHA-256 of the creating token.
         by: Digest,
         token: AccessToken,
     },
-    /// Revokes an access token and those that were made with it. Repeating it is fine.
+    /// Revokes an access token and the tokens that it created. Idempotent.
     RevokeAccess { digest: Digest },
-    /// Gives a tenant quotas instead of those it had; creates it if there is none.
+    /// Replaces a tenant's quotas, creating the tenant if necessary.
     SetTenant { name: String, quotas: Quotas },
-    /// Forgets a tenant without fsms, and its access tokens. Repeating it is fine.
+    /// Deletes a tenant without fsms, and its access tokens. Idempotent.
     RemoveTenant { name: String },
-    /// Registers a plugin that is valid, for this tenant alone unless everybody has it. Repeating it is fine.
+    /// Registers a validated plugin for one tenant, unless all tenants already have it. Idempotent.
     UploadPlugin {
         digest: Digest,
         plugin: Plugin,
         tenant: String,
     },
-    /// Writes down an operation that is about to begin.
+    /// Adds an audit record for an operation that is about to begin.
     BeginDeed {
-        /// Drawn by the node that was asked.
+        /// A random id, chosen by the node that received the request.
         id: u64,
         deed: Deed,
     },
-    /// Writes down what came of it: the code with which it failed, or nothing. Repeating it is fine.
+    /// Records an audited operation's error code, or an empty string for success. Idempotent.
     EndDeed { id: u64, outcome: String },
-    /// Has a tenant run only what one of these has signed; if there is none, everything.
+    /// Restricts a tenant to plugins signed by one of `signers`. An empty set allows all plugins.
     SetSigners {
         tenant: String,
         signers: BTreeSet<Signer>,
     },
-    /// Notes a signature that was verified. Repeating it is fine.
+    /// Records a verified signature. Idempotent.
     SignPlugin { plugin: Digest, signer: Signer },
-    /// Goes on with the replacement of the cluster's authority.
+    /// Performs a step in the rotation of the certificate authority.
     ReplaceAuthority(AuthorityStep),
-    /// Has an fsm's tenant answer for these limits: its group is about to get them, or has. Refused if that is more
-    /// than the tenant may have. `seen` is how far the group's log was committed when its leader began the change: what a
-    /// former leader says late has no effect.
+    /// Charges an fsm's current or upcoming limits to its tenant. Refused if they exceed a quota. `seen` is the group's
+    /// commit index when its leader began the change, so that a late command from a former leader is ignored.
     SetLimits {
         group: GroupId,
         limits: Limits,
         seen: Index,
     },
-    /// Records that a [feature](crate::features) is in use, for good. Every node has named it that was a member as of
-    /// `members`. Repeating it is fine.
+    /// Permanently records that a [feature](crate::features) is in use. All nodes as of the membership index `members`
+    /// have advertised it. Idempotent.
     UseFeature { name: String, members: Index },
     /// Like `CreateFsm`, for an fsm whose log begins right above `base`. Only with the feature `index-above`.
     CreateFsmAbove { fsm: NewFsm, base: Index },
-    /// The cluster's time is about to be brought back `from` the latest that it had reached. No token is good for longer
-    /// by that; repeating it only ends them sooner. Only with the feature `clocks`.
+    /// Shifts token expiry before the cluster's time is rewound from its maximum `from`, so that no token lives longer.
+    /// Repeating the command only makes tokens expire sooner. Only with the feature `clocks`.
     RewindTokens { from: u64, to: u64 },
     /// Changes the history of an fsm. Only with the feature `history`.
     Revise { group: GroupId, step: HistoryStep },
-    /// Changes the schedule of backups, or notes a run of it. Only with the feature `backups`.
+    /// Changes the backup schedule, or records a run. Only with the feature `backups`.
     Backups(BackupStep),
     /// Like `CreateFsmAbove`, for an fsm that has no state machine until a restore gives it one. Only with the feature `restores`.
     CreateFsmForRestore { fsm: NewFsm, base: Index },
@@ -181,25 +179,26 @@ pub enum DirectoryCommand {
         base: Index,
         for_restore: bool,
     },
-    /// Only with the feature `placement`.
+    /// Changes replica placement. Only with the feature `placement`.
     Placement(PlacementStep),
-    /// Only with the feature `messages`.
+    /// Changes a link. Only with the feature `messages`.
     Links(LinkStep),
-    /// Only with the feature `operations`.
+    /// Advances an operation. Only with the feature `operations`.
     Operation(OperationStep),
-    /// Only with the feature `operations`.
+    /// Changes tenant ids or measured storage. Only with the feature `operations`.
     Ownership(OwnershipStep),
-    /// Only with the feature `operations`.
+    /// Advances a recovery. Only with the feature `operations`.
     Recovery(RecoveryStep),
 }
 
 impl DirectoryCommand {
-    /// Its bytes.
+    /// Encodes the command, prefixed with its version.
     pub fn encode(&self) -> Vec<u8> {
         postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
     }
 
-    /// Whether these bytes ask for an fsm. Its group is named after the entry, so an entry can create only one.
+    /// Returns true if the encoded command creates an fsm. The group id is the entry's index, so an entry can create
+    /// only one.
     pub(crate) fn creates_a_group(bytes: &[u8]) -> bool {
         matches!(
             Self::decode(bytes),
@@ -211,8 +210,8 @@ impl DirectoryCommand {
         )
     }
 
-    /// Whether these bytes ask for something that takes room on the disks. All else is small, and much of it makes room or
-    /// closes a door: a disk that is nearly full does not hold that up.
+    /// Returns true if the encoded command needs significant disk space. Other commands are small, and many free space
+    /// or revoke access, so a nearly full disk does not block them.
     pub(crate) fn takes_room(bytes: &[u8]) -> bool {
         Self::creates_a_group(bytes)
             || matches!(

@@ -1,4 +1,4 @@
-//! The deeds that the audit trail keeps.
+//! The bounded list of records in the audit trail.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,28 +9,28 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::audit::Written;
 use super::pages::Pages;
 
-/// Deeds that are kept. The nodes have more of them in files.
+/// The maximum number of audit records in the directory. The nodes keep more in files.
 pub const MAX_DEEDS: usize = 1000;
 
-/// The latest deeds, encoded as a list. The directory is copied for every entry of group 0, so a copy shares with the
-/// original whatever has not changed.
+/// The most recent audit records, encoded as a list. Clones share unchanged data, because the directory is cloned for
+/// every entry of group 0.
 #[derive(Clone, Default)]
 pub struct Deeds {
-    /// In the order in which they began.
+    /// The records, in order of start.
     all: Pages<u64, Written>,
     begun: u64,
-    /// How many of them each tenant has, and the cluster itself.
+    /// The number of records per tenant. `None` stands for the cluster.
     counts: Arc<BTreeMap<Option<String>, usize>>,
 }
 
 impl Deeds {
-    /// The oldest first.
+    /// Returns the records, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &Written> {
         self.all.iter().map(|(_, written)| written)
     }
 
-    /// Adds one. If that is too many, the tenant that has the most loses its oldest: nobody covers the tracks of others by
-    /// doing much.
+    /// Adds a record. If the list is full, evicts the oldest record of the tenant that has the most, so that one tenant
+    /// cannot flush out another's records.
     pub(super) fn add(&mut self, written: Written) {
         let counts = Arc::make_mut(&mut self.counts);
         let tenant = written.deed.place.tenant().map(str::to_owned);
@@ -50,7 +50,7 @@ impl Deeds {
         counts.retain(|_, count| *count > 0);
     }
 
-    /// The newest with this id.
+    /// Returns the newest record with this id.
     pub(super) fn get_mut(&mut self, id: u64) -> Option<&mut Written> {
         let (place, _) = self.all.iter().rfind(|(_, written)| written.id == id)?;
         self.all.get_mut(&{ *place })

@@ -1,4 +1,4 @@
-//! Fsms as the directory knows them: what was asked for, where they run, and who their members are.
+//! The directory's record of an fsm: its settings, placement and members.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::replicas::ReplicaSet;
 
-/// An fsm that somebody asks for.
+/// A request to create an fsm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewFsm {
     pub name: String,
@@ -16,36 +16,36 @@ pub struct NewFsm {
     /// The plugin's settings, sorted by key.
     pub config: Vec<(String, String)>,
     pub limits: Limits,
-    /// Its first voters. It follows the nodes of the cluster from then on.
+    /// The initial voters. Afterwards, the members follow the cluster's nodes.
     pub nodes: Vec<NodeId>,
 }
 
-/// An fsm that is wanted, or on its way out.
+/// An active or retiring fsm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fsm {
-    /// Its group: the index of the entry that created it.
+    /// The fsm's group, whose id is the index of the entry that created the fsm.
     pub group: GroupId,
-    /// The plugin it runs, as of the last report of its leader.
+    /// The current plugin, as last reported by the fsm's leader.
     pub plugin: Digest,
-    /// The plugin it was created with.
+    /// The initial plugin.
     pub created: Digest,
-    /// The plugin that it was last to be upgraded to, whatever has come of it.
+    /// The target plugin of the last planned upgrade, whether or not it succeeded.
     pub planned: Option<Digest>,
     /// The plugin's settings, sorted by key.
     pub config: Vec<(String, String)>,
-    /// Those it was created with; [`DirectoryState::limits_of`](super::DirectoryState::limits_of) says what it has now.
+    /// The initial limits. [`DirectoryState::limits_of`](super::DirectoryState::limits_of) returns the current ones.
     pub limits: Limits,
-    /// Its first voters.
+    /// The initial voters.
     pub nodes: Vec<NodeId>,
-    /// Whether its end was asked for.
+    /// Whether the fsm's removal was requested.
     pub retiring: bool,
     pub placement: Placement,
-    /// Its members, as of the last report of its leader; none while they are its first voters.
+    /// The members, as last reported by the fsm's leader, or `None` while they are the initial voters.
     pub members: Option<GroupMembers>,
 }
 
 impl Fsm {
-    /// Its replicas, if the cluster chooses their nodes.
+    /// Returns the replica set, if the cluster chooses the fsm's nodes.
     pub fn replica_set(&self) -> Option<&ReplicaSet> {
         match &self.placement {
             Placement::Replicas(set) => Some(set),
@@ -53,7 +53,7 @@ impl Fsm {
         }
     }
 
-    /// The nodes of its members, as of the last report of its leader.
+    /// Returns the member nodes, as last reported by the fsm's leader.
     pub fn present(&self) -> Wanted {
         let founders = || Wanted {
             voters: self.nodes.iter().copied().collect(),
@@ -64,7 +64,7 @@ impl Fsm {
             .map_or_else(founders, GroupMembers::nodes)
     }
 
-    /// The nodes of its members that vote, with or without its state.
+    /// Returns the voting nodes, including witnesses.
     pub(crate) fn voters(&self) -> Vec<NodeId> {
         let present = self.present();
         present
@@ -74,7 +74,7 @@ impl Fsm {
             .collect()
     }
 
-    /// Whether the cluster has chosen this node for one of its replicas.
+    /// Returns true if the cluster has chosen `node` for one of the fsm's replicas.
     pub(crate) fn is_placed_on(&self, node: NodeId) -> bool {
         !self.retiring
             && self
@@ -82,7 +82,7 @@ impl Fsm {
                 .is_some_and(|it| it.nodes.contains(&node))
     }
 
-    /// The nodes that the cluster has chosen for it, and that do not vote yet.
+    /// Returns the nodes chosen for the fsm that do not vote yet.
     pub fn coming(&self) -> Vec<NodeId> {
         let Some(set) = self.replica_set() else {
             return Vec::new();
@@ -95,7 +95,7 @@ impl Fsm {
             .collect()
     }
 
-    /// The nodes from which the cluster moves it away.
+    /// Returns the nodes from which the cluster is moving the fsm away.
     pub fn going(&self) -> Vec<NodeId> {
         let Some(set) = self.replica_set() else {
             return Vec::new();
@@ -133,11 +133,11 @@ pub enum Placement {
 pub struct GroupMembers {
     /// Index of the entry in the group's own log.
     pub index: Index,
-    /// Its voters, ascending.
+    /// The full voters, in ascending order.
     pub voters: Vec<ReplicaId>,
-    /// Its learners, ascending.
+    /// The learners, in ascending order.
     pub learners: Vec<ReplicaId>,
-    /// Its witnesses, ascending.
+    /// The witnesses, in ascending order.
     pub witnesses: Vec<ReplicaId>,
 }
 
@@ -154,7 +154,7 @@ impl GroupMembers {
         }
     }
 
-    /// The nodes they are on.
+    /// Returns the members' nodes.
     pub fn nodes(&self) -> Wanted {
         let nodes = |ids: &[ReplicaId]| ids.iter().map(|id| id.node).collect();
         Wanted {
@@ -164,14 +164,14 @@ impl GroupMembers {
         }
     }
 
-    /// Everybody.
+    /// Returns all voters, learners and witnesses.
     pub fn all(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         let parts = [&self.voters, &self.learners, &self.witnesses];
         parts.into_iter().flatten().copied()
     }
 }
 
-/// The members that a group is to have.
+/// The desired members of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Wanted {
     /// Nodes that vote and run the state machine.

@@ -11,18 +11,18 @@ use super::fsm::{Fsm, Placement};
 use super::pages::Pages;
 use super::tenant::{Needs, tenant_of};
 
-/// The fsms, encoded as a map by name. The directory is copied for every entry of group 0, so a copy shares
-/// with the original whatever has not changed.
+/// The fsms, encoded as a map by name. Clones share unchanged data, because the directory is cloned for every entry of
+/// group 0.
 #[derive(Clone, Default)]
 pub struct Fsms {
     by_name: Pages<String, Fsm>,
     names: Pages<GroupId, String>,
-    /// By tenant, so that a quota is checked without a look at all fsms.
+    /// The resource totals per tenant, so that quota checks need not scan all fsms.
     needs: Pages<String, Needs>,
 }
 
 impl Fsms {
-    /// Ascending by name.
+    /// Returns the names and fsms, in order of name.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Fsm)> + Clone {
         self.by_name.iter().map(|(name, fsm)| (name, fsm))
     }
@@ -32,7 +32,7 @@ impl Fsms {
         self.iter().map(|(name, _)| name)
     }
 
-    /// Ascending by name.
+    /// Returns the fsms, in order of name.
     pub fn values(&self) -> impl Iterator<Item = &Fsm> + Clone {
         self.iter().map(|(_, fsm)| fsm)
     }
@@ -45,12 +45,12 @@ impl Fsms {
         self.by_name.get(name).map(|(_, fsm)| fsm)
     }
 
-    /// To change anything but its group and the limits that it was created with.
+    /// Returns an fsm for modification. The caller must not change its group or initial limits.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Fsm> {
         self.by_name.get_mut(name)
     }
 
-    /// The groups whose fsms have come, gone or changed since `before`; some twice, and perhaps others too.
+    /// Returns the groups added, removed or changed since `before`. May include duplicates and unchanged groups.
     pub fn changed<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = GroupId> + 'a {
         let (now, before) = (&self.by_name, &before.by_name);
         let differ = now.unshared(before).chain(before.unshared(now));
@@ -67,7 +67,7 @@ impl Fsms {
         self.by_name.get_mut(name)
     }
 
-    /// What the fsms of a tenant take with the limits that they were created with; none if it has no fsm.
+    /// Returns the total initial limits of a tenant's fsms, or `None` if it has no fsm.
     pub(super) fn needs_of(&self, tenant: &str) -> Option<Needs> {
         self.needs.get(tenant).map(|(_, needs)| *needs)
     }
@@ -96,7 +96,7 @@ impl Fsms {
         }
     }
 
-    /// Changes the nodes of each fsm that is placed on some.
+    /// Applies `change` to the node list of each fsm that is placed on named nodes.
     pub(super) fn change_places(&mut self, change: impl Fn(&mut Vec<NodeId>)) {
         let before = self.clone();
         for (name, _) in before

@@ -1,7 +1,7 @@
-//! The upgrades, restores and rollbacks of each fsm, and what the nodes keep to undo the last upgrade.
+//! The upgrades, restores and rollbacks of each fsm, and the data retained to undo the last upgrade.
 //!
-//! Such a change is an entry of another group. So it is noted before it is proposed and again afterwards, and whoever leads
-//! that group next settles one that was left pending.
+//! Each change is an entry in the fsm's own log, so the directory records it both before it is proposed and afterwards.
+//! The group's next leader resolves a change that was left pending.
 
 use std::fmt;
 
@@ -15,26 +15,26 @@ use super::state::{CommandResult, DirectoryState};
 use super::tenant::{Quota, tenant_of};
 use crate::features::Feature;
 
-/// Revisions that are remembered of one fsm.
+/// The maximum number of revisions in an fsm's history.
 pub const MAX_REVISIONS: usize = 32;
 
 /// One upgrade, restore or rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revision {
-    /// Its entry in the fsm's log. While it is pending: the lowest that this can be.
+    /// The revision's index in the fsm's log, or a lower bound while it is pending.
     pub index: Index,
     /// Nanoseconds since the Unix epoch.
     pub time: u64,
     pub by: Author,
     pub kind: RevisionKind,
-    /// The plugins before and after it.
+    /// The plugins before and after the revision.
     pub from: Digest,
     pub to: Digest,
     pub probation: Option<Probation>,
     pub dropped: Vec<Dropped>,
 }
 
-/// Who has asked for a revision.
+/// The initiator of a revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Author {
     Unknown,
@@ -48,16 +48,16 @@ pub enum RevisionKind {
     Restore,
     /// The old code with the present state.
     RollbackCode,
-    /// The old code with what it has made of the old state and the commands since.
+    /// The old code, with the later commands replayed on the old state.
     RollbackReplay,
 }
 
-/// What a rollback has given up.
+/// Data that a rollback has discarded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dropped {
-    /// By its path.
+    /// A field, identified by its path.
     Field(String),
-    /// By their method.
+    /// Timers, identified by their method.
     Timers(String),
 }
 
@@ -67,7 +67,7 @@ pub struct Probation {
     pub percent: u8,
     pub min_calls: u64,
     pub duration_ms: u64,
-    /// None while it runs.
+    /// The result, or `None` while the probation is running.
     pub end: Option<ProbationEnd>,
 }
 
@@ -75,60 +75,60 @@ pub struct Probation {
 pub enum ProbationEnd {
     Passed,
     RolledBack,
-    /// Too many calls failed, and so did the way back: mostly in the words of a guest.
+    /// Too many calls failed, and so did the rollback. The message usually comes from the guest.
     Failed(String),
-    /// Somebody has changed the plugin before.
+    /// The plugin was changed before the probation ended.
     Superseded,
 }
 
-/// What is kept from before an upgrade: the plugin, and on each replica the state and the log since.
+/// The rollback data of an upgrade: the old plugin and, on each replica, the old state and the subsequent log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     /// The index of the upgrade.
     pub upgrade: Index,
-    /// Of state and log, as last measured.
+    /// The last measured size of the state and the log.
     pub bytes: u64,
-    /// Why only the plugin is left.
+    /// The reason why the state and the log were released, leaving only the plugin.
     pub released: Option<Release>,
 }
 
-/// Why state and log are given up.
+/// The reason for releasing a retained state and log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Release {
     TooLarge,
     OverQuota,
-    /// The commands since the upgrade no longer lead to the state.
+    /// After a restore, the commands since the upgrade no longer produce the current state.
     Restored,
 }
 
-/// That of one fsm.
+/// The revision history of one fsm.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// The oldest first.
+    /// The completed revisions, oldest first.
     pub revisions: Vec<Revision>,
     pub pending: Option<Revision>,
     pub kept: Option<Kept>,
 }
 
-/// A change of a history. Each may be repeated. An index is that of the pending revision, or of the upgrade.
+/// An idempotent change to a history. An index identifies the pending revision or the upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryStep {
-    /// It is about to be proposed.
+    /// The revision is about to be proposed.
     Begin(Revision),
-    /// It has happened.
+    /// The revision has taken effect.
     End(Revision),
-    /// It has not, and will not.
+    /// The pending revision has not taken effect, and never will.
     Abandon(Index),
-    /// So many bytes are kept.
+    /// Records the size of the rollback data in bytes.
     Measure(Index, u64),
     Release(Index, Release),
-    /// Nothing is kept any more.
+    /// Discards all rollback data.
     Expire(Index),
     EndProbation(Index, ProbationEnd),
 }
 
 impl Probation {
-    /// Whether so many failures among so many calls are too many.
+    /// Returns true if `failed` failures in `calls` calls exceed the threshold.
     pub fn is_broken_by(&self, failed: u64, calls: u64) -> bool {
         calls >= self.min_calls
             && u128::from(failed) * 100 > u128::from(calls) * u128::from(self.percent)
@@ -142,7 +142,7 @@ impl History {
         self.revisions.iter().rfind(|it| it.index == index)
     }
 
-    /// Its probation, while that runs.
+    /// Returns the last upgrade's probation, while it is running.
     pub fn probation(&self) -> Option<&Probation> {
         self.upgrade()?
             .probation
@@ -158,12 +158,12 @@ impl History {
                 .is_some_and(|it| it.upgrade == index && it.released.is_none())
     }
 
-    /// Whether replicas keep a state for a way back, or are about to.
+    /// Returns true if replicas retain a state for a rollback, or are about to.
     pub fn keeps_a_state(&self) -> bool {
         self.pending.is_some() || self.kept.is_some_and(|it| it.released.is_none())
     }
 
-    /// The plugins that a way back needs.
+    /// Returns the plugins that a rollback needs.
     pub(super) fn plugins(&self) -> impl Iterator<Item = Digest> {
         let revisions = self.pending.iter().chain(self.upgrade());
         revisions.flat_map(|it| [it.from, it.to])
@@ -189,7 +189,7 @@ impl History {
             (S::EndProbation(index, end), Some(kept)) if kept.upgrade == index => {
                 self.end_probation(end)
             }
-            // It is late, or a repetition.
+            // Ignore stale and repeated steps.
             _ => {}
         }
     }
@@ -211,7 +211,7 @@ impl History {
                     released: None,
                 });
             }
-            // The state may still have to be mended by a replay.
+            // A replay may still be needed to repair the state.
             RevisionKind::Upgrade | RevisionKind::RollbackCode => {}
             RevisionKind::Restore => self.release(Release::Restored),
             RevisionKind::RollbackReplay => self.kept = None,
@@ -243,7 +243,7 @@ impl History {
     }
 }
 
-/// Those of all fsms that have one, encoded as a list. A copy shares with the original whatever has not changed.
+/// The histories of all fsms, encoded as a list. Clones share unchanged data.
 #[derive(Clone, Default)]
 pub struct Histories(Pages<GroupId, History>);
 
@@ -252,7 +252,7 @@ impl Histories {
         self.0.get(&group).map(|(_, history)| history)
     }
 
-    /// Ascending by group.
+    /// Returns the histories, in order of group.
     pub fn iter(&self) -> impl Iterator<Item = &(GroupId, History)> {
         self.0.iter()
     }
@@ -304,7 +304,7 @@ impl DirectoryState {
         if matches!(step, HistoryStep::Begin(_)) && self.uses(Feature::Operations) {
             self.linkable(group)?;
         }
-        // No other step takes room, so none may release a state for limits that are only reserved.
+        // Only `Measure` increases usage, so no other step may release a state for limits that are only reserved.
         let may_release =
             matches!(step, HistoryStep::Measure(..)) || !self.uses(Feature::Operations);
         self.histories.take(group, step);
@@ -325,7 +325,7 @@ impl DirectoryState {
         sizes.collect()
     }
 
-    /// Gives up kept states, the largest first, until the tenant is within its quota. So none is in the way of an fsm.
+    /// Releases retained states, largest first, until the tenant is within its quota, so that they never block an fsm.
     pub(super) fn fit_kept(&mut self, tenant: &str) {
         let quota = Quota::SnapshotBytes;
         let Some(most) = self.tenants.get(tenant).and_then(|it| it.get(&quota)) else {

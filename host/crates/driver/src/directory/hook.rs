@@ -1,6 +1,7 @@
-//! Where a hook leads and what signs its requests, and the hosts that a tenant's hooks may reach.
+//! The URL and signing secret of a hook, and each tenant's list of allowed hosts.
 //!
-//! The node that is asked parses them. The directory takes them as they come, so a later release may parse otherwise.
+//! The node that receives the request parses these values. The directory stores them unchecked, so a later release may
+//! change the parsing rules.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::collections::BTreeSet;
@@ -14,24 +15,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::events::mixed;
 
-/// The hosts that may be listed for one tenant.
+/// The maximum number of allowed hosts per tenant.
 pub const MAX_HOOK_HOSTS: usize = 256;
 
 const MAX_URL_BYTES: usize = 2048;
 
-/// What DNS allows.
+/// The maximum length of a DNS name.
 const MAX_HOST_BYTES: usize = 253;
 
-/// What Standard Webhooks allow.
+/// The secret lengths that Standard Webhooks allows.
 const SECRET_BYTES: RangeInclusive<usize> = 24..=64;
 
-/// The nanoseconds for which a replaced secret signs beside the new one.
+/// How long a replaced secret still signs alongside the new one, in nanoseconds.
 pub(super) const SECRET_OVERLAP: u64 = 24 * 3600 * 1_000_000_000;
 
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
-/// Why a text is no URL, secret or host. It never repeats the text, which may be a secret in the wrong place.
+/// An error from parsing a URL, secret or host. It never includes the input, which may be a misplaced secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HookError {
     #[error("a hook's URL begins with https:// or http://")]
@@ -58,7 +59,7 @@ pub enum HookError {
 pub struct Hook {
     pub url: HookUrl,
     secret: HookSecret,
-    /// The secret before it, and the time at which that ceases to sign.
+    /// The previous secret, and the time at which it stops signing.
     replaced: Option<(HookSecret, u64)>,
 }
 
@@ -71,7 +72,7 @@ impl Hook {
         }
     }
 
-    /// Changes with the URL or the secret, and gives neither away.
+    /// Returns a digest that changes with the URL or the secret, and reveals neither.
     pub(super) fn digest(&self) -> u64 {
         let origin = self.url.to_string();
         let parts = [origin.as_bytes(), self.url.path.as_bytes()];
@@ -91,7 +92,7 @@ impl Hook {
         self.replaced.as_ref().map(|(_, end)| *end)
     }
 
-    /// Forgets the replaced secret if its overlap is over at this time, and else lets that last a day from here at most.
+    /// Drops the replaced secret if its overlap has ended at `time`. Otherwise limits the overlap to one more day.
     pub(super) fn bound_overlap(&mut self, time: u64) {
         self.replaced.take_if(|(_, end)| *end <= time);
         if let Some((_, end)) = &mut self.replaced {
@@ -111,7 +112,7 @@ impl Hook {
 pub struct HookSecret(Vec<u8>);
 
 impl HookSecret {
-    /// The HMAC-SHA256 of these parts, one after another.
+    /// Returns the HMAC-SHA256 of the concatenated `parts`.
     pub fn sign(&self, parts: &[&[u8]]) -> hmac::Tag {
         let mut context = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, &self.0));
         parts.iter().for_each(|part| context.update(part));
@@ -152,12 +153,12 @@ impl HookUrl {
         self.is_https
     }
 
-    /// The host in lower case, and in brackets if it is an address of IPv6.
+    /// Returns the host in lower case. An IPv6 address is in brackets.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// The host, unless it is a name.
+    /// Returns the host's IP address, or `None` if the host is a name.
     pub fn ip(&self) -> Option<IpAddr> {
         ip_of(&self.host)
     }
@@ -166,7 +167,7 @@ impl HookUrl {
         self.port
     }
 
-    /// The header `Host`. Some servers do not know their name with the scheme's own port behind it.
+    /// Returns the value of the `Host` header. The default port is omitted, because some servers reject it.
     pub fn authority(&self) -> String {
         match self.port == default_port(self.is_https) {
             true => self.host.clone(),
@@ -178,7 +179,7 @@ impl HookUrl {
         (self.is_https, &self.host, self.port)
     }
 
-    /// The path and the query, for the request and nothing else.
+    /// Returns the path and query. They may contain a secret, so use them only for the request.
     pub fn secret_path(&self) -> &str {
         &self.path
     }
@@ -225,10 +226,10 @@ impl fmt::Debug for HookUrl {
     }
 }
 
-/// What the cluster's admin has listed for one tenant.
+/// The hosts that the cluster's admin has allowed for one tenant.
 pub type HookHosts = BTreeSet<HookHost>;
 
-/// A host that hooks may reach, or with `*.` all names below one. Without a port, that is 443.
+/// A host that hooks may reach. A `*.` prefix matches all subdomains. The default port is 443.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HookHost {
     host: String,
@@ -245,12 +246,12 @@ impl HookHost {
         is_host && self.port.unwrap_or(HTTPS_PORT) == url.port
     }
 
-    /// The address of an `IP:PORT`, which need not be global and may do without TLS.
+    /// Returns the address of an `IP:PORT` entry, which need not be global or use TLS.
     pub fn address(&self) -> Option<SocketAddr> {
         Some(SocketAddr::new(ip_of(&self.host)?, self.port?))
     }
 
-    /// Returns true if this entry is an `IP:PORT`. Those mean something else in another network, so no backup brings them.
+    /// Returns true if this entry is an `IP:PORT`. Such entries depend on the network, so backups do not restore them.
     pub fn is_address(&self) -> bool {
         self.address().is_some()
     }
@@ -282,7 +283,7 @@ fn default_port(is_https: bool) -> u16 {
     if is_https { HTTPS_PORT } else { HTTP_PORT }
 }
 
-/// Each host gets one spelling, so that hosts can be compared as texts.
+/// Parses a host and an optional port. The host is normalised, so that hosts can be compared as strings.
 fn host_and_port(text: &str) -> Result<(String, Option<u16>), HookError> {
     let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
         Some((host, port)) => {
@@ -307,7 +308,8 @@ fn ip_of(host: &str) -> Option<IpAddr> {
     }
 }
 
-/// The last label begins with a letter, because resolvers take `127.1` and `0x7f000001` for addresses.
+/// Validates a host name. The last label must start with a letter, because resolvers treat `127.1` and `0x7f000001` as
+/// addresses.
 fn is_host_name(host: &str) -> bool {
     let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_allowed);

@@ -10,7 +10,7 @@ use super::hook::{Hook, HookHosts};
 use super::pages::Pages;
 use crate::links::{Receiver, Route};
 
-/// A link that is wanted.
+/// A link as configured in the directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// The tenant of both ends.
@@ -37,23 +37,23 @@ pub(super) struct Ends {
     pub(super) incoming: BTreeSet<(GroupId, String)>,
 }
 
-/// The directory is copied for every entry of group 0, so a copy shares with the original whatever has not changed.
+/// The directory's links. Clones share unchanged data, because the directory is cloned for every entry of group 0.
 #[derive(Clone, Default)]
 pub(super) struct LinkTable {
     /// The highest generation that any link has had.
     pub(super) generation: u64,
     /// The hosts that hooks may reach, by tenant.
     pub(super) hosts: Pages<String, HookHosts>,
-    /// The generation with which each fsm was last joined to another. It outlasts that link.
+    /// The generation at which each fsm was last linked with another. The value outlives that link.
     pub(super) joined: Pages<GroupId, u64>,
     ends: Pages<GroupId, Ends>,
-    /// The sum of the queues of each tenant, so that a quota is checked without a look at all links.
+    /// The total queue size per tenant, so that quota checks need not scan all links.
     queue_bytes: Pages<String, u64>,
     /// The hooks that have a replaced secret, so that no command has to look at all links.
     overlaps: Pages<Overlap, ()>,
 }
 
-/// What is encoded of the table. The rest follows from it.
+/// The serialized part of the table, from which the indexes are rebuilt.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Stored {
     generation: u64,
@@ -63,7 +63,7 @@ struct Stored {
 }
 
 impl LinkTable {
-    /// Whether an older format would lose anything.
+    /// Returns true if an older format, without this table, would lose data.
     pub(super) fn is_used(&self) -> bool {
         self.generation > 0 || self.hosts.len() + self.ends.len() + self.joined.len() > 0
     }
@@ -77,7 +77,7 @@ impl LinkTable {
         self.ends.iter().map(|(group, _)| *group)
     }
 
-    /// What the queues of a tenant may hold together.
+    /// Returns the total capacity of a tenant's queues.
     pub(super) fn queue_bytes(&self, tenant: &str) -> u64 {
         self.queue_bytes.get(tenant).map_or(0, |(_, sum)| *sum)
     }

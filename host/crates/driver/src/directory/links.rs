@@ -18,7 +18,7 @@ use crate::links::{
     Receiver, Resumption, Route, Routes,
 };
 
-/// The most links that a search for cycles follows. Beyond this limit, every link to an fsm counts as part of a cycle.
+/// The maximum number of links that a cycle search follows. Beyond it, every link to an fsm counts as part of a cycle.
 const MAX_CYCLE_SEARCH: usize = 4096;
 
 /// A change of the links. New variants are added at the end only.
@@ -26,38 +26,38 @@ const MAX_CYCLE_SEARCH: usize = 4096;
 pub enum LinkStep {
     /// Makes or changes a link. Answered with its generation (u64, little-endian).
     Link(NewLink),
-    /// Removes a link. Repeating it is fine.
+    /// Removes a link. Idempotent.
     Unlink {
         sender: GroupId,
         link: String,
         /// The step is refused if the link has another generation.
         expected: Option<u64>,
     },
-    /// Lets a tenant's hooks reach these hosts instead of those that it had.
+    /// Replaces the list of hosts that a tenant's hooks may reach.
     SetHookHosts { tenant: String, hosts: HookHosts },
-    /// No link gets this generation or a lower one. After a recovery, fsms may remember more than the directory.
+    /// Skips all generations up to `through`. After a recovery, fsms may know generations that the directory has lost.
     SkipGenerations { through: u64 },
 }
 
-/// A link that somebody asks for. It names groups, so that it never means a later fsm of the same name.
+/// A request to create or change a link. It uses group ids, so that it never affects a later fsm of the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewLink {
     pub sender: GroupId,
     pub link: String,
     pub target: LinkTarget,
-    /// The size of the queue. Without one, the link keeps what it has, or gets the default.
+    /// The queue's capacity. `None` keeps the current capacity, or selects the default.
     pub queue_bytes: Option<u64>,
     pub resumption: Resumption,
     /// See [`Route::seen`].
     pub seen: Index,
-    /// The sender had the route's generation open then, so it needs no new one unless its queue is to change.
+    /// Whether the sender had the route's generation open at `seen`. If so, only a resize needs a new generation.
     pub is_open: bool,
-    /// The generation that this was decided on, or 0 for no route. With it, a late repetition gives nothing up.
+    /// The expected generation, or 0 for no route. Prevents a delayed retry from discarding messages.
     pub expected: Option<u64>,
 }
 
 impl NewLink {
-    /// Asks for a link with the default queue and no conditions.
+    /// Creates a request with the default queue size and no preconditions.
     pub fn new(sender: GroupId, link: &str, target: LinkTarget) -> Self {
         Self {
             sender,
@@ -72,11 +72,11 @@ impl NewLink {
     }
 }
 
-/// Where a link is to lead.
+/// The requested receiver of a link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkTarget {
     Fsm(GroupId),
-    /// What is left out stays as it is.
+    /// A hook. Fields that are `None` keep their current values.
     Hook {
         url: Option<HookUrl>,
         secret: Option<HookSecret>,
@@ -116,7 +116,7 @@ pub enum LinkRefusal {
 }
 
 impl LinkRefusal {
-    /// Whether other links are in its way. If not, the request itself is wrong.
+    /// Returns true if the request conflicts with existing links, and false if the request itself is invalid.
     pub fn is_conflict(&self) -> bool {
         matches!(
             self,
@@ -129,7 +129,7 @@ impl LinkRefusal {
 }
 
 impl DirectoryState {
-    /// What the courier of a group follows.
+    /// Returns the desired routes for a group's courier.
     pub fn routes(&self, group: GroupId) -> Routes {
         let local_name = |group| {
             let name = self.fsm_of(group).map_or("", |(name, _)| name);
@@ -227,7 +227,7 @@ impl DirectoryState {
         self.links.joined.get(&group).map(|it| it.1)
     }
 
-    /// What the hooks of a tenant may reach.
+    /// Returns the hosts that a tenant's hooks may reach.
     pub fn hook_hosts(&self, tenant: &str) -> &HookHosts {
         static NONE: HookHosts = HookHosts::new();
         self.links.hosts.get(tenant).map_or(&NONE, |it| &it.1)
@@ -353,7 +353,7 @@ impl DirectoryState {
         Ok(route.generation.to_le_bytes().to_vec())
     }
 
-    /// The name of a group's fsm, unless that is gone or on its way out.
+    /// Returns the name of a group's fsm. Fails if the fsm is unknown or retiring.
     pub(super) fn linkable(&self, group: GroupId) -> Result<&str, Refusal> {
         match self.fsm_of(group) {
             Some((name, fsm)) if !fsm.retiring => Ok(name),
@@ -365,7 +365,7 @@ impl DirectoryState {
         }
     }
 
-    /// Whether there may be one more link between these two.
+    /// Checks that another link from `sender` to `receiver` is allowed.
     fn check_ends(&self, sender: GroupId, receiver: Receiver) -> Result<(), Refusal> {
         let from = self.linkable(sender)?;
         if self.links_of(sender).count() >= MAX_OUTGOING_LINKS {
@@ -417,7 +417,7 @@ fn check_generation(link: &str, actual: u64, expected: Option<u64>) -> Result<()
     }
 }
 
-/// Where a link leads after a request for this target.
+/// Returns the receiver and hook that result from applying `target` to the `old` link.
 fn receiver_of(
     link: &str,
     target: LinkTarget,
@@ -435,7 +435,8 @@ fn receiver_of(
             is_ordered,
         } if had.is_none_or(Receiver::is_hook) => {
             let hook = match (old.and_then(|it| it.hook.clone()), url, secret) {
-                // The new server could pass on to the old one what the old secret has signed.
+                // A new origin gets no secret overlap: it could replay requests signed with the old secret to the old
+                // server.
                 (Some(hook), Some(url), Some(secret)) if url.origin() != hook.url.origin() => {
                     Hook::new(url, secret)
                 }

@@ -10,10 +10,10 @@ use super::refusal::Refusal;
 use super::state::DirectoryState;
 use crate::features::Feature;
 
-/// Bytes of state read at once.
+/// The size of each read from a snapshot.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Where a node's copy of the directory is published after each entry of group 0.
+/// A handle to a node's copy of the directory, which is published after each entry of group 0.
 #[derive(Debug, Clone, Default)]
 pub struct DirectoryHandle {
     latest: Arc<Mutex<Latest>>,
@@ -26,22 +26,21 @@ struct Latest {
 }
 
 impl DirectoryHandle {
-    /// As of the last entry that was applied here. While group 0 is replayed at start it is older
-    /// than what was acknowledged.
+    /// Returns the state after the last locally applied entry. During the replay at startup, it may lack acknowledged
+    /// changes.
     pub fn state(&self) -> Arc<DirectoryState> {
         self.latest().1
     }
 
-    /// The state, and the index of the entry after which it was published. What was created by a
-    /// later entry is not in it.
+    /// Returns the published state and the index of the last entry that it includes.
     pub fn latest(&self) -> (Index, Arc<DirectoryState>) {
-        // What is inside is replaced as a whole, so a panic elsewhere cannot leave it half written.
+        // The value is replaced as a whole, so a panic elsewhere cannot leave it half written.
         let latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         (latest.index, Arc::clone(&latest.state))
     }
 
-    /// An instance that is rebuilt goes through older states again. Whoever acts on the directory
-    /// must not see those: what was created since would look as if nobody wanted it.
+    /// Publishes `state` unless it is older than the current one. A rebuilt instance replays older states, in which
+    /// newer fsms would appear unwanted.
     fn publish(&self, index: Index, state: &Arc<DirectoryState>) {
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         if index >= latest.index {
@@ -57,14 +56,13 @@ impl DirectoryHandle {
 #[derive(Debug)]
 pub struct Directory {
     state: Arc<DirectoryState>,
-    /// `None` in a query instance.
+    /// The handle to publish to, or `None` in a query instance.
     handle: Option<DirectoryHandle>,
     commands: u64,
 }
 
 impl Directory {
-    /// A fresh instance, empty or with a state, as of the entry at `index`. `handle`: where to
-    /// publish it.
+    /// Creates an instance at `index`, empty or restored from `source`, and publishes its state to `handle`.
     pub fn start(
         index: Index,
         source: Option<&mut dyn Source>,
@@ -74,7 +72,7 @@ impl Directory {
             None => DirectoryState::default(),
             Some(source) => {
                 let bytes = read_all(source)?;
-                // The file's checksums were right, so this build cannot read what another wrote.
+                // The checksums were valid, so an error means that this build does not support the format.
                 DirectoryState::decode(&bytes).map_err(Fault::Host)?
             }
         };
@@ -98,7 +96,7 @@ impl Directory {
         }
     }
 
-    /// A release that lacks a feature in use would misread what follows, so it goes no further.
+    /// Fails if this release lacks a feature in use, because it would misread later entries.
     fn check_features(&self) -> Result<(), Fault> {
         let is_known = |name: &&String| Feature::ALL.iter().any(|it| it.name() == *name);
         match self.state.features.iter().find(|name| !is_known(name)) {

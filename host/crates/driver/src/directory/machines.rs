@@ -1,4 +1,4 @@
-//! Native machines beside sandboxed ones.
+//! A machine factory that adds the native directory to the sandboxed plugins.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use coracle_contract::{
 
 use super::machine::{Directory, DirectoryHandle};
 
-/// Makes the directory for [`MachineSpec::NATIVE`], and everything else as `others` does.
+/// Creates the directory for [`MachineSpec::NATIVE`], and delegates all other machines to `others`.
 #[derive(Debug)]
 pub struct NativeMachines {
     handle: DirectoryHandle,
@@ -17,7 +17,7 @@ pub struct NativeMachines {
 }
 
 impl NativeMachines {
-    /// `handle`: where the live directory is published.
+    /// Creates a factory that publishes the live directory to `handle`.
     pub fn new(handle: DirectoryHandle, others: Arc<dyn Machines>) -> Self {
         Self { handle, others }
     }

@@ -10,19 +10,19 @@ use super::refusal::Refusal;
 use super::state::CommandResult;
 use super::token::JoinToken;
 
-/// Nodes of a cluster, learners and witnesses included.
+/// The maximum number of nodes in a cluster, including learners and witnesses.
 pub const MAX_CLUSTER_NODES: usize = 64;
 
-/// Voters of a cluster: each write waits for a majority of them.
+/// The maximum number of voters in a cluster. Each write waits for a majority of them.
 pub const MAX_CLUSTER_VOTERS: usize = 9;
 
-/// Bytes in a node's name, and in each of its addresses.
+/// The maximum length of a node's name or address, in bytes.
 pub const MAX_NODE_TEXT: usize = 255;
 
-/// The highest id of a node: an integer in every language.
+/// The upper bound of node ids, which every client language can represent exactly.
 const MAX_NODE_ID: u64 = 1 << 53;
 
-/// The nodes of the cluster, and who may join them.
+/// The cluster's nodes and join tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ClusterMembers {
     /// Index of the entry that last changed a node; changes may name it as a condition.
@@ -32,25 +32,24 @@ pub struct ClusterMembers {
     /// The highest node id that was ever used.
     pub last_node: u64,
     pub nodes: BTreeMap<NodeId, Node>,
-    /// What a new node may join with.
+    /// The join tokens, by id.
     pub tokens: BTreeMap<u64, JoinToken>,
 }
 
 impl ClusterMembers {
-    /// Whether this node was a member and is no more. Ids are given out in ascending order and
-    /// never twice, so that this needs no list.
+    /// Returns true if `node` is a former member. Ids increase and are never reused, so no list is needed.
     pub fn is_removed(&self, node: NodeId) -> bool {
         node.0 <= self.last_node && !self.nodes.contains_key(&node)
     }
 
-    /// Whether this node stays and is no witness.
+    /// Returns true if `node` is not leaving, and neither is nor is becoming a witness.
     pub fn runs_fsms(&self, node: NodeId) -> bool {
         let witness = NodeRole::Witness;
         self.staying(node)
             .is_ok_and(|it| it.role != witness && it.staged != Some(witness))
     }
 
-    /// The nodes that stay and have this role.
+    /// Returns the nodes that have `role` and are not leaving.
     pub fn with_role(&self, role: NodeRole) -> BTreeSet<NodeId> {
         let stay = self.nodes.iter().filter(|(_, node)| !node.leaving);
         stay.filter(|(_, node)| node.role == role)
@@ -94,7 +93,7 @@ impl ClusterMembers {
         if let Some((id, _)) = known {
             return Ok(id.0.to_le_bytes().to_vec());
         }
-        // Its id would be that of a founder.
+        // Before the founders are registered, the new id would collide with one of theirs.
         if self.nodes.is_empty() {
             return Err(Refusal::NotFounded);
         }
@@ -120,7 +119,7 @@ impl ClusterMembers {
         Ok(self.last_node.to_le_bytes().to_vec())
     }
 
-    /// A learner is to get a vote once it has caught up; anything else happens now.
+    /// Changes a node's role. A learner's promotion is staged until it has caught up, and other changes are immediate.
     pub(super) fn set_role(
         &mut self,
         index: Index,
@@ -152,7 +151,7 @@ impl ClusterMembers {
         Ok(Vec::new())
     }
 
-    /// `new` gets the role of `old`, which leaves at that moment.
+    /// Arranges for `new` to take over the role of `old`, which then leaves.
     pub(super) fn replace(
         &mut self,
         index: Index,
@@ -180,7 +179,7 @@ impl ClusterMembers {
         Ok(Vec::new())
     }
 
-    /// The learner has caught up.
+    /// Gives a learner that has caught up its staged role.
     pub(super) fn complete_staging(
         &mut self,
         index: Index,
@@ -194,7 +193,7 @@ impl ClusterMembers {
             return Ok(Vec::new());
         };
         self.check_index(expected)?;
-        // The old node may have got another role since. If it votes alone now, a learner in its place would leave nobody.
+        // Use the old node's current role. If it is now the only voter, replacing it with a learner would leave none.
         let old = replaces.and_then(|old| self.staying(old).ok());
         let role = old.map_or(staged, |old| old.role);
         let node = self.node_mut(id)?;
@@ -268,7 +267,7 @@ impl ClusterMembers {
         Ok(Vec::new())
     }
 
-    /// No group counts on it any more: its id is gone for ever.
+    /// Deletes a leaving node on which no group depends. Its id is never reused.
     pub(super) fn drop_node(
         &mut self,
         index: Index,
@@ -288,10 +287,10 @@ impl ClusterMembers {
         }
     }
 
-    /// Checks that a node is a member and not on its way out.
+    /// Checks that a node is a member and is not leaving.
     ///
     /// # Errors
-    /// It is on its way out, was removed, or never was.
+    /// Fails if the node is leaving, removed or unknown.
     pub fn check_staying(&self, id: NodeId) -> Result<(), Refusal> {
         self.staying(id).map(|_| ())
     }
@@ -320,7 +319,7 @@ impl ClusterMembers {
         }
     }
 
-    /// Whether there may be one voter more.
+    /// Checks that the cluster may have another voter.
     fn check_voters(&self) -> Result<(), Refusal> {
         let votes = |node: &&Node| {
             !node.leaving && (node.role.votes() || node.staged.is_some() && node.replaces.is_none())

@@ -1,7 +1,7 @@
-//! The directory: the native state machine of group 0, which names what is wanted.
+//! The directory: the cluster metadata, kept by the native state machine of group 0.
 //!
-//! Each group's own log is the truth for its configuration, plugin and settings; what is here of
-//! them is what its creator asked for, and a copy for listing. Hosts reconcile towards it.
+//! The directory holds the desired state, towards which the nodes reconcile. Each group's own log is authoritative for
+//! its configuration, plugin and settings. The directory has only the requested values, and a copy for listings.
 
 mod access;
 mod audit;

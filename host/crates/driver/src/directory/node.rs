@@ -1,4 +1,4 @@
-//! A node of the cluster: what it is to be, and where it is reached.
+//! The directory's record of a node: its role and addresses.
 
 use coracle_proto::{DEFAULT_PRIORITY, NodeId};
 use serde::{Deserialize, Serialize};
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 /// The role of a node in the groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum NodeRole {
-    /// It votes, and runs the state machines.
+    /// Votes and runs the state machines.
     Voter,
-    /// It receives everything and does not vote.
+    /// Replicates all data, but does not vote.
     Learner,
-    /// It votes and runs no state machine but that of group 0, where it is a voter.
+    /// Votes, but runs only the state machine of group 0, where it is a full voter.
     Witness,
 }
 
@@ -23,7 +23,7 @@ impl NodeRole {
         }
     }
 
-    /// Whether it has a vote in group 0.
+    /// Returns true if the role has a vote in group 0.
     pub fn votes(self) -> bool {
         self != Self::Learner
     }
@@ -32,22 +32,21 @@ impl NodeRole {
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its name, if it was given one. No two nodes have the same.
+    /// The node's unique name, if it has one.
     pub name: Option<String>,
     pub quic: String,
     pub http: String,
-    /// The role in every group now.
+    /// The node's current role.
     pub role: NodeRole,
     /// The role that a learner gets once it has caught up.
     pub staged: Option<NodeRole>,
     /// The node that leaves when this one's staging is complete.
     pub replaces: Option<NodeId>,
-    /// The election priority: among equals the node with the highest leads.
+    /// The election priority. Among otherwise equal nodes, the highest priority leads.
     pub priority: u8,
-    /// It is to go: first from the groups of the fsms, then from the cluster.
+    /// Whether the node is being removed, first from the fsms' groups and then from the cluster.
     pub leaving: bool,
-    /// SHA-256 of its public key, of a node that came with a ticket: the same request again is
-    /// answered with the same id.
+    /// The SHA-256 of the public key with which the node joined, so that a retried join gets the same id.
     pub key: Option<[u8; 32]>,
 }
 
@@ -75,7 +74,7 @@ pub struct Founder {
     pub http: String,
 }
 
-/// A node that comes with a ticket.
+/// A node's request to join with a ticket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewNode {
     pub token: u64,

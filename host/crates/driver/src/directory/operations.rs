@@ -21,10 +21,10 @@ use crate::operations::{
     MAX_MEMBERS, Operation, OperationId, OperationKind, Preparation, RestoreTarget,
 };
 
-/// The ended operations that are kept for one tenant, so that clients can read their outcomes.
+/// The maximum number of ended operations kept per tenant, so that clients can read their outcomes.
 const MAX_ENDED_PER_TENANT: usize = 128;
 
-/// The total number of members and links in the ended operations of one tenant. The newest record always stays.
+/// The maximum total of members and links in a tenant's ended operations. The newest record is always kept.
 const MAX_ENDED_ITEMS: usize = 2 * MAX_MEMBERS;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub(super) struct Operations {
 }
 
 impl Operations {
-    /// Whether an older format would lose anything.
+    /// Returns true if an older format, without operations, would lose data.
     pub(super) fn is_used(&self) -> bool {
         self.last_id > 0
     }

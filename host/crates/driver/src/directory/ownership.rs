@@ -11,7 +11,7 @@ use super::state::{CommandResult, DirectoryState};
 use super::storage_usage::{QueueUsage, StorageUsage};
 use super::tenant_ids::TenantIdentity;
 
-/// A command of the feature `operations`. Each may be repeated. New variants are added at the end only.
+/// An idempotent change to tenant ids or measured storage. Needs the feature `operations`. New variants are appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnershipStep {
     /// Creates a tenant without quotas, unless the name is taken. Without `id`, the tenant gets a new id.
@@ -35,7 +35,7 @@ pub enum OwnershipStep {
     },
 }
 
-/// The directory is copied for every entry, so a copy shares all unchanged records with the original.
+/// Tenant ids and measured storage. Clones share unchanged records, because the directory is cloned for every entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ownership {
     pub(super) identities: Pages<String, TenantIdentity>,
@@ -44,7 +44,7 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    /// Whether an older format would lose anything.
+    /// Returns true if an older format, without these records, would lose data.
     pub(super) fn is_used(&self) -> bool {
         self.identities.len() + self.storage.len() > 0
     }

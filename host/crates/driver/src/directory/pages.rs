@@ -1,4 +1,4 @@
-//! A sorted map whose copies share what neither has changed.
+//! A sorted copy-on-write map whose clones share unchanged pages.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Entries in a page, at most. A copy costs something for each page, a change for each entry of one page.
+/// The maximum number of entries per page. A clone is linear in the page count, and a change in the page size.
 const MAX_PAGE: usize = 128;
 
-/// Ascending by key, and never empty.
+/// A non-empty page, sorted by key.
 type Page<K, V> = Vec<Arc<(K, V)>>;
 
 #[derive(Clone)]
@@ -27,7 +27,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         self.0.iter().map(|page| page.len()).sum()
     }
 
-    /// Ascending by key.
+    /// Returns the entries, in order of key.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &(K, V)> + Clone {
         self.0.iter().flat_map(|page| page.iter().map(Arc::as_ref))
     }
@@ -79,7 +79,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
 
     /// The entries that `other` does not share: all that it lacks or that differ, and perhaps equal ones.
     pub(super) fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a (K, V)> {
-        // Mostly one page differs, and to look for each of the others would take longer than all the rest.
+        // Skip the common prefix and suffix. Usually one page differs, and looking up the others would dominate the
+        // cost.
         let (own, theirs) = (&self.0[..], &other.0[..]);
         let is_same = |(own, theirs): &(_, _)| Arc::ptr_eq(*own, *theirs);
         let own = &own[own.iter().zip(theirs).take_while(is_same).count()..];
@@ -94,7 +95,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         entries.filter(|own| !other.get(&own.0).is_some_and(|it| std::ptr::eq(it, *own)))
     }
 
-    /// The page and the place in it where a key is, or else where it belongs.
+    /// Returns the page and offset of `key`, or `Err` with the position at which to insert it.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<(usize, usize), (usize, usize)>
     where
         K: Borrow<Q>,

@@ -1,7 +1,7 @@
-//! The plugins that the directory knows: each node keeps what is here, and what its own logs need.
+//! The directory's plugin registry. Each node stores the registered plugins, and those that its own logs need.
 //!
-//! Whoever uploads a plugin may never use it. So of those that no fsm uses only the newest stay. A tenant that uploads
-//! many loses its own before those of others.
+//! An uploaded plugin may never be used, so only the newest unused plugins are kept. A tenant that uploads many loses
+//! its own before those of other tenants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,12 @@ use super::state::{CommandResult, DirectoryState};
 use super::tenant::{Quota, tenant_of};
 use crate::features::Feature;
 
-/// Bytes of plugins that no fsm uses, at most. Beyond it go those that have been unused for longest, of the tenant
-/// that has the most; the newest stays, however large it is. The same on every node.
+/// The maximum total size of unused plugins, which must be the same on every node.
+///
+/// Beyond it, the tenant with the most unused bytes loses its oldest. The newest plugin is kept regardless of its size.
 pub const MAX_UNUSED_PLUGIN_BYTES: u64 = 128 << 20;
 
-/// A smaller plugin counts as so many bytes, or there could be any number of them.
+/// The minimum size charged per plugin, which bounds the number of small plugins.
 const MIN_PLUGIN_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,13 +31,13 @@ pub struct Plugin {
 }
 
 impl DirectoryState {
-    /// Every tenant may use it.
+    /// Registers a plugin for all tenants.
     pub(super) fn register_plugin(&mut self, digest: Digest, plugin: Plugin) -> CommandResult {
         self.owners.remove(&digest);
         self.keep_plugin(digest, plugin)
     }
 
-    /// Only this tenant may use it, and others that have uploaded it as well.
+    /// Registers a plugin for `tenant`, in addition to the other tenants that have uploaded it.
     pub(super) fn upload_plugin(
         &mut self,
         digest: Digest,
@@ -54,17 +55,16 @@ impl DirectoryState {
 
     fn keep_plugin(&mut self, digest: Digest, plugin: Plugin) -> CommandResult {
         self.plugins.insert(digest, plugin);
-        // It is the newest again.
+        // A repeated upload makes the plugin the newest again.
         self.unused.retain(|unused| *unused != digest);
         self.forget_plugins();
         Ok(Vec::new())
     }
 
-    /// The plugins of a tenant that have to go for a new one: those that it has not used for longest, and last those
-    /// that are kept for a rollback.
+    /// Returns the tenant's plugins to evict for `new`: the longest unused first, and those kept for a rollback last.
     ///
     /// # Errors
-    /// It uses as many as it may have.
+    /// Fails if the plugins in use already fill the tenant's quota.
     pub fn room_for_plugin(&self, tenant: &str, new: &Digest) -> Result<Vec<Digest>, Refusal> {
         let quotas = self.tenants.get(tenant);
         let Some(most) = quotas.and_then(|quotas| quotas.get(&Quota::Plugins)) else {
@@ -111,7 +111,7 @@ impl DirectoryState {
         Ok(unused.into_iter().take(gone).collect())
     }
 
-    /// The tenants that alone may use a plugin; if there is none, all may.
+    /// Returns the tenants to which a plugin is restricted. Empty if all tenants may use it.
     pub fn owners_of(&self, plugin: &Digest) -> impl Iterator<Item = &String> {
         self.owners.get(plugin).into_iter().flatten()
     }
@@ -122,13 +122,13 @@ impl DirectoryState {
         owners.is_some_and(|owners| owners.contains(tenant))
     }
 
-    /// Whether the plugin is there for this tenant.
+    /// Returns true if the plugin is registered and available to `tenant`.
     pub fn may_use(&self, tenant: &str, plugin: &Digest) -> bool {
         let is_free = !self.owners.contains_key(plugin);
         self.plugins.contains_key(plugin) && (is_free || self.owns(tenant, plugin))
     }
 
-    /// Takes plugins from a tenant that does not use them. Those that nobody else has are forgotten.
+    /// Removes the tenant's ownership of the selected unused plugins, and deletes those with no other owner.
     pub(super) fn disown_plugins(&mut self, tenant: &str, which: impl Fn(&Digest) -> bool) {
         let mut free = Vec::new();
         self.owners.retain(|digest, owners| {
@@ -144,18 +144,18 @@ impl DirectoryState {
         }
     }
 
-    /// From now on the plugin stays for this fsm. Otherwise it could go between the moment in which a
-    /// majority has it and the entry of the fsm's log that needs it.
+    /// Retains `plugin` for a group's upgrade. Otherwise, it could be evicted after reaching a majority but before the
+    /// upgrade entry is logged.
     pub(super) fn plan_upgrade(&mut self, group: GroupId, plugin: Digest) -> CommandResult {
         let name = self.fsm_of(group).map_or("", |(name, _)| name);
         self.check_upgrade(name, plugin)?;
         self.change_plugins(group, |fsm| fsm.planned = Some(plugin))
     }
 
-    /// Whether an fsm may be upgraded to a plugin.
+    /// Checks that an fsm may be upgraded to a plugin.
     ///
     /// # Errors
-    /// If its tenant may not use that, or wants a signature that it lacks.
+    /// Fails if the tenant may not use the plugin, or requires a signature that the plugin lacks.
     pub fn check_upgrade(&self, fsm: &str, plugin: Digest) -> Result<(), Refusal> {
         if !self.may_use(tenant_of(fsm), &plugin) {
             return Err(Refusal::UnknownPlugin { plugin });
@@ -178,7 +178,7 @@ impl DirectoryState {
 
     /// Whether nodes that have this plugin are to keep it.
     pub fn wants_plugin(&self, plugin: &Digest) -> bool {
-        // Its leader may have reported one that was forgotten.
+        // An fsm's leader may have reported a plugin that was already evicted.
         self.plugins.contains_key(plugin) || self.fsms.values().any(|fsm| fsm.plugin == *plugin)
     }
 
@@ -190,7 +190,7 @@ impl DirectoryState {
             .iter()
             .flat_map(|(_, history)| history.plugins());
         for used in self.fsms.values().flat_map(plugins).chain(kept) {
-            // There may be many thousands of fsms, and mostly they have few plugins.
+            // Stop early: thousands of fsms usually share a few plugins.
             if unused.remove(&used) && unused.is_empty() {
                 break;
             }
@@ -206,7 +206,7 @@ impl DirectoryState {
         }
     }
 
-    /// The place of the unused plugin that goes next; none if all may stay.
+    /// Returns the position in `unused` of the next plugin to evict, if any.
     fn superfluous(&self) -> Option<usize> {
         let mut all = 0_u64;
         let mut held: BTreeMap<&str, u64> = BTreeMap::new();
@@ -229,14 +229,14 @@ impl DirectoryState {
         Some(its.unwrap_or_default())
     }
 
-    /// For whom an unused plugin counts; no name if everybody may use it.
+    /// Returns the tenant that is charged for an unused plugin, or an empty string for a shared plugin.
     pub fn first_owner(&self, plugin: &Digest) -> &str {
         let owners = self.owners.get(plugin);
         owners.and_then(BTreeSet::first).map_or("", String::as_str)
     }
 }
 
-/// Those that an fsm runs or is to run.
+/// Returns an fsm's current and planned plugins.
 fn plugins(fsm: &Fsm) -> impl Iterator<Item = Digest> {
     fsm.planned.into_iter().chain([fsm.plugin])
 }

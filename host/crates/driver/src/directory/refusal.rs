@@ -42,16 +42,16 @@ pub enum Refusal {
          those of an fsm stands its tenant, as in shop/orders, unless that is the default one"
     )]
     BadName { name: String },
-    /// The fsm would run nowhere.
+    /// The node list is empty or invalid.
     #[error("an fsm needs at least one node, each once")]
     BadNodes,
-    /// The settings are not sorted, or a key stands there twice.
+    /// The settings are not sorted, or have a duplicate key.
     #[error("settings must be sorted by key, each key once")]
     BadConfig,
     /// The bytes are not a command that this build knows.
     #[error("malformed directory command")]
     Malformed,
-    /// Somebody changed the members meanwhile.
+    /// The members were changed concurrently.
     #[error(
         "the members were last changed at index {actual}, not {expected}: look at \
          `coracle members list` and try again"
@@ -59,7 +59,7 @@ pub enum Refusal {
     OtherIndex { expected: u64, actual: u64 },
     #[error("there is no node {node}; see `coracle members list`")]
     UnknownNode { node: u64 },
-    /// The node is gone for good.
+    /// The node was permanently removed.
     #[error(
         "node {node} was removed, and ids are never used again: let it join as a new \
          node, with an empty data folder and a ticket of `coracle ticket create`"
@@ -70,7 +70,7 @@ pub enum Refusal {
     /// `DropNode` without `RemoveNode`.
     #[error("node {node} is not being removed")]
     NotLeaving { node: u64 },
-    /// Nobody would be left to vote.
+    /// The change would leave the cluster without a voter.
     #[error(
         "node {node} is the only voter: promote another node first, with \
          `coracle members promote`"
@@ -95,7 +95,7 @@ pub enum Refusal {
          node first"
     )]
     AddressTaken { address: String, node: u64 },
-    /// A name or an address that is none.
+    /// A node's name or address is invalid.
     #[error("{text:?}: names and addresses have 1 to {MAX_NODE_TEXT} printable characters")]
     BadNodeText { text: String },
     /// No such token: revoked, or expired long ago.
@@ -120,19 +120,19 @@ pub enum Refusal {
          `coracle ticket revoke`"
     )]
     TooManyTokens,
-    /// Nobody could vote.
+    /// The placement includes no voter.
     #[error(
         "none of the nodes that fsm {name} is to run on is a voter: name one \
          more"
     )]
     NoVoterPlaced { name: String },
-    /// It would run nowhere.
+    /// The change would leave an fsm without a voter.
     #[error(
         "node {node} is the only voter that fsm {name} runs on: place it \
          elsewhere first, with `coracle fsm place`"
     )]
     OnlyPlace { name: String, node: u64 },
-    /// A node of the placement is none, or on its way out.
+    /// A node in the placement is unknown, leaving, or cannot run fsms.
     #[error("node {node} is no member that could run an fsm; see `coracle members list`")]
     BadPlacement { node: u64 },
     /// The first nodes are not registered yet.
@@ -141,7 +141,7 @@ pub enum Refusal {
          in a moment, or remove that node"
     )]
     NotFounded,
-    /// It was revoked or has ended since the request was let in.
+    /// The access token was revoked or has expired since the request was admitted.
     #[error("the access token that asks for it is good no more")]
     UnknownAccess,
     #[error(
@@ -154,7 +154,7 @@ pub enum Refusal {
          some with `coracle token revoke`"
     )]
     TooManyAccess,
-    /// Nobody could make tokens any more.
+    /// The revocation would remove the last non-expiring admin token.
     #[error(
         "it is the last access token of an admin that does not end: make another one first, with \
          `coracle token create access`"
@@ -166,7 +166,7 @@ pub enum Refusal {
     TenantInUse { name: String, fsms: u64 },
     #[error("the cluster has {MAX_TENANTS} tenants, the most it may have")]
     TooManyTenants,
-    /// The tenant has as much as it may have.
+    /// The command would exceed a tenant's quota.
     #[error("tenant {tenant} may have {most} {quota}: it has {used}, and this takes {more} more")]
     OverQuota {
         tenant: String,
@@ -214,12 +214,12 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The bytes that are replicated.
+    /// Encodes the refusal as a replicated outcome.
     pub fn encode(&self) -> Vec<u8> {
         postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
     }
 
-    /// Reads what `encode` wrote; `None` if another version did, or if it is something else.
+    /// Decodes a refusal. Returns `None` if the bytes are malformed or have another version.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (&version, rest) = bytes.split_first()?;
         let (refusal, rest) = postcard::take_from_bytes(rest).ok()?;

@@ -11,15 +11,15 @@ use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState};
 use super::tenant::tenant_of;
 
-/// Replicas that an fsm may ask for: each command waits for a majority of them.
+/// The maximum number of replicas of an fsm. Each command waits for a majority of them.
 pub const MAX_REPLICAS: u8 = 9;
 
 /// The replicas of an fsm whose nodes the cluster chooses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaSet {
-    /// How many were asked for.
+    /// The requested number of replicas.
     pub count: u8,
-    /// Where they are to be, ascending and never empty. The group follows, so its members may be others for a while.
+    /// The desired nodes, sorted and never empty. The group's actual members may lag behind.
     pub nodes: Vec<NodeId>,
     /// Why `nodes` has last changed.
     pub reason: MoveReason,
@@ -28,23 +28,23 @@ pub struct ReplicaSet {
 /// Why a replica moves, the urgent reasons first. New variants are added at the end only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MoveReason {
-    /// Its node is being removed, or has become a witness.
+    /// The replica's node is being removed, or has become a witness.
     Leaving,
-    /// Its node has been unusable for too long.
+    /// The replica's node has been unusable for too long.
     Down,
     /// The fsm has too many replicas, or too few.
     Count,
     Drained,
-    /// Its zone has too many of the fsm's replicas.
+    /// The replica's zone has too many of the fsm's replicas.
     Zone,
-    /// Its node has more load than another.
+    /// The replica's node has more load than another.
     Balance,
-    /// Its node is out of disk or memory. Only with the feature `progress`.
+    /// The replica's node is out of disk space or memory. Only with the feature `progress`.
     Full,
 }
 
 impl MoveReason {
-    /// Its word, in JSON and in the manual.
+    /// Returns the name used in JSON and in the manual.
     pub fn word(self) -> &'static str {
         match self {
             Self::Leaving => "leaving",
@@ -57,13 +57,13 @@ impl MoveReason {
         }
     }
 
-    /// Whether the move is worth an fsm's zone or its way back from an upgrade.
+    /// Returns true if the move may sacrifice an fsm's zone spread or rollback option.
     pub fn is_urgent(self) -> bool {
         self <= Self::Count
     }
 }
 
-/// How many replicas the fsms of a tenant get, and may ask for.
+/// The default, minimum and maximum number of replicas for a tenant's fsms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ReplicaRule {
     pub replicas: Option<u8>,
@@ -72,7 +72,7 @@ pub struct ReplicaRule {
 }
 
 impl ReplicaRule {
-    /// What a new fsm gets that names no number; none if it runs on all nodes.
+    /// Returns the default number of replicas, or `None` if new fsms run on all nodes.
     pub fn default_count(self) -> Option<u8> {
         self.replicas.or(self.max)
     }
@@ -111,13 +111,13 @@ impl ReplicaRule {
     }
 }
 
-/// What the cluster's admin has set.
+/// The placement rules set by the cluster's admin.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PlacementRules {
     pub cluster: ReplicaRule,
-    /// Each takes the place of the cluster's rule. None of them is empty.
+    /// The per-tenant rules, which override the cluster's rule. No rule is empty.
     pub tenants: BTreeMap<String, ReplicaRule>,
-    /// How long a node may be down before its replicas are replaced; for ever if this is not set.
+    /// How long a node may be down before its replicas are replaced. `None` disables replacement.
     pub replace_after_seconds: Option<u64>,
 }
 
@@ -128,23 +128,23 @@ impl PlacementRules {
     }
 }
 
-/// A change of placement. Repeating one is fine. New variants are added at the end only.
+/// An idempotent change of placement. New variants are added at the end only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlacementStep {
     SetClusterRule {
         rule: ReplicaRule,
         replace_after_seconds: Option<u64>,
     },
-    /// With an empty rule, the tenant goes by the cluster's again.
+    /// Sets a tenant's rule. An empty rule reverts to the cluster's.
     SetTenantRule { tenant: String, rule: ReplicaRule },
     /// Gives an fsm a number of replicas. It keeps its voters until they are moved.
     SetCount {
         group: GroupId,
         count: u8,
-        /// Only the cluster's admin names the nodes of an fsm, so nobody else may undo that.
+        /// Whether the caller is the cluster's admin, who alone may override a placement on named nodes.
         by_admin: bool,
     },
-    /// Gives an fsm other nodes. Without effect unless it still has those that this was decided on.
+    /// Changes an fsm's nodes to `after`. Has no effect unless they still equal `before`.
     Move {
         group: GroupId,
         before: Vec<NodeId>,
@@ -168,7 +168,7 @@ impl DirectoryState {
                 let group = old.group.0;
                 return Err(Refusal::NameTaken { name, group });
             }
-            // A repeated request may have met other loads.
+            // A retry may have chosen other nodes, because the loads have changed.
             new.nodes.clone_from(&old.nodes);
             return self.create(index, new, base);
         }
@@ -251,7 +251,7 @@ impl DirectoryState {
                 return Err(Refusal::NodesNamed { name });
             }
             Placement::Nodes(_) | Placement::All => {
-                // Its learners have the state already.
+                // Fill up with learners, which already have the state.
                 let wanted = self.wanted(fsm);
                 let keep = wanted.voters.len().max(count.into());
                 let all = wanted.voters.into_iter().chain(wanted.learners);
@@ -275,7 +275,7 @@ impl DirectoryState {
         fsm.expect("invariant: the fsm was looked up").placement = Placement::Replicas(set);
     }
 
-    /// Refuses nodes that can get no replica, unless they had one `before`.
+    /// Refuses nodes that cannot host a replica, unless they had one `before`.
     fn check_hosts(&self, nodes: &[NodeId], before: &[NodeId]) -> Result<(), Refusal> {
         if nodes.is_empty() || !nodes.is_sorted_by(|a, b| a < b) {
             return Err(Refusal::BadNodes);
@@ -287,7 +287,7 @@ impl DirectoryState {
         }
     }
 
-    /// Refuses to let a node go while an fsm is to have a replica there.
+    /// Refuses to drop a node while an fsm is placed on it.
     pub(super) fn check_vacated(&self, node: NodeId) -> Result<(), Refusal> {
         match self.fsms.iter().find(|(_, fsm)| fsm.is_placed_on(node)) {
             Some((name, _)) => Err(Refusal::NotVacated {

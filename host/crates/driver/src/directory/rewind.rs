@@ -1,10 +1,10 @@
-//! What becomes of tokens, tickets, histories and replaced secrets of hooks when the time of a cluster is brought back.
+//! Adjusts tokens, tickets, histories and replaced hook secrets when the cluster's time is rewound.
 
 use super::state::{CommandResult, DirectoryState};
 use crate::features::Feature;
 
 impl DirectoryState {
-    /// Tokens and tickets that had ended at `from` are forgotten, and the others keep the time that they had left.
+    /// Deletes the tokens and tickets that had expired at `from`. The others keep their remaining lifetime.
     pub(super) fn rewind_tokens(&mut self, from: u64, to: u64) -> CommandResult {
         let by = from.saturating_sub(to);
         self.access.retain(|_, token| !token.has_ended(from));

@@ -1,4 +1,4 @@
-//! Who has signed a plugin, and whose signature a tenant wants on those that it runs.
+//! Plugin signatures, and the signers that each tenant trusts.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,7 +10,7 @@ use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState, check_name};
 use super::tenant::tenant_of;
 
-/// Signers that a tenant may trust, and signatures that a plugin may have.
+/// The maximum number of trusted signers per tenant, and of signatures per plugin.
 pub const MAX_SIGNERS: usize = 64;
 
 /// A public ed25519 key.
@@ -30,7 +30,7 @@ impl fmt::Debug for Signer {
 }
 
 impl DirectoryState {
-    /// From now on the tenant runs only what one of these has signed; if there is none, everything.
+    /// Restricts a tenant to plugins signed by one of `signers`. An empty set allows all plugins.
     pub(super) fn set_signers(
         &mut self,
         tenant: String,
@@ -48,14 +48,14 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// Notes a signature that was verified. Repeating it is fine.
+    /// Records a verified signature. Idempotent.
     pub(super) fn sign_plugin(&mut self, plugin: Digest, signer: Signer) -> CommandResult {
         if !self.plugins.contains_key(&plugin) {
             return Err(Refusal::UnknownPlugin { plugin });
         }
         let signatures = self.signatures.entry(plugin).or_default();
         if signatures.len() >= MAX_SIGNERS && !signatures.contains(&signer) {
-            // Those whom nobody trusts make room for others, or one tenant could keep out the signers of all.
+            // Evict untrusted signatures, or one tenant could lock out the signers of all others.
             let trusts = |signer: &Signer| self.signers.values().any(|it| it.contains(signer));
             if !trusts(&signer) {
                 return Err(Refusal::TooManySigners);
@@ -66,7 +66,7 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// Whether somebody has signed the plugin whom the fsm's tenant trusts.
+    /// Checks that the plugin has a signature that the fsm's tenant trusts, if the tenant requires one.
     pub fn check_signed(&self, fsm: &str, plugin: Digest) -> Result<(), Refusal> {
         let tenant = tenant_of(fsm);
         let Some(trusted) = self.signers.get(tenant) else {
@@ -82,7 +82,7 @@ impl DirectoryState {
         }
     }
 
-    /// Who has signed a plugin.
+    /// Returns the signers of a plugin.
     pub fn signers_of(&self, plugin: &Digest) -> impl Iterator<Item = &Signer> {
         self.signatures.get(plugin).into_iter().flatten()
     }

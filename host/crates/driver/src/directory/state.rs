@@ -1,4 +1,4 @@
-//! The state of the directory: which fsms, plugins and nodes are wanted.
+//! The state of the directory: the desired fsms, plugins and nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ use super::verification::{Lineage, Verification};
 use super::versions::{self, InUse};
 use crate::features::Feature;
 
-/// Characters in the name of an fsm, without its tenant's.
+/// The maximum length of an fsm's name, excluding the tenant prefix.
 pub const MAX_NAME: usize = 63;
 
 /// The answer to a command.
@@ -41,25 +41,25 @@ pub struct DirectoryState {
     /// The plugins that may be used.
     pub plugins: BTreeMap<Digest, Plugin>,
     pub fsms: Fsms,
-    /// The nodes, and who may join them.
+    /// The nodes and join tokens.
     pub members: ClusterMembers,
-    /// The plugins that no fsm uses, the one first that has been unused for longest.
+    /// The plugins that no fsm uses, longest unused first.
     pub(super) unused: Vec<Digest>,
-    /// Who may do what.
+    /// The access tokens.
     pub access: AccessTokens,
-    /// The tenants, and what each may have. Without [`DEFAULT_TENANT`], unless it has quotas.
+    /// The tenants and their quotas. Includes [`DEFAULT_TENANT`] only if it has quotas.
     pub tenants: BTreeMap<String, Quotas>,
-    /// Who alone may use a plugin: the tenants that have uploaded it. Everybody may use one that is not here.
+    /// The tenants that have uploaded each plugin, and alone may use it. All tenants may use a plugin without an entry.
     pub(super) owners: BTreeMap<Digest, BTreeSet<String>>,
-    /// Whose signature tenants want on their plugins; one that is not here wants none.
+    /// The signers that each tenant trusts. A tenant without an entry requires no signature.
     pub signers: BTreeMap<String, BTreeSet<Signer>>,
-    /// Who has signed a plugin.
+    /// The signers of each plugin.
     pub(super) signatures: BTreeMap<Digest, BTreeSet<Signer>>,
-    /// Who has changed what.
+    /// The audit trail.
     pub trail: Trail,
-    /// Whose certificates the nodes trust.
+    /// The certificate authorities that the nodes trust.
     pub authorities: Authorities,
-    /// The limits of fsms that have others than they were created with, and how much of its log each had seen by then.
+    /// The limits that were changed after an fsm's creation, each with the fsm's commit index at the change.
     pub limits: BTreeMap<GroupId, (Limits, Index)>,
     /// The names of the features that are in use.
     pub features: BTreeSet<String>,
@@ -69,15 +69,16 @@ pub struct DirectoryState {
     pub histories: Histories,
     /// The schedule of backups, if there is one.
     pub backups: Option<Backups>,
-    /// The groups whose state machines come by a restore. Only its own log says whether that has happened.
+    /// The groups that get their state machine from a restore. Only a group's own log records whether that has
+    /// happened.
     pub(super) for_restore: BTreeSet<GroupId>,
     /// See [`Verification::of`].
     pub(super) verification: Option<Verification>,
-    /// The cluster has one from when it uses the feature `verified-backups`.
+    /// The cluster's identity in backups, set when the feature `verified-backups` is first used.
     pub lineage: Option<Lineage>,
     /// How many replicas fsms get, and when those of a node that is down are replaced.
     pub placement: PlacementRules,
-    /// What each fsm may send to. It has the secrets of hooks, so the encoded state must stay among the nodes.
+    /// The links of all fsms. They include hook secrets, so the encoded state must not leave the nodes.
     pub(super) links: LinkTable,
     /// The operations in progress, their locks, and the last outcomes.
     pub(super) operations: Operations,
@@ -96,17 +97,17 @@ impl DirectoryState {
         self.fsms.of(group)
     }
 
-    /// What an fsm may use now.
+    /// Returns an fsm's current limits.
     pub fn limits_of(&self, fsm: &Fsm) -> Limits {
         self.limits.get(&fsm.group).map_or(fsm.limits, |it| it.0)
     }
 
-    /// The index right above which the log of a group begins.
+    /// Returns the index before the first entry of a group's log.
     pub fn base_of(&self, group: GroupId) -> Index {
         self.bases.get(&group).copied().unwrap_or(0)
     }
 
-    /// The highest index of a group's log by which its members, limits or revisions are known here.
+    /// Returns the highest index of a group's log in the directory's records of its members, limits and revisions.
     pub fn highest_index_of(&self, group: GroupId) -> Index {
         let members = self.fsm_of(group).and_then(|(_, fsm)| fsm.members.as_ref());
         let revision = self.histories.get(group).and_then(|it| it.revisions.last());
@@ -118,12 +119,12 @@ impl DirectoryState {
         known.into_iter().flatten().max().unwrap_or(0)
     }
 
-    /// Whether the state machine of a group comes by a restore, or has.
+    /// Returns true if the group was created for a restore, whether or not that has happened yet.
     pub fn is_for_restore(&self, group: GroupId) -> bool {
         self.for_restore.contains(&group)
     }
 
-    /// Whether every node knows this feature, and always will.
+    /// Returns true if `feature` is in use, so that all current and future nodes support it.
     pub fn uses(&self, feature: Feature) -> bool {
         self.features.contains(feature.name())
     }
@@ -136,7 +137,7 @@ impl DirectoryState {
         }
     }
 
-    /// Its bytes.
+    /// Encodes the state in the oldest format version that loses no data.
     pub fn encode(&self) -> Vec<u8> {
         let present = postcard::to_stdvec(self).expect("invariant: plain data encodes");
         let in_use = InUse {
@@ -162,8 +163,8 @@ impl DirectoryState {
             .map_err(|error| format!("malformed directory state: {error}"))
     }
 
-    /// What the members of group 0 are to be: every node runs it in full, and one that leaves
-    /// stays until it is dropped.
+    /// Returns the desired members of group 0. Every node has a full replica, and a leaving node stays until it is
+    /// dropped.
     pub fn wanted_system(&self) -> Wanted {
         let nodes = self.members.nodes.iter();
         let (voters, learners): (Vec<_>, Vec<_>) = nodes.partition(|(_, node)| node.role.votes());
@@ -175,9 +176,9 @@ impl DirectoryState {
         }
     }
 
-    /// The members that the group of an fsm is to have.
+    /// Returns the desired members of an fsm's group.
     pub fn wanted(&self, fsm: &Fsm) -> Wanted {
-        // The roles of the nodes do not count here. One that leaves stays until another was chosen in its place.
+        // Node roles do not apply to a replica set. A leaving node stays until a replacement is chosen.
         if let Some(set) = fsm.replica_set() {
             let voters = set.nodes.iter().copied().collect();
             return Wanted {
@@ -193,8 +194,8 @@ impl DirectoryState {
             nodes
         };
         let voters = here(NodeRole::Voter);
-        // Fewer than voters. One more would not help the group to survive more, and beside a single
-        // voter it would do harm: then both have to be up.
+        // Use fewer witnesses than voters. More would add no fault tolerance, and a single voter with a witness would
+        // need both nodes to be up.
         let useful = voters.len().saturating_sub(1);
         let witnesses = here(NodeRole::Witness).into_iter().take(useful);
         Wanted {
@@ -339,7 +340,7 @@ impl DirectoryState {
         }
         self.check_signed(&new.name, new.plugin)?;
         self.check_room(&new)?;
-        // Whoever named them may not have heard of a removal: nobody would tell the group later.
+        // The requester may have missed a node's removal, and nothing would correct the group later.
         if !self.members.nodes.is_empty() {
             self.check_nodes(&new.nodes)?;
         }
@@ -362,15 +363,15 @@ impl DirectoryState {
         self.fsms.insert(new.name.clone(), fsm);
         self.fit_kept(tenant_of(&new.name));
         self.bases.extend((base > 0).then_some((group, base)));
-        // Which plugins are unused may take a look at all fsms, and changes only by the first fsm of one. Older releases
-        // always look, and after a migration they may find more.
+        // Recomputing the unused plugins may scan all fsms, and only a plugin's first fsm changes the result. Older
+        // releases always recompute, and may find more after a migration.
         if self.unused.contains(&new.plugin) || !self.uses(Feature::CreateMany) {
             self.forget_plugins();
         }
         Ok(reply(group))
     }
 
-    /// An fsm that the same request has created before stays as it is.
+    /// Creates an fsm that awaits a restore. A retry leaves the existing fsm unchanged.
     pub(super) fn create_for_restore(
         &mut self,
         index: Index,
@@ -383,7 +384,7 @@ impl DirectoryState {
         Ok(reply)
     }
 
-    /// Refuses nodes that do not exist or are on their way out.
+    /// Refuses nodes that are unknown or leaving.
     fn check_nodes(&self, nodes: &[NodeId]) -> Result<(), Refusal> {
         let stays = |node: &NodeId| self.members.nodes.get(node).is_some_and(|n| !n.leaving);
         match nodes.iter().find(|node| !stays(node)) {
@@ -440,7 +441,7 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// Changes what a node is, unless an fsm would be left with nowhere to run.
+    /// Applies `change` to a node, and undoes it if an fsm would be left without a voter.
     fn change_node(
         &mut self,
         node: NodeId,
@@ -481,14 +482,14 @@ impl DirectoryState {
         let known = self.members.nodes.get(&node);
         let replaces = known.and_then(|known| known.replaces);
         let reply = self.members.complete_staging(index, node, expected)?;
-        // Fsms may have been placed on the old node since it began.
+        // Fsms may have been placed on the old node since the replacement began.
         if let Some(old) = replaces {
             self.take_over(old, node);
         }
         Ok(reply)
     }
 
-    /// The new node also runs the fsms that are placed on the old one.
+    /// Adds `new` to every placement that names `old`.
     fn take_over(&mut self, old: NodeId, new: NodeId) {
         self.fsms.change_places(|nodes| {
             if nodes.contains(&old)
@@ -528,7 +529,7 @@ impl DirectoryState {
     }
 }
 
-/// Whether `new` asks for what `old` was created by, so that a retry gets the same group.
+/// Returns true if `new` repeats the request that created `old`, so that a retry gets the same group.
 fn is_same_request(old: &Fsm, new: &NewFsm) -> bool {
     old.created == new.plugin
         && old.config == new.config
@@ -550,7 +551,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// An fsm's name begins with that of its tenant and a slash, unless that is the default one.
+/// Validates an fsm's name, which has the prefix `TENANT/` unless it belongs to the default tenant.
 pub(super) fn check_fsm_name(name: &str) -> Result<(), Refusal> {
     match name.split_once('/') {
         None => check_name(name),
@@ -563,7 +564,7 @@ pub(super) fn check_fsm_name(name: &str) -> Result<(), Refusal> {
 }
 
 fn bad_name(name: &str) -> Refusal {
-    // What is shown of it is bounded as well.
+    // Truncate the name to bound the size of the refusal.
     let name = name.chars().take(2 * MAX_NAME).collect();
     Refusal::BadName { name }
 }

@@ -21,7 +21,7 @@ use crate::operations::OperationKind;
 /// Messages and answers of a link stay below this multiple of its `queue_bytes`, since either may overshoot.
 pub const QUEUE_OVERSHOOT: u64 = 4;
 
-/// The most queues that an fsm can have. The answers of further links are summed under the empty name.
+/// The maximum number of queues of an fsm. The answers of further links are summed under the empty name.
 const MAX_LISTED_LINKS: usize = 2 * MAX_OUTGOING_LINKS;
 
 /// A size is reported again when it has changed by more than one part in this many.
@@ -30,7 +30,7 @@ const REPORTED_PARTS: u64 = 8;
 /// The storage of an fsm that exceeds its routes and limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageUsage {
-    /// By the name of the link.
+    /// The usage of each queue, by link name.
     pub queues: BTreeMap<String, QueueUsage>,
     /// The bytes of all tables, including shadow and retained tables. It is 0 if they fit the limit `store_bytes`.
     pub table_bytes: u64,

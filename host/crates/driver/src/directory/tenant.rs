@@ -1,7 +1,7 @@
-//! Tenants: who owns fsms and plugins, and how much of the cluster each may have.
+//! Tenants, which own fsms and plugins, and their quotas.
 //!
-//! The fsm `shop/orders` belongs to the tenant `shop`. One whose name has no slash belongs to `default`, which is
-//! always there.
+//! The fsm `shop/orders` belongs to the tenant `shop`. A name without a slash belongs to `default`, which always
+//! exists.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,34 +15,35 @@ use super::fsm::NewFsm;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState, check_name};
 
-/// The tenant of whatever names none.
+/// The tenant of every name without a tenant prefix.
 pub const DEFAULT_TENANT: &str = "default";
 
-/// Tenants that a cluster may have.
+/// The maximum number of tenants in a cluster.
 pub const MAX_TENANTS: usize = 4096;
 
-/// The most that a tenant's weight may be.
+/// The maximum weight of a tenant.
 pub const MAX_WEIGHT: u64 = 1000;
 
-/// What a tenant may have only so much of.
+/// A resource that can be limited per tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Quota {
     Fsms,
-    /// Plugins that its own tokens have uploaded.
+    /// The number of plugins uploaded with the tenant's tokens.
     Plugins,
-    /// The limits `memory_bytes` of its fsms together, and what their `timer_bytes` and `event_bytes` were raised by.
+    /// The sum of the fsms' `memory_bytes` limits, plus any `timer_bytes` and `event_bytes` above the defaults.
     MemoryBytes,
-    /// The limits `snapshot_bytes` of its fsms together, and what is kept for rollbacks.
+    /// The sum of the fsms' `snapshot_bytes` limits, plus the data retained for rollbacks.
     SnapshotBytes,
     CommandsPerSecond,
     FuelPerSecond,
-    /// Its part of a busy node, beside the weights of others; 1 if it is not set.
+    /// The tenant's relative share of a busy node. The default is 1.
     Weight,
-    /// Open connections with its tokens, on each node.
+    /// The number of open connections per node that use the tenant's tokens.
     Connections,
-    /// The limits `store_bytes` of its fsms together, since any may get tables by an upgrade. Only with the feature `store`.
+    /// The sum of all fsms' `store_bytes` limits, since an upgrade may add tables to any. Only with the feature
+    /// `store`.
     StoreBytes,
-    /// What the queues of its links may hold together. Only with the feature `messages`.
+    /// The total capacity of the tenant's link queues. Only with the feature `messages`.
     MessageBytes,
 }
 
@@ -59,14 +60,14 @@ impl Quota {
         Self::Connections,
     ];
 
-    /// Every one there is.
+    /// Returns all quotas.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::ALL
             .into_iter()
             .chain([Self::StoreBytes, Self::MessageBytes])
     }
 
-    /// Its word, in JSON and on the command line.
+    /// Returns the name used in JSON and on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Self::Fsms => "fsms",
@@ -93,7 +94,7 @@ impl fmt::Display for Quota {
     }
 }
 
-/// How much of each a tenant may have; of what is not here, as much as there is.
+/// A tenant's quotas. A resource without an entry is unlimited.
 pub type Quotas = BTreeMap<Quota, u64>;
 
 /// The tenant of the fsm with this name.
@@ -102,9 +103,9 @@ pub fn tenant_of(fsm: &str) -> &str {
         .map_or(DEFAULT_TENANT, |(tenant, _)| tenant)
 }
 
-/// What of its quotas an fsm takes.
+/// Returns the amount of each quota that an fsm with `limits` consumes.
 fn needs(limits: &Limits) -> [(Quota, u64); 4] {
-    // Every fsm has the default ones, also one that is older than they are, and whose quota must go on fitting.
+    // The defaults are free, so that fsms that predate these limits still fit their quotas.
     let usual = Limits::default();
     let timers = limits.timer_bytes.saturating_sub(usual.timer_bytes);
     let events = limits.event_bytes.saturating_sub(usual.event_bytes);
@@ -145,7 +146,7 @@ impl Needs {
 }
 
 impl DirectoryState {
-    /// Gives a tenant these quotas instead of those it had; creates it if there is none.
+    /// Replaces a tenant's quotas, creating the tenant if necessary.
     pub(super) fn set_tenant(&mut self, name: String, quotas: Quotas) -> CommandResult {
         check_name(&name)?;
         if let Some(&weight) = quotas.get(&Quota::Weight)
@@ -161,7 +162,7 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// Forgets a tenant that has no fsm, with its tokens. Repeating it is fine.
+    /// Deletes a tenant that has no fsm, along with its tokens. Idempotent.
     pub(super) fn remove_tenant(&mut self, name: &str) -> CommandResult {
         let fsms = self.fsms_of(name).count() as u64;
         if fsms > 0 {
@@ -180,13 +181,13 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// Its fsms, by name.
+    /// Returns the names of a tenant's fsms.
     pub fn fsms_of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = &'a str> + 'a {
         let names = self.fsms.keys().map(String::as_str);
         names.filter(move |name| tenant_of(name) == tenant)
     }
 
-    /// What a tenant has of everything that is counted here and not by the second.
+    /// Returns a tenant's usage of the quotas that the directory tracks, which excludes rates.
     pub fn usage(&self, tenant: &str) -> Quotas {
         let mut used = self.reserved(tenant);
         for (quota, bytes) in self
@@ -206,7 +207,7 @@ impl DirectoryState {
         used
     }
 
-    /// The usage of a tenant without measured storage, and without what is kept for rollbacks, which gives way.
+    /// Returns a tenant's usage without measured storage, and without rollback data, which is released on demand.
     fn reserved(&self, tenant: &str) -> Quotas {
         let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
         let Some(mut sums) = self.fsms.needs_of(tenant) else {
@@ -226,7 +227,7 @@ impl DirectoryState {
         used
     }
 
-    /// Whether the fsm's tenant exists and has room for it.
+    /// Checks that the new fsm's tenant exists and has enough quota.
     pub fn check_room(&self, new: &NewFsm) -> Result<(), Refusal> {
         let tenant = tenant_of(&new.name);
         self.check_tenant(tenant)?;
@@ -242,7 +243,7 @@ impl DirectoryState {
         Ok(())
     }
 
-    /// Notes other limits of a group, which its tenant must have room for.
+    /// Records a group's new limits, if they fit its tenant's quotas.
     pub(super) fn set_limits(
         &mut self,
         group: GroupId,
@@ -271,7 +272,7 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// Whether a tenant may have so much more.
+    /// Checks that a tenant's quotas allow the additional usage `more`.
     pub(super) fn check_quotas(
         &self,
         tenant: &str,
@@ -281,7 +282,7 @@ impl DirectoryState {
             return Ok(());
         };
         let used = self.reserved(tenant);
-        // Who has more than he may since his quotas were lowered keeps it.
+        // Only increases are checked, so a tenant keeps what it had before a quota was lowered.
         for (quota, more) in more.into_iter().filter(|(_, more)| *more > 0) {
             let used = used.get(&quota).copied().unwrap_or_default();
             check_quota(tenant, quotas, quota, (used, more))?;
@@ -289,7 +290,7 @@ impl DirectoryState {
         Ok(())
     }
 
-    /// The plugins that only this tenant and others that have uploaded them may use.
+    /// Returns the private plugins that a tenant has uploaded.
     pub(super) fn plugins_of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = &'a Digest> {
         let owned = self.owners.iter();
         let owned = owned.filter(move |(_, owners)| owners.contains(tenant));
@@ -297,7 +298,7 @@ impl DirectoryState {
     }
 }
 
-/// Whether a tenant that has `used` may have so much `more`.
+/// Checks that `used + more` is within one quota.
 pub(super) fn check_quota(
     tenant: &str,
     quotas: &Quotas,

@@ -1,4 +1,4 @@
-//! What a new node may join with.
+//! The join tokens with which new nodes enter the cluster.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,27 +7,27 @@ use super::node::NodeRole;
 use super::refusal::Refusal;
 use super::state::CommandResult;
 
-/// Tokens that may be waiting.
+/// The maximum number of unexpired join tokens.
 pub const MAX_TOKENS: usize = 256;
 
-/// Nodes that may join with one token.
+/// The maximum number of nodes that may join with one token.
 pub const MAX_TOKEN_USES: u32 = 64;
 
 /// A join token. Its secret is in the ticket only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// What the holder of the secret can derive and nobody else: the key of its proof.
+    /// The key for the joining node's proof, which can be derived only from the secret.
     pub verifier: [u8; 32],
-    /// What its bearer is to become.
+    /// The role of a node that joins with the token.
     pub role: NodeRole,
-    /// From this entry time on it is of no use: nanoseconds since the Unix epoch.
+    /// The expiry time, in nanoseconds since the Unix epoch. Compared with entry timestamps.
     pub expires: u64,
-    /// How many nodes may still join with it.
+    /// The number of nodes that may still join with the token.
     pub uses_left: u32,
 }
 
 impl JoinToken {
-    /// The role that a bearer gets at this time.
+    /// Returns the role that `token` grants. Fails if the token is unknown, expired at `time`, or used up.
     pub fn check(token: Option<&Self>, time: u64) -> Result<NodeRole, Refusal> {
         match token {
             None => Err(Refusal::UnknownToken),
@@ -49,7 +49,7 @@ impl ClusterMembers {
                 uses: token.uses_left,
             });
         }
-        // One that was used up or has expired is kept until then for the sake of the message.
+        // Used and expired tokens are purged only here, so that a join attempt gets a specific error until then.
         self.tokens.retain(|_, token| token.expires > time);
         if self.tokens.len() >= MAX_TOKENS {
             return Err(Refusal::TooManyTokens);

@@ -1,4 +1,4 @@
-//! What the directory knows of backups beside their schedule. Only with the feature `verified-backups`.
+//! The cluster's lineage and backup verification status. Only with the feature `verified-backups`.
 
 use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
@@ -6,20 +6,20 @@ use serde::{Deserialize, Serialize};
 use super::backups::Backups;
 use super::state::DirectoryState;
 
-/// Ancestors that a restored cluster remembers.
+/// The maximum number of ancestors that a restored cluster records.
 pub const MAX_ANCESTORS: usize = 32;
 
 /// The time between two verifications, unless the schedule says otherwise.
 pub const DEFAULT_VERIFY_SECONDS: u64 = 24 * 60 * 60;
 
-/// Tells this cluster's backups from those of any other, also of one with the same name.
+/// Distinguishes this cluster's backups from those of any other cluster, even one with the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The directory's index when the cluster got its lineage.
     pub index: Index,
     /// The time of that entry, in microseconds since 1970.
     pub time: u64,
-    /// The clusters from which it was restored, the nearest first.
+    /// The clusters from which this one was restored, nearest first.
     pub ancestors: Vec<Parting>,
 }
 
@@ -34,7 +34,7 @@ pub struct Parting {
     pub sequence: u64,
 }
 
-/// How often the schedule verifies, and what it knows of its backups.
+/// The verification interval and the latest results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verification {
     pub every_seconds: u64,
@@ -46,9 +46,9 @@ pub struct Verification {
 pub struct Verified {
     /// When the newest backup that is known to restore began, in seconds since 1970.
     pub time: Option<u64>,
-    /// Backups that are known not to restore.
+    /// The number of backups that are known to be unrestorable.
     pub hurt: u32,
-    /// Old backups stay, since the credentials may not delete.
+    /// Whether the credentials lack permission to delete, so that old backups are not pruned.
     pub may_not_delete: bool,
 }
 

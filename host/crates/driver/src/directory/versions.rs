@@ -1,5 +1,7 @@
-//! The versions of the directory's state. Each has added fields at the end, so an older one is the present one without
-//! its last bytes, which are zeros while those fields are empty. No other module knows an older version.
+//! The format versions of the directory's state.
+//!
+//! Each version appends fields, which encode as zeros while empty. An older format is therefore the current one without
+//! its trailing bytes. No other module handles older versions.
 
 use std::borrow::Cow;
 
@@ -42,7 +44,7 @@ pub(super) struct InUse {
     pub(super) recoveries: bool,
 }
 
-/// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
+/// Converts the current encoding to the oldest lossless version, which older nodes can read and would write too.
 pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
         InUse {
@@ -74,7 +76,7 @@ pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     [&[version], &present[..present.len() - missing(version)]].concat()
 }
 
-/// The present form of a state in any version.
+/// Converts a state of any version to the current encoding.
 pub(super) fn unpack(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     match bytes.split_first() {
         Some((&PRESENT, rest)) => Ok(rest.into()),
@@ -88,7 +90,7 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     }
 }
 
-/// Bytes that a version lacks.
+/// Returns the number of trailing bytes that `version` omits.
 fn missing(version: u8) -> usize {
     let later = ADDED.iter().filter(|(since, _)| *since > version);
     later.map(|(_, bytes)| bytes).sum()

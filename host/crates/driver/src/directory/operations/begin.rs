@@ -185,7 +185,8 @@ impl DirectoryState {
         }
     }
 
-    /// A pending revision excludes even a halted fsm, which may resume and acknowledge that revision.
+    /// Returns the member for an fsm that a restore may replace. A pending revision excludes even a halted fsm, which
+    /// may resume and acknowledge that revision.
     fn replaceable_member(&self, group: GroupId) -> Result<Member, Refusal> {
         self.linkable(group)?;
         let member = self.unlocked_member(group)?;
