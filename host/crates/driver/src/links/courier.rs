@@ -1,6 +1,6 @@
-//! The courier of an fsm's leader: opens and closes links as the directory says, and carries their messages.
+//! The outbox relay on an fsm's leader: opens and closes links according to the directory, and delivers messages.
 //!
-//! Each link has a lane of its own, so that none waits for another.
+//! Each link has its own lane, so that no link blocks another.
 
 mod action;
 mod deliveries;
@@ -28,9 +28,11 @@ use super::parcel::ParcelReply;
 use super::route::Routes;
 use super::table::LinkView;
 
-/// Polled after each of its events, when the links or routes change, and at its [deadline](Self::deadline).
+/// Delivers an fsm's messages. Poll it after each event, when links or routes change, and at its
+/// [deadline](Self::deadline).
 ///
-/// An fsm has at most one in a term, because only that one knows which requests of the term may have arrived.
+/// An fsm has at most one courier per term, because only that courier knows which of the term's requests may have
+/// arrived.
 #[derive(Debug)]
 pub struct Courier {
     term: Term,
@@ -45,7 +47,7 @@ pub struct Courier {
 }
 
 impl Courier {
-    /// Makes the courier for the leader of this term.
+    /// Creates the courier for the leader of `term`.
     pub fn new(term: Term) -> Self {
         Self {
             term,
@@ -59,7 +61,8 @@ impl Courier {
         }
     }
 
-    /// What is to be done now. `time`: nanoseconds since the Unix epoch. `view`: what the replica has published last.
+    /// Returns the actions to perform now. `time` is in nanoseconds since the Unix epoch, and `view` is the replica's
+    /// latest published state.
     pub fn poll(
         &mut self,
         now: Instant,
@@ -71,7 +74,7 @@ impl Courier {
         self.deadline =
             (now < self.paused_until && self.drain.is_none()).then_some(self.paused_until);
         let links = &view.links;
-        // Before its own term the queues lack what other leaders have settled, and behind it they are another's.
+        // A view from an earlier term may lack other leaders' receipts, and a later term belongs to another courier.
         if self.deadline.is_some() || (!links.is_empty() && links.term() != self.term) {
             return Vec::new();
         }
@@ -115,7 +118,7 @@ impl Courier {
         self.deadline
     }
 
-    /// An [`Action::Propose`] is applied, or has failed for this reason.
+    /// Reports the result of an [`Action::Propose`].
     pub fn proposed(&mut self, now: Instant, ticket: &Ticket, result: Result<(), String>) {
         match self.lanes.get_mut(ticket.link()) {
             Some(lane) => lane.proposed(now, ticket, result),
@@ -123,21 +126,21 @@ impl Courier {
         }
     }
 
-    /// An [`Action::Deliver`] has its reply, or has failed for this reason.
+    /// Reports the result of an [`Action::Deliver`].
     pub fn delivered(&mut self, now: Instant, ticket: &Ticket, reply: Result<ParcelReply, String>) {
         if let Some(lane) = self.lanes.get_mut(ticket.link()) {
             lane.delivered(now, ticket, reply);
         }
     }
 
-    /// An [`Action::Request`] has ended.
+    /// Reports the result of an [`Action::Request`].
     pub fn tried(&mut self, now: Instant, ticket: &Ticket, attempt: Attempt) {
         if let Some(lane) = self.lanes.get_mut(ticket.link()) {
             lane.tried(now, ticket, attempt);
         }
     }
 
-    /// Has the courier begin nothing before this moment. An earlier moment ends a pause.
+    /// Suspends new actions until `until`. A time in the past ends a pause.
     pub fn pause(&mut self, until: Instant) {
         self.paused_until = until;
     }
@@ -157,12 +160,12 @@ impl Courier {
         self.lanes.values().any(Lane::has_requests)
     }
 
-    /// Returns true if no entry for an outgoing link is on its way into a log. Requests to hooks may be under way.
+    /// Returns true if no log entry for an outgoing link is in flight. Requests to hooks may still be.
     pub fn is_quiet(&self) -> bool {
         self.lanes.values().all(Lane::is_quiet)
     }
 
-    /// What holds a link up, if its last try has failed.
+    /// Returns the error that blocks a link, if its last attempt failed.
     pub fn last_error(&self, link: &str) -> Option<&str> {
         self.lanes.get(link)?.last_error()
     }

@@ -1,4 +1,4 @@
-//! What the logs of the two ends say of a link. All of it may come late or twice, and then changes nothing.
+//! The log entries of a link's sender and receiver. Stale and duplicate entries have no effect.
 
 use coracle_contract::MessageAnswer;
 use coracle_proto::Term;
@@ -10,9 +10,9 @@ use super::route::Route;
 /// An entry about links. New variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkEntry {
-    /// The sender makes a queue, or takes it into another generation.
+    /// The sender creates a queue, or moves it to a new generation.
     Open { link: String, route: Route },
-    /// The receiver takes that generation. It answers `[is_exact]`, or refuses.
+    /// The receiver accepts a generation and answers `[is_exact]`, or refuses.
     Accept(Accept),
     /// The sender learns that the receiver has accepted. `is_exact`: the receiver knows which of the queued messages it has applied.
     Accepted {
@@ -20,20 +20,21 @@ pub enum LinkEntry {
         generation: u64,
         is_exact: bool,
     },
-    /// The sender learns what became of messages. It counts only in the term whose courier has found that out.
+    /// The sender records the answers to messages. Valid only in the term of the courier that received them.
     Receipts {
         link: String,
         generation: u64,
         term: Term,
         receipts: Vec<Receipt>,
     },
-    /// The receiver forgets the outcomes below a number, which no further delivery has told it to.
+    /// The receiver discards the outcomes below a number. Used when no further delivery carries the acknowledgement.
     Acknowledge {
         sender: Sender,
         generation: u64,
         below: u64,
     },
-    /// The receiver has rejected a span that begins at `first`. If the sender has settled more since, that span was only late.
+    /// The sender holds the link, because the receiver rejected a span starting at `first`. Ignored as stale if the
+    /// sender has settled more since.
     Hold {
         link: String,
         generation: u64,
@@ -49,7 +50,7 @@ pub enum LinkEntry {
     Retry { link: String },
     /// The dormant answers are dropped.
     DropAnswers { link: String },
-    /// The sender ends this generation, also before it has opened. It refuses if it has a backlog, or a later one.
+    /// The sender ends this generation, even an unopened one. Refused if the queue has a backlog or a later generation.
     CloseIfEmpty { link: String, generation: u64 },
     /// Like `Open`, but a new queue gets this retry period. This variant and the next two need the feature `progress`.
     OpenHook {
@@ -67,37 +68,37 @@ pub enum LinkEntry {
     PrepareRewind,
 }
 
-/// A link as its receiver names it. Groups change in a restore, and these names do not.
+/// Identifies a link at its receiver. Uses names, which unlike group ids survive a restore.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Sender {
-    /// The name within the tenant.
+    /// The sending fsm's name within its tenant.
     pub fsm: String,
     pub link: String,
 }
 
-/// Messages that follow one another on a link, without their contents.
+/// A range of consecutive messages on a link, without their contents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     /// The number of the first message.
     pub first: u64,
     /// The link's running digest before the first message.
     pub before: u64,
-    /// The running digest behind each message.
+    /// The running digest after each message.
     pub digests: Vec<u64>,
 }
 
-/// Asks a receiver to take a generation of a link.
+/// A request for the receiver to accept a generation of a link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accept {
     pub sender: Sender,
     pub generation: u64,
     /// All unsettled messages that the receiver may have applied.
     pub span: Span,
-    /// The receiver is to accept even if it remembers another history.
+    /// Whether the receiver must accept even if it has a different history.
     pub is_forced: bool,
 }
 
-/// What makes a batch of commands the messages of a link.
+/// The header that marks a batch of commands as the messages of a link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveryHeader {
     pub sender: Sender,
@@ -107,11 +108,12 @@ pub struct DeliveryHeader {
     pub span: Span,
 }
 
-/// What became of the message with this number.
+/// The answer to one message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     pub number: u64,
-    /// The message's [digest](super::Queued::digest). A diverged leader, or one from before a skip, has meant another message.
+    /// The message's [digest](super::Queued::digest). Guards against a diverged leader, or one from before a skip, that
+    /// had a different message under this number.
     pub digest: u64,
     pub answer: MessageAnswer,
 }

@@ -1,13 +1,13 @@
-//! The last generations of the links that an fsm has forgotten.
+//! The last generation of each link that an fsm has removed.
 //!
-//! Without them a late entry would make such a link anew, and its old parcels and receipts would count a second time.
+//! Without these fences, a delayed entry would recreate the link, and its old parcels and receipts would apply twice.
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::entry::Sender;
 
-/// The fences that an fsm keeps. Beyond them, that of the lowest generation goes. Part of the semantics.
+/// The maximum number of fences per fsm. The lowest generation is evicted. Changing this changes replicated behaviour.
 const MAX_FENCES: usize = 1024;
 
 /// One end of a link.
@@ -21,7 +21,7 @@ pub(crate) enum End {
 pub(super) struct Fences(RedBlackTreeMapSync<End, u64>);
 
 impl Fences {
-    /// This generation and all before it are over.
+    /// Marks `generation` and all earlier generations as ended.
     pub(super) fn raise(&mut self, end: End, generation: u64) {
         if self.admits(&end, generation) {
             self.0.insert_mut(end, generation);

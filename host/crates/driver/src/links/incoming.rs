@@ -1,5 +1,6 @@
-//! The receiver's end of a link: how far it has got, and the outcomes that the sender has not settled. Unlike a client's
-//! session it is never evicted.
+//! The receiver's end of a link: its position, and the outcomes that the sender has not settled.
+//!
+//! Unlike a client's session, this state is never evicted.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,14 +12,14 @@ use super::entry::{Accept, DeliveryHeader, Span};
 use super::outgoing::DELIVERY_WINDOW;
 use crate::task::Outcome;
 
-/// What a kept outcome counts beside its bytes. Part of the semantics.
+/// The bytes charged per retained outcome in addition to its data. Changing this changes replicated behaviour.
 const KEPT_OVERHEAD: u64 = 96;
 
-/// The receiver's end. A snapshot has its outcomes in records of their own.
+/// The receiver's state of a link. Snapshots store the outcomes in separate records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incoming {
     pub generation: u64,
-    /// The receiver takes nothing until it has accepted a later generation.
+    /// Whether deliveries are rejected until a later generation is accepted.
     pub is_held: bool,
     /// The number of the first message whose outcome is kept.
     pub acknowledged: u64,
@@ -28,33 +29,33 @@ pub struct Incoming {
     was_exact: bool,
     /// The first message of this generation whose entry was skipped. A lost replica may have answered `ok` to it.
     skipped: Option<u64>,
-    /// The outcomes from `acknowledged` on, each with the running digest behind its message.
+    /// The outcomes from `acknowledged` on, each with the running digest after its message.
     #[serde(skip)]
     kept: VecDeque<(u64, Arc<Outcome>)>,
     #[serde(skip)]
     bytes: u64,
 }
 
-/// Which messages of a delivery the machine gets.
+/// The messages of a delivery that the machine should apply.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    /// The outcomes of the first messages, which the machine has had before.
+    /// The stored outcomes of the leading messages, which are duplicates.
     pub(crate) repeated: Vec<Outcome>,
-    /// How many of the messages behind those the machine gets at most.
+    /// The maximum number of new messages to apply after the duplicates.
     pub(crate) room: usize,
 }
 
-/// A delivery is of another generation or history, or its link is held.
+/// The error for a delivery from another generation or history, or on a held link.
 #[derive(Debug)]
 pub(crate) struct Rejection;
 
 impl Incoming {
-    /// The number of the message whose turn it is.
+    /// Returns the number of the next message to apply.
     pub fn applied(&self) -> u64 {
         self.acknowledged.saturating_add(self.kept.len() as u64)
     }
 
-    /// The memory that the kept outcomes take.
+    /// Returns the memory used by the retained outcomes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -69,7 +70,7 @@ impl Incoming {
                 .is_some_and(|it| it.end == self.kept.len())
     }
 
-    /// The places of the kept outcomes with which a span begins. None unless it begins at a point that is remembered.
+    /// Returns the range of retained outcomes that match a prefix of `span`, or `None` if its start is unknown.
     fn common(&self, span: &Span) -> Option<std::ops::Range<usize>> {
         let start = usize::try_from(span.first.checked_sub(self.acknowledged)?).ok()?;
         let before = match start {
@@ -83,7 +84,7 @@ impl Incoming {
         (before == span.before).then_some(start..start + count)
     }
 
-    /// The end that follows this one, or none, in another generation; and whether nothing is lost or doubled by that.
+    /// Returns the receiver's state in the accepted generation, and true if no message is lost or duplicated.
     pub(super) fn accept(old: Option<&Self>, accept: &Accept) -> Result<(Self, bool), Rejection> {
         let mut new = old.cloned().unwrap_or_default();
         if accept.generation <= new.generation {
@@ -116,9 +117,10 @@ impl Incoming {
         !self.is_held && self.generation == generation
     }
 
-    /// Decides which messages of a delivery the machine gets.
+    /// Decides which messages of a delivery to apply.
     ///
-    /// `is_short`: the fsm keeps too many outcomes. A link whose own are acknowledged still gets one message through.
+    /// `is_short` means that the fsm retains too many outcomes. A fully acknowledged link may then still deliver one
+    /// message.
     pub(super) fn admit(
         &self,
         header: &DeliveryHeader,
@@ -147,16 +149,16 @@ impl Incoming {
         }
     }
 
-    /// The message whose turn it is stays without effect, because its entry is skipped.
+    /// Records that the next message has no effect, because its entry is skipped.
     pub(super) fn note_skip(&mut self) {
         self.skipped = self.skipped.or(Some(self.applied()));
     }
 
-    /// Keeps the outcome of the message whose turn it was.
+    /// Stores the outcome of the next message.
     pub(super) fn push(&mut self, digest: u64, mut outcome: Outcome) {
         if let Outcome::Ok(bytes) | Outcome::Refused(bytes) | Outcome::BadCall(bytes) = &mut outcome
         {
-            // One byte too many shows that it was cut.
+            // One byte over the limit marks the outcome as truncated.
             bytes.truncate(MAX_ANSWER_BYTES + 1);
             bytes.shrink_to_fit();
         }

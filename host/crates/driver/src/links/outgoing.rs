@@ -14,25 +14,25 @@ use super::route::{Resumption, Route};
 use crate::Hasher;
 use crate::events::mixed;
 
-/// The bytes that a queue holds unless whoever links says otherwise.
+/// The default capacity of a queue.
 pub const DEFAULT_QUEUE_BYTES: u64 = 16 << 20;
 
-/// The fewest bytes that a link may ask for.
+/// The minimum capacity of a queue.
 pub const MIN_QUEUE_BYTES: u64 = 1 << 10;
 
-/// The most bytes that a link may ask for. A queue is in memory, and whole in each snapshot.
+/// The maximum capacity of a queue. A queue is kept in memory, and saved in full in each snapshot.
 pub const MAX_QUEUE_BYTES: u64 = 256 << 20;
 
-/// What a message counts beside its command and callback. Part of the semantics, like the next two.
+/// The bytes charged per message in addition to its command and callback. Changing this changes replicated behaviour.
 pub const MESSAGE_OVERHEAD: u64 = 256;
 
-/// The number of unsettled messages that may go to an fsm, from the oldest on.
+/// The number of oldest unsettled messages that may be sent to an fsm. Changing this changes replicated behaviour.
 pub const DELIVERY_WINDOW: usize = 1024;
 
-/// Characters that are kept of the last reason.
+/// The maximum number of characters in `last_reason`. Changing this changes replicated behaviour.
 const REASON_CHARS: usize = 200;
 
-/// Names a message for good, also among the copies of its fsm.
+/// The permanent id of a message, unique even across copies of its fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MessageId([u8; 16]);
 
@@ -46,17 +46,17 @@ impl fmt::Display for MessageId {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Queued {
     pub id: MessageId,
-    /// When it was sent, in nanoseconds since the Unix epoch.
+    /// The time at which the message was sent, in nanoseconds since the Unix epoch.
     pub time: u64,
     #[serde(with = "serde_bytes")]
     pub command: Vec<u8>,
     pub callback: Option<Callback>,
-    /// The link's running digest before it.
+    /// The link's running digest before this message.
     before: u64,
 }
 
 impl Queued {
-    /// The link's running digest behind it.
+    /// Returns the link's running digest after this message.
     pub fn digest(&self) -> u64 {
         let callback = self.callback.as_ref().map_or(&[][..], |it| &it.command);
         mixed(self.before, &[&self.id.0, &self.command, callback])
@@ -68,7 +68,7 @@ impl Queued {
     }
 }
 
-/// What follows from the outcome of a message, unless it is a success that no callback takes.
+/// The effect of settling a message. A success without a matching callback has none.
 #[derive(Debug)]
 pub(crate) enum Settlement {
     /// The command of the timer that runs the callback.
@@ -89,7 +89,7 @@ pub enum LinkState {
         is_forced: bool,
     },
     Open,
-    /// The link waits for a person, since the entry `since`.
+    /// The link is paused until an operator acts. The hold began at the entry `since`.
     Held {
         since: Index,
         reason: HoldReason,
@@ -105,7 +105,7 @@ pub enum HoldReason {
     Rejected,
 }
 
-/// The sender's end. It is cheap to clone, and a snapshot has its messages in records of their own.
+/// The sender's state of a link. Cheap to clone. Snapshots store the messages in separate records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outgoing {
     /// The generation of its route, or 0 after a restore.
@@ -115,22 +115,22 @@ pub struct Outgoing {
     pub queue_bytes: u64,
     /// The number of the next message.
     pub sent: u64,
-    /// How many were settled with each of [`MessageOutcome::ALL`].
+    /// The number of messages settled with each of [`MessageOutcome::ALL`].
     pub outcomes: [u64; 4],
-    /// The beginning of the last reason for which a message was not `ok`.
+    /// The truncated reason of the last answer that was not `ok`.
     pub last_reason: String,
-    /// A command or timer waits for room.
+    /// Whether a command or timer is waiting for queue space.
     pub is_full: bool,
-    /// How often somebody has asked for another try.
+    /// The number of requested retries.
     pub(super) retries: u64,
     digest: u64,
     /// The messages below this number may have arrived without the courier's knowledge.
     doubtful_below: u64,
-    /// The messages from this number on were sent while the link was held, and so have reached nobody.
+    /// The first message that was queued while the link was held. It and later messages were never delivered.
     held_from: u64,
     #[serde(skip)]
     queue: RedBlackTreeMapSync<u64, Arc<Queued>>,
-    /// The last entry that has sent on it, and how many messages.
+    /// The index of the last entry that sent on this link, and its message count.
     last_entry: (Index, u64),
     #[serde(skip)]
     bytes: u64,
@@ -160,17 +160,17 @@ impl Outgoing {
         }
     }
 
-    /// How many messages are unsettled.
+    /// Returns the number of unsettled messages.
     pub fn backlog(&self) -> usize {
         self.queue.size()
     }
 
-    /// What the unsettled messages count toward [`queue_bytes`](Self::queue_bytes).
+    /// Returns the size of the unsettled messages, as counted towards [`queue_bytes`](Self::queue_bytes).
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// All messages below this number are settled.
+    /// Returns the number below which all messages are settled.
     pub fn settled(&self) -> u64 {
         self.queue.first().map_or(self.sent, |(number, _)| *number)
     }
@@ -199,7 +199,7 @@ impl Outgoing {
         }
     }
 
-    /// Queues a message. Answers the new running digest.
+    /// Queues a message, and returns the new running digest.
     pub(super) fn push(&mut self, entry: &Environment, message: &Message) -> u64 {
         let (index, number) = (
             entry.index.to_le_bytes(),
@@ -220,7 +220,7 @@ impl Outgoing {
         self.digest
     }
 
-    /// Counts a message of this entry. Unlike its number, that count stays the same if an earlier entry is skipped.
+    /// Returns a new message's position within its entry, which unlike its number is unaffected by earlier skips.
     fn count_in(&mut self, index: Index) -> u64 {
         let (last, count) = self.last_entry;
         self.last_entry = (
@@ -240,7 +240,7 @@ impl Outgoing {
         self.queue.insert_mut(number, Arc::new(message));
     }
 
-    /// Takes a message out, unless it is settled.
+    /// Settles and removes a message, if it is still queued.
     pub(super) fn settle(
         &mut self,
         link: &str,
@@ -311,7 +311,7 @@ impl Outgoing {
             .collect()
     }
 
-    /// Returns true if this route is newer, and was chosen by somebody who knew of the hold.
+    /// Returns true if `route` is newer than the queue's generation, and was chosen after any current hold began.
     pub fn follows(&self, route: &Route) -> bool {
         let is_later_hold =
             matches!(self.state, LinkState::Held { since, .. } if since > route.seen);
@@ -326,7 +326,7 @@ impl Outgoing {
         route.resumption != Resumption::Exact || self.held_from == 0
     }
 
-    /// Goes into the generation of a route, at the entry `index`. One that gives up has emptied the queue before.
+    /// Enters the generation of `route` at the entry `index`. For `GiveUp`, the caller has already emptied the queue.
     pub(super) fn open(&mut self, route: &Route, index: Index) {
         (self.generation, self.queue_bytes) = (route.generation, route.queue_bytes);
         let is_forced = route.resumption != Resumption::Exact
@@ -334,7 +334,7 @@ impl Outgoing {
         self.doubt_if_forced();
         let is_held = matches!(self.state, LinkState::Held { .. });
         let is_hook = route.receiver.is_hook();
-        // An fsm takes no queue with gaps, and nobody can ask a hook what it has seen.
+        // An fsm cannot accept a queue with gaps, and a hook cannot be asked what it has received.
         if (is_hook != self.is_hook && self.backlog() > 0) || (is_hook && is_held && !is_forced) {
             return self.hold(index, HoldReason::Rejected);
         }
@@ -371,14 +371,15 @@ impl Outgoing {
         self.state = LinkState::Held { since, reason };
     }
 
-    /// A forced opening ends unanswered. The receiver may have dropped its history for it, and would call the next one exact.
+    /// Marks messages as in doubt if a forced opening ends unanswered. The receiver may have dropped its history, and
+    /// would report the next opening as exact.
     fn doubt_if_forced(&mut self) {
         if self.state == (LinkState::Opening { is_forced: true }) {
             self.doubtful_below = self.doubtful_below.max(self.held_from);
         }
     }
 
-    /// A courier has gone, and with it the knowledge of which requests it has tried.
+    /// Marks a hook's window as in doubt, because the previous courier's record of its attempts is lost.
     pub(super) fn doubt_window(&mut self) {
         let was_tried = self.is_hook && self.state == LinkState::Open;
         if was_tried && let Some((last, _)) = self.messages(0).take(self.policy.window).last() {
@@ -386,7 +387,7 @@ impl Outgoing {
         }
     }
 
-    /// Returns true if the queue is as a node writes it. A file that a user has brought may be otherwise.
+    /// Returns true if the queue's invariants hold. An uploaded file may violate them.
     pub(super) fn is_sound(&self) -> bool {
         let is_below = self.queue.last().is_none_or(|(it, _)| *it < self.sent);
         let is_small = |it: &Queued| it.command.len() <= coracle_contract::MAX_MESSAGE_BYTES;

@@ -1,4 +1,4 @@
-//! What goes from a courier to the receiver's leader, and what comes back.
+//! The requests from a courier to the receiver's leader, and their replies.
 
 use coracle_contract::{FailureClass, MessageAnswer, MessageOutcome};
 use serde::{Deserialize, Serialize};
@@ -23,23 +23,23 @@ pub enum Parcel {
     },
 }
 
-/// What the receiver has made of a parcel. New variants go to the end.
+/// The receiver's reply to a parcel. New variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ParcelReply {
     Accepted {
         is_exact: bool,
     },
-    /// One answer for each of the first messages, which may be none. The others are to be sent again.
+    /// The answers to a possibly empty prefix of the messages. The rest must be resent.
     Answers(Vec<MessageAnswer>),
     /// The receiver holds the link, or remembers another generation or history.
     Rejected,
 }
 
 impl Parcel {
-    /// What the receiver's leader proposes, as an entry of the host.
+    /// Converts the parcel to the host entry that the receiver's leader proposes.
     ///
     /// # Errors
-    /// If a delivery has no commands, or not one digest for each.
+    /// Fails if a delivery has no commands, or lacks exactly one digest per command.
     pub fn into_body(self) -> Result<Body, PayloadError> {
         Ok(match self {
             Self::Accept(accept) => Body::Link(LinkEntry::Accept(accept)),
@@ -61,7 +61,7 @@ impl Parcel {
 }
 
 impl ParcelReply {
-    /// Reads the answer to the proposal of a parcel. None if the proposal has failed, and may be repeated.
+    /// Converts the answer to a parcel's proposal. Returns `None` if the proposal failed and may be retried.
     pub fn of(answer: &Answer) -> Option<Self> {
         Some(match answer {
             Answer::Run { answers, .. } => {
@@ -99,7 +99,7 @@ fn message_answer(answer: &Answer) -> Option<MessageAnswer> {
         }
         Outcome::Failed(class) => failed(&format!("the receiver's method has failed: {class}")),
         Outcome::Skipped => failed("an operator has had its entry skipped"),
-        // Only a forged snapshot keeps these.
+        // These outcomes can come only from a forged snapshot.
         Outcome::Done | Outcome::HostEntryFailed { .. } => {
             MessageAnswer::because(MessageOutcome::Unknown, "its outcome is lost")
         }

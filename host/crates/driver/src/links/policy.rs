@@ -6,13 +6,14 @@ use std::time::Duration;
 use coracle_proto::Term;
 use serde::{Deserialize, Serialize};
 
-/// The default size of a hook's window: the oldest messages, which it may attempt. Part of the semantics.
+/// The default number of oldest messages that a hook may attempt. Changing this changes replicated behaviour.
 pub const HOOK_WINDOW: usize = 256;
 
 /// How long a new hook retries a message that gets a 404 or a similar status.
 pub const DEFAULT_RETRY_NOT_FOUND: Duration = Duration::from_secs(15 * 60);
 
-/// The most messages that are marked as in doubt individually. A range covers older messages. Part of the semantics.
+/// The maximum number of messages marked as in doubt individually. A range covers older messages. Changing this changes
+/// replicated behaviour.
 pub(super) const MAX_DOUBTFUL: usize = 256;
 
 /// How the messages of one queue are delivered.

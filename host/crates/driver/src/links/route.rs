@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
-/// What people want of the links of one fsm.
+/// The desired links of one fsm.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Routes {
     /// The fsm's name within its tenant.
     pub fsm: String,
-    /// The highest that this copy of the directory has given to any link. Of higher ones it knows nothing.
+    /// The highest link generation that this copy of the directory has assigned. It knows nothing about higher ones.
     pub generation: u64,
     /// The routes on which the fsm may send, by the link's name.
     pub outgoing: BTreeMap<String, Route>,
-    /// For each hook among them, a digest that changes with its URL or its secret.
+    /// For each outgoing hook, a digest that changes with its URL or its secret.
     pub hooks: BTreeMap<String, u64>,
-    /// The names of the links that lead here, by the name of their fsm within the tenant.
+    /// The names of the incoming links, by the sender's name within the tenant.
     pub incoming: BTreeMap<String, BTreeSet<String>>,
     /// The outgoing links for whose queue space incoming messages may wait.
     pub deferring: BTreeSet<String>,
@@ -27,7 +27,7 @@ pub struct Routes {
 /// The permission to send on one link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
-    /// Grows each time somebody links, and fences off what is still under way from before. Never 0.
+    /// A number that increases with each relink, and fences off earlier traffic still in flight. Never 0.
     pub generation: u64,
     pub receiver: Receiver,
     pub queue_bytes: u64,
@@ -36,22 +36,22 @@ pub struct Route {
     pub seen: Index,
 }
 
-/// Where a link leads.
+/// The destination of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Receiver {
     Fsm(GroupId),
     Hook { is_ordered: bool },
 }
 
-/// What becomes of the queue when a link is made again.
+/// How the queued messages are treated when a link is re-established.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Resumption {
-    /// The link goes on only if nothing is lost or doubled by that, and is held otherwise.
+    /// Resume only if no message is lost or duplicated. Otherwise hold the link.
     #[default]
     Exact,
-    /// Its messages are sent, even if some may have been applied.
+    /// Send the queued messages, even if some may have been applied.
     Resend,
-    /// Its messages are answered `unknown`.
+    /// Answer the queued messages with `unknown`.
     GiveUp,
 }
 

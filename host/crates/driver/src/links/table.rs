@@ -1,4 +1,4 @@
-//! All links of one fsm, as its log has made them.
+//! The replicated state of an fsm's links.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +17,14 @@ use super::policy::DeliveryPolicy;
 use super::route::{Resumption, Route};
 use crate::task::Outcome;
 
-/// The links on which one fsm may send.
+/// The maximum number of outgoing links per fsm.
 pub const MAX_OUTGOING_LINKS: usize = 256;
 
-/// The links that may lead to one fsm.
+/// The maximum number of incoming links per fsm.
 pub const MAX_INCOMING_LINKS: usize = 1024;
 
-/// The bytes of kept outcomes above which an fsm takes one message at a time on each link. Part of the semantics.
+/// The size of retained outcomes above which an fsm accepts one message at a time per link. Changing this changes
+/// replicated behaviour.
 const MAX_KEPT_BYTES: u64 = 16 << 20;
 
 /// The links of an fsm that has ever had one. It is cheap to clone.
@@ -38,7 +39,7 @@ pub struct Links {
     is_rewind_prepared: bool,
 }
 
-/// What a replica shows of its links.
+/// The link state that a replica publishes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LinkView {
     /// The last entry that is applied.
@@ -61,10 +62,10 @@ impl LinkView {
         overflows.sum()
     }
 
-    /// The entry that has to follow an unprepared rewind of the time, if something waits for room in a queue.
+    /// Returns the entry that must follow an unprepared time rewind, if anything is waiting for queue space.
     ///
-    /// Room no longer wakes a timer that a rewind has moved. Logs replay like that, so a retry makes up for it. That of any
-    /// link revives all dormant timers.
+    /// Freed space does not wake a timer that a rewind has moved. Existing logs must replay that way, so a retry
+    /// compensates. A retry of any link revives all dormant timers.
     pub fn entry_after_rewind(&self) -> Option<LinkEntry> {
         let (link, _) = self.links.all_outgoing().find(|it| it.1.is_full)?;
         Some(LinkEntry::Retry { link: link.clone() })
@@ -83,7 +84,7 @@ pub struct PendingAnswers {
 /// A part of the links in a snapshot. New variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LinkRecord {
-    /// The first one.
+    /// The first record.
     Head {
         term: Term,
     },
@@ -97,7 +98,7 @@ pub(crate) enum LinkRecord {
     RewindPrepared,
 }
 
-/// What came of an entry.
+/// The result of applying a link entry.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) outcome: Outcome,
@@ -105,12 +106,12 @@ pub(crate) struct Settled {
 }
 
 impl Links {
-    /// The queues by their names.
+    /// Returns the outgoing queues with their link names.
     pub fn all_outgoing(&self) -> impl Iterator<Item = (&String, &Outgoing)> {
         self.outgoing.iter()
     }
 
-    /// The links that lead here.
+    /// Returns the incoming links.
     pub fn all_incoming(&self) -> impl Iterator<Item = (&Sender, &Incoming)> {
         self.incoming.iter()
     }
@@ -127,7 +128,7 @@ impl Links {
         self.outgoing.is_empty() && self.incoming.is_empty()
     }
 
-    /// The highest generation of any end, also of one that is gone.
+    /// Returns the highest generation of any link, including removed links.
     pub fn highest_generation(&self) -> u64 {
         let outgoing = self.outgoing.values().map(|it| it.generation);
         let incoming = self.incoming.values().map(|it| it.generation);
@@ -178,14 +179,14 @@ impl Links {
         self.term
     }
 
-    /// The next entry has this term.
+    /// Records the next entry's term. A new term marks the hooks' windows as in doubt.
     pub(crate) fn enter_term(&mut self, term: Term) {
         if std::mem::replace(&mut self.term, term) != term {
             self.change_outgoing(|_, it| it.doubt_window());
         }
     }
 
-    /// Queues a message whose link exists. Answers a digest of that.
+    /// Queues a message, and returns its link's running digest. The link must exist.
     pub(crate) fn send(&mut self, entry: &Environment, message: &Message) -> u64 {
         let name = str::from_utf8(&message.link).ok();
         let queue = name.and_then(|it| self.outgoing.get_mut(it));
@@ -194,14 +195,14 @@ impl Links {
             .push(entry, message)
     }
 
-    /// Something waits for room on this link.
+    /// Records that a command or timer is waiting for queue space on `link`.
     pub(crate) fn mark_full(&mut self, link: &str) {
         if let Some(queue) = self.outgoing.get_mut(link) {
             queue.is_full = true;
         }
     }
 
-    /// Answers whether those who wait for room on this link should try again.
+    /// Returns true, once, if `link` has drained enough for its waiters to retry.
     pub(crate) fn release(&mut self, link: &str) -> bool {
         let has_room = |it: &&mut Outgoing| it.bytes() <= it.queue_bytes / 4 * 3;
         let queue = self.outgoing.get_mut(link).filter(has_room);
@@ -214,7 +215,7 @@ impl Links {
         end.admit(header, self.kept_bytes() > MAX_KEPT_BYTES)
     }
 
-    /// Takes in the outcomes of the first messages of a delivery that was admitted.
+    /// Stores the outcomes of the leading messages of an admitted delivery.
     pub(crate) fn receive(
         &mut self,
         header: &DeliveryHeader,
@@ -367,7 +368,7 @@ impl Links {
         Outcome::Done
     }
 
-    /// Returns true if the queue is gone, and this generation cannot make it again.
+    /// Returns true if the queue was removed, and `generation` cannot recreate it.
     pub(super) fn has_closed(&self, link: &str, generation: u64) -> bool {
         self.outgoing(link).is_none()
             && !self.fences.admits(&End::Outgoing(link.into()), generation)
@@ -396,6 +397,7 @@ impl Links {
                 let is_its = queue
                     .message(receipt.number)
                     .is_some_and(|it| it.digest() == receipt.digest);
+                // Messages to an fsm settle in order. A hook may answer in any order.
                 if is_its && (queue.is_hook || receipt.number == queue.settled()) {
                     answers.extend(queue.settle(link, receipt.number, &receipt.answer));
                 }
@@ -404,9 +406,9 @@ impl Links {
         answers
     }
 
-    /// Holds the links of a file that takes the place of `live`, at this entry.
+    /// Holds the links of a restored state that replaces `live` at `position`.
     ///
-    /// A link that only the live state has stays too, empty, so that nothing makes it anew unasked.
+    /// Links that exist only in `live` are kept as empty held links, so that they are not recreated automatically.
     pub(crate) fn replace(&mut self, position: LogId, live: &Self) {
         let share = self.max_restored_queue_bytes();
         self.change_outgoing(|link, it| {
@@ -472,8 +474,7 @@ impl Links {
         }
     }
 
-    /// Returns true if the links are as a node writes them. Held links have no route, so there may be as many again as routes
-    /// allow.
+    /// Returns true if the links' invariants hold. Held links need no route, so twice the route limits are allowed.
     pub(crate) fn is_sound(&self) -> bool {
         let is_named = |it: &Sender| is_link_name(&it.fsm) && is_link_name(&it.link);
         self.outgoing.size() <= 2 * MAX_OUTGOING_LINKS
@@ -486,7 +487,7 @@ impl Links {
                 .all(|(sender, it)| is_named(sender) && it.kept().len() <= DELIVERY_WINDOW)
     }
 
-    /// The records that a snapshot has of the links.
+    /// Returns the records that represent the links in a snapshot.
     pub(crate) fn records(&self) -> impl Iterator<Item = LinkRecord> {
         let outgoing = self.all_outgoing().flat_map(|(link, queue)| {
             let messages = queue.messages(0);
@@ -519,7 +520,7 @@ impl Links {
             )
     }
 
-    /// Takes the next record of a snapshot in.
+    /// Loads the next record of a snapshot.
     pub(crate) fn restore(&mut self, record: LinkRecord) {
         match record {
             LinkRecord::Head { term } => self.term = term,

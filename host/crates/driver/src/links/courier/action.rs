@@ -1,4 +1,4 @@
-//! What a courier asks of its host, and what it is told in return.
+//! The actions that a courier requests from its host, and their results.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::links::entry::LinkEntry;
 use crate::links::outgoing::Queued;
 use crate::links::parcel::Parcel;
 
-/// Names an action. The host reports the end of each exactly once, also after a timeout.
+/// Identifies an action. The host reports each action's result exactly once, even after a timeout.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
     pub(super) serial: u64,
@@ -17,18 +17,18 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// The outgoing link that it is for; empty if there is none.
+    /// Returns the name of the action's outgoing link, or an empty string if it has none.
     pub fn link(&self) -> &str {
         &self.link
     }
 }
 
-/// Something for the host to do.
+/// An action for the host to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Propose this in the fsm's own group, on this node only.
+    /// Propose an entry in the fsm's own group, without forwarding it to another node.
     Propose { ticket: Ticket, entry: LinkEntry },
-    /// Bring this to the leader of another group.
+    /// Send a parcel to the leader of another group.
     Deliver {
         ticket: Ticket,
         to: GroupId,
@@ -41,20 +41,20 @@ pub enum Action {
     },
 }
 
-/// What came of one request to a hook.
+/// The result of one request to a hook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Attempt {
-    /// The server has answered. One byte of body beyond the limit of an answer shows that there was more.
+    /// The server responded. A body that is one byte over the answer limit was truncated.
     Response {
         status: u16,
         body: Vec<u8>,
         retry_after: Option<Duration>,
     },
-    /// No byte of the request has left, for this reason.
+    /// No part of the request was sent. Holds the reason.
     NotSent(String),
-    /// The request may have arrived, and has no response for this reason.
+    /// The request may have arrived, but got no response. Holds the reason.
     Lost(String),
-    /// The message makes no request, now or later, for this reason.
+    /// The message can never be turned into a valid request. Holds the reason.
     Malformed(String),
 }
 
@@ -104,7 +104,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns true if this moment has come. If not, the courier is polled again then.
+    /// Returns true if `moment` has been reached. Otherwise schedules a poll for that time.
     pub(super) fn has_reached(&mut self, moment: Instant) -> bool {
         if moment > self.now {
             self.deadline = Some(self.deadline.map_or(moment, |it| it.min(moment)));

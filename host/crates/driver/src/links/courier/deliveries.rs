@@ -1,4 +1,6 @@
-//! The parcels of one generation of a link to an fsm. One is under way at a time, beside the receipts of the one before.
+//! Delivers the parcels of one generation of a link to an fsm.
+//!
+//! One parcel is in flight at a time, concurrently with the receipts of the previous one.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use crate::links::outgoing::{DELIVERY_WINDOW, LinkState, Outgoing};
 use crate::links::parcel::{Parcel, ParcelReply};
 use crate::payload::{MAX_GROUP_BYTES, MAX_GROUP_COMMANDS};
 
-/// A link that is idle for so long has its receiver forget the last outcomes.
+/// The idle time after which a link acknowledges its last outcomes, so that the receiver can discard them.
 const ACKNOWLEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// A queue, and the names by which its receiver knows it.
@@ -31,7 +33,7 @@ pub(super) struct Deliveries {
     pub(super) slot: Slot,
     /// The first message without an answer.
     next: u64,
-    /// How many messages the parcel under way has.
+    /// The number of messages in the parcel in flight.
     count: usize,
     /// The receiver's `is_exact`, once it has accepted this generation.
     accepted: Option<bool>,
@@ -43,7 +45,7 @@ pub(super) struct Deliveries {
 }
 
 impl Deliveries {
-    /// Sends the next parcel, or answers the step that the last reply calls for.
+    /// Sends the next parcel, or returns the entry that the last reply requires.
     pub(super) fn poll(
         &mut self,
         round: &mut Round<'_>,
@@ -57,7 +59,7 @@ impl Deliveries {
         let (link, queue) = (named.link.to_owned(), named.queue);
         let (generation, settled) = (queue.generation, queue.settled());
         if self.next < settled {
-            // An earlier courier has settled these, and may have gone before it has acknowledged them.
+            // An earlier courier settled these messages, but may have stopped before acknowledging them.
             self.next = settled;
             self.acknowledge_at = Some(round.now + ACKNOWLEDGE_DELAY);
         }
@@ -137,7 +139,7 @@ impl Deliveries {
         Parcel::Delivery { header, commands }
     }
 
-    /// Answers what became of messages, by their numbers.
+    /// Handles the reply to a parcel, and returns the answers by message number.
     pub(super) fn delivered(
         &mut self,
         now: Instant,

@@ -18,7 +18,7 @@ use crate::links::route::{Receiver, Routes};
 use crate::links::table::LinkView;
 use crate::payload::MAX_GROUP_BYTES;
 
-/// The bytes of answers that are not in the log yet, at which no further message leaves.
+/// The total size of unlogged answers at which sending pauses.
 const MAX_UNSETTLED_BYTES: usize = 1 << 20;
 
 /// The bytes by which the pending answers of one fsm may exceed the sizes of their queues before delivery stops.
@@ -35,7 +35,7 @@ pub(super) struct Lane {
     proposer: Proposer,
     /// The generation of the queue, to which all fields below belong.
     generation: u64,
-    /// What became of messages that are still queued, by their numbers.
+    /// The answers to messages that are still queued, by message number.
     answers: BTreeMap<u64, MessageAnswer>,
     deliveries: Deliveries,
     requests: Requests,
@@ -44,9 +44,9 @@ pub(super) struct Lane {
     pub(super) needs_draining: bool,
     /// The [digest](Routes::hooks) of the hook, as last seen.
     hook: Option<u64>,
-    /// No message leaves: see [`ANSWER_OVERFLOW_BYTES`].
+    /// Whether sending is paused by [`ANSWER_OVERFLOW_BYTES`].
     has_too_many_answers: bool,
-    /// The queue is closed, and its route is still there.
+    /// Whether the queue is closed although its route still exists.
     is_half_removed: bool,
 }
 
@@ -112,19 +112,20 @@ impl Lane {
             }
             _ => None,
         };
-        // First, because a step may make `unknown` of what is known by now.
+        // Propose receipts first, because the step may settle messages as `unknown` whose answers are known.
         if let Some(queue) = queue.filter(|it| it.state == LinkState::Open) {
             self.propose_receipts(round, link, queue);
         }
         if let Some(step) = step {
             self.proposer.propose_step(round, link, step);
         } else if self.answers.is_empty() && self.window.pending().is_none() {
-            // Nothing is left to propose, so no later success would clear it.
+            // Nothing is left to propose, so no later success would clear the error.
             self.proposer.slot.error = None;
         }
     }
 
-    /// Sends what may go. Answers the step that a receiver's reply calls for. `pending`: the bytes of the answers' timers.
+    /// Sends the eligible messages, and returns the entry that the receiver's reply requires, if any. `pending` is the
+    /// size of the answers' timers in bytes.
     fn carry(
         &mut self,
         round: &mut Round<'_>,

@@ -14,24 +14,24 @@ use super::throttle::Throttle;
 use crate::links::outgoing::Outgoing;
 use crate::links::policy::HOOK_WINDOW;
 
-/// A message of this age is answered `unknown` if it goes on failing.
+/// The age at which a message that keeps failing is answered `unknown`.
 pub const HOOK_EXPIRY: Duration = Duration::from_secs(3 * 24 * 3600);
 
-/// The failures under this courier before an old message expires. It may have spent its days held or behind others.
+/// The failures under this courier before an old message expires. The message may have aged without any attempt.
 const EXPIRY_FAILURES: u32 = 12;
 
 /// The time for which all tries must fail before old messages expire with fewer failures. Otherwise the backlog of a dead
 /// server would hardly shrink.
 const EXPIRY_OUTAGE: Duration = Duration::from_secs(15 * 60);
 
-/// The first and the longest delay between two tries.
+/// The minimum and maximum retry delay.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), MAX_RETRY_DELAY];
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     /// The attempts of each message, by its number. First attempts are in order, so this is a prefix of the queue.
     tries: BTreeMap<u64, Tries>,
-    /// The numbers of the messages by their tickets.
+    /// The message number of each request in flight, by ticket.
     running: BTreeMap<u64, u64>,
     /// The messages that wait for a retry, by due time.
     waiting: BTreeSet<(Instant, u64)>,
@@ -39,7 +39,7 @@ pub(super) struct Requests {
     answered: Vec<u64>,
     /// The number of messages that have failed at least once.
     failing: usize,
-    /// The queue's count of the retries that people have asked for, as last seen.
+    /// The queue's count of manual retries, as last seen.
     retries: u64,
     retry_not_found: Duration,
     is_draining: bool,
@@ -48,7 +48,7 @@ pub(super) struct Requests {
     /// Retries and first attempts alternate, so that neither kind starves.
     prefers_retry: bool,
     throttle: Throttle,
-    /// The moment since which every try has failed.
+    /// The time since which every attempt has failed.
     failing_since: Option<Instant>,
     /// The last attempt has failed for a reason that does not depend on the message.
     pub(super) is_unreachable: bool,
@@ -60,7 +60,7 @@ pub(super) struct Requests {
 #[derive(Debug, Default)]
 struct Tries {
     failures: u32,
-    /// When the next try is due. None while a try runs, and once there is an answer.
+    /// The time of the next attempt, or `None` while one is in flight or after the answer.
     retry_at: Option<Instant>,
     /// The moment since which every attempt has got a 404 or a similar status.
     not_found_since: Option<Instant>,
@@ -141,7 +141,8 @@ impl Requests {
         }
     }
 
-    /// An ordered hook waits for each receipt, or the next leader would go back to an earlier message.
+    /// Returns the oldest message if it is due. An ordered hook waits for each receipt, or the next leader would resend
+    /// an earlier message.
     fn next_in_order(&self, round: &mut Round<'_>, queue: &Outgoing) -> Option<u64> {
         let (number, _) = queue.messages(0).next()?;
         let is_due = |tries: &Tries| tries.retry_at.is_some_and(|at| round.has_reached(at));
@@ -171,7 +172,7 @@ impl Requests {
         Some(next)
     }
 
-    /// Ends the delays, and lets them begin again from the shortest. What may have arrived stays known.
+    /// Makes all retries due now and resets their backoff. Keeps the record of which messages may have arrived.
     pub(super) fn retry(&mut self, now: Instant) {
         self.failing_since = None;
         self.throttle.end_pause();
@@ -220,6 +221,7 @@ impl Requests {
             .not_found_since
             .map(|since| since + self.retry_not_found);
         let grace_end = grace_end.filter(|end| now < *end);
+        // The answer is final unless it is `unknown`, or a 404-like status within its grace period.
         if answer.outcome != MessageOutcome::Unknown && grace_end.is_none() {
             self.failing_since = None;
             self.decided += 1;
@@ -240,7 +242,7 @@ impl Requests {
             return Some(answer);
         }
         let delay = backoff(tries.failures, RETRY_DELAYS);
-        // Messages that have failed together do not all come again at once.
+        // Add jitter, so that messages that failed together are not retried together.
         let delay = delay - delay / 64 * (number % 16) as u32;
         let retry_at = now + delay.max(attempt.retry_after()).min(MAX_RETRY_DELAY);
         self.schedule(

@@ -1,4 +1,4 @@
-//! One action at a time, with a growing delay behind each that fails.
+//! Runs one action at a time, with exponential backoff after failures.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use coracle_proto::Instant;
 use super::action::{Action, Round, Ticket};
 use crate::links::entry::LinkEntry;
 
-/// The longest delay between two tries of a request to a hook.
+/// The maximum retry delay of a request to a hook.
 pub const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 
-/// The first and the longest delay between two tries of an entry.
+/// The minimum and maximum retry delay of an entry.
 const ENTRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(2)];
 
-/// The delay behind so many failures in a row, at least one.
+/// Returns the delay after `failures` consecutive failures, where `failures` is at least 1.
 pub(super) fn backoff(failures: u32, [first, longest]: [Duration; 2]) -> Duration {
     let factor = 2u32.saturating_pow(failures.saturating_sub(1));
     first.saturating_mul(factor).min(longest)
 }
 
-/// The place of one entry on its way into a log.
+/// Tracks at most one log entry in flight, and its retry backoff.
 #[derive(Debug, Default)]
 pub(super) struct Slot {
     running: Option<u64>,
@@ -33,7 +33,7 @@ impl Slot {
         self.running.is_some()
     }
 
-    /// Takes the place, if it is free and no delay is left.
+    /// Occupies the slot, if it is free and the backoff has expired.
     pub(super) fn begin(&mut self, round: &mut Round<'_>, link: &str) -> Option<Ticket> {
         let is_free = !self.is_running() && round.has_reached(self.retry_at);
         is_free
@@ -41,7 +41,7 @@ impl Slot {
             .inspect(|it| self.running = Some(it.serial))
     }
 
-    /// Frees the place. Answers what a success has brought, unless the ticket is of an earlier generation.
+    /// Frees the slot, and returns the value of a success. Ignores a ticket from an earlier generation.
     pub(super) fn end<T>(
         &mut self,
         now: Instant,
@@ -73,7 +73,8 @@ pub(super) struct Proposer {
 }
 
 impl Proposer {
-    /// Proposes a step in a link's life. One that has had no effect comes again only slowly, or it would flood the log.
+    /// Proposes a lifecycle entry of a link. Repeats of an ineffective entry are rate-limited, or they would flood the
+    /// log.
     pub(super) fn propose_step(&mut self, round: &mut Round<'_>, link: &str, entry: LinkEntry) {
         let same = self.last_step.as_ref().filter(|(last, _)| *last == entry);
         if same.is_none_or(|(_, at)| round.has_reached(*at))

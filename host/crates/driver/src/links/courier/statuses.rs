@@ -1,4 +1,4 @@
-//! What the result of a request to a hook means.
+//! Classifies the results of requests to hooks.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const UNDECIDED: [u16; 2] = [408, 409];
 const NOT_FOUND: [u16; 4] = [404, 405, 407, 421];
 
 impl Attempt {
-    /// The answer that this attempt means as a first try. A message whose answer is `unknown` is tried again.
+    /// Returns the answer that this result implies for a first attempt. An `unknown` answer leads to a retry.
     pub fn answer(&self) -> MessageAnswer {
         match self {
             Self::Response { status, body, .. } => {

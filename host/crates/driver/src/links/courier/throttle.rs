@@ -8,7 +8,7 @@ use super::action::{Attempt, Round};
 use super::slot::{MAX_RETRY_DELAY, backoff};
 use super::statuses::TOO_MANY_REQUESTS;
 
-/// The most requests that one hook has in flight.
+/// The maximum number of requests in flight per hook.
 pub const HOOK_CONCURRENCY: usize = 16;
 
 /// The limit after an attempt without a response, so that hanging hooks leave the node's capacity to other hooks.
