@@ -125,7 +125,7 @@ impl Capacities {
             .unwrap_or(Space::SMALL_REPLICA)
     }
 
-    /// Whether `need` fits beside the replicas that are on their way. A node of unknown capacity has to be tried.
+    /// Returns true if `need` fits in addition to the incoming replicas, or if the node's capacity is unknown.
     pub(super) fn fits(&self, node: NodeId, need: Space, margin: Margin) -> bool {
         self.nodes.get(&node).is_none_or(|capacity| {
             let total = self

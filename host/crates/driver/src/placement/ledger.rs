@@ -1,4 +1,4 @@
-//! What each node carries. It follows the changes of the directory, so that no decision looks at all fsms.
+//! The load of each node, updated incrementally from the directory so that no decision scans all fsms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +7,17 @@ use coracle_proto::{GroupId, Instant, NodeId};
 use super::LOAD_BYTES;
 use crate::directory::{DirectoryState, Fsms, Placement};
 
-/// The most load of one replica. Sizes come from other nodes, and no sum of them may overflow.
+/// The maximum load of one replica. Sizes come from other nodes, and their sums must not overflow.
 const MAX_WEIGHT: u64 = 1 << 24;
 
-/// What the fsms have in common that need the same move.
+/// The nodes and replica count shared by fsms that need the same move.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Class {
     pub(super) nodes: Vec<NodeId>,
     pub(super) count: u8,
 }
 
-/// Groups, each behind the load of one of its replicas.
+/// A set of groups, ordered by the load of one replica.
 pub(super) type ByWeight = BTreeSet<(u64, GroupId)>;
 
 #[derive(Debug, Default)]
@@ -26,11 +26,11 @@ pub(super) struct Ledger {
     fsms: Fsms,
     /// The load of one replica, for the groups in which that is more than 1.
     weights: BTreeMap<GroupId, u64>,
-    /// The load of each node, without the fsms that run on all nodes. A replica that moves counts where it goes.
+    /// The load of each node, excluding fsms that run on all nodes. A moving replica counts at its destination.
     loads: BTreeMap<NodeId, u64>,
-    /// The fsms whose members are as wanted.
+    /// The fsms that have their desired members.
     settled: BTreeMap<Class, ByWeight>,
-    /// The fsms that move, and when the directory last had news of each.
+    /// The moving fsms, each with the time at which its directory record last changed.
     moving: BTreeMap<GroupId, Instant>,
 }
 
@@ -48,7 +48,7 @@ impl Ledger {
         }
     }
 
-    /// Takes the sizes of replicas, in bytes, instead of those before. The largest of a group counts.
+    /// Replaces the replica sizes, in bytes. A group's largest replica determines its weight.
     pub(super) fn weigh(&mut self, sizes: impl Iterator<Item = (GroupId, u64)>) {
         let mut weights = BTreeMap::new();
         for (group, bytes) in sizes.filter(|(_, bytes)| *bytes >= LOAD_BYTES) {

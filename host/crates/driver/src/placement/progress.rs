@@ -38,7 +38,7 @@ struct Pending {
 }
 
 impl Progress {
-    /// Takes in the reports, and forgets the moves of all but these fsms.
+    /// Records the nodes' reports, and stops tracking the moves of all fsms except `fsms`.
     pub(super) fn observe<'a>(
         &mut self,
         now: Instant,
@@ -73,7 +73,7 @@ impl Progress {
         }
     }
 
-    /// Gives the destination of a move its full time again. This does not count as progress.
+    /// Restarts the timeout of a move's destination. This does not count as progress.
     pub(super) fn restart_attempt(&mut self, now: Instant, group: GroupId) {
         if let Some(pending) = self.pending.get_mut(&group) {
             pending.directed_at = now;

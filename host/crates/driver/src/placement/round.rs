@@ -1,4 +1,4 @@
-//! The moves that begin in one turn: first those that fsms need, then those that even out the load.
+//! Selects the moves to start in one turn: first repairs, then load balancing.
 
 pub(super) mod obstacles;
 mod space;
@@ -19,14 +19,14 @@ use crate::directory::{
     DirectoryCommand, DirectoryState, Fsm, MoveReason, PlacementStep, ReplicaSet,
 };
 
-/// Two nodes are even while they differ by at most one of so many parts of the higher load.
+/// Two nodes are balanced if their loads differ by at most the higher load divided by this value.
 const BALANCE_PARTS: u64 = 100;
 
-/// A move that shows no progress for so long gets another destination. After so long for each unit of its load, any
-/// move stops keeping others from its nodes.
+/// The time without progress after which a move gets another destination. After this time per unit of its load, any
+/// move stops blocking other moves on its nodes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A replica goes, or comes, or both.
+/// The removal of a replica, the addition of one, or both.
 #[derive(Debug, Clone, Copy)]
 struct Move {
     from: Option<NodeId>,
@@ -55,7 +55,8 @@ pub(super) struct Round<'a> {
     /// The groups that `commands` are for.
     moved: BTreeSet<GroupId>,
     commands: Vec<DirectoryCommand>,
-    /// A move for another reason than balance goes on. Balance waits, since such moves would undo much of its work.
+    /// Whether a move for a reason other than balance is in progress. Balancing waits, since much of it would be
+    /// undone.
     is_repairing: bool,
 }
 
@@ -99,7 +100,7 @@ impl<'a> Round<'a> {
         for group in ledger.moving().keys() {
             self.redirect(*group);
         }
-        // Those that can go to the emptiest node come first, so that little is left to balance.
+        // Start with the classes that can move to the emptiest node, so that little is left to balance.
         let mut classes = Vec::from_iter(ledger.settled());
         classes.sort_by_cached_key(|(class, groups)| {
             let to = self.repair(None, class)?.to?;
@@ -122,7 +123,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Gives a move another goal if it cannot reach the one that it has.
+    /// Redirects a move that cannot reach its destination.
     fn redirect(&mut self, group: GroupId) {
         if let Some(step) = self.surplus(group).or_else(|| self.rescue(group)) {
             self.begin(group, step);
@@ -143,7 +144,7 @@ impl<'a> Round<'a> {
             }
             return;
         };
-        // The voter that was to go has the state, so to keep it takes no transfer.
+        // Prefer to keep the departing voter, which needs no state transfer.
         let mut kept = voters.iter().copied().filter(|it| !set.nodes.contains(it));
         let step = match kept.find(|it| self.first_to_go(&[*it]).is_none()) {
             Some(to) => Some(Move {
@@ -159,7 +160,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Gives up a replica that is being added, if the fsm's number has been lowered since and it brings no zone that is needed.
+    /// Cancels the addition of a replica if the replica count has since been lowered, unless it adds a needed zone.
     fn surplus(&self, group: GroupId) -> Option<Move> {
         let (fsm, ReplicaSet { count, nodes, .. }) = self.fsm(group);
         let voters = fsm.present().voters;
@@ -177,9 +178,9 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Gives up the only replica that was to stay if it votes but stands still, while one that was to go runs.
+    /// Abandons an fsm's only desired replica if it votes but is stalled, while a departing replica is running.
     ///
-    /// No steward ends such a move, since that would delete the sound copy.
+    /// The steward never completes such a move, because that would delete the intact copy.
     fn rescue(&self, group: GroupId) -> Option<Move> {
         let (fsm, set) = self.fsm(group);
         let [from] = set.nodes[..] else {
@@ -203,9 +204,9 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Sends a replica that does not vote yet to a better zone, which has come back since it was placed.
+    /// Redirects a replica that does not vote yet to a better zone that has become available.
     ///
-    /// Where commits wait for zones, a leader never makes the change that would leave it too few.
+    /// If commits require several zones, a leader never makes a change that would leave it too few.
     fn better_zone(&self, group: GroupId, from: NodeId) -> Option<Move> {
         let set = self.fsm(group).1;
         let rest = without(&set.nodes, from);
@@ -220,7 +221,7 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Adds a zone to a goal that has fewer than commits wait for, because the fsm's leader would refuse it for ever.
+    /// Adds a zone to a placement with fewer zones than commits require, which the fsm's leader would refuse forever.
     fn regain_zone(&self, group: GroupId) -> Option<Move> {
         let (fsm, set) = self.fsm(group);
         let (nodes, count) = (&set.nodes, usize::from(set.count));
@@ -235,7 +236,7 @@ impl<'a> Round<'a> {
         let can_stay = |it: &NodeId| self.are_up(&[*it]) && self.first_to_go(&[*it]).is_none();
         let is_sound =
             |it: &NodeId| self.sites.get(*it).accepts && !self.observations.is_stuck(group, *it);
-        // A voter that was to go takes no transfer. One that stands still may yet store the log, so it is the last resort.
+        // A departing voter needs no transfer. A stalled one can still store the log, so it is the last resort.
         let mut kept = voters.iter().copied().filter(adds_zone).filter(can_stay);
         let to = match kept.clone().find(is_sound) {
             Some(to) => to,
@@ -361,13 +362,13 @@ impl<'a> Round<'a> {
                     && !nodes.contains(&to)
                     && self.sites.crowd(to, &without(nodes, from)) <= self.sites.crowd(from, nodes)
             });
-            // With more than half of the gap, the two would only change their roles.
+            // Moving more than half of the gap would only reverse the imbalance.
             let heaviest = fitting.filter_map(|(_, groups)| {
                 let mut light = groups.range(..=(gap / 2, GroupId(u64::MAX)));
                 let (weight, group) = light.rfind(|(_, group)| {
                     self.may_move(*group, step.reason) && self.admits(Some(*group), to, step.reason)
                 })?;
-                // The largest class gives first. If two nodes shared most fsms, neither could take the other's.
+                // Prefer the largest class. If two nodes shared most fsms, neither could take over the other's.
                 Some((*weight, groups.len(), *group))
             });
             if let Some((.., group)) = heaviest.max() {
@@ -379,7 +380,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// The one of these nodes that has to be replaced first, and why. One that is down holds the others up.
+    /// Returns the node to replace first, and the reason. A node that is down has priority, since it blocks the others.
     fn first_to_go(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
         let exits = nodes
             .iter()
@@ -388,7 +389,7 @@ impl<'a> Round<'a> {
         urgent.min_by_key(|(node, reason)| (self.sites.get(*node).is_up, *reason))
     }
 
-    /// The move that takes `node` out of `nodes`. It goes without a successor only if it leaves a cluster that has none.
+    /// Returns the move that replaces `node`. It has no destination only if `node` is leaving and no other node exists.
     fn replace(
         &self,
         group: Option<GroupId>,
@@ -409,7 +410,8 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// The free node, outside `nodes`, that suits those that stay best. A better zone is waited for, a lower load is not.
+    /// Returns the best destination outside `nodes`, given the `staying` replicas, or `None` if it is busy. A move
+    /// waits for a better zone, but not for a lower load.
     fn target(
         &self,
         group: Option<GroupId>,
@@ -449,7 +451,7 @@ impl<'a> Round<'a> {
             let step = plan(self, Some(group))?;
             self.may_move(group, step.reason).then_some((group, step))
         });
-        // Those that stand still come last, since their moves may hold the nodes until they time out.
+        // Stalled groups come last, since their moves may occupy the nodes until they time out.
         let running = able
             .clone()
             .find(|(group, _)| !self.observations.has_stuck_replica(*group));
@@ -462,7 +464,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Fits the move of a class to one of its groups: of too many replicas, one that stands still goes before one that runs.
+    /// Adapts a class's move to `group`: when removing a surplus replica, prefers a stalled one.
     fn keep_sound(&self, group: GroupId, step: Move) -> Move {
         if step.reason != MoveReason::Count || step.to.is_some() {
             return step;
@@ -495,7 +497,7 @@ impl<'a> Round<'a> {
         self.commands.push(DirectoryCommand::Placement(step));
     }
 
-    /// A node that is down has no work with its replicas, so many may be replaced at once.
+    /// Marks `nodes` as busy. A node that is down does no work, so many of its replicas may be replaced at once.
     fn occupy(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.busy
             .extend(nodes.filter(|it| self.sites.get(*it).is_up));

@@ -1,4 +1,4 @@
-//! The nodes as places for replicas: how each stands, and which is best.
+//! Tracks the status of the nodes, and ranks them as hosts for replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,39 +9,40 @@ use super::NodeReport;
 use super::capacity::{Capacities, Margin, Space};
 use crate::directory::{DirectoryState, MoveReason};
 
-/// A replica that is being added goes elsewhere once its node has been unusable, or it has stood still, for so long.
+/// How long a new replica may be stalled, or its node unusable, before the replica is placed elsewhere.
 pub(super) const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often a replica may wait in vain for room on a node before balance leaves that node out.
+/// The number of resource shortages after which balancing avoids a node.
 const MAX_SHORTAGES: u8 = 3;
 
-/// For so long after the last time, unless the node restarts. Each try costs the transfer of a whole state.
+/// How long balancing avoids a node after its last shortage, unless it restarts. Each attempt costs a state transfer.
 const SHORTAGE_PAUSE: Duration = Duration::from_hours(24);
 
-/// What the nodes have said, and since when.
+/// The conditions that the nodes have reported, with their start times.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
-    /// When they were last asked. Times are counted up to there, for nothing is known of later.
+    /// The time of the last reports. Durations are measured up to this time, since nothing later is known.
     at: Instant,
     nodes: BTreeMap<NodeId, Observed>,
-    /// The replicas that stand still, and since when.
+    /// The stalled replicas, each with the time at which it stalled.
     stuck: BTreeMap<GroupId, BTreeMap<NodeId, Instant>>,
 }
 
 #[derive(Debug, Default)]
 struct Observed {
-    /// The last zone that the node has named.
+    /// The node's last reported zone.
     zone: Option<String>,
-    /// The last setting `raft.commit_zones` that it has named.
+    /// The node's last reported `raft.commit_zones` setting.
     commit_zones: usize,
     is_drained: bool,
     down_since: Option<Instant>,
-    /// Since when it has been down, drained or unfit.
+    /// The time since which the node has been down, drained or unfit.
     unusable_since: Option<Instant>,
     shortages: Shortages,
 }
 
-/// The times that a node had no room for a replica. It is fit again once the move is taken back, and would get the next.
+/// Counts how often a node lacked the resources for a replica. Without this, the node would look fit after each
+/// cancelled move, and be chosen again.
 #[derive(Debug, Default)]
 struct Shortages {
     count: u8,
@@ -91,26 +92,26 @@ impl Observations {
                 seen.shortages
                     .note(now, waits && waited >= NEWCOMER_TIMEOUT);
             } else {
-                // It may come back with more memory.
+                // The node may restart with more memory.
                 seen.shortages = Shortages::default();
             }
         }
     }
 
-    /// The most zones that any node, as a leader, would wait for.
+    /// Returns the highest `raft.commit_zones` setting of any node.
     pub(super) fn commit_zones(&self) -> usize {
         let all = self.nodes.values().map(|it| it.commit_zones);
         all.max().unwrap_or(0)
     }
 
-    /// Whether a node has lately had no room for its replicas, time after time.
+    /// Returns true if a node has recently and repeatedly lacked the resources for its replicas.
     pub(super) fn lacks_room(&self, node: NodeId) -> bool {
         let shortages = self.nodes.get(&node).map(|it| &it.shortages);
         shortages
             .is_some_and(|it| it.count >= MAX_SHORTAGES && self.at.since(it.last) < SHORTAGE_PAUSE)
     }
 
-    /// Whether any replica of a group stands still.
+    /// Returns true if any replica of `group` is stalled.
     pub(super) fn has_stuck_replica(&self, group: GroupId) -> bool {
         self.stuck.contains_key(&group)
     }
@@ -127,7 +128,7 @@ impl Observations {
         self.stuck_since(group, node).is_some()
     }
 
-    /// Whether a replica has stood still for so long that no move waits for it.
+    /// Returns true if a replica has been stalled for so long that moves no longer wait for it.
     pub(super) fn stays_stuck(&self, group: GroupId, node: NodeId) -> bool {
         self.stuck_since(group, node)
             .is_some_and(|it| self.at.since(it) >= NEWCOMER_TIMEOUT)
@@ -174,21 +175,21 @@ impl Observations {
     }
 }
 
-/// How one node stands.
+/// The status of one node as a host for replicas.
 #[derive(Debug)]
 pub(super) struct Site {
     zone: Option<String>,
     pub(super) load: u64,
     pub(super) is_up: bool,
-    /// The node takes further replicas now.
+    /// Whether the node currently accepts new replicas.
     pub(super) accepts: bool,
-    /// The node has taken no replica for so long that nobody waits for it.
+    /// Whether the node has been unusable for so long that moves no longer wait for it.
     pub(super) fails_newcomers: bool,
-    /// Why its replicas are to go.
+    /// The reason for moving the node's replicas away, if any.
     pub(super) exit: Option<MoveReason>,
 }
 
-/// A node that the directory has dropped. After a recovery, its copy of a group's members may name one.
+/// The status of a dropped node. After a recovery, the directory may still list such a node as a group's member.
 static GONE: Site = Site {
     zone: None,
     load: 0,
@@ -206,7 +207,7 @@ impl Sites {
         self.0.get(&node).unwrap_or(&GONE)
     }
 
-    /// The nodes that take further replicas now.
+    /// Returns the nodes that currently accept new replicas.
     pub(super) fn accepting(&self) -> impl Iterator<Item = NodeId> + Clone {
         self.0
             .iter()
@@ -214,7 +215,7 @@ impl Sites {
             .map(|(node, _)| *node)
     }
 
-    /// The nodes besides these that could take a replica, now or once they are back.
+    /// Returns the nodes outside `nodes` that could host a replica, now or after they recover.
     pub(super) fn others(&self, nodes: &[NodeId]) -> impl Iterator<Item = NodeId> {
         let staying = self
             .0
@@ -225,12 +226,13 @@ impl Sites {
             .filter(|it| !nodes.contains(it))
     }
 
-    /// False while an operator gives them zones one by one.
+    /// Returns true if every remaining node has a zone. False while an operator assigns zones one by one.
     pub(super) fn all_have_zones(&self) -> bool {
         self.others(&[]).all(|node| self.get(node).zone.is_some())
     }
 
-    /// How many of `others` share a node's zone. Commits count a node without one for no zone, so it is never the first choice.
+    /// Returns how many of `others` share a node's zone. A node without a zone scores one more, because it adds no zone
+    /// to commits.
     pub(super) fn crowd(&self, node: NodeId, others: &[NodeId]) -> usize {
         let zone = &self.get(node).zone;
         let shares = |it: &&NodeId| **it != node && self.get(**it).zone == *zone;
@@ -242,12 +244,12 @@ impl Sites {
         self.crowd(node, others) == 0
     }
 
-    /// In how many zones these nodes are.
+    /// Returns the number of distinct zones among `nodes`.
     pub(super) fn zones(&self, nodes: &[NodeId]) -> usize {
         BTreeSet::from_iter(nodes.iter().filter_map(|it| self.get(*it).zone.as_ref())).len()
     }
 
-    /// The next node for a new fsm that has these so far.
+    /// Returns the best additional node for a new fsm that already has `nodes`.
     pub(super) fn best_founder(&self, nodes: &[NodeId], capacities: &Capacities) -> Option<NodeId> {
         self.others(nodes).min_by_key(|node| {
             let site = self.get(*node);
@@ -262,9 +264,10 @@ impl Sites {
         })
     }
 
-    /// The one of these that an fsm can do without best.
+    /// Returns the most dispensable of an fsm's `nodes`.
     ///
-    /// Zones count before health: where commits wait for zones, a leader never makes the change that would leave it too few.
+    /// Zones outrank replica health: if commits require several zones, a leader never makes a change that would leave
+    /// it too few.
     pub(super) fn worst(
         &self,
         nodes: &[NodeId],
@@ -283,7 +286,7 @@ impl Sites {
         })
     }
 
-    /// Counts a replica for another node.
+    /// Moves a replica's load from one node to another.
     pub(super) fn shift(&mut self, from: Option<NodeId>, to: Option<NodeId>, weight: u64) {
         if let Some(site) = from.and_then(|it| self.0.get_mut(&it)) {
             site.load = site.load.saturating_sub(weight);
