@@ -1,4 +1,6 @@
-//! Decides how probations end. Every replica counts the calls and dormant timers, so a new leader goes on.
+//! Decides whether an upgrade passes its probation or is rolled back automatically.
+//!
+//! Every replica counts the calls and dormant timers, so a new leader can continue a probation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,16 +10,16 @@ use coracle_proto::{GroupId, Index};
 use super::replica::{Now, Replica, later};
 use crate::directory::{Author, DirectoryState, History, Probation, ProbationEnd, Revision};
 
-/// Errands that are under way at a time.
+/// The maximum number of concurrent tasks.
 pub(super) const MAX_ERRANDS: usize = 16;
 
-/// Tries of a rollback that fails for a reason that may pass.
+/// The maximum number of attempts at a rollback that fails with transient errors.
 pub(super) const MAX_TRIES: u32 = 10;
 
-/// The pause after the first try of a rollback. It doubles, because a lack of memory or space may take many minutes to pass.
+/// The initial retry delay of a rollback. It doubles, because a lack of memory or disk space may last many minutes.
 const FIRST_PAUSE: Duration = Duration::from_secs(3);
 
-/// Something to do for the probation of an upgrade. The node reports its end to [`Probations::done`].
+/// A task for an upgrade's probation. The node reports the result to [`Probations::done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Errand {
     pub group: GroupId,
@@ -29,9 +31,9 @@ pub struct Errand {
 pub enum Duty {
     /// Wait until the replica has applied all that is committed by now.
     Confirm,
-    /// Go back to the old code. That ends the probation by itself.
+    /// Roll back to the old code, which also ends the probation.
     RollBack(Breach),
-    /// Note this in the history.
+    /// Record the probation's result in the history.
     End(ProbationEnd),
 }
 
@@ -42,16 +44,16 @@ pub enum Breach {
     DormantTimer,
 }
 
-/// Why an errand was not done.
+/// The error of a failed probation task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setback {
-    /// Another try would end in the same way.
+    /// Whether a retry would fail in the same way.
     pub is_final: bool,
-    /// The text that the history gets.
+    /// The message to record in the history.
     pub reason: String,
 }
 
-/// What has come of a failed probation.
+/// The result of the rollback after a failed probation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AutomaticRollback {
     Done,
@@ -60,7 +62,7 @@ pub enum AutomaticRollback {
 }
 
 impl AutomaticRollback {
-    /// The result for an fsm, until somebody changes the fsm again or the ways back expire.
+    /// Returns an fsm's result, until the fsm is changed again or its rollback options expire.
     pub fn of(history: &History) -> Option<Self> {
         let last = history.kept.and(history.revisions.last())?;
         let end = last.probation.as_ref().and_then(|it| it.end.as_ref());
@@ -72,7 +74,7 @@ impl AutomaticRollback {
     }
 }
 
-/// The probations that this node judges.
+/// The probations that this node monitors.
 #[derive(Debug, Default)]
 pub struct Probations {
     cases: BTreeMap<GroupId, Case>,
@@ -81,7 +83,7 @@ pub struct Probations {
 #[derive(Debug)]
 struct Case {
     upgrade: Index,
-    /// The uptime at which this node has begun to judge it.
+    /// The uptime at which this node began to monitor the probation.
     since: Duration,
     stage: Stage,
     has_errand: bool,
@@ -90,21 +92,21 @@ struct Case {
 #[derive(Debug)]
 enum Stage {
     Watching,
-    /// The time is over, and the replica has applied all that was committed within it.
+    /// The period has ended, and the replica has applied all entries committed during it.
     Confirmed,
-    /// Calls that succeed later change nothing.
+    /// The probation has failed, regardless of later successful calls.
     Broken {
         breach: Breach,
         tries: u32,
         next_try: Duration,
     },
-    /// There is no way back, for this reason.
+    /// The rollback has failed permanently, for this reason.
     Stuck(String),
     RolledBack,
 }
 
 impl Probations {
-    /// What is to be begun now.
+    /// Returns the tasks to start now.
     pub fn poll(
         &mut self,
         now: Now,
@@ -142,7 +144,7 @@ impl Probations {
         errands.take(MAX_ERRANDS - under_way).collect()
     }
 
-    /// An errand has ended.
+    /// Records the result of a task.
     pub fn done(&mut self, now: Now, errand: &Errand, result: Result<(), Setback>) {
         let Some(case) = self.cases.get_mut(&errand.group) else {
             return;
@@ -164,15 +166,15 @@ impl Probations {
                     case.stage = Stage::Stuck(setback.reason);
                 }
             }
-            // The next poll asks for it again, unless the history has the end by then.
+            // The next poll retries the task, unless the history has the result by then.
             _ => {}
         }
     }
 }
 
 impl Case {
-    /// The time of the upgrade, which was no later than this node has heard of it.
-    /// Without the feature `operations`, a rewind leaves the time of a revision ahead.
+    /// Returns the time of the upgrade, capped at the time when this node began to monitor it. Without the feature
+    /// `operations`, a rewind leaves a revision dated in the future.
     fn began(&self, now: Now, upgrade: &Revision) -> u64 {
         let judged = now.uptime.saturating_sub(self.since).as_nanos();
         let judged = u64::try_from(judged).unwrap_or(u64::MAX);
@@ -181,7 +183,7 @@ impl Case {
 }
 
 impl Stage {
-    /// `end`: the time at which the probation is over.
+    /// Advances the stage, and returns the next task. `end` is the time at which the probation ends.
     fn poll(
         &mut self,
         now: Now,
@@ -198,7 +200,7 @@ impl Stage {
                 next_try: now.uptime,
             };
         }
-        // After an outage, the timers that were due meanwhile are still to show what the plugin makes of them.
+        // After an outage, timers that were due during the probation must fire before it can pass.
         let is_owed = replica.next_timer.is_some_and(|due| due <= end);
         match self {
             Self::Watching | Self::Confirmed if now.time < end || is_owed => None,
@@ -218,8 +220,8 @@ fn running(history: &History) -> Option<(&Revision, &Probation)> {
 }
 
 fn breach(upgrade: &Revision, terms: &Probation, replica: &Replica) -> Option<Breach> {
-    // A timer that was due from the upgrade's entry on, as `on_start` is, cannot have been dormant before it. The history has
-    // only the time at which the upgrade had ended.
+    // A timer due at or after the upgrade's entry, such as `on_start`, cannot have been dormant before it. The history
+    // records only the time at which the upgrade finished.
     let upgraded = replica.upgraded.unwrap_or(upgrade.time).max(1);
     if replica.made_dormant > 0 || replica.dormant_due >= upgraded {
         return Some(Breach::DormantTimer);

@@ -1,4 +1,4 @@
-//! What the decisions about rollbacks go by: the time, and this node's replica of an fsm.
+//! The inputs of rollback decisions: the time, and the status of the local replica.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use coracle_proto::Index;
 
 use crate::fsm::WorkerStatus;
 
-/// A moment, on both clocks of a node.
+/// The current time on a node's wall clock and monotonic clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
-    /// Nanoseconds since the Unix epoch, as histories have them.
+    /// Nanoseconds since the Unix epoch, as used in histories.
     pub time: u64,
-    /// The time for pauses, which no jump of the calendar may stretch.
+    /// The monotonic time, used for delays so that wall-clock jumps cannot extend them.
     pub uptime: Duration,
 }
 
@@ -22,7 +22,7 @@ pub struct Replica {
     pub leads: bool,
     pub applied: Index,
     pub plugin: Digest,
-    /// The calls of that plugin, and those of them that have failed.
+    /// The number of calls to the current plugin, of which `failed` have failed.
     pub calls: u64,
     pub failed: u64,
     /// This field and the next two are as in [`Totals`](crate::fsm::Totals).
@@ -36,7 +36,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// `plugin`: the one that it runs, or is to run once it has a state.
+    /// Builds the status from a worker's. `plugin` is the plugin that it runs, or will run once it has a state.
     pub fn of(status: &WorkerStatus, plugin: Digest, leads: bool) -> Self {
         let totals = &status.totals;
         Self {
@@ -54,7 +54,7 @@ impl Replica {
     }
 }
 
-/// So many milliseconds after a time.
+/// Adds `ms` milliseconds to a time in nanoseconds.
 pub(super) fn later(time: u64, ms: u64) -> u64 {
     time.saturating_add(ms.saturating_mul(1_000_000))
 }

@@ -1,4 +1,4 @@
-//! Holds what is kept for rollbacks within its limits of time and bytes, and removes what the directory no longer wants.
+//! Enforces the age and size limits of rollback data, and removes data that the directory no longer needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,37 +7,37 @@ use coracle_proto::{GroupId, Index};
 use super::replica::{Replica, later};
 use crate::directory::{DirectoryState, History, HistoryStep, Release};
 
-/// The directory hears of a size when it has grown by one of so many parts.
+/// A size is reported to the directory once it has grown by more than one part in this many.
 const REPORTED_PARTS: u64 = 8;
 
-/// The snapshots of revisions that a node keeps, by their entries, and whether it has the log since.
+/// The revision snapshots on a node, by group and index, and whether the node has the subsequent log.
 pub type KeptHere = BTreeMap<(GroupId, Index), bool>;
 
-/// Something to do before the next poll, which asks for it again if it has failed.
+/// A task to perform before the next poll, which requests it again if it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Chore {
-    /// [Settle](super::revising::settle) what is pending, unless a change is under way.
+    /// [Resolve](super::revising::settle) the pending revision, unless a change is in progress.
     Settle(GroupId),
     Note(GroupId, HistoryStep),
-    /// Tell [`Retention::measured`] the bytes of this.
+    /// Measure this data, and report its size to [`Retention::measured`].
     Measure(Stretch),
     /// Apply all that the directory has committed by now, and tell [`Retention::caught_up`].
     CatchUp,
-    /// Remove the snapshot of this entry, and let the log go.
+    /// Remove the snapshot at this index, and release the retained log.
     Remove(GroupId, Index),
 }
 
-/// A part of what is kept for an upgrade.
+/// A part of an upgrade's rollback data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stretch {
     pub group: GroupId,
     pub upgrade: Index,
-    /// The entries above this one. None: the upgrade's snapshot, and the entries above that.
+    /// The index after which to measure entries, or `None` to measure the upgrade's snapshot and the entries after it.
     pub after: Option<Index>,
     pub through: Index,
 }
 
-/// Looks after what one node keeps for rollbacks.
+/// Manages the rollback data of one node.
 #[derive(Debug, Default)]
 pub struct Retention {
     max_ms: u64,
@@ -47,13 +47,13 @@ pub struct Retention {
     /// The bytes of the table files that only a kept state still links. They count toward the tenant's quota, but not
     /// toward `max_bytes`, or the first merge of large tables would always prevent a replay.
     unshared: BTreeMap<(GroupId, Index), u64>,
-    /// What the last poll has found useless.
+    /// The snapshots that the last poll found unneeded.
     doubted: BTreeSet<(GroupId, Index)>,
     has_caught_up: bool,
 }
 
 impl Retention {
-    /// With the settings `snapshot.rollback_ms` and `snapshot.rollback_bytes`.
+    /// Creates the policy from the settings `snapshot.rollback_ms` and `snapshot.rollback_bytes`.
     pub fn new(max_ms: u64, max_bytes: u64) -> Self {
         Self {
             max_ms,
@@ -62,7 +62,7 @@ impl Retention {
         }
     }
 
-    /// `time`: nanoseconds since the Unix epoch.
+    /// Returns the tasks to perform now. `time` is in nanoseconds since the Unix epoch.
     pub fn poll(
         &mut self,
         time: u64,
@@ -80,7 +80,7 @@ impl Retention {
                 let due = replica.leads.then(|| self.at_leader(time, *group, history));
                 match due.flatten() {
                     Some(chore) => chores.push(chore),
-                    // Every replica measures, for the leader may be one that keeps nothing.
+                    // Every replica measures, because the leader may have no rollback data.
                     None => chores.extend(self.weigh((*group, history), replica.applied, here)),
                 }
             }
@@ -147,8 +147,8 @@ impl Retention {
         note.into_iter().chain(measure).collect()
     }
 
-    /// A revision is in the directory before its entry is in a log, but this node may not have applied that yet. So a snapshot
-    /// goes only if it is useless both before and after the node has caught up.
+    /// Removes the snapshots that are unneeded both before and after catching up with the directory. The directory
+    /// records a revision before its entry is logged, but this node's copy may lag.
     fn sweep(&mut self, directory: &DirectoryState, here: &KeptHere) -> Vec<Chore> {
         let is_wanted = |(group, index): (GroupId, Index)| {
             let history = directory.histories.get(group);

@@ -1,4 +1,4 @@
-//! Keeps the history of an fsm true to its log, although the two are written one after the other.
+//! Keeps an fsm's history consistent with its log, although the two are not written atomically.
 
 use coracle_proto::{Index, Term};
 
@@ -6,7 +6,7 @@ use super::replica::Replica;
 use crate::directory::{History, HistoryStep, Release, Revision, RevisionKind};
 use crate::payload::Attachment;
 
-/// What has become of the entry of a revision.
+/// The result of proposing a revision's entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     Succeeded(Index),
@@ -15,7 +15,7 @@ pub enum Fate {
     Unknown,
 }
 
-/// An upgrade, a restore or a rollback on its way into the log, at the leader.
+/// An upgrade, restore or rollback that the leader is proposing.
 #[derive(Debug, Clone)]
 pub struct Revising {
     revision: Revision,
@@ -23,18 +23,19 @@ pub struct Revising {
 }
 
 impl Revising {
-    /// Begins a revision in this term of the fsm's group. The step has to be noted before the entry is proposed.
+    /// Begins a revision in the group's `term`. The returned step must be recorded before the entry is proposed.
     pub fn begin(revision: Revision, term: Option<Term>) -> (Self, HistoryStep) {
         let step = HistoryStep::Begin(revision.clone());
         (Self { revision, term }, step)
     }
 
-    /// Returns false in a later term, since a leader in between may have settled the revision as one that never happens.
+    /// Returns false in a later term, because an intervening leader may have abandoned the revision.
     pub fn may_propose(&self, term: Option<Term>) -> bool {
         self.term == term
     }
 
-    /// What is to be noted. Without that, the revision stays pending until it is [settled](settle).
+    /// Returns the step that records the result. Without one, the revision stays pending until it is
+    /// [resolved](settle).
     pub fn end(self, fate: Fate, time: u64) -> Option<HistoryStep> {
         match fate {
             Fate::Succeeded(index) => Some(HistoryStep::End(Revision {
@@ -48,10 +49,11 @@ impl Revising {
     }
 }
 
-/// What to note, in this order, of a revision that was left pending. It has happened by now or never will, provided that the
-/// replica leads, has applied all that is committed, and makes no change itself.
+/// Returns the steps, in order, that resolve a revision that was left pending.
 ///
-/// `marks`: the entries that this node knows to have succeeded, ascending, with what each names.
+/// The replica must lead, have applied all committed entries, and have no change in progress. The revision has then
+/// either happened or never will. `marks` lists the entries known to have succeeded, in ascending order, with their
+/// attachments.
 pub fn settle(
     history: &History,
     replica: &Replica,

@@ -1,4 +1,4 @@
-//! Decides when a way back is tried for somebody who reads a history. Consoles read it every few seconds.
+//! Rate-limits the trials of rollback options for history requests, which consoles send every few seconds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,27 +9,27 @@ use serde::{Deserialize, Serialize};
 use super::ways::Way;
 use crate::directory::DirectoryState;
 
-/// A trial that has taken longer is followed by a rest.
+/// The trial duration above which a cooldown follows.
 const QUICK: Duration = Duration::from_secs(1);
 
-/// The rest is so many times as long as the trial.
+/// The cooldown, as a multiple of the trial's duration.
 const REST_FACTOR: u32 = 5;
 
-/// What a trial has shown.
+/// The result of testing a rollback option.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tried {
     Open,
-    /// The way is closed for this reason, mostly in the words of a guest.
+    /// The option is unavailable. The reason usually comes from the guest.
     Closed(String),
     /// The trial has not ended, or not begun.
     Untried,
-    /// The way is open until one of these events.
+    /// The option is available until one of these events.
     OpenUntil(Vec<String>),
     /// The trial has passed, but has checked only some of the rows.
     Sampled,
 }
 
-/// A way back from an upgrade, with the state after the entry `applied`.
+/// A rollback option to test against the state after the entry `applied`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trial {
     pub group: GroupId,
@@ -38,7 +38,7 @@ pub struct Trial {
     pub applied: Index,
 }
 
-/// The last trial of each way on this node.
+/// The last trial of each rollback option on this node.
 #[derive(Debug, Default)]
 pub struct Trials {
     last: BTreeMap<(GroupId, Way), Last>,
@@ -52,7 +52,7 @@ struct Last {
 }
 
 impl Trials {
-    /// Returns the answer for the reader, or none if the way is to be tried now.
+    /// Returns the result to report, or `None` if the caller should run the trial now.
     pub fn poll(
         &mut self,
         uptime: Duration,
@@ -64,14 +64,14 @@ impl Trials {
             kept.is_some_and(|it| it.upgrade == last.trial.upgrade)
         });
         let last = self.last.get(&(trial.group, trial.way))?;
-        // Any command may leave a state that the old plugin cannot take.
+        // A result is valid for one applied index: any command may produce a state that the old plugin cannot restore.
         if last.trial == trial && last.tried != Tried::Untried {
             return Some(last.tried.clone());
         }
         (uptime < last.rests_until).then_some(Tried::Untried)
     }
 
-    /// A trial has ended now.
+    /// Records the result of a trial that has just ended.
     pub fn ended(&mut self, uptime: Duration, took: Duration, trial: Trial, tried: Tried) {
         let rests_until = match took > QUICK {
             true => uptime + took * REST_FACTOR,

@@ -1,4 +1,4 @@
-//! Which ways back a history leaves.
+//! Determines the rollback options that an fsm's history allows.
 
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
@@ -7,14 +7,14 @@ use crate::directory::{DirectoryState, Refusal, Release, Revision, RevisionKind}
 use crate::features::Feature;
 use crate::payload::Body;
 
-/// A way back from an upgrade.
+/// A rollback option for an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Way {
     Code,
     Replay,
 }
 
-/// Why a way back is closed.
+/// The reason why a rollback option is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Closed {
     #[error(
@@ -43,10 +43,10 @@ pub enum Closed {
     Superseded(Index),
 }
 
-/// The upgrade that a way undoes, as far as the directory can tell. `expected`: the index that it must have.
+/// Returns the upgrade that `way` would undo, according to the directory. Its index must equal `expected`, if given.
 ///
 /// # Errors
-/// Why there is none.
+/// Fails if the option is unavailable.
 pub fn undoable(
     directory: &DirectoryState,
     group: GroupId,
@@ -86,7 +86,8 @@ pub fn undoable(
     }
 }
 
-/// Whether a replay would lose an entry that has come behind its end. `None` is an entry of the consensus.
+/// Returns true if an entry after the end of a replay would be lost by the rollback. `None` stands for a Raft-internal
+/// entry.
 pub fn overtakes_replay(body: Option<&Body>) -> bool {
     !matches!(
         body,
