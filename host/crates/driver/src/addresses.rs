@@ -1,8 +1,9 @@
-//! Where a node looks for the others.
+//! The addresses at which a node dials its peers.
 //!
-//! No source is always right. The directory changes only through a leader, which nodes that have all moved do not have;
-//! the configuration is as old as its last edit; and whoever was down has missed what the others said. So a node dials
-//! all that its sources say. A wrong address does no harm, since only the right node has the certificate.
+//! Any source can be stale. The directory changes only through a leader, which cannot be elected if all nodes have
+//! moved. The configuration is as old as its last edit, and a node that was down has missed announcements. A node
+//! therefore dials the addresses from all sources. A wrong address is harmless, since only the right node has the
+//! certificate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +20,14 @@ pub struct Entry {
     pub http: String,
 }
 
-/// What outlives the process: a node that starts has to reach the others before it has a directory again.
+/// The persistent part of the address book. A restarted node must reach its peers before it has a directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// What the configuration said, by which the next start finds what was edited.
+    /// The configured addresses, from which the next start detects edits.
     pub configured: Vec<Entry>,
-    /// All nodes, as the directory had them if it did.
+    /// All nodes, with their addresses from the directory where available.
     pub nodes: Vec<Entry>,
-    /// The last change of the members that it showed. After a start it goes through earlier ones again.
+    /// The index of the last membership change seen. Earlier changes are replayed after a restart, and ignored.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub index: Index,
     /// Addresses that an edit has replaced. They are not dialled, so that a copy of a cluster leaves the original alone.
@@ -38,19 +39,19 @@ fn is_zero(index: &Index) -> bool {
     *index == 0
 }
 
-/// All that one node knows of where the others are.
+/// The known addresses of a node's peers.
 #[derive(Debug, Clone)]
 pub struct AddressBook {
     node: NodeId,
     kept: Kept,
-    /// What nodes have said of themselves, until the directory says it too.
+    /// Addresses that peers have announced, kept until the directory has them too.
     told: BTreeMap<NodeId, String>,
-    /// Where their connections came from. A node listens on the socket from which it dials.
+    /// The source addresses of incoming connections. A node listens on the socket from which it dials.
     callers: BTreeMap<NodeId, String>,
 }
 
 impl AddressBook {
-    /// The book of a node that starts with this configuration.
+    /// Creates the address book from the persisted state and the current configuration.
     pub fn new(node: NodeId, mut kept: Kept, configured: Vec<Entry>) -> Self {
         for entry in &configured {
             if find(&kept.configured, entry.id) == Some(&entry.quic) {
@@ -71,7 +72,7 @@ impl AddressBook {
         }
     }
 
-    /// What the next start is to be given.
+    /// Returns the state to persist for the next start.
     pub fn kept(&self) -> &Kept {
         &self.kept
     }
@@ -83,7 +84,7 @@ impl AddressBook {
         known.chain(heard).filter(|it| *it != self.node).collect()
     }
 
-    /// Where a node may be, the likeliest first.
+    /// Returns the candidate addresses of `node`, most likely first.
     pub fn addresses(&self, node: NodeId) -> Vec<&str> {
         let left = self.kept.left.get(&node.0);
         let sources = [
@@ -101,7 +102,7 @@ impl AddressBook {
         addresses
     }
 
-    /// A node says where it is.
+    /// Records the address that `node` has announced.
     pub fn told(&mut self, node: NodeId, quic: String) {
         if self.kept.left.get(&node.0) == Some(&quic) {
             self.kept.left.remove(&node.0);
@@ -109,19 +110,19 @@ impl AddressBook {
         self.told.insert(node, quic);
     }
 
-    /// A node that this one does not reach has connected from there.
+    /// Records the source address of a connection from an otherwise unreachable node.
     pub fn called(&mut self, node: NodeId, from: String) {
         self.callers.insert(node, from);
     }
 
-    /// Takes what the directory says.
+    /// Updates the addresses from the directory.
     pub fn follow(&mut self, members: &ClusterMembers) {
         if members.index < self.kept.index {
             return;
         }
         let kept = &mut self.kept;
         kept.index = members.index;
-        // Group 0 may need one that was removed until it has left, and the directory may be yet to hear of another.
+        // Group 0 may need a removed node until it has left, and the directory may not know a configured node yet.
         kept.nodes.retain(|entry| {
             let id = NodeId(entry.id);
             let is_configured = find(&kept.configured, entry.id).is_some();
@@ -139,7 +140,7 @@ impl AddressBook {
         });
     }
 
-    /// A node has left the cluster.
+    /// Forgets a node that has left the cluster.
     pub fn forget(&mut self, node: NodeId) {
         self.kept.nodes.retain(|entry| entry.id != node.0);
         self.kept.left.remove(&node.0);

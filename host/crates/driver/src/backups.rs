@@ -1,6 +1,6 @@
-//! The decisions about backups: whose each is, which is the newest, which may go, and what the schedule does next.
+//! Backup policy: ownership, ordering, pruning and scheduling.
 //!
-//! They rest on a [`Catalog`], which is all that a repository shows. No clock orders its backups.
+//! All decisions are based on a [`Catalog`] of the repository. The order of backups does not depend on any clock.
 
 mod catalog;
 mod pruning;

@@ -1,13 +1,13 @@
-//! The disk behind everything that is stored, so that the simulator can put a faulty one there.
+//! The file system abstraction, which lets the simulator inject disk faults.
 
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A folder tree. Paths are relative to the node's data folder.
+/// A file system. Paths are relative to the node's data directory.
 ///
-/// Errors are the operating system's. After an error from `sync` or `sync_dir` what was written
-/// is in an unknown state: no caller may try again, the node stops.
+/// Errors come from the operating system. After `sync` or `sync_dir` fails, the state of the written data is unknown,
+/// so the node must stop instead of retrying.
 pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Opens a file for reading and writing; creates it (empty) if `create`.
     fn open(&self, path: &Path, create: bool) -> io::Result<Box<dyn File>>;
@@ -21,9 +21,9 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// The files in a folder, sorted by name; empty if there is no such folder.
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>>;
-    /// Bytes that are free, where that is known.
+    /// Returns the free disk space in bytes, if known.
     fn free_bytes(&self) -> io::Result<Option<u64>>;
-    /// Where a path is for the operating system, if it is there. Only then can snapshots link the files of tables.
+    /// Returns the operating system's path for `path`, if any. Snapshots need such a path to link table files.
     fn real_path(&self, path: &Path) -> Option<PathBuf> {
         let _ = path;
         None
@@ -32,9 +32,9 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
 
 /// An open file of a [`Disk`].
 pub trait File: Send + Sync + fmt::Debug {
-    /// Its length in bytes.
+    /// Returns the file's length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Whether it is empty.
+    /// Returns true if the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -42,7 +42,7 @@ pub trait File: Send + Sync + fmt::Debug {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
     /// Writes all of `data` at `offset`.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
-    /// Cuts or extends it.
+    /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Makes everything written durable. Never called again after it failed.
     fn sync(&self) -> io::Result<()>;

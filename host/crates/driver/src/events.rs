@@ -1,8 +1,8 @@
-//! The events of an fsm: numbered alike on every replica, and read from a [`Cursor`] on.
+//! The events of an fsm, numbered identically on every replica and read through a [`Cursor`].
 //!
-//! A watcher is only a position among the newest events, so none can hold the writer up. A cursor has a digest of all
-//! events before it. By that a replica finds out that the watcher has heard another history: from a replica that had
-//! diverged, before an entry was skipped, or before a recovery.
+//! A watcher is only a position in the retained events, so it cannot block the writer. A cursor includes a digest of
+//! all earlier events, which reveals a watcher that has seen a different history: from a diverged replica, before an
+//! entry was skipped, or before a recovery.
 
 mod cursor;
 mod feed;
@@ -16,48 +16,48 @@ use serde::{Deserialize, Serialize};
 pub use self::cursor::{BadCursor, Cursor};
 pub use self::feed::{Feed, Page, Start, Unread};
 
-/// What one event counts beside its bytes. Part of the semantics.
+/// The bytes charged per event in addition to its topic and data. Changing this changes replicated behaviour.
 const EVENT_OVERHEAD: u64 = 96;
 
-/// One event.
+/// An event emitted by a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Event {
-    /// The entry whose command has emitted it.
+    /// The index of the entry that emitted the event.
     pub index: Index,
     /// The time of that entry, in nanoseconds since the Unix epoch.
     pub time: u64,
     pub topic: String,
-    /// As the guest has given it; the SDKs write JSON.
+    /// The guest's payload. The SDKs write JSON.
     pub data: Vec<u8>,
-    /// Of all events up to this one.
+    /// The digest of all events up to and including this one.
     digest: u64,
 }
 
-/// All that is known of the events of an fsm, but for those that are kept.
+/// The metadata of an fsm's event stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Marks {
     /// The number of the next event.
     next: u64,
-    /// Of all events so far.
+    /// The digest of all events so far.
     digest: u64,
     /// The entry of the last event or reset.
     last_index: Index,
-    /// The digest behind the last event that is no longer kept, and its entry.
+    /// The digest and entry index of the last evicted event.
     dropped: (u64, Index),
-    /// The number of the first event behind the last reset, and the entry of that.
+    /// The number of the first event after the last reset, and the entry index of that reset.
     reset: (u64, Index),
-    /// The last entry after which a command that waits may succeed without any event: an upgrade or a reset.
+    /// The index of the last upgrade or reset, after which a waiting command may succeed without any event.
     stirred: Index,
 }
 
-/// The newest events. It is bounded in bytes, and never depends on time.
+/// A buffer of the newest events. Eviction depends on size, never on time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Events {
     marks: Marks,
     kept: VecDeque<Arc<Event>>,
     bytes: u64,
-    /// Those that are kept are not in memory, only in the newest snapshot.
+    /// Whether the retained events are unloaded, and exist only in the newest snapshot.
     is_shelved: bool,
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn mixed(digest: u64, parts: &[&[u8]]) -> u64 {
 }
 
 impl Events {
-    /// Those of a snapshot, before its events are [restored](Self::restore).
+    /// Creates an empty buffer from a snapshot's metadata, before the events are [restored](Self::restore).
     pub(crate) fn with_marks(marks: Marks) -> Self {
         Self {
             marks,
@@ -86,7 +86,7 @@ impl Events {
         }
     }
 
-    /// Takes the next event of a snapshot in.
+    /// Appends the next event of a snapshot.
     pub(crate) fn restore(&mut self, event: Event) {
         self.bytes += event.size();
         self.kept.push_back(Arc::new(event));
@@ -100,7 +100,7 @@ impl Events {
         self.kept.iter().map(Arc::as_ref)
     }
 
-    /// How many numbers were given out.
+    /// Returns the number of the next event.
     pub(crate) fn next(&self) -> u64 {
         self.marks.next
     }
@@ -109,12 +109,12 @@ impl Events {
         self.marks.digest
     }
 
-    /// Memory that they take.
+    /// Returns the memory used by the retained events.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The number of the oldest that is in memory.
+    /// Returns the number of the oldest event in memory.
     fn first(&self) -> u64 {
         self.marks.next.saturating_sub(self.kept.len() as u64)
     }
@@ -134,7 +134,7 @@ impl Events {
         });
     }
 
-    /// Drops the oldest until they have no more than so many bytes.
+    /// Evicts the oldest events until at most `limit` bytes remain.
     pub(crate) fn trim(&mut self, limit: u64) {
         while self.bytes > limit
             && let Some(oldest) = self.kept.pop_front()
@@ -144,8 +144,8 @@ impl Events {
         }
     }
 
-    /// The entry at `index` has replaced the state, so what watchers have heard is void. That takes a number, by which a
-    /// cursor before it differs from one behind it.
+    /// Invalidates all events, because the entry at `index` has replaced the state. The reset consumes an event number,
+    /// which distinguishes earlier cursors from later ones.
     pub(crate) fn reset(&mut self, index: Index) {
         let next = self.marks.next + 1;
         let digest = mixed(self.marks.digest, &[&index.to_le_bytes()]);
@@ -159,17 +159,17 @@ impl Events {
         });
     }
 
-    /// The entry at `index` has changed the rules: whoever waits should try again.
+    /// Records that waiting commands should be retried after the entry at `index`.
     pub(crate) fn stir(&mut self, index: Index) {
         self.marks.stirred = index;
     }
 
-    /// Whether a snapshot of the entry at `index` has them all.
+    /// Returns true if a snapshot at `index` contains all retained events.
     pub(crate) fn are_saved_at(&self, index: Index) -> bool {
         self.marks.last_index <= index
     }
 
-    /// Gives their memory up. They must be [taken back](Self::unshelve) before the next entry.
+    /// Frees the events' memory. They must be [reloaded](Self::unshelve) before the next entry.
     pub(crate) fn shelve(&mut self) {
         self.is_shelved |= !self.kept.is_empty();
         (self.kept, self.bytes) = (VecDeque::new(), 0);
@@ -179,7 +179,7 @@ impl Events {
         self.is_shelved
     }
 
-    /// Takes the events of the snapshot that has them all.
+    /// Reloads the events from a snapshot that contains all of them.
     pub(crate) fn unshelve(&mut self, saved: Self) {
         *self = Self {
             marks: self.marks,

@@ -1,8 +1,8 @@
-//! Features: whatever is new on the wire or in a log waits until all nodes have named it (docs/formats.md).
+//! Feature negotiation: a new wire or log format is used only once all nodes support it (docs/formats.md).
 //!
-//! Each node names the features that it knows in its hello. Before the first use of one, [`Census::first_use`] finds the
-//! nodes that lack it. If there are none, the directory records it as in use, for good: from then on nobody speaks with
-//! a node that lacks it. Until then nothing is written, so every node can go back to an older release.
+//! Each node advertises its features in its hello. Before a feature's first use, [`Census::first_use`] finds the nodes
+//! that lack it. If there are none, the directory permanently records the feature as in use, and nodes that lack it can
+//! no longer connect. Until then nothing new is written, so every node can be downgraded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,17 +13,17 @@ use crate::directory::{DirectoryCommand, DirectoryState};
 
 macro_rules! features {
     ($($(#[$doc:meta])* $feature:ident = $name:literal,)*) => {
-        /// Something that an older release could not read.
+        /// A capability whose data older releases cannot read.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Feature {
             $($(#[$doc])* $feature,)*
         }
 
         impl Feature {
-            /// All that this release knows.
+            /// All features that this release supports.
             pub const ALL: &[Self] = &[$(Self::$feature),*];
 
-            /// What hellos and the directory call it. A name never changes.
+            /// Returns the stable name used in hellos and in the directory.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$feature => $name,)*
@@ -34,14 +34,15 @@ macro_rules! features {
 }
 
 features! {
-    /// The directory says that the cluster came by migration: see [`tokenless`](crate::tokenless).
+    /// The directory records that the cluster was migrated: see [`tokenless`](crate::tokenless).
     Tokenless = "tokenless",
     /// The log of an fsm may begin above 1: see [`DirectoryCommand::CreateFsmAbove`].
     IndexAbove = "index-above",
-    /// Entries that bring time back. Nodes that name it also compare their clocks, which writes nothing and so waits for nobody.
+    /// Entries that rewind time. Supporting nodes also compare their clocks, which writes nothing and so needs no
+    /// activation.
     Clocks = "clocks",
-    /// Access tokens may have the role [`Monitor`](crate::directory::Role::Monitor). A node that names it also tells
-    /// another how it is, if that asks.
+    /// Access tokens may have the role [`Monitor`](crate::directory::Role::Monitor). Supporting nodes also report their
+    /// status to peers on request.
     Monitor = "monitor",
     /// The directory may have a host name as the address of a node.
     HostNames = "host-names",
@@ -50,18 +51,18 @@ features! {
     Methods = "methods",
     /// The directory has the [history](crate::directory::History) of fsms, and their logs may have rollbacks.
     History = "history",
-    /// A node that names it tells another of its slow commands and its counters. That writes nothing and waits for nobody.
+    /// Supporting nodes report slow commands and counters to peers. This writes nothing and needs no activation.
     Observe = "observe",
     /// The directory may have a schedule of backups.
     Backups = "backups",
-    /// Overdue timers fire in the order of their due times, also those that are set on the way; hooks follow a rewind.
+    /// Overdue timers fire in order of due time, including timers set meanwhile. Hooks follow a rewind.
     TimerOrder = "timer-order",
     /// An fsm may wait for the restore that gives it its first state: see [`DirectoryCommand::CreateFsmForRestore`].
     Restores = "restores",
     /// The directory has the [lineage](crate::directory::Lineage) of the cluster, and what the schedule has verified.
     VerifiedBackups = "verified-backups",
-    /// Fsms may have a [number of replicas](crate::directory::ReplicaSet), and the directory rules for it. A node that names it also
-    /// tells another what it carries and leads.
+    /// Fsms may have a [number of replicas](crate::directory::ReplicaSet), and the directory may have placement rules.
+    /// Supporting nodes also report their load and leaderships to peers.
     Placement = "placement",
     /// One request to the leader of group 0 may create many fsms.
     CreateMany = "create-many",
@@ -69,7 +70,7 @@ features! {
     Store = "store",
     /// The directory, logs and snapshots may have [links](crate::links); the quota `message_bytes`.
     Messages = "messages",
-    /// A node that names it retires an fsm that waits for its restore, if another asks. That writes nothing new.
+    /// Supporting nodes retire an fsm that awaits its restore, at a peer's request. This writes no new format.
     CancelRestore = "cancel-restore",
     /// Fsms may run under the contract that [compares timers by value](coracle_contract::timer_values).
     TimerValues = "timer-values",
@@ -107,7 +108,7 @@ impl Feature {
         }
     }
 
-    /// What a node of this release names.
+    /// Returns the feature names that this release advertises.
     pub fn names() -> BTreeSet<String> {
         Self::ALL.iter().map(|it| it.name().to_owned()).collect()
     }
@@ -119,25 +120,25 @@ impl fmt::Display for Feature {
     }
 }
 
-/// What every node of the cluster names now.
+/// The features that each node of the cluster currently advertises.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Census {
-    /// The last change of the members that were counted.
+    /// The index of the last membership change before the census.
     members: Index,
-    /// Nothing for a node that does not answer.
+    /// The features of each node, or `None` if the node is unreachable.
     named: BTreeMap<NodeId, Option<BTreeSet<String>>>,
     /// See [`Feature::guaranteed`].
     guaranteed: &'static [Feature],
 }
 
-/// A feature cannot be used yet.
+/// The error returned when some nodes prevent the first use of a feature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the feature {feature} waits until all nodes have named it: {}", self.remedies())]
 pub struct Lacking {
     pub feature: Feature,
-    /// Nodes whose release does not know it.
+    /// Nodes whose release does not support the feature.
     pub older: Vec<NodeId>,
-    /// Nodes that do not answer. Whatever they named before, they may come back with an older release.
+    /// Unreachable nodes. They may return with an older release, whatever they advertised before.
     pub silent: Vec<NodeId>,
 }
 
@@ -157,9 +158,10 @@ impl Lacking {
 }
 
 impl Census {
-    /// Counts every node of the directory, whatever its role, since each applies the log of group 0; and `system`, the
-    /// members of that group, which may still need the vote of a node that the directory has dropped. `named` says what
-    /// a node names over a connection that stands.
+    /// Takes a census of all nodes in the directory, since every role applies the log of group 0.
+    ///
+    /// `system` adds the members of group 0, which may still need the vote of a node that the directory has dropped.
+    /// `named` returns the features that a node advertises on a live connection.
     pub fn take(
         directory: &DirectoryState,
         system: impl IntoIterator<Item = NodeId>,
@@ -185,12 +187,12 @@ impl Census {
         self.named.keys().copied()
     }
 
-    /// The features that any node names, also those that only a newer one knows.
+    /// Returns the features that any node advertises, including those unknown to this release.
     pub fn features(&self) -> BTreeSet<String> {
         self.named.values().flatten().flatten().cloned().collect()
     }
 
-    /// The nodes that do not name a feature, in ascending order.
+    /// Returns the nodes that do not advertise `feature`, in ascending order.
     pub fn lacking(&self, feature: &str) -> impl Iterator<Item = NodeId> {
         let names = move |named: &BTreeSet<String>| named.contains(feature);
         let is_guaranteed = self.guaranteed.iter().any(|known| known.name() == feature);

@@ -1,31 +1,31 @@
-//! SHA-256 for the log, the snapshots and the chain.
+//! SHA-256 for the log, snapshots and the outcome chain.
 //!
-//! It is that of `ring`, because every byte of the log and of a snapshot goes through it: on a processor without
-//! instructions for SHA, that of `sha2` takes nearly twice as long.
+//! Every byte of the log and of snapshots is hashed, so this uses `ring`: without SHA instructions, `sha2` takes nearly
+//! twice as long.
 
 use std::fmt;
 
 use coracle_contract::Digest;
 use ring::digest::{Context, SHA256};
 
-/// Makes the digest of bytes that come in parts.
+/// An incremental SHA-256 hasher.
 #[derive(Clone)]
 pub struct Hasher(Context);
 
 impl Hasher {
-    /// The digest of these parts, one after the other.
+    /// Returns the digest of the concatenated `parts`.
     pub fn digest(parts: &[&[u8]]) -> Digest {
         let mut hasher = Self::default();
         parts.iter().for_each(|part| hasher.update(part));
         hasher.finish()
     }
 
-    /// Takes the next part.
+    /// Adds `part` to the input.
     pub fn update(&mut self, part: impl AsRef<[u8]>) {
         self.0.update(part.as_ref());
     }
 
-    /// The digest of all that it has taken.
+    /// Returns the digest of all input.
     pub fn finish(self) -> Digest {
         let mut digest = Digest([0; 32]);
         digest.0.copy_from_slice(self.0.finish().as_ref());

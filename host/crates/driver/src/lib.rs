@@ -1,10 +1,10 @@
-//! Turns the core's effects into calls. Synchronous, no threads, no clock, no randomness of its
-//! own: the shell in `host` and the simulator run the same code.
+//! The sans-I/O decision logic of a node, built on the Raft core.
 //!
-//! Three kinds of object are polled: a node (consensus for all groups of a process), per group a
-//! worker (the state machine with its sessions, outcome chain and checkpoints), and a
-//! [`steward`], which decides who belongs to which group. What passes between a node and its workers
-//! is in [`task`].
+//! This crate is synchronous and has no threads, clock or randomness, so the host and the simulator run the same code.
+//!
+//! The main polled objects are the node (consensus for all groups of a process), one worker per group (the state
+//! machine with its sessions, outcome chain and checkpoints), and the [`steward`], which reconciles group membership.
+//! [`task`] defines the messages between a node and its workers.
 
 pub mod addresses;
 pub mod backups;
@@ -35,7 +35,7 @@ pub mod tokenless;
 mod trace;
 pub mod wakeups;
 
-// The first release had these here.
+// Re-exported for compatibility with the first release.
 #[doc(hidden)]
 pub use coracle_contract::{
     Digest, Environment, FailureClass, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink,

@@ -1,8 +1,8 @@
-//! Links, on which an fsm sends messages to another or to a hook (docs/design-messages.md).
+//! Links, on which an fsm sends messages to another fsm or to a hook (docs/design-messages.md).
 //!
-//! The directory has the [`Routes`] that people want. Each fsm's log leads to its [`Links`]: the queues of what it sends,
-//! and how far it has got with what it receives. The [`Courier`] of its leader makes the second follow the first, and
-//! carries the messages.
+//! The directory holds the desired [`Routes`]. Each fsm's log determines its [`Links`]: the outgoing queues and the
+//! incoming positions. The [`Courier`] on the fsm's leader reconciles the links with the routes, and delivers the
+//! messages.
 
 mod courier;
 mod entry;

@@ -1,4 +1,4 @@
-//! What the driver asks of the durable log.
+//! The interface to the durable log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,23 +8,23 @@ use coracle_proto::{
     Configuration, Entry, GroupId, HardState, Index, Initial, LogId, PersistId, Term,
 };
 
-/// The snapshot a floor stands on, by what its file must be.
+/// Identifies a snapshot file by its contents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotRef {
-    /// Last entry it includes.
+    /// The last entry that the snapshot includes.
     pub last: LogId,
     /// Configuration as of that entry.
     pub configuration: Configuration,
     /// Digest in the trailer of its file.
     pub digest: Digest,
-    /// The plugin that restores it.
+    /// The plugin that restores the snapshot.
     pub plugin: Digest,
 }
 
-/// The lower end of a group's log.
+/// The compaction point of a group's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Floor {
-    /// Entries up to here are gone. At or below `snapshot.last`.
+    /// The last discarded entry. At or below `snapshot.last`.
     pub last: LogId,
     /// Configuration in force at `last`.
     pub configuration: Configuration,
@@ -34,7 +34,7 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// That of a replica that has nothing yet, of a log whose first entry is right above `base`.
+    /// Returns the floor of a new replica whose log starts at `base + 1`.
     pub fn first(base: Index, configuration: Configuration) -> Self {
         Self {
             last: LogId {
@@ -46,18 +46,17 @@ impl Floor {
         }
     }
 
-    /// The index before the first entry that the log ever had; none once that entry is gone. No entry has term 0.
+    /// Returns the index before the log's original first entry, or `None` after compaction. No entry has term 0.
     pub fn base(&self) -> Option<Index> {
         (self.last.term == 0).then_some(self.last.index)
     }
 }
 
-/// What one write does to one group.
+/// The operation that a write performs on a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteKind {
-    /// A replica starts to exist here; written before it says anything. If another replica of the
-    /// group is hosted, this one takes its place and keeps its hard state, and nothing else. `born` and the initial
-    /// configuration are in the floor (see [`Floor::first`]).
+    /// Creates a replica, before it sends any message. If the node hosts another replica of the group, the new one
+    /// replaces it and inherits only its hard state. The floor holds the initial configuration (see [`Floor::first`]).
     Host {
         /// The first floor.
         floor: Floor,
@@ -71,8 +70,7 @@ pub enum WriteKind {
         /// Consecutive entries; one at an existing index replaces it and all after it.
         entries: Vec<Entry>,
     },
-    /// The floor rises: entries up to it may be forgotten. Rides on another write's transaction;
-    /// costs no fsync of its own.
+    /// Raises the floor, so that entries up to it may be discarded. Shares another write's transaction and fsync.
     Compact {
         /// The new floor.
         floor: Floor,
@@ -85,12 +83,12 @@ pub enum WriteKind {
         /// The new floor; `floor.last == floor.snapshot.last`.
         floor: Floor,
     },
-    /// A hint how far this replica has applied; needs no fsync of its own.
+    /// Stores a hint of the applied index. Needs no fsync of its own.
     Applied {
         /// Last applied index.
         index: Index,
     },
-    /// The replica is gone for good; its files go next.
+    /// Removes the replica permanently. Its files are deleted afterwards.
     Remove,
     /// See [`Raft::known_in_to_store`](coracle_proto::Raft::known_in_to_store). The next write of a hard state or a
     /// floor invalidates the value. Only with the feature `progress`.
@@ -116,14 +114,14 @@ impl WriteKind {
 pub struct Write {
     /// The group.
     pub group: GroupId,
-    /// Given back when it is durable; `None` if nobody waits.
+    /// The id to report once the write is durable, or `None` if no acknowledgement is needed.
     pub id: Option<PersistId>,
-    /// What it does.
+    /// The operation to perform.
     pub kind: WriteKind,
 }
 
 impl Write {
-    /// Bytes of payload that it brings.
+    /// Returns the payload size in bytes.
     pub fn bytes(&self) -> usize {
         match &self.kind {
             WriteKind::Append { entries, .. } => entries.iter().map(|it| it.payload.len()).sum(),
@@ -132,7 +130,7 @@ impl Write {
     }
 }
 
-/// The writer's side: one owner, one thread.
+/// The write half of the log, owned by a single thread.
 pub trait Log: Send + fmt::Debug {
     /// Makes all writes durable in one transaction with one fsync, in order. An error is final:
     /// whether the writes survived is unknown, and the node stops.
@@ -142,7 +140,7 @@ pub trait Log: Send + fmt::Debug {
     fn close(&mut self) -> Result<(), LogError>;
 }
 
-/// The readers' side: shared between threads; sees what `commit` made durable.
+/// The read half of the log, shared between threads. Sees what `commit` has made durable.
 pub trait LogReader: Send + Sync + fmt::Debug {
     /// Entries `from..=through`, at most `max_bytes` of payload but at least one. Checksums are
     /// verified on every read.
@@ -155,14 +153,14 @@ pub trait LogReader: Send + Sync + fmt::Debug {
     ) -> Result<Vec<Entry>, LogError>;
 }
 
-/// What was found at start, per group.
+/// The state of one group, as read from the log at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveredGroup {
-    /// Everything the core needs.
+    /// The initial state of the Raft core.
     pub initial: Initial,
-    /// This node's replica.
+    /// The index of the configuration entry that added this node's replica.
     pub born: Index,
-    /// The lower end, naming the snapshot to restart from.
+    /// The compaction point, with the snapshot to restart from.
     pub floor: Floor,
     /// The last durable `Applied` hint.
     pub applied: Index,
@@ -170,35 +168,35 @@ pub struct RecoveredGroup {
     pub known_in: Option<Term>,
 }
 
-/// What was found at start.
+/// The contents of the log at startup.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Recovered {
     /// Groups hosted here, by id.
     pub groups: BTreeMap<GroupId, RecoveredGroup>,
-    /// Groups of which a replica was removed here and whose record still stands, with the highest
-    /// `born` of those replicas. A group may be hosted again by one that was born later.
+    /// The highest `born` of each group's removed replicas, while their record remains. Only a replica that was born
+    /// later may host the group again.
     pub removed: BTreeMap<GroupId, Index>,
 }
 
-/// What can go wrong in the log. Everything but `Compacted` stops the node.
+/// An error from the log. All variants except `Compacted` stop the node.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The disk failed.
     #[error("log: {context}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         context: String,
-        /// The operating system's answer.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A record, row or file is not what was written.
+    /// A record, row or file is corrupt.
     #[error("log: group {group} index {index}: {reason}; the node's disk has damaged its data")]
     Damaged {
         /// The group, or zero.
         group: u64,
         /// The index, or zero.
         index: Index,
-        /// What does not fit.
+        /// A description of the corruption.
         reason: String,
     },
     /// The disk holds an older state than was acknowledged (see the anchor file).
@@ -215,12 +213,12 @@ pub enum LogError {
         /// The index asked for.
         index: Index,
     },
-    /// The storage engine refused.
+    /// The storage engine returned an error.
     #[error("log: {context}: {reason}")]
     Engine {
-        /// What was being done.
+        /// The operation that failed.
         context: String,
-        /// Its answer.
+        /// The engine's error message.
         reason: String,
     },
 }

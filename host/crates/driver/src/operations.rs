@@ -23,10 +23,10 @@ pub use self::request::{
 /// Identifies an operation. A later operation has a higher id, even after a recovery.
 pub type OperationId = u64;
 
-/// The most fsms that one restore may replace.
+/// The maximum number of fsms that one restore may replace.
 pub const MAX_MEMBERS: usize = 4096;
 
-/// The most operations that one tenant may have in progress.
+/// The maximum number of operations in progress per tenant.
 pub const MAX_ACTIVE_OPERATIONS: usize = 64;
 
 /// The longest time for which an undecided operation may make no progress.

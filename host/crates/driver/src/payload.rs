@@ -1,4 +1,4 @@
-//! What is inside an entry of kind [`Normal`](coracle_proto::EntryKind::Normal).
+//! The payload format of entries of kind [`Normal`](coracle_proto::EntryKind::Normal).
 //!
 //! ```text
 //! kind u8 | version u8 | time u64 | seed [32] | body           all little-endian, unpadded
@@ -46,20 +46,19 @@ use crate::rollback::{Rollback, StateAfter};
 use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
 
-/// Commands in one batch, at most.
+/// The maximum number of commands in a batch.
 pub const MAX_GROUP_COMMANDS: usize = 256;
 
-/// Bytes of command bodies in one batch, at most; a single larger command (up to the limit of its
-/// fsm) goes alone.
+/// The maximum total size of a batch's command bodies. A larger command (up to its fsm's limit) gets its own batch.
 pub const MAX_GROUP_BYTES: usize = 256 << 10;
 
 /// The version of the framing this build writes, and the only one it reads.
 pub const PAYLOAD_VERSION: u8 = 1;
 
-/// Length of what every payload begins with: kind, version, time, seed.
+/// The length of the payload header: kind, version, time and seed.
 const HEAD: usize = 1 + 1 + 8 + 32;
 
-/// The fewest bytes a command can take: its flags, and its length in the frame.
+/// The minimum encoded size of a command: its flags, and its length in the frame.
 const MIN_COMMAND: usize = 1 + 4;
 
 const COMMANDS: u8 = 1;
@@ -89,8 +88,8 @@ const HAS_CALLER: u8 = 2;
 const BEGINS_RUN: u8 = 4;
 const IS_TENTATIVE: u8 = 8;
 
-/// Something large that an entry names by its digest. It is on a majority of the nodes before the entry
-/// is, and a replica without it stands still there.
+/// A large file that an entry references by digest. It is stored on a majority of the nodes before the entry is
+/// proposed. A replica that lacks the file stalls at that entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Attachment {
     /// A plugin, by the SHA-256 of its bytes.
@@ -113,24 +112,24 @@ impl fmt::Display for Attachment {
 pub struct Payload {
     /// Nanoseconds since the Unix epoch, as the leader stamped it.
     pub time: u64,
-    /// The random bytes the leader drew.
+    /// The random seed chosen by the leader.
     pub seed: [u8; 32],
-    /// What is to be done.
+    /// The operation to apply.
     pub body: Body,
 }
 
-/// What a payload asks for. All but the commands are *host entries*: the host itself proposes them.
+/// The operation in a payload. All variants except `Commands` are *host entries*, which the host itself proposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
     /// Apply a batch of commands.
     Commands(Batch),
-    /// Start the state machine; the first entry of its kind in a group counts.
+    /// Start the state machine. Only the first such entry in a group takes effect.
     Create(MachineSpec),
     /// Replace the state machine at this index.
     Activate(MachineSpec),
     /// Take a checkpoint at this index.
     Checkpoint,
-    /// Take a checkpoint at this index and go on under this engine epoch.
+    /// Take a checkpoint at this index and switch to the given engine epoch.
     Epoch(u32),
     /// Refuse everything from here on; the group is about to be removed.
     Retire,
@@ -138,34 +137,34 @@ pub enum Body {
     Restore {
         /// Digest of the image's file.
         image: Digest,
-        /// Only if nothing was applied yet.
+        /// Whether to restore only if nothing has been applied yet.
         fresh: bool,
         /// A plugin of release 0.3.0 builds its indexes within this entry. Only with the feature `schema-changes`.
         fills_indexes: bool,
     },
-    /// An earlier entry has no effect.
+    /// Skip an earlier entry, so that it has no effect.
     Skip {
-        /// Its index.
+        /// The index of the skipped entry.
         index: Index,
     },
-    /// Take a checkpoint at this index that has a portable snapshot, also if the fsm is imaged. See [`Body::export`].
+    /// Take a checkpoint with a portable snapshot, even if the fsm is imaged. See [`Body::export`].
     Export,
-    /// The time of the group is that of this entry, also if it was later before. Only with the feature `clocks`.
+    /// Set the group's time to this entry's time, even if that is earlier. Only with the feature `clocks`.
     Rewind,
     /// Fire the first of the timers that are due at the time of this entry. Each replica finds them in its own table, so
     /// a leader that is behind or deposed can fire none twice. Only with the feature `methods`.
     Timers {
-        /// The first members of the group, unless its log has changed them. No other entry names them, and a replica
-        /// that joins later must tell the machine the same.
+        /// The group's initial members, unless its log has changed them. No other entry lists them, and a replica that
+        /// joins later must report the same members to the machine.
         founders: Vec<NodeId>,
     },
-    /// Go on with an earlier plugin. Only with the feature `history`.
+    /// Roll back to an earlier plugin. Only with the feature `history`.
     Rollback(Rollback),
-    /// Like [`Timers`](Self::Timers), and one that a timer sets for a time that has passed fires in the place of that time.
-    /// Only with the feature `timer-order`.
+    /// Like [`Timers`](Self::Timers), but an overdue timer set by another timer fires in order of its due time. Only
+    /// with the feature `timer-order`.
     OrderedTimers {
         founders: Vec<NodeId>,
-        /// One that is due less than so many nanoseconds after the timer that sets it goes behind all that are due.
+        /// A timer due less than this many nanoseconds after the timer that set it is queued after all due timers.
         least_step: u64,
     },
     /// Like [`Rewind`](Self::Rewind), and the timers that were to fire at once still do. Only with the feature `timer-order`.
@@ -229,8 +228,8 @@ impl Body {
         )
     }
 
-    /// The entry that has an fsm with this spec write a portable snapshot. Before images every checkpoint did that, and
-    /// a node of that time cannot read [`Body::Export`].
+    /// Returns the entry that makes an fsm with `spec` write a portable snapshot. In releases without images, every
+    /// checkpoint writes one, and [`Body::Export`] is unknown.
     pub fn export(spec: Option<&MachineSpec>) -> Self {
         match spec.is_some_and(|spec| spec.has(Gate::Images)) {
             true => Self::Export,
@@ -248,30 +247,30 @@ pub struct Batch {
     tentative: Vec<usize>,
     bodies: Vec<Range<usize>>,
     frame: Bytes,
-    /// Only with the feature `messages`.
+    /// The header of a message delivery. Only with the feature `messages`.
     delivery: Option<Box<DeliveryHeader>>,
 }
 
-/// What the host keeps beside the commands of a run.
+/// The host's metadata for a run of commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunHeader {
-    /// Which commands of the batch they are; never none.
+    /// The positions of the run's commands in the batch. Never empty.
     pub ordinals: Range<usize>,
-    /// Where they stand in their session.
+    /// The run's position in its session.
     pub sequence: Sequence,
 }
 
-/// What the host keeps beside one command.
+/// The host's metadata for one command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CommandHeader {
     /// Hash of the client's `Idempotency-Key` and its principal; `None`: not deduplicated.
     pub key: Option<[u8; 16]>,
-    /// The name of the client's access token; only where the state machine wants to know it.
+    /// The name of the client's access token, if the state machine uses it.
     pub caller: Option<Vec<u8>>,
 }
 
 impl Batch {
-    /// The messages of a link, as one run.
+    /// Creates a batch that holds a link's messages as one run.
     pub(crate) fn of_messages<'a>(
         header: DeliveryHeader,
         commands: impl ExactSizeIterator<Item = &'a [u8]>,
@@ -307,27 +306,27 @@ impl Batch {
         })
     }
 
-    /// Where its commands come from, if they are messages. Their run then belongs to no client's session.
+    /// Returns the delivery header if the commands are messages. Their run then belongs to no client session.
     pub fn delivery(&self) -> Option<&DeliveryHeader> {
         self.delivery.as_deref()
     }
 
-    /// How many commands; never 0.
+    /// Returns the number of commands, which is never 0.
     pub fn len(&self) -> usize {
         self.headers.len()
     }
 
-    /// Whether there are none: never, an empty batch does not decode.
+    /// Always returns false, because an empty batch does not decode.
     pub fn is_empty(&self) -> bool {
         self.headers.is_empty()
     }
 
-    /// The host's section.
+    /// Returns the header of each command.
     pub fn headers(&self) -> &[CommandHeader] {
         &self.headers
     }
 
-    /// The runs among its commands, in their order.
+    /// Returns the batch's runs, in order.
     pub fn runs(&self) -> &[RunHeader] {
         &self.runs
     }
@@ -345,7 +344,7 @@ impl Batch {
         self.tentative.binary_search(&ordinal).is_ok()
     }
 
-    /// Who gave the command at `ordinal`.
+    /// Returns the caller of the command at `ordinal`.
     pub fn caller(&self, ordinal: usize) -> Option<&[u8]> {
         self.headers.get(ordinal)?.caller.as_deref()
     }
@@ -370,7 +369,7 @@ impl Batch {
         self
     }
 
-    /// A frame of only these commands, in this order.
+    /// Builds a frame of the commands at `ordinals`, in that order.
     pub fn frame_of(&self, ordinals: &[usize]) -> Vec<u8> {
         let mut frame = Vec::new();
         write_commands(&mut frame, ordinals.iter().map(|&at| self.body(at)));
@@ -378,57 +377,57 @@ impl Batch {
     }
 }
 
-/// What is wrong with a payload.
+/// An error from decoding a payload.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
     /// The payload ends too early.
     #[error("payload: needs {needs} bytes at offset {offset}, has {has}")]
     Short {
-        /// Where.
+        /// The offset of the failed read.
         offset: usize,
-        /// How many are needed there.
+        /// The number of bytes needed.
         needs: usize,
-        /// How many are left.
+        /// The number of bytes remaining.
         has: usize,
     },
-    /// The payload goes on after its end.
+    /// The payload has trailing bytes.
     #[error("payload: {extra} bytes after its end")]
     Trailing {
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
-    /// This build does not know its version.
+    /// The payload's version is unsupported.
     #[error("payload: version {version}, this build reads {PAYLOAD_VERSION}")]
     Version {
-        /// What it says.
+        /// The version found.
         version: u8,
     },
-    /// This build does not know its kind.
+    /// The payload's kind is unknown.
     #[error("payload: unknown kind {kind}")]
     Kind {
-        /// What it says.
+        /// The kind found.
         kind: u8,
     },
     /// A command has flags this build does not know.
     #[error("payload: unknown flags {flags:#04x} at offset {offset}")]
     Flags {
-        /// What it says.
+        /// The flags found.
         flags: u8,
-        /// Where.
+        /// The offset of the flags.
         offset: usize,
     },
     /// The host's section and the frame disagree, or there is no command at all.
     #[error("payload: {headers} commands in the host's section, {bodies} in the frame")]
     Count {
-        /// In the host's section.
+        /// The number of commands in the host's section.
         headers: usize,
-        /// In the frame.
+        /// The number of commands in the frame.
         bodies: usize,
     },
     /// A run is empty, longer than its batch, or has another run or a key inside.
     #[error("payload: the run at command {ordinal} is malformed")]
     Run {
-        /// Where that shows.
+        /// The position of the offending command.
         ordinal: usize,
     },
     /// The frame is malformed.
@@ -437,7 +436,7 @@ pub enum PayloadError {
     /// The settings of a state machine do not decode.
     #[error("payload: machine settings: {reason}")]
     Spec {
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
 }
@@ -481,14 +480,14 @@ pub(crate) fn encode_batch(
     out.into()
 }
 
-/// `run`: the length and the sequence of the run that begins with this command.
+/// Writes a command header. If the command begins a run, `run` holds the run's length and sequence.
 fn put_header(
     out: &mut Vec<u8>,
     key: Option<[u8; 16]>,
     caller: Option<&[u8]>,
     run: Option<(usize, &Sequence)>,
 ) {
-    // The directory gives no longer names.
+    // The directory allows no names longer than this.
     let caller = caller.map(|name| &name[..name.len().min(usize::from(u8::MAX))]);
     let has = |flag, is_there: bool| if is_there { flag } else { 0 };
     let flags = has(HAS_KEY, key.is_some()) | has(HAS_CALLER, caller.is_some());
@@ -621,7 +620,7 @@ pub fn time_of(payload: &[u8]) -> Result<u64, PayloadError> {
     Reader::new(payload).head().map(|(_, time, _)| time)
 }
 
-/// The entry that a payload has skipped, if that is what it is for; without decoding any other.
+/// Returns the index that a `Skip` payload skips. Other kinds are not decoded.
 pub fn skips(payload: &[u8]) -> Option<Index> {
     let mut reader = Reader::new(payload);
     match reader.head() {
@@ -630,17 +629,17 @@ pub fn skips(payload: &[u8]) -> Option<Index> {
     }
 }
 
-/// Whether a payload has its fsm retired; without decoding any other.
+/// Returns true if the payload retires its fsm. Reads only the header.
 pub fn retires(payload: &[u8]) -> bool {
     matches!(Reader::new(payload).head(), Ok((RETIRE, ..)))
 }
 
-/// Whether a payload brings the time of its group back; without decoding any other.
+/// Returns true if the payload rewinds its group's time. Reads only the kind.
 pub fn rewinds(payload: &[u8]) -> bool {
     matches!(payload.first(), Some(&(REWIND | REWIND_WITH_HOOKS)))
 }
 
-/// Whether another plugin may run behind a payload; without decoding it.
+/// Returns true if the payload may change the plugin. Reads only the kind.
 pub(crate) fn brings_plugin(payload: &[u8]) -> bool {
     matches!(
         payload.first(),
@@ -648,7 +647,7 @@ pub(crate) fn brings_plugin(payload: &[u8]) -> bool {
     )
 }
 
-/// What a payload names, without decoding commands. Of one that is malformed, nothing.
+/// Returns the file that a payload references, without decoding commands. Returns `None` for a malformed payload.
 pub fn attachment_of(payload: &[u8]) -> Option<Attachment> {
     let mut reader = Reader::new(payload);
     match reader.head().ok()?.0 {
@@ -682,7 +681,7 @@ pub fn attachment_of(payload: &[u8]) -> Option<Attachment> {
     }
 }
 
-/// Decodes a payload; bodies stay where they are.
+/// Decodes a payload without copying command bodies.
 pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
     let mut reader = Reader::new(payload);
     let (kind, time, seed) = reader.head()?;
@@ -757,7 +756,7 @@ fn rest(payload: &Bytes, reader: &mut Reader<'_>) -> Bytes {
     payload.slice(reader.skip_rest()..)
 }
 
-/// The places of the commands in a frame for which the host has so many headers.
+/// Returns the byte range of each command in `frame`, which must hold `headers` commands.
 fn bodies_of(frame: &[u8], headers: usize) -> Result<Vec<Range<usize>>, PayloadError> {
     let places = read_commands(frame)?;
     match places.len() {

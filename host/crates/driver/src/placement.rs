@@ -27,28 +27,28 @@ use self::round::{Decisions, Round};
 use self::sites::{Observations, Sites};
 use crate::directory::{DirectoryCommand, DirectoryState};
 
-/// So much memory is as much load as one more replica.
+/// The amount of memory that counts as the load of one additional replica.
 pub const LOAD_BYTES: u64 = 8 << 20;
 
-/// How long the nodes of a new fsm count as loaded with it while the directory does not have it.
+/// How long a new fsm counts towards its nodes' load before it appears in the directory.
 const RESERVATION_TIME: Duration = Duration::from_secs(10);
 
-/// What a node says of itself.
+/// A node's report of its load and health.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
     pub zone: Option<String>,
-    /// Where it leads, commits wait for so many zones. Earlier releases leave this out.
+    /// The number of zones that commits require when this node leads. Earlier releases omit this field.
     pub commit_zones: usize,
-    /// An operator has drained it.
+    /// Whether an operator has drained the node.
     pub is_drained: bool,
-    /// The node stops, or lacks what a further replica needs.
+    /// Whether the node is shutting down, or lacks the resources for another replica.
     pub is_unfit: bool,
-    /// The memory of its replicas and a part of their rows, in bytes. Those below [`LOAD_BYTES`] may be left out.
+    /// Each replica's memory plus a fraction of its rows, in bytes. Sizes below [`LOAD_BYTES`] may be omitted.
     pub sizes: Vec<(GroupId, u64)>,
-    /// Its replicas that stand still.
+    /// The node's stalled replicas.
     pub stuck: BTreeSet<GroupId>,
-    /// Earlier releases leave out this field and those below, and cannot copy rollback data.
+    /// The node's capacity. Earlier releases omit this and the following fields, and cannot copy rollback data.
     pub capacity: Option<Capacity>,
     /// What each replica would need on another node. Those within [`Space::SMALL_REPLICA`] may be left out.
     pub needs: Vec<(GroupId, Space)>,
@@ -58,21 +58,21 @@ pub struct NodeReport {
     pub progress: Vec<(GroupId, u64)>,
 }
 
-/// Decides for one term of a leader of group 0; see the [module](self).
+/// Makes placement decisions during one term of group 0's leader. See the [module](self).
 #[derive(Debug, Default)]
 pub struct Placer {
     ledger: Ledger,
     observations: Observations,
     capacities: Capacities,
     progress: Progress,
-    /// As of the last observation.
+    /// The pending moves at the last observation.
     pending: Vec<PendingMove>,
     /// The nodes that were chosen for fsms which the directory does not have yet, and when.
     reserved: BTreeMap<String, (Instant, Vec<NodeId>)>,
 }
 
 impl Placer {
-    /// Takes in what the nodes say. One that is missing has not answered.
+    /// Records the nodes' reports. A node without a report counts as unreachable.
     pub fn observe(
         &mut self,
         now: Instant,
@@ -131,7 +131,7 @@ impl Placer {
             || matches!(pending.obstacle, Obstacle::NoSpace | Obstacle::Failed)
     }
 
-    /// The nodes for each of these new fsms, ascending; fewer than `count` if the cluster has no more.
+    /// Chooses `count` nodes for each new fsm, in ascending order. Returns fewer if the cluster is too small.
     pub fn choose(
         &mut self,
         now: Instant,
@@ -155,7 +155,8 @@ impl Placer {
         names.iter().map(choose).collect()
     }
 
-    /// The moves that begin now. Call it again once the directory has them, and after each [`observe`](Self::observe).
+    /// Returns the moves to start now. Call again once the directory has them, and after each
+    /// [`observe`](Self::observe).
     pub fn turn(&mut self, now: Instant, directory: &DirectoryState) -> Vec<DirectoryCommand> {
         let sites = self.sites(now, directory);
         let Decisions {

@@ -1,4 +1,4 @@
-//! Committed entries outside of a log: as a node hands them out, and as they are kept for a replay.
+//! The format in which committed entries are exported from a log and stored for a replay.
 //!
 //! ```text
 //! version u32 | n x (index u64 | term u64 | kind u8 | length u32 | payload) | SHA-256 of all before
@@ -14,32 +14,32 @@ use crate::Hasher;
 /// The version that this build writes, and the only one it reads.
 pub const RECORDING_VERSION: u32 = 1;
 
-/// What stands before each payload.
+/// The length of the header before each payload.
 const HEAD: usize = 8 + 8 + 1 + 4;
 
 const DIGEST: usize = 32;
 
-/// Why bytes are no recording.
+/// An error from decoding a recording.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordingError {
-    /// Its digest is another one.
+    /// The digest does not match.
     #[error("the recorded entries are damaged or cut: their digest does not match")]
     Damaged,
-    /// Another build wrote it.
+    /// The recording's version is unsupported.
     #[error("the recorded entries have version {version}, this build reads {RECORDING_VERSION}")]
     Version {
-        /// What it says.
+        /// The version found.
         version: u32,
     },
-    /// An entry is cut, of an unknown kind, or does not follow the one before it.
+    /// An entry is truncated, of an unknown kind, or not consecutive.
     #[error("the recorded entries make no sense after entry {after}")]
     Entry {
-        /// The last one that does.
+        /// The index of the last valid entry.
         after: Index,
     },
 }
 
-/// Writes consecutive entries down.
+/// Encodes consecutive entries as a recording.
 pub fn encode(entries: &[Entry]) -> Vec<u8> {
     let payloads: usize = entries.iter().map(|it| HEAD + it.payload.len()).sum();
     let mut out = Vec::with_capacity(4 + payloads + DIGEST);
@@ -57,10 +57,10 @@ pub fn encode(entries: &[Entry]) -> Vec<u8> {
     out
 }
 
-/// Reads what `encode` wrote; payloads stay where they are.
+/// Decodes a recording without copying payloads.
 ///
 /// # Errors
-/// [`RecordingError`] says what is wrong.
+/// Returns a [`RecordingError`] if the recording is corrupt or has an unsupported version.
 pub fn decode(recording: &Bytes) -> Result<Vec<Entry>, RecordingError> {
     let end = recording.len().checked_sub(DIGEST);
     let end = end.filter(|end| *end >= 4).ok_or(RecordingError::Damaged)?;

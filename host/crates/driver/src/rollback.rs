@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use self::replica::{Now, Replica};
 pub use self::ways::{Closed, Way, overtakes_replay, undoable};
 
-/// An fsm goes on with an earlier plugin. Config, limits, keys and sessions stay.
+/// An entry that returns an fsm to an earlier plugin. Config, limits, keys and sessions are preserved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollback {
     pub plugin: Digest,
@@ -28,9 +28,9 @@ pub struct Rollback {
 /// The state that the earlier plugin gets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StateAfter {
-    /// The one that the fsm has.
+    /// The fsm's current state.
     Present {
-        /// Without these.
+        /// The fields to drop from the state.
         dropped: Vec<Field>,
         /// Whether timers without a method, and fields of rows, may be dropped. Otherwise they make the entry fail.
         drops_timers: bool,
@@ -38,12 +38,12 @@ pub enum StateAfter {
     /// State and timers of an upload, which one node has computed.
     Replayed {
         image: Digest,
-        /// The entry fails unless it follows this one directly: the upload knows nothing of later ones.
+        /// The index that the rollback must directly follow, because the upload includes no later entries.
         after: Index,
     },
 }
 
-/// Members of a state that is JSON, by the keys that lead to them. `None` stands for every key, and every item of a list.
+/// A path to fields of a JSON state. `None` matches every key, and every item of a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field(pub Vec<Option<Vec<u8>>>);
 

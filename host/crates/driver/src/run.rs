@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::task::Command;
 
-/// Commands that follow one another in their session. They are queued, proposed and answered as one.
+/// Consecutive commands of a session, which are queued, proposed and answered together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// Where they stand in their session.
+    /// The run's position in its session.
     pub sequence: Sequence,
-    /// What the guest gets: at least one, and no more than an entry may have.
+    /// The command bodies: at least one, and no more than fit in an entry.
     pub bodies: Arc<[Bytes]>,
-    /// Who gives them, if the state machine wants to know that.
+    /// The caller's name, if the state machine uses it.
     pub caller: Option<String>,
 }
 
@@ -34,20 +34,20 @@ pub struct Sequence {
     pub strict: bool,
 }
 
-/// What one client waits for.
+/// A client's request to apply one or more commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proposal {
     /// A command outside of any session.
     Command(Command),
     /// Commands of a session.
     Run(Run),
-    /// A command that a node tries for a client that waits. If it comes to [`NotYet`](crate::task::Outcome::NotYet), its
-    /// key is not used up. Only with the feature `methods`.
+    /// An attempt at a waiting client's command. The outcome [`NotYet`](crate::task::Outcome::NotYet) does not consume
+    /// its idempotency key. Only with the feature `methods`.
     Tentative(Command),
 }
 
 impl Proposal {
-    /// What the guest gets.
+    /// Returns the command bodies.
     pub fn bodies(&self) -> &[Bytes] {
         match self {
             Self::Command(command) | Self::Tentative(command) => {
@@ -57,7 +57,7 @@ impl Proposal {
         }
     }
 
-    /// Bytes of all bodies.
+    /// Returns the total size of the bodies.
     pub fn bytes(&self) -> usize {
         self.bodies().iter().map(Bytes::len).sum()
     }

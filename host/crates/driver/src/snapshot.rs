@@ -1,4 +1,4 @@
-//! What the driver asks of the snapshot files.
+//! The interface to snapshot files.
 
 use std::fmt;
 
@@ -18,12 +18,12 @@ pub enum Section {
     State = 2,
     /// The pages of an image. They are read from all layers, the lowest first.
     Pages = 3,
-    /// The rows of its tables: linked if the snapshot has [files](SnapshotReader::files), and else plain.
+    /// The table rows: linked if the snapshot has [files](SnapshotReader::files), and inline otherwise.
     Rows = 4,
 }
 
 impl Section {
-    /// All of them, in the order of a file. The rows come early, because no instance can be made without them.
+    /// All sections, in file order. The rows come early, because creating an instance requires them.
     pub const ALL: [Self; 4] = [Self::Sessions, Self::Rows, Self::State, Self::Pages];
 
     pub fn is_before(self, other: Self) -> bool {
@@ -32,13 +32,12 @@ impl Section {
     }
 }
 
-/// Layers of one snapshot, at most.
+/// The maximum number of layers in a snapshot.
 pub const MAX_LAYERS: usize = 16;
 
 /// Snapshot files of this node.
 pub trait SnapshotStore: Send + Sync + fmt::Debug {
-    /// Begins a file; nothing under its final name until `finish`. `header` is an encoded
-    /// `SnapshotHeader`.
+    /// Creates a file, which gets its final name only at `finish`. `header` is an encoded `SnapshotHeader`.
     fn create(
         &self,
         group: GroupId,
@@ -46,8 +45,8 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
         header: &[u8],
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError>;
 
-    /// As `create`, for a file that is a layer on another one. Whoever opens or sends it gets both, and the one below stays
-    /// for as long as this one does. [`SnapshotError::Missing`], at `finish`, if it is gone by then.
+    /// Creates a file as a layer on `below`. Opening or sending the file includes `below`, which is retained with it.
+    /// `finish` returns [`SnapshotError::Missing`] if `below` has been deleted.
     fn create_above(
         &self,
         group: GroupId,
@@ -56,7 +55,7 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
         below: &SnapshotRef,
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError>;
 
-    /// As `create` or `create_above`, for a snapshot that keeps links to these files of a tree. Whoever sends it sends them.
+    /// Like `create` or `create_above`, but also links the table `files`, which are sent with the snapshot.
     fn create_linked(
         &self,
         (group, last): (GroupId, LogId),
@@ -82,11 +81,10 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
         digest: &Digest,
     ) -> Result<Box<dyn SnapshotReader>, SnapshotError>;
 
-    /// Opens an image: a snapshot file of any group that a user brought, by the digest in its
-    /// trailer.
+    /// Opens an uploaded snapshot file of any group, by the digest in its trailer.
     fn open_image(&self, digest: &Digest) -> Result<Box<dyn SnapshotReader>, SnapshotError>;
 
-    /// The same for an fsm of engine epoch 1, whose entries may name an image that is of their own release.
+    /// Like `open_image`, for an fsm of engine epoch 1, whose entries may reference an image in their release's format.
     fn open_image_of_first_epoch(
         &self,
         digest: &Digest,
@@ -97,9 +95,8 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
     /// Begins to receive a file from a peer as raw bytes.
     fn receive(&self, group: GroupId) -> Result<Box<dyn SnapshotReceiver>, SnapshotError>;
 
-    /// As `receive`, for a file whose name is known beforehand: what came of it before a connection
-    /// broke is kept, and the answer says how many bytes that is. From the beginning, if nothing is
-    /// kept or another receiver is at it.
+    /// Like `receive`, but resumes an interrupted transfer of a known file, and also returns the number of bytes
+    /// already received. Starts from 0 if nothing was kept or another receiver has the file.
     fn resume(
         &self,
         group: GroupId,
@@ -120,8 +117,8 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
-    /// Removes the group's files that are older than the newest named one and not named (all, if
-    /// none is named), but for the `older` newest of those. A newer one is on its way to be named.
+    /// Removes the group's files that are not in `keep` and are older than its newest (all files, if `keep` is empty),
+    /// except the `older` newest of those. Newer files remain, because they are about to be referenced.
     fn retain(
         &self,
         group: GroupId,
@@ -129,7 +126,7 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
         older: usize,
     ) -> Result<(), SnapshotError>;
 
-    /// Removes one file that was finished and turned out to be of no use.
+    /// Removes a finished file that is not needed.
     fn discard(&self, group: GroupId, snapshot: &SnapshotRef) -> Result<(), SnapshotError>;
 }
 
@@ -148,19 +145,19 @@ pub trait SnapshotReader: Send + fmt::Debug {
     /// The next bytes of a section, at most `max`; empty at its end. Sections in ascending order;
     /// asking for a later one skips the rest of the earlier.
     fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError>;
-    /// The files of a tree that it links. They stay while this does, and come first among its raw bytes.
+    /// Returns the linked table files. They live as long as this reader, and come first in the raw bytes.
     fn files(&self) -> &[TreeFile] {
         &[]
     }
     /// Length of the whole file.
     fn file_len(&self) -> u64;
-    /// Raw bytes of the file, to send it.
+    /// Reads raw bytes of the file, for sending.
     fn read_raw(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), SnapshotError>;
 }
 
-/// A file on its way in.
+/// A snapshot file being received from a peer.
 pub trait SnapshotReceiver: Send + fmt::Debug {
-    /// The next raw bytes.
+    /// Appends raw bytes.
     fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotError>;
     /// Verifies the whole file, and that it is the one that was `offered` if any was; only then
     /// syncs and renames it. Returns its digest and its header.
@@ -170,29 +167,29 @@ pub trait SnapshotReceiver: Send + fmt::Debug {
     ) -> Result<(Digest, Vec<u8>), SnapshotError>;
 }
 
-/// What can go wrong with a snapshot file.
+/// An error from a snapshot file.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The disk failed.
     #[error("snapshot: {context}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         context: String,
-        /// The operating system's answer.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The file is not what was written.
+    /// The file is corrupt.
     #[error("snapshot {file}: {reason}")]
     Damaged {
-        /// Which file.
+        /// The file's name.
         file: String,
-        /// What does not fit.
+        /// A description of the corruption.
         reason: String,
     },
     /// There is no such file.
     #[error("snapshot {file} does not exist")]
     Missing {
-        /// Which file.
+        /// The file's name.
         file: String,
     },
 }

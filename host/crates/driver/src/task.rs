@@ -1,5 +1,5 @@
-//! What passes between a node (consensus, one thread) and the workers (state machines, a pool).
-//! The shell in `host`, or the simulator, carries it.
+//! The messages between a node (consensus, one thread) and its workers (state machines, a thread pool). The host or the
+//! simulator delivers them.
 
 use std::fmt;
 
@@ -11,84 +11,84 @@ use serde::{Deserialize, Serialize};
 use crate::SnapshotRef;
 use crate::divergence::{Quarantine, Ruling};
 
-// Earlier releases had a type of this name for the bodies that are no commands.
+// Earlier releases used this name for the bodies of host entries.
 #[doc(hidden)]
 pub use crate::payload::Body as HostEntry;
 
-/// The host's name for a waiting client. Ends in exactly one [`Answer`].
+/// Identifies a waiting client, which receives exactly one [`Answer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WaiterId(pub u64);
 
-/// A client's command on its way into the log.
+/// A client's command, before it is appended to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
-    /// What the guest gets.
+    /// The bytes passed to the guest.
     pub body: Bytes,
     /// The client's `Idempotency-Key`, hashed with the principal; `None`: not deduplicated.
     pub key: Option<[u8; 16]>,
-    /// Who gives it, if the state machine wants to know that.
+    /// The caller's name, if the state machine uses it.
     pub caller: Option<String>,
 }
 
-/// What became of a command, a host entry or a read.
+/// The result of a command, a host entry or a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// It was applied.
+    /// The request was applied.
     Applied {
-        /// Position of its entry.
+        /// The position of the entry.
         position: LogId,
-        /// What came out.
+        /// The replicated outcome.
         outcome: Outcome,
-        /// True if it was applied before under the same key, and this is that outcome.
+        /// Whether this is the stored outcome of an earlier command with the same key.
         replayed: bool,
-        /// If it failed just now, what this node can say of that.
+        /// This node's diagnostics, if the request has just failed.
         detail: Option<Box<Explanation>>,
     },
-    /// What became of the first commands of a [`Run`](crate::Run), at least one. The others are to be sent again.
+    /// The results of the first commands of a [`Run`](crate::Run), at least one. The client must resend the rest.
     Run {
-        /// Index of its entry.
+        /// The index of the run's entry.
         index: Index,
-        /// In the order of the commands.
+        /// The answers, in command order.
         answers: Vec<Self>,
-        /// Further commands were applied whose replies are too large to come along.
+        /// Whether further commands were applied whose replies are too large to include.
         withheld: bool,
     },
-    /// A command of a session had its turn earlier, and its outcome is no longer kept.
+    /// A command of a session was processed earlier, and its outcome is no longer kept.
     Forgotten {
-        /// The same is true of all commands of the session below this number.
+        /// The outcomes of all of the session's commands below this number are forgotten.
         below: u64,
     },
     /// The state machine has applied `index`, which is fresh enough for this read.
     ReadAt {
-        /// The read point.
+        /// The read index.
         index: Index,
     },
     /// The members were changed, or an entry is skipped.
     Changed {
-        /// Index of the entry that does so, which is committed.
+        /// The index of the committed entry that made the change.
         index: Index,
     },
     /// Leadership was handed over.
     Transferred {
-        /// To whom.
+        /// The new leader.
         leader: ReplicaId,
     },
-    /// It has not happened and will not.
+    /// The request was not applied, and never will be.
     NotApplied(NotApplied),
-    /// It may or may not have happened.
+    /// The request may or may not have been applied.
     Unknown {
-        /// Why nobody knows.
+        /// The reason why the result is unknown.
         reason: Doubt,
     },
 }
 
-/// Why nobody knows whether something happened.
+/// The reason why a request's result is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Doubt {
     /// The replica that had the entry was removed.
     #[error("the fsm was removed from this node")]
     Removed,
-    /// The replica applies no more.
+    /// The replica has stopped applying entries.
     #[error("a fault of this node halted the fsm here")]
     Halted,
     /// The group's consensus ended on this node.
@@ -97,21 +97,21 @@ pub enum Doubt {
     /// The entry came here as part of a snapshot.
     #[error("a snapshot replaced the entry")]
     Covered,
-    /// The question came long after the entry.
+    /// The entry was applied so long ago that its outcome was discarded.
     #[error("the entry was applied and its outcome is no longer kept")]
     NotKept,
-    /// The limit of waiting clients.
+    /// The limit on waiting clients was reached.
     #[error("too many entries are waited for")]
     TooMany,
     /// A bug: the entry has fewer outcomes than clients.
     #[error("the entry has no outcome for this client")]
     NoOutcome,
-    /// Another node leads, or none, and it did not say what became of it.
+    /// Leadership was lost, and the result was not learned in time.
     #[error("leadership was lost, and what became of it was not learned in time")]
     Deposed,
 }
 
-/// Why something certainly did not happen.
+/// The reason why a request was definitely not applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotApplied {
     /// Another replica leads, or none is known. The host forwards (once).
@@ -123,25 +123,25 @@ pub enum NotApplied {
     Busy,
     /// The leader's log has too many uncommitted bytes.
     Uncommitted,
-    /// The leader is handing over; the next one may be asked.
+    /// A leadership transfer is in progress. Retry at the next leader.
     Transferring,
-    /// The members cannot be changed like this, or not now.
+    /// The membership change is invalid, or not possible now.
     Change(ChangeRefusal),
-    /// There is nobody to hand leadership over to, or the node named is no voter.
+    /// No node can take over leadership, or the target is not a voter.
     NoTarget,
-    /// The transfer did not end in time; the old leader leads on.
+    /// The transfer timed out, and the leader is unchanged.
     TransferTimedOut,
     /// Checkpoints fail and the tail of entries since the last one has reached its limit, or too
     /// many commands failed since.
     Suspended {
-        /// Which of these.
+        /// A description of the limit that was reached.
         reason: String,
     },
     /// The disk is nearly full (docs/design.md, "Low space").
     DiskFull,
     /// The leader has no memory for the state machine, or cannot afford to compile it now.
     Starved {
-        /// Which, and the setting that helps.
+        /// The missing resource, and the setting that provides more.
         reason: String,
     },
     /// Another leader's entry took its place in the log.
@@ -150,18 +150,18 @@ pub enum NotApplied {
     NoGroup,
     /// The same key was used before with another body.
     KeyReused,
-    /// An earlier command of its session has not had its turn yet.
+    /// An earlier command of the session has not been processed yet.
     OutOfOrder,
-    /// Its session has ended.
+    /// The command's session has ended.
     SessionEnded,
     /// The group is retired, suspended, or its state machine never started.
     Unavailable {
-        /// Which of these, and why.
+        /// A description of the cause.
         reason: String,
     },
-    /// Larger than the limit.
+    /// The command exceeds the size limit.
     TooLarge {
-        /// Its size in bytes.
+        /// The command's size in bytes.
         bytes: u64,
         /// The limit.
         limit: u64,
@@ -173,15 +173,15 @@ pub enum NotApplied {
 pub enum Outcome {
     /// The guest's answer.
     Ok(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// The guest refused it.
+    /// The guest refused the command.
     Refused(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The call failed; the command has no effect.
     Failed(FailureClass),
-    /// A host entry did what it says.
+    /// A host entry succeeded.
     Done,
-    /// A host entry (`Create`, `Activate`, `Checkpoint`) failed; everything is as before it.
+    /// A host entry (`Create`, `Activate`, `Checkpoint`) failed and changed nothing.
     HostEntryFailed {
-        /// At which step.
+        /// The step that failed.
         step: Step,
         /// The class, unless the guest returned an error.
         class: Option<FailureClass>,
@@ -190,9 +190,9 @@ pub enum Outcome {
     },
     /// An operator had the entry skipped; it has no effect.
     Skipped,
-    /// A method has refused it for now: it may succeed after an event on this topic.
+    /// A method refused the command for now. A retry may succeed after an event on this topic.
     NotYet(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// A machine with methods has no such method, or the arguments do not fit; in its own words.
+    /// The method does not exist, or the arguments are invalid. Holds the machine's error message.
     BadCall(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
@@ -201,13 +201,13 @@ pub enum Outcome {
 pub enum Step {
     /// The plugin's `init`.
     Init,
-    /// The plugin's `apply`, of an entry that is applied again.
+    /// The plugin's `apply`, during a replay.
     Apply,
     /// The plugin's `snapshot`.
     Snapshot,
     /// The plugin's `restore`.
     Restore,
-    /// The fsm was to begin from an image, and commands were applied to it already.
+    /// The entry's precondition, such as that an fsm to be started from an image has applied no commands.
     Begin,
 }
 
@@ -224,7 +224,7 @@ impl fmt::Display for Step {
 }
 
 impl Outcome {
-    /// The bytes that it holds.
+    /// Returns the size of the outcome's data in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Ok(bytes) | Self::Refused(bytes) | Self::NotYet(bytes) | Self::BadCall(bytes) => {
@@ -256,106 +256,104 @@ impl From<&Ending> for Outcome {
     }
 }
 
-/// What a node tells a group's worker.
+/// A message from a node to a group's worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Task {
-    /// Everything up to here is committed and durable: apply it.
+    /// Apply entries that are committed and durable.
     Apply {
-        /// Last index.
+        /// The last index to apply.
         through: Index,
     },
     /// These clients wait for the entry at `position`: one waiter per [`Proposal`](crate::Proposal) in it, or
     /// one for a host entry.
     Expect {
-        /// Where it was appended.
+        /// The position of the entry.
         position: LogId,
-        /// Whom to answer, in the order of the commands.
+        /// The waiting clients, in command order.
         waiters: Vec<Option<WaiterId>>,
     },
-    /// A read point was granted: answer once it is applied.
+    /// Answer a read once its read index is applied.
     Read {
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
-        /// The read point.
+        /// The read index.
         index: Index,
     },
     /// The log was replaced by this snapshot (its floor is durable): restore from it.
     Install {
-        /// Which.
+        /// The snapshot to restore.
         snapshot: SnapshotRef,
     },
-    /// What it waits for may be there now, or there may be room: try again.
+    /// Retry a blocked step, because the missing file or resource may now be available.
     Retry,
-    /// The chains of the replicas were compared, and this one is to stop or may go on.
+    /// Stop or continue, according to a comparison of the replicas' outcome chains.
     Rule(Ruling),
     /// A plugin that was missing has arrived: try again.
     PluginArrived {
-        /// Which.
+        /// The plugin's digest.
         plugin: Digest,
     },
-    /// The [`Saver`](crate::fsm::Saver) has ended a file.
+    /// The [`Saver`](crate::fsm::Saver) has finished a file.
     Saved,
     /// The newest snapshot is damaged: the next one must not build on it.
     SnapshotDamaged,
-    /// Nothing has happened for a moment: tidy up, if the fsm is imaged.
+    /// The fsm has been idle briefly: clean up, if it is imaged.
     Rest,
     /// Sent periodically: free the disk space of deleted rows, if enough were deleted.
     Reclaim,
-    /// Nothing has happened for long: give up all memory of the guest, if the fsm is imaged.
+    /// The fsm has been idle for a long time: free all guest memory, if it is imaged.
     Sleep,
-    /// Somebody wants to query an fsm that sleeps. Entries wake it by themselves.
+    /// Wake a sleeping fsm for a query. New entries wake the fsm automatically.
     Wake,
-    /// An entry is about to be skipped: do not apply it until [`Release`](Self::Release), and say [`Progress::Held`].
+    /// Pause before an entry that is about to be skipped, until [`Release`](Self::Release). Report [`Progress::Held`].
     Hold {
-        /// Who has asked for the skip.
+        /// The client that requested the skip.
         waiter: WaiterId,
         /// The entry.
         index: Index,
     },
-    /// The skip is committed, or never will be.
+    /// End a hold, because the skip is committed or never will be.
     Release {
-        /// Who had asked for it.
+        /// The client that requested the skip.
         waiter: WaiterId,
     },
-    /// Say which entry has used an idempotency key up: [`Answer::ReadAt`], with 0 if none that is remembered has.
+    /// Look up the entry that consumed an idempotency key. Answers [`Answer::ReadAt`], with 0 if the key is unknown.
     Recall {
-        /// Whom to answer.
+        /// The waiting client.
         waiter: WaiterId,
-        /// As in a [`Command`].
+        /// The hashed key, as in a [`Command`].
         key: [u8; 16],
     },
 }
 
-/// What a worker tells the host.
+/// A message from a worker to the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Report {
     /// A client's answer.
     Answer {
-        /// Who.
+        /// The waiting client.
         waiter: WaiterId,
-        /// What.
+        /// The answer to deliver.
         answer: Answer,
     },
-    /// Something that the node, which runs the group's consensus, must know: pass it on as
-    /// [`Event::Worker`](crate::Event::Worker).
+    /// Progress that the host must forward to the node as [`Event::Worker`](crate::Event::Worker).
     Progress(Progress),
     /// An image waits to be written: have the [`Saver`](crate::fsm::Saver) run.
     SaveDue,
-    /// The log gave a damaged record: the whole node must stop. The record and what is wrong.
+    /// The log returned a corrupt record, so the whole node must stop. Holds a description.
     LogFailed(String),
 }
 
-/// How a worker gets on, as far as its group's consensus depends on it.
+/// A change in a worker's state that affects its group's consensus.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress {
     /// Everything up to this index is applied.
     Applied(Index),
-    /// A checkpoint is complete and its file durable: the floor may rise, but for a tail of entries
-    /// that is kept below it.
+    /// A checkpoint's file is durable. The log may be compacted, except for a retained tail.
     Checkpointed(SnapshotRef),
     /// A leader should propose a checkpoint.
     CheckpointDue {
-        /// Before any further group of commands: a command just failed.
+        /// Whether the checkpoint must precede the next batch, because a command just failed.
         urgent: bool,
     },
     /// A checkpoint failed in the guest. Beyond a limit, a leader refuses commands.
@@ -365,34 +363,34 @@ pub enum Progress {
     },
     /// The log has no `Create` yet: a leader proposes it.
     NotCreated,
-    /// There is no room on the disk for a checkpoint. A leader refuses commands until more is
-    /// applied, and the host says [`Task::Retry`] from time to time.
+    /// There is no disk space for a checkpoint. A leader refuses commands until more is applied, and the host sends
+    /// [`Task::Retry`] periodically.
     NoRoom,
-    /// There is no memory for the state machine, or compiling it is too dear now: the reason. Otherwise as
-    /// [`Progress::NoRoom`].
+    /// There is no memory for the state machine, or compiling it is too expensive now. Holds the reason, and is handled
+    /// like [`Progress::NoRoom`].
     Starved(String),
-    /// A fault of this host halted the worker, for this reason. The replica votes on and applies nothing,
-    /// until it says [`Applied`](Self::Applied) again.
+    /// A local fault halted the worker. The replica still votes, but applies nothing until it reports
+    /// [`Applied`](Self::Applied) again.
     Halted(String),
-    /// As [`Halted`](Self::Halted), and no other replica may be given its snapshots.
+    /// Like [`Halted`](Self::Halted), but the replica's snapshots must also not be sent to other replicas.
     Quarantined(Quarantine),
     /// When the next timer is due, in nanoseconds since the Unix epoch, if there is one. A leader then proposes
     /// [`Body::Timers`](crate::payload::Body::Timers).
     NextTimer(Option<u64>),
-    /// The log is to keep the entries from this index on, or none, for a rollback. The host says so before each checkpoint.
+    /// The first index that the log must retain for a rollback, if any. The host reports this before each checkpoint.
     Keep(Option<Index>),
     /// The answer to [`Task::Hold`].
     Held {
-        /// Who has asked for the skip.
+        /// The client that requested the skip.
         waiter: WaiterId,
-        /// The last entry that is applied. If that is the one to be skipped or a later one, the hold came too late.
+        /// The applied index. If it has reached the entry to skip, the hold came too late.
         applied: Index,
     },
-    /// The plugin that runs behind this entry does not ask who gives a command, so the log can do without the names.
+    /// The plugin that runs after this entry ignores callers, so the log can omit their names.
     IgnoresCallers(Index),
-    /// A timer has set an overdue one, which has kept its place.
+    /// A timer has set an overdue timer, which kept its position in the firing order.
     TimersChained,
-    /// Its rows have so many bytes, which a follower must copy once the log that it lacks is gone.
+    /// The size of the fsm's rows, which a follower must copy if the entries that it lacks are compacted.
     RowBytes(u64),
     /// A [recovery](crate::recovery) has saved the state at a higher index. This snapshot is to replace the log.
     IndexRaised(SnapshotRef),

@@ -1,7 +1,8 @@
-//! Which time a node goes by: that of its own clock, unless there is reason to doubt it (docs/clocks.md).
+//! Selects a node's time: its own wall clock, unless that clock is suspect (docs/clocks.md).
 //!
-//! Every clock is kept as an *offset* from this node's steady clock, which nobody sets. So a jump of the own clock shows in
-//! the very reading that has it, and what the others have said stays good: no entry is stamped before the verdict.
+//! Every clock is stored as an *offset* from this node's monotonic clock. A jump of the local wall clock therefore
+//! shows in the first reading after it, and the peers' samples stay valid. No entry is stamped before the jump is
+//! evaluated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,49 +13,50 @@ use serde::{Deserialize, Serialize};
 
 use crate::fsm::Clocks;
 
-/// Between two questions to each voter.
+/// The interval between time requests to each voter.
 pub const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node that has not answered for so long abstains.
+/// The age at which a peer's sample expires.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// A node that knows a leader waits so long for a first answer.
+/// How long a node that knows a leader waits for the first sample.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Two readings of one clock differ by less, unless it was set.
+/// The maximum change in a clock's offset between two readings, unless the clock was set.
 const JITTER: Duration = Duration::from_millis(10);
 
-/// A time that is so far before the directory's last entry is not worth holding on to: the machine has started without one.
+/// A time this far before the directory's last entry is not worth holding: the machine booted without a valid time.
 const HOPELESS: Duration = Duration::from_secs(24 * 3600);
 
-/// Nanoseconds since the Unix epoch, less the steady clock.
+/// Nanoseconds since the Unix epoch, minus the monotonic clock.
 type Offset = i128;
 
-/// How it is with the clock of a node.
+/// The status of a node's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// The node has started, and has heard no other clock yet. It stamps nothing.
+    /// The node has no sample of another clock yet, and stamps no entries.
     Comparing,
-    /// Nothing speaks against it.
+    /// There is no evidence that the clock is wrong.
     Trusted,
-    /// A majority of the voters agrees on another time. The node goes by that, and must not lead.
+    /// A majority of the voters agrees on another time. The node uses that time, and must not lead.
     Wrong,
-    /// It is far from the time that the node had reason to believe, and no majority can tell. The node keeps to that time.
+    /// The clock is far from the time that the node trusted, and no majority can decide. The node keeps using that
+    /// time.
     Held,
 }
 
-/// What a node says of its time.
+/// A node's reply to a time request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Told {
-    /// What its clock shows. Nothing after a jump: if all clocks jump together, they are no majority.
+    /// The node's wall clock, or `None` after a jump, so that clocks that jump together form no majority.
     pub clock: Option<u64>,
-    /// The time that it goes by.
+    /// The time that the node uses.
     pub time: u64,
-    /// A majority has agreed with that time since the node started, or an operator has.
+    /// Whether a majority or an operator has confirmed `time` since the node started.
     pub confirmed: bool,
 }
 
-/// What a node knows of its cluster.
+/// The view of the cluster that clock comparison needs.
 #[derive(Debug, Clone, Default)]
 pub struct Company {
     /// The voters of group 0.
@@ -73,31 +75,31 @@ struct Sample {
     clock: Option<Offset>,
     time: Offset,
     confirmed: bool,
-    /// By how much the offsets may be off: half of the round trip.
+    /// The maximum error of the offsets: half the round-trip time.
     error: u128,
 }
 
-/// Decides which time one node goes by. Polled; `Clocks::monotonic` has to count while the machine is suspended.
+/// A polled object that selects a node's time. `Clocks::monotonic` must advance while the machine is suspended.
 #[derive(Debug)]
 pub struct Timekeeper {
     node: NodeId,
-    /// Clocks that differ by more are far from each other.
+    /// The maximum difference between clocks that agree.
     max_offset: Duration,
     company: Company,
     samples: BTreeMap<NodeId, Sample>,
     led_since: Option<Instant>,
-    /// The own clock as it was last judged.
+    /// The local wall clock at the last evaluation.
     clock: Offset,
-    /// The same, but as it was before a jump that has not ended.
+    /// The local wall clock, without any unresolved jump.
     unjumped: Offset,
-    /// The time that the node goes by.
+    /// The time that the node uses.
     time: Offset,
     confirmed: bool,
     standing: Standing,
 }
 
 impl Timekeeper {
-    /// For a node that has just started.
+    /// Creates a timekeeper for a node that has just started.
     pub fn new(node: NodeId, max_offset: Duration) -> Self {
         Self {
             node,
@@ -113,7 +115,7 @@ impl Timekeeper {
         }
     }
 
-    /// The time to go by, in nanoseconds since the Unix epoch. Cheap unless the clock was set.
+    /// Returns the time to use, in nanoseconds since the Unix epoch. Cheap unless the clock was set.
     pub fn time(&mut self, now: Clocks) -> u64 {
         if offset(now.wall, now.monotonic).abs_diff(self.clock) > JITTER.as_nanos() {
             self.judge(now);
@@ -127,12 +129,12 @@ impl Timekeeper {
         }
     }
 
-    /// As of the last call that was given the clocks.
+    /// Returns the clock's status at the last evaluation.
     pub fn standing(&self) -> Standing {
         self.standing
     }
 
-    /// What to answer a node that asks.
+    /// Returns the reply to a peer's time request.
     pub fn tell(&mut self, now: Clocks) -> Told {
         Told {
             time: self.time(now),
@@ -141,7 +143,7 @@ impl Timekeeper {
         }
     }
 
-    /// Takes in how the cluster is now, and names the nodes to ask. Due at least every [`INTERVAL`].
+    /// Updates the cluster view, and returns the nodes to ask for their time. Call at least every [`INTERVAL`].
     pub fn poll(&mut self, now: Clocks, company: Company) -> Vec<NodeId> {
         let voters = company.voters.intersection(&company.connected);
         let asked = voters.filter(|it| **it != self.node && !company.older.contains(it));
@@ -155,11 +157,11 @@ impl Timekeeper {
         asked
     }
 
-    /// A node has answered what it was asked at `asked`.
+    /// Records a peer's reply to the request sent at `asked`.
     pub fn heard(&mut self, now: Clocks, from: NodeId, asked: Instant, told: Told) {
         let half = now.monotonic.since(asked) / 2;
         let at = asked + half;
-        // So slow an answer would agree with clocks that are far apart.
+        // A slower reply has such a large error that it would agree with clocks that are far apart.
         if half <= self.max_offset {
             let sample = Sample {
                 at,
@@ -173,7 +175,7 @@ impl Timekeeper {
         self.judge(now);
     }
 
-    /// An operator says that the clock is right. Whether it was held: against a majority that is of no use.
+    /// Trusts a held clock at an operator's request, and returns true if it was held. Cannot override a majority.
     pub fn accept(&mut self, now: Clocks) -> bool {
         self.judge(now);
         let was_held = self.standing == Standing::Held;
@@ -209,7 +211,8 @@ impl Timekeeper {
         };
     }
 
-    /// One answer is enough to keep one wrong clock from doing harm. Where none can come, the node has to serve without.
+    /// Returns true if the initial comparison is over. One sample suffices to guard against one wrong clock. If no
+    /// sample can arrive, the node must serve without one.
     fn has_compared(&self, now: Instant) -> bool {
         let Company { voters, older, .. } = &self.company;
         let mute = voters
@@ -223,7 +226,7 @@ impl Timekeeper {
     }
 
     fn is_with_majority(&self) -> bool {
-        // A clock at the limit must not be wrong and right by turns.
+        // Hysteresis: a clock at the limit must not flap between wrong and trusted.
         let limit = match self.standing {
             Standing::Wrong => self.max_offset * 9 / 10,
             _ => self.max_offset,
@@ -232,10 +235,10 @@ impl Timekeeper {
             self.clock.abs_diff(*clock) <= limit.as_nanos() + error
         };
         let others = self.votes().filter(near).count();
-        // Or the first node to restart would be a majority with one that holds the same jump back.
+        // Otherwise, the first node to restart would form a majority with a node that is holding back the same jump.
         let abstains = self.confirmed && self.has_jumped();
         let own = usize::from(self.company.voters.contains(&self.node) && !abstains);
-        // The only voter is no witness for its own jump.
+        // A sole voter cannot confirm its own jump.
         others + own >= majority(self.company.voters.len())
             && (others > 0 || self.clock == self.time)
     }
@@ -252,7 +255,7 @@ impl Timekeeper {
         })
     }
 
-    /// No majority can tell.
+    /// Evaluates the clock when no majority agrees on a time.
     fn judge_alone(&mut self, now: Instant) -> Standing {
         let logged = offset(self.company.logged, now);
         let is_possible = |time: &Offset| *time >= logged || self.is_near(*time, logged, 0);
@@ -268,7 +271,7 @@ impl Timekeeper {
             {
                 self.time = time;
             }
-            // A restart ends no hold that others still keep: the jump was before it.
+            // The jump preceded this node's restart, so rejoin a hold that other nodes still keep.
             let holds = |it: &Sample| it.confirmed && it.clock.is_none();
             if self.samples.values().any(holds) && !self.is_near(self.clock, self.time, 0) {
                 (self.unjumped, self.confirmed) = (self.time, true);

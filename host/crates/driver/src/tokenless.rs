@@ -1,10 +1,10 @@
-//! Who gets into a cluster that has no access token.
+//! Access control for a cluster that has no access token.
 //!
-//! 461fb13 had no tokens, so a cluster that was migrated from it serves programs on a node's own machine without one, until
-//! it gets its first token. That is for good: the directory never gives up its last admin.
+//! Release 461fb13 had no tokens, so a cluster migrated from it serves local programs without a token until it gets its
+//! first one. That change is permanent, because the directory never removes its last admin.
 //!
-//! No single node is believed that the cluster came by migration. A majority of the voters must say so of their own data
-//! folders. Once [`Feature::Tokenless`] is in use the directory remembers that they did, for the nodes that replace them.
+//! A single node's claim of a migration is not trusted: a majority of the voters must report migrated data directories.
+//! Once [`Feature::Tokenless`] is in use, the directory records the migration for the nodes that replace them.
 
 use std::collections::BTreeSet;
 
@@ -14,34 +14,34 @@ use coracle_proto::quorum::majority;
 use crate::directory::DirectoryState;
 use crate::features::Feature;
 
-/// What a node knows of itself.
+/// The local facts that affect a node's access policy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Own {
-    /// Its configuration names a first token.
+    /// Whether the node's configuration has an initial token.
     pub admin: bool,
-    /// It was recovered by force, so the entry with the first token may be among those that were lost.
+    /// Whether the node was forcibly recovered, which may have lost the entry with the first token.
     pub recovered: bool,
 }
 
-/// Who gets in at a node.
+/// The clients that a node admits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Entry {
-    /// Whoever has a token.
+    /// Clients with a token.
     Tokens,
     /// Programs on the node's own machine, without a token.
     Tokenless,
-    /// Nobody.
+    /// No clients.
     Nobody,
 }
 
-/// Whether the cluster came by migration. `migrated`: the nodes that say so of their folders.
+/// Returns true if the cluster was migrated. `migrated` holds the nodes that report a migrated data directory.
 pub fn came_by_migration(directory: &DirectoryState, migrated: &BTreeSet<NodeId>) -> bool {
     let voters = directory.wanted_system().voters;
     let agree = voters.intersection(migrated).count();
     directory.uses(Feature::Tokenless) || agree >= majority(voters.len())
 }
 
-/// Who gets in. [`Entry::Tokenless`] may be acted on only if `directory` has all that a majority has committed.
+/// Returns the access policy. [`Entry::Tokenless`] is valid only if `directory` includes all committed entries.
 pub fn entry(own: Own, directory: &DirectoryState, came_by_migration: bool) -> Entry {
     if own.admin || !directory.access.is_empty() {
         return Entry::Tokens;

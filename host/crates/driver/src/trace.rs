@@ -1,10 +1,8 @@
-//! What a node does, as lines of text that a specification of Raft can judge: `docs/testing.md`
-//! names the events.
+//! Traces a node's actions for checking against a Raft specification. `docs/testing.md` lists the events.
 //!
-//! A line says what a replica asked its disk to write, what it was told is durable, which votes and
-//! acknowledgements leave it, what it took for committed, and how it came to its read points. Whoever keeps a trace writes the lines
-//! of a turn before anything of its [`Outbox`] leaves the node: then a node that is killed has told
-//! whatever others know of it.
+//! The trace records writes, their completion, outgoing votes and acknowledgements, commits and read indexes. The
+//! caller must write a turn's lines before anything in its [`Outbox`] leaves the node, so that the trace of a killed
+//! node includes everything that its peers have observed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Write as _};
@@ -17,7 +15,7 @@ use coracle_proto::{
 use crate::task::Task;
 use crate::{Event, LeaderChange, NodeConfig, Outbox, Recovered, Write, WriteKind};
 
-/// Turns what a node does into lines of JSON, numbered over all its lives.
+/// Formats a node's actions as JSON lines, numbered consecutively across restarts.
 #[derive(Debug, Clone)]
 pub struct Tracer {
     node: NodeId,
@@ -25,13 +23,13 @@ pub struct Tracer {
     pre_vote: bool,
     /// Groups that this node leads.
     leads: BTreeSet<GroupId>,
-    /// The round of heartbeats that was told last, of each group that this node leads or led.
+    /// The last traced heartbeat round of each group that this node leads or has led.
     rounds: BTreeMap<GroupId, (Term, u64)>,
-    /// The echo that was told last, of each group.
+    /// The last traced heartbeat reply of each group.
     echoes: BTreeMap<GroupId, Echo>,
 }
 
-/// What an answer to a heartbeat says: the leader's round, and whether something is promised.
+/// A heartbeat reply: the leader's round, and whether the reply includes a promise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Echo {
     term: Term,
@@ -41,7 +39,7 @@ struct Echo {
 }
 
 impl Tracer {
-    /// For the node with these settings, whose trace has `lines` lines so far.
+    /// Creates a tracer that continues a trace of `lines` lines.
     pub fn new(config: &NodeConfig, lines: u64) -> Self {
         Self {
             node: config.id,
@@ -53,7 +51,7 @@ impl Tracer {
         }
     }
 
-    /// The node starts with this.
+    /// Traces the state with which the node starts.
     pub fn started(&mut self, recovered: &Recovered, out: &mut String) {
         self.leads.clear();
         self.rounds.clear();
@@ -78,7 +76,7 @@ impl Tracer {
         }
     }
 
-    /// The node is about to take this event.
+    /// Traces an event that the node is about to handle.
     pub fn takes(&mut self, event: &Event, out: &mut String) {
         match event {
             Event::Persisted { group, id } => {
@@ -101,7 +99,7 @@ impl Tracer {
         }
     }
 
-    /// Of what others ask only that whose answer is judged.
+    /// Traces an incoming request, if the specification checks its reply.
     fn hears(&mut self, envelope: &Envelope, out: &mut String) {
         let (group, term, by) = (envelope.group, envelope.term, envelope.from);
         match &envelope.message {
@@ -123,10 +121,11 @@ impl Tracer {
         }
     }
 
-    /// The node's turn came to this. What is said and taken for committed rests on what was durable
-    /// before, so writes come after it. A read may rest on members that were changed in the same turn: it
-    /// is granted after they are written, but before the replica that grants it ends. So may a leader's commit: when one
-    /// of two voters is removed, the other commits alone what had waited for both.
+    /// Traces the output of a turn.
+    ///
+    /// Messages and commits depend on what was already durable, so they precede the writes. A read may depend on a
+    /// membership change in the same turn, so it follows the writes but precedes the replica's removal. The same holds
+    /// for a leader's commit: when one of two voters is removed, the other commits the pending entries alone.
     pub fn turned(&mut self, outbox: &Outbox, out: &mut String) {
         for change in &outbox.leadership {
             self.leadership(change, out);
@@ -234,7 +233,7 @@ impl Tracer {
         }
     }
 
-    /// Of messages only those that promise something, or that a promise rests on.
+    /// Traces an outgoing message, if it makes a promise or a promise depends on it.
     fn send(&mut self, envelope: &Envelope, out: &mut String) {
         let (group, term, to) = (envelope.group, envelope.term, envelope.to);
         match &envelope.message {
@@ -269,7 +268,7 @@ impl Tracer {
         }
     }
 
-    /// Rounds of heartbeats, told once each, and questions for a read point.
+    /// Traces each heartbeat round once, and read index requests and replies.
     fn send_for_reads(&mut self, envelope: &Envelope, out: &mut String) {
         let (group, term, to) = (envelope.group, envelope.term, envelope.to);
         match &envelope.message {

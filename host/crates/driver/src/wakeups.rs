@@ -1,8 +1,8 @@
-//! Which of the commands that wait at one node for one fsm is tried again when. Polled.
+//! Schedules the retries of commands that wait for an fsm's events on one node.
 //!
-//! An event mostly lets one waiter succeed, and each try is a write. So an event wakes the oldest waiter of its topic at
-//! once, and the others in waves that double: the second and third after one [`WAVE`], four more after two, and so on.
-//! That holds whatever becomes of those before them. With 4,096 waiters, the last is woken after twelve waves.
+//! An event usually lets only one waiter succeed, and each retry is a write. An event therefore wakes the oldest waiter
+//! of its topic immediately, and the others in doubling waves: two after one [`WAVE`], four more after two, and so on,
+//! regardless of the earlier waiters' outcomes. With 4,096 waiters, the last is woken after twelve waves.
 
 mod room;
 
@@ -17,21 +17,21 @@ use crate::task::WaiterId;
 /// The time between two waves.
 pub const WAVE: Duration = Duration::from_millis(40);
 
-/// The waiters of one fsm. Their ids grow in the order in which they come.
+/// The waiters of one fsm. Waiter ids increase in order of arrival.
 #[derive(Debug, Default)]
 pub struct Wakeups {
     topics: BTreeMap<String, Queue>,
     waiters: BTreeMap<WaiterId, Waiter>,
-    /// Those that are to be woken, by their time.
+    /// The scheduled wakeups, ordered by time.
     due: BTreeSet<(Instant, WaiterId)>,
 }
 
 /// The waiters of one topic that are not woken yet.
 #[derive(Debug, Default)]
 struct Queue {
-    /// Those that have an event to see.
+    /// The waiters that an event has scheduled for a wakeup.
     called: BTreeSet<WaiterId>,
-    /// The others.
+    /// The waiters without a new event.
     idle: BTreeSet<WaiterId>,
 }
 
@@ -48,7 +48,7 @@ impl Wakeups {
         self.waiters.is_empty()
     }
 
-    /// A command was told at the entry `since` to wait for this topic.
+    /// Adds a waiter whose command has been waiting for `topic` since the entry `since`.
     pub fn add(&mut self, id: WaiterId, topic: &str, since: Index) {
         let (topic, due) = (topic.to_owned(), None);
         self.topics
@@ -59,7 +59,7 @@ impl Wakeups {
         self.waiters.insert(id, Waiter { topic, since, due });
     }
 
-    /// A waiter has missed an event before it was added.
+    /// Schedules a waiter that missed an event before it was added.
     pub fn missed(&mut self, now: Instant, id: WaiterId) {
         let topic = self.waiters.get(&id).map(|it| &it.topic);
         let Some(queue) = topic.and_then(|topic| self.topics.get_mut(topic)) else {
@@ -72,7 +72,8 @@ impl Wakeups {
         }
     }
 
-    /// The entry at `index` has emitted an event. It may have done so behind a command that waits since that entry.
+    /// Schedules the waiters of `topic` for an event at `index`. This includes waiters from the same entry, because the
+    /// event may have followed their commands.
     pub fn event(&mut self, now: Instant, topic: &str, index: Index) {
         let Some(queue) = self.topics.get_mut(topic) else {
             return;
@@ -90,8 +91,7 @@ impl Wakeups {
         }
     }
 
-    /// Whoever waits since the entry at `index` or longer may have missed anything: there was an upgrade or a reset, or
-    /// events are gone unread.
+    /// Schedules all waiters from `index` or earlier, after an upgrade, a reset or the eviction of unread events.
     pub fn stir(&mut self, now: Instant, index: Index) {
         let topics: Vec<_> = self.topics.keys().cloned().collect();
         topics
@@ -104,7 +104,7 @@ impl Wakeups {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Those that are to try again now. They wait no longer.
+    /// Removes and returns the waiters that are due for a retry.
     pub fn poll(&mut self, now: Instant) -> Vec<WaiterId> {
         let due = self.due.iter().take_while(|(at, _)| *at <= now);
         let due: Vec<_> = due.map(|(_, id)| *id).collect();
@@ -112,7 +112,7 @@ impl Wakeups {
         due
     }
 
-    /// A waiter has given up.
+    /// Removes a waiter.
     pub fn remove(&mut self, id: WaiterId) {
         let Some(waiter) = self.waiters.remove(&id) else {
             return;
@@ -139,7 +139,7 @@ impl Wakeups {
     }
 }
 
-/// How long one waits behind so many others.
+/// Returns the delay of a waiter that has `before` waiters ahead of it.
 fn wave_of(before: usize) -> Duration {
     WAVE * (before + 1).ilog2()
 }

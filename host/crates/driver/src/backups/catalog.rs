@@ -1,4 +1,4 @@
-//! The backups of one repository, by their clusters and in their order.
+//! The backups of one repository, grouped by cluster and ordered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,29 +6,30 @@ use coracle_proto::Index;
 
 use crate::directory::{Lineage, MAX_ANCESTORS, Parting, Scope};
 
-/// Only the directory of a restored cluster is above this index, since a restore makes indexes jump to the microseconds.
+/// Only a restored cluster's directory exceeds this index, because a restore raises indexes to the time in
+/// microseconds.
 const RESTORED_ABOVE: Index = 1 << 48;
 
-/// What is known of whether a backup restores, from the worst to the best.
+/// The verification status of a backup, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Soundness {
-    /// A file that it needs is damaged, missing or archived.
+    /// A required file is corrupt, missing or archived.
     Hurt,
-    /// Its files are as they were written, and it did not restore.
+    /// The files are intact, but the restore failed.
     Failed,
     Untried,
-    /// All its bytes match their digests, and there was no memory to start its plugins.
+    /// All digests match, but there was not enough memory to start the plugins.
     Read,
     /// The backup was restored, and compared.
     Verified,
 }
 
-/// A backup as its repository shows it.
+/// The metadata of a backup in a repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listing {
     pub id: String,
     pub cluster: String,
-    /// None if the cluster had none yet, or 0.2.0 has written it.
+    /// The cluster's lineage, or `None` if it had none yet or release 0.2.0 wrote the backup.
     pub lineage: Option<Lineage>,
     pub scope: Scope,
     /// The id of the tenant that the scope belongs to, if the backup records it.
@@ -39,9 +40,9 @@ pub struct Listing {
     pub index: Index,
     /// The cluster's time, in microseconds.
     pub time: u64,
-    /// See [`Catalog::next_sequence`]. 0 if 0.2.0 has written it.
+    /// The backup's position in the order (see [`Catalog::next_sequence`]), or 0 if release 0.2.0 wrote it.
     pub sequence: u64,
-    /// The size of its states.
+    /// The total size of the saved states.
     pub bytes: u64,
     pub is_scheduled: bool,
     pub is_complete: bool,
@@ -49,36 +50,36 @@ pub struct Listing {
     pub saved: BTreeSet<String>,
     /// The fsms that existed but could not be saved.
     pub missing: BTreeSet<String>,
-    /// Its file has another name than it was written with, so somebody wants it kept.
+    /// Whether the file was copied or renamed, which marks the backup as one to keep.
     pub is_copy: bool,
     pub soundness: Soundness,
 }
 
-/// Tells a cluster from others of its name.
+/// Distinguishes a cluster from others with the same name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
     pub cluster: String,
-    /// The time of its lineage. Without one it is 1 for a restored cluster, and else 0.
+    /// The time of the cluster's lineage. Without a lineage, 1 for a restored cluster and 0 otherwise.
     pub born: u64,
 }
 
-/// A backup with its cluster. It has a sequence, whichever release has written it.
+/// A backup and the cluster that owns it. The sequence is always set, whichever release wrote the backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owned {
     pub owner: Identity,
     pub listing: Listing,
 }
 
-/// The newest backups of clusters that have gone separate ways.
+/// The newest backups of clusters whose histories have diverged.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rivals<'a>(pub Vec<&'a Owned>);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
-    /// The newest first.
+    /// The backups, newest first.
     backups: Vec<Owned>,
     lineages: BTreeMap<Identity, Lineage>,
-    /// Manifests that cannot be read, and so belong to nobody.
+    /// The number of unreadable manifests, whose owner is unknown.
     pub unreadable: u32,
 }
 
@@ -91,7 +92,7 @@ impl Catalog {
                 catalog.lineages.insert(owner, lineage.clone());
             }
         }
-        // The index of the directory orders those without a sequence, also after the time was brought back.
+        // The directory's index orders backups without a sequence, even across a time rewind.
         listings.sort_by_key(|it| (it.index, it.time, it.is_copy));
         let mut highest = BTreeMap::<Identity, (Index, u64, u64)>::new();
         for mut listing in listings {
@@ -112,7 +113,7 @@ impl Catalog {
         catalog
     }
 
-    /// The newest first.
+    /// Returns all backups, newest first.
     pub fn backups(&self) -> &[Owned] {
         &self.backups
     }
@@ -121,7 +122,8 @@ impl Catalog {
         self.backups.iter().find(|it| it.listing.id == id)
     }
 
-    /// The sequence of a backup that begins at this time. It is the time, unless a backup that is there seems to be later.
+    /// Returns the sequence for a new backup: `time`, or one more than the highest existing sequence if that is
+    /// greater.
     pub fn next_sequence(&self, cluster: &str, time: u64) -> u64 {
         let same = self.backups.iter().find(|it| it.owner.cluster == cluster);
         let highest = same.map_or(0, |it| it.listing.sequence);
@@ -143,10 +145,10 @@ impl Catalog {
         all.take(MAX_ANCESTORS).collect()
     }
 
-    /// The clusters from which this one was restored, the nearest first, each with the sequence of the backup at which they parted.
+    /// Returns a cluster's ancestors, nearest first, each with the sequence of the backup that was restored.
     pub fn ancestors(&self, of: &Identity) -> Vec<(Identity, u64)> {
         let Some(lineage) = self.lineages.get(of).filter(|it| !it.ancestors.is_empty()) else {
-            // 0.2.0 notes no ancestor, but the index of its directory is about the time of the restore.
+            // Release 0.2.0 records no ancestor, but its directory index approximates the time of the restore.
             let index = self.of(of).map(|it| it.listing.index).min();
             let parted = index.filter(|it| *it > RESTORED_ABOVE);
             return Vec::from_iter(parted.map(|at| (identity(&of.cluster, 0), at)));
@@ -159,9 +161,10 @@ impl Catalog {
         partings.map(|it| (resolve(it), it.sequence)).collect()
     }
 
-    /// The newest of the backups that `fit`, if there is any.
+    /// Returns the newest backup for which `fits` is true, if any.
     ///
-    /// Those of a restored cluster follow its ancestor's, unless that has written one since they parted.
+    /// A restored cluster's backups follow its ancestor's. If the ancestor has written a backup since, the order is
+    /// ambiguous and this fails.
     pub fn newest(&self, fits: impl Fn(&Owned) -> bool) -> Result<Option<&Owned>, Rivals<'_>> {
         let mut heads = Vec::<&Owned>::new();
         // A copy may have come without its chunks.
@@ -206,11 +209,13 @@ impl Catalog {
         }
     }
 
-    /// The cluster of a backup without a lineage: it is from before the cluster had one, or by the command line of 0.2.0.
+    /// Returns the owner of a backup without a lineage, which predates the lineage or comes from the 0.2.0 command
+    /// line.
     fn adopter(&self, cluster: &str, (index, time): (Index, u64), is_scheduled: bool) -> Identity {
         let is_restored = |index| index > RESTORED_ABOVE;
         let adopts = |(owner, lineage): &(&Identity, &Lineage)| {
             let fits = match index < lineage.index {
+                // A backup from before the lineage needs a cluster without ancestors. A later one can only be manual.
                 true => lineage.ancestors.is_empty() && time <= lineage.time,
                 false => !is_scheduled && time >= lineage.time,
             };

@@ -1,4 +1,4 @@
-//! Which backups may go, and which has to be verified first.
+//! Selects the backups to prune, and those to verify first.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -11,12 +11,13 @@ const SMALL_BYTES: u64 = 64 << 20;
 
 const MICROS: u64 = 1_000_000;
 
-/// Backups that push each other out: of one cluster, scope and tenant, scheduled or not, complete or not. Newest first.
+/// Backups that share a retention count, newest first. They have the same cluster, scope and tenant, and agree in
+/// whether they are scheduled and complete.
 #[derive(Debug)]
 pub struct Series<'a>(Vec<&'a Owned>);
 
 impl Catalog {
-    /// All series. Copies are in none.
+    /// Groups all backups except copies into series.
     pub fn series(&self) -> Vec<Series<'_>> {
         let mut all = Vec::<Series<'_>>::new();
         for backup in self.backups().iter().filter(|it| !it.listing.is_copy) {
@@ -51,26 +52,26 @@ impl<'a> Series<'a> {
         self.0[0]
     }
 
-    /// The newest that is at least so sound.
+    /// Returns the newest backup whose status is at least `least`.
     pub fn newest_with(&self, least: Soundness) -> Option<&'a Listing> {
         self.position(least).map(|at| &self.0[at].listing)
     }
 
-    /// The backups that are not hurt, the newest first.
+    /// Returns the undamaged backups, newest first.
     pub fn whole(&self) -> impl Iterator<Item = &'a Listing> {
         let all = self.0.iter().map(|it| &it.listing);
         all.filter(|it| it.soundness != Soundness::Hurt)
     }
 
-    /// Whether any backup lies beyond the newest so many.
+    /// Returns true if the series has backups beyond the newest `keep`.
     pub fn exceeds(&self, keep: NonZeroU32) -> bool {
         self.end_of(keep) < self.0.len()
     }
 
-    /// The ids of those that may go, the newest first.
+    /// Returns the ids of the backups to prune, newest first.
     ///
-    /// The newest that is known to restore stays. While none is, or a later one has failed, so does each that might.
-    /// So do the newest copies of every fsm that a remaining backup failed to save.
+    /// The newest backup that is known to restore is kept. If there is none, or a later one has failed, untested
+    /// candidates are kept too. So are the newest copies of every fsm that a remaining backup failed to save.
     pub fn to_prune(&self, keep: NonZeroU32) -> Vec<String> {
         let known = self.position(Soundness::Read);
         let spared = [known, self.position(Soundness::Verified)];
@@ -120,7 +121,7 @@ impl<'a> Series<'a> {
         let Some(at) = self.position(Soundness::Read) else {
             return Some(newest);
         };
-        // Runs do not begin on the second, so the nearest one counts.
+        // Start times vary slightly, so verify in the run nearest to the due time.
         let early = (schedule.every_seconds / 2).min(every);
         let age = newest.time.checked_sub(self.0[at].listing.time);
         let is_due = age.is_none_or(|it| it / MICROS >= every - early);
@@ -129,7 +130,7 @@ impl<'a> Series<'a> {
         (is_due || is_in_the_way || self.has_failed_before(Some(at))).then_some(newest)
     }
 
-    /// The backups that are hurt, or do not restore.
+    /// Returns the backups that are damaged or failed to restore.
     pub(super) fn hurt(&self) -> impl Iterator<Item = &'a Listing> {
         let all = self.0.iter().map(|it| &it.listing);
         all.filter(|it| it.soundness <= Soundness::Failed)
@@ -144,7 +145,7 @@ impl<'a> Series<'a> {
         newer.any(|it| it.listing.soundness == Soundness::Failed)
     }
 
-    /// The position behind the backups that stay in any case. A hurt one does not count.
+    /// Returns the position after the newest `keep` undamaged backups.
     fn end_of(&self, keep: NonZeroU32) -> usize {
         let all = self.0.iter().enumerate();
         let mut counted = all.filter(|(_, it)| it.listing.soundness > Soundness::Hurt);

@@ -12,29 +12,29 @@ use crate::directory::{
 };
 use crate::features::Feature;
 
-/// The pause between a failure and the next try, while the times of runs are in the future.
+/// The retry delay after a failure, while the recorded runs are dated in the future.
 const RETRY_SECONDS: u64 = 300;
 
-/// What the node is to do. It answers each with a [`Report`] before it polls again.
+/// An action for the node, which must answer with a [`Report`] before polling again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// Apply all that the directory has committed: a new leader may not have seen the end of the last run.
     CatchUp,
-    /// Propose this as the leader, and apply it.
+    /// Propose this step as the leader, and wait until it is applied.
     Begin(BackupStep),
     /// Take a backup into the repository of this schedule.
     Take(BackupSchedule),
     /// Read the catalog.
     Survey,
-    /// Restore this backup where nothing of it acts, and note in the repository what came of that.
+    /// Restore this backup in isolation, and record the result in the repository.
     Verify(String),
     /// Under the repository's lock, remove what [`Scheduler::to_prune`] names.
     Prune,
-    /// Have the directory apply this.
+    /// Submit this step to the directory.
     Record(BackupStep),
 }
 
-/// What came of a [`Step`].
+/// The result of a [`Step`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Report {
     Done,
@@ -44,11 +44,11 @@ pub enum Report {
     Taken(BackupOutcome),
     /// The catalog, and the identity that this cluster has in it.
     Surveyed(Catalog, Identity),
-    /// These backups went, and so many bytes.
+    /// The ids of the pruned backups, and the bytes freed.
     Pruned(Vec<String>, u64),
-    /// The credentials are not meant to delete, which fails no backup.
+    /// The credentials lack permission to delete. This does not fail the backup.
     MayNotDelete,
-    /// The repository has no room.
+    /// The repository is full.
     Full(String),
     Failed(String),
 }
@@ -70,7 +70,7 @@ enum Phase {
 struct Run {
     began: Index,
     outcome: BackupOutcome,
-    /// Why the backup was not written, while the run makes room for it.
+    /// The error from the full repository, while the run is freeing space.
     full: Option<String>,
     has_made_room: bool,
     has_verified: bool,
@@ -85,7 +85,7 @@ pub struct Scheduler {
     node: NodeId,
     phase: Phase,
     run: Run,
-    /// When it last asked to begin one, by the time that it is given.
+    /// The value of `now` when the scheduler last tried to begin a run.
     asked: Option<u64>,
 }
 
@@ -99,7 +99,7 @@ impl Scheduler {
         }
     }
 
-    /// The next step, if there is one. `now`: seconds since 1970.
+    /// Returns the next step, if any. `now` is in seconds since the Unix epoch.
     pub fn poll(&mut self, now: u64, leads: bool, directory: &DirectoryState) -> Option<Step> {
         if self.is_replaced(directory) {
             self.phase = Phase::Idle;
@@ -139,7 +139,8 @@ impl Scheduler {
         }
     }
 
-    /// Entries keep the time of a clock that was ahead until it is rewound, so their runs say nothing of when one is due.
+    /// Returns true if the next run must wait, judging by the local time. After a clock was ahead, runs are dated in
+    /// the future until a rewind, so their times cannot determine the schedule.
     fn rests(&self, backups: &Backups, now: u64) -> bool {
         let is_ahead = backups.runs.front().is_some_and(|it| it.ended > now);
         let pause = match backups.failures {
@@ -152,7 +153,7 @@ impl Scheduler {
         is_ahead && has_just_run && !backups.is_wanted && backups.running.is_none()
     }
 
-    /// Whether another run has taken the place of this one, so that its step is to be broken off.
+    /// Returns true if another run has replaced this one, whose current step must then be cancelled.
     pub fn is_replaced(&self, directory: &DirectoryState) -> bool {
         let running = directory.backups.as_ref().and_then(|it| it.running);
         !matches!(self.phase, Phase::Idle | Phase::CaughtUp)
@@ -220,7 +221,7 @@ impl Scheduler {
         };
     }
 
-    /// The backups that this run may remove, by a catalog that was read under the lock.
+    /// Returns the backups that this run may remove. `catalog` must have been read under the repository's lock.
     pub fn to_prune(&self, catalog: &Catalog, directory: &DirectoryState) -> Vec<String> {
         let (Some((_, own)), Some(backups)) = (&self.run.surveyed, &directory.backups) else {
             return Vec::new();
@@ -228,7 +229,7 @@ impl Scheduler {
         if directory.needs_backup_review() {
             return Vec::new();
         }
-        // Whatever has replaced the run may keep more.
+        // A replaced run prunes nothing, because its successor may keep more backups.
         let counts = |_: &Series<'_>| !self.is_replaced(directory);
         let series = scheduled(catalog, own).filter(counts);
         series
@@ -264,7 +265,7 @@ impl Scheduler {
 }
 
 impl Run {
-    /// The first error says the most.
+    /// Records an error. Only the first is kept, since it is the most informative.
     fn fail(&mut self, why: String) {
         self.outcome.error.get_or_insert(why);
     }
@@ -278,7 +279,7 @@ impl Run {
     }
 }
 
-/// The series that the schedule of this cluster has written, that with the newest backup first.
+/// Returns the series of this cluster's scheduled backups, most recent first.
 fn scheduled<'a>(catalog: &'a Catalog, own: &'a Identity) -> impl Iterator<Item = Series<'a>> {
     let all = catalog.series().into_iter();
     all.filter(move |it| it.newest().owner == *own && it.newest().listing.is_scheduled)

@@ -1,4 +1,4 @@
-//! When a leader compares chains and at which index, and when it takes a checkpoint for a replica that was outvoted.
+//! Schedules a leader's comparisons of outcome chains, and the checkpoints that repair outvoted replicas.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use coracle_proto::{GroupId, Index, Instant};
 use super::Testimonies;
 use crate::fsm::{CHAIN_INTERVAL, Mode, WorkerStatus};
 
-/// An fsm at rest is compared again after so long. A replica may have restarted and come to another end.
+/// The comparison interval of an idle fsm. A replica may have restarted and reached a different result.
 const REST: Duration = Duration::from_secs(30);
-/// The first and the longest pause between checkpoints for outvoted replicas. A node that diverges again and again must not
-/// keep the others busy.
+/// The minimum and maximum delay between repair checkpoints, so that a repeatedly diverging node cannot overload
+/// others.
 const CURE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
-/// Rounds for which a history point is waited for. Each replica knows the digest of its image only when it has saved that.
+/// The number of rounds to wait for a history point. A replica knows its image's digest only after saving the image.
 const POINT_ROUNDS: u8 = 60;
 
 /// The comparisons of the groups that a node leads. Each round calls [`due`](Self::due), asks the replicas, calls
@@ -24,15 +24,15 @@ pub struct Comparisons(BTreeMap<GroupId, Comparison>);
 
 #[derive(Debug, Default)]
 struct Comparison {
-    /// What the leader had applied a round ago. The others have applied it by now.
+    /// The leader's applied index one round ago, which the other replicas should have reached by now.
     applied: Index,
-    /// What is asked next instead: where an open dispute has begun, or how far a replica is that lags.
+    /// An earlier index to compare next: the start of an open dispute, or a lagging replica's position.
     earlier: Option<Index>,
     /// The history point whose images are compared in every other round, and how many rounds are left for it.
     point: (Index, u8),
-    /// Where and when all that answered have agreed.
+    /// The index and time at which all responding replicas agreed.
     agreed: Option<(Index, Instant)>,
-    /// The last checkpoint for an outvoted replica, and the pause behind it.
+    /// The time of the last repair checkpoint, and the backoff after it.
     cured: (Instant, Duration),
 }
 
@@ -40,7 +40,7 @@ impl Comparisons {
     /// The pause between two rounds.
     pub const INTERVAL: Duration = Duration::from_secs(1);
 
-    /// Returns where one group is compared now. Unlike [`due`](Self::due), it keeps what is known of the others.
+    /// Returns the index at which to compare one group now. Unlike [`due`](Self::due), keeps the other groups' state.
     pub fn due_of(&mut self, now: Instant, own: &WorkerStatus) -> Option<Index> {
         if own.group == GroupId::SYSTEM {
             return None;
@@ -48,13 +48,13 @@ impl Comparisons {
         self.0.entry(own.group).or_default().due(now, own)
     }
 
-    /// This node no longer leads a group.
+    /// Forgets a group that this node no longer leads.
     pub fn forget(&mut self, group: GroupId) {
         self.0.remove(&group);
     }
 
-    /// Which of the groups that this node leads are compared now, and where. The directory never is: it is no guest, and
-    /// two releases may save it in different bytes.
+    /// Returns the led groups to compare now, each with an index. The directory is excluded: it is not a guest, and two
+    /// releases may encode it differently.
     pub fn due<'a>(
         &mut self,
         now: Instant,
@@ -69,12 +69,12 @@ impl Comparisons {
         due
     }
 
-    /// Other nodes can be reached than before, so that groups at rest are compared again.
+    /// Schedules idle groups for another comparison, because the set of reachable peers has changed.
     pub fn peers_changed(&mut self) {
         self.0.values_mut().for_each(|it| it.agreed = None);
     }
 
-    /// Takes note of the answers. Returns whether the leader is to propose a checkpoint.
+    /// Records the replicas' reports. Returns true if the leader should propose a checkpoint.
     pub fn heard(
         &mut self,
         now: Instant,
@@ -120,7 +120,7 @@ impl Comparison {
         let before = std::mem::replace(&mut self.applied, own.applied);
         let index = match own.quarantine() {
             Some(quarantine) => quarantine.ruling.index,
-            // Heads at round indexes are kept for longer.
+            // Chain heads at multiples of `CHAIN_INTERVAL` are retained for longer.
             None if own.applied > before + CHAIN_INTERVAL => {
                 before.next_multiple_of(CHAIN_INTERVAL)
             }

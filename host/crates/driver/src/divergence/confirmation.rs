@@ -54,6 +54,7 @@ pub fn confirm(
             }
         }
     }
+    // Confirm with a majority, or when every available voter has answered and none disagrees.
     if agreeing >= needed || (pending == 0 && !is_disputed) {
         Confirmation::Confirmed
     } else if is_disputed && agreeing + pending < needed {

@@ -1,4 +1,4 @@
-//! Which chain counts: that of a majority of the voters, or the one that an operator trusts.
+//! Decides which outcome chain is authoritative: that of a majority of the voters, or the one that an operator trusts.
 
 use coracle_contract::Digest;
 use coracle_proto::quorum::majority;
@@ -9,18 +9,18 @@ use super::{Finding, Ruling, Testimonies, Testimony};
 /// Why an operator cannot choose a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotTrusted {
-    /// It has not answered, or could never lead.
+    /// The chosen node did not answer, or could never lead.
     #[error("{0} does not answer, or is no voter that runs the fsm")]
     Silent(NodeId),
-    /// There is no question to decide.
+    /// No replica is quarantined.
     #[error("no replica that answers is quarantined")]
     Undisputed,
-    /// It lacks entries that others have applied, and may have in their snapshots only.
+    /// The chosen node lacks entries that others have applied, and may have only in their snapshots.
     #[error(
         "{0} lacks entries that other replicas have applied: wait a moment, or choose another node"
     )]
     Behind(NodeId),
-    /// Clients may have seen more of another one.
+    /// Another replica is still running, so clients may have seen later results.
     #[error("the fsm goes on at {0}, so no replica that stands still can be chosen")]
     Overtaken(NodeId),
 }
@@ -34,7 +34,7 @@ pub fn compared_nodes(configuration: &Configuration) -> Vec<NodeId> {
         .collect()
 }
 
-/// The rulings for those replicas for which something changes.
+/// Compares the chain heads at `index`, and returns a ruling for each replica whose status changes.
 pub fn judge(
     index: Index,
     configuration: &Configuration,
@@ -55,7 +55,7 @@ pub fn judge(
     let votes: Vec<Digest> = voters().filter_map(head).collect();
     let count = |vote: &Digest| votes.iter().filter(|it| *it == vote).count();
     let right = votes.iter().copied().find(|vote| count(vote) >= needed);
-    // A learner that comes late stops as well, though restarts may have taken the voters' heads.
+    // A late learner must stop too, even if the voters have lost their chain heads in restarts.
     let have_stopped = voters().filter(|it| it.quarantine.is_some()).count() >= needed
         && voters().all(|it| it.quarantine.is_some());
     let is_disputed =
@@ -63,19 +63,21 @@ pub fn judge(
     rulings(index, said, |_, it| match it.quarantine {
         None if is_disputed => (it.applied >= index).then_some(Finding::Undecided),
         None => (head(it)? != right?).then_some(Finding::Outvoted(right)),
-        // That all agreed before the dispute says nothing about it.
+        // Agreement at an index before the dispute does not resolve it.
         Some(quarantine) if quarantine.is_outvoted() || index < quarantine.ruling.index => None,
         Some(_) if head(it) == Some(right?) => Some(Finding::Right),
         Some(_) => Some(Finding::Outvoted(right)),
     })
 }
 
-/// The rulings by which the state of one node counts, in the order in which they must take effect: a comparison that
-/// saw the chosen one go on beside an undecided one would stop it again. The replicas were asked about index 0, where
-/// none has a head.
+/// Returns the rulings that make the state of `chosen` authoritative. `said` must hold reports for index 0, where no
+/// replica has a head.
+///
+/// Apply the rulings in order: a comparison that saw the chosen replica running beside an undecided one would stop it
+/// again.
 ///
 /// # Errors
-/// If that node cannot be chosen.
+/// Fails if the node cannot be chosen.
 pub fn trust(
     chosen: NodeId,
     configuration: &Configuration,

@@ -1,7 +1,7 @@
 //! Divergence: replicas have applied the same entries, and their outcome chains differ. Only a fault of a host can cause it.
 //!
 //! The leader of a group asks every replica for the head of its chain at one index ([`Comparisons`]), and makes a
-//! [`Ruling`] for each that has to stop or may go on ([`judge()`]). For example, with three voters:
+//! [`Ruling`] for each that must stop or may continue ([`judge()`]). For example, with three voters:
 //!
 //! ```text
 //! n1  n2  n3
@@ -30,62 +30,64 @@ pub use comparisons::Comparisons;
 pub use confirmation::{Confirmation, confirm};
 pub use judge::{NotTrusted, compared_nodes, judge, trust};
 
-/// What a replica answers when it is asked about an index.
+/// A replica's report of its outcome chain at a requested index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Testimony {
-    /// The head of its chain there, if it knows that.
+    /// The chain head at that index, if known.
     pub head: Option<Digest>,
-    /// The last entry that it has applied.
+    /// The replica's last applied entry.
     pub applied: Index,
-    /// The last entry that it could apply.
+    /// The last entry that the replica could apply.
     pub committed: Index,
-    /// The last entry that it knows to be skipped, or 0. Chains with and without an entry rightly differ.
+    /// The last entry known to be skipped, or 0. Chains with and without an entry are expected to differ.
     pub skipped: Index,
-    /// Its quarantine, if it is in one.
+    /// The replica's quarantine, if any.
     pub quarantine: Option<Quarantine>,
 }
 
-/// The answers of the replicas that could be asked.
+/// The reports of the reachable replicas.
 pub type Testimonies = BTreeMap<NodeId, Testimony>;
 
-/// What follows from a comparison for one replica.
+/// The result of a comparison for one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ruling {
-    /// Where the chains were compared.
+    /// The index at which the chains were compared.
     pub index: Index,
-    /// The head that the replica has shown.
+    /// The head that the replica reported.
     pub own: Option<Digest>,
-    /// How that stands to the others.
+    /// The verdict on that head.
     pub finding: Finding,
 }
 
-/// How a replica's chain stands to those of the others.
+/// The verdict on a replica's outcome chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Finding {
-    /// It is the one that counts, unless it was outvoted since it was asked: two operators may choose at once.
+    /// The chain is authoritative, unless it was outvoted since its report: two operators may choose concurrently.
     Right,
-    /// Another one counts, which has this head if that is known.
+    /// Another chain is authoritative. Holds that chain's head, if known.
     Outvoted(Option<Digest>),
     /// The chains differ, and none has a majority.
     Undecided,
-    /// An operator has it count, although it was outvoted.
+    /// An operator has made the chain authoritative, although it was outvoted.
     Reinstated,
 }
 
-/// A replica in quarantine keeps the log and votes. It applies nothing, answers nothing, gives no snapshot and hands
-/// leadership over. The host keeps this across restarts.
+/// The quarantine of a replica, which the host persists across restarts.
+///
+/// The replica still stores the log and votes. It applies no entries, answers no requests, sends no snapshots, and
+/// transfers its leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quarantine {
-    /// What has put it there.
+    /// The ruling that caused the quarantine.
     pub ruling: Ruling,
-    /// The last entry that it had applied. A snapshot of a later one is not its own, and ends the quarantine.
+    /// The replica's last applied entry. A later snapshot must come from another replica, and ends the quarantine.
     pub through: Index,
-    /// As in its [`Testimony`].
+    /// The last skipped entry, as in the replica's [`Testimony`].
     pub skipped: Index,
 }
 
 impl Quarantine {
-    /// Whether the replica's state is given up. If not, it may be the only right one.
+    /// Returns true if the replica's state is to be discarded. Otherwise it may be the only correct state.
     pub fn is_outvoted(&self) -> bool {
         matches!(self.ruling.finding, Finding::Outvoted(_))
     }

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
-/// Characters of a wrong cursor that an error repeats.
+/// The maximum number of characters of an invalid cursor that an error quotes.
 const SHOWN: usize = 80;
 
-/// The place between two events. It means the same on every replica, and clients treat its text as opaque.
+/// A position between two events, valid on every replica. Clients treat its text as opaque.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     pub(super) group: GroupId,
@@ -18,18 +18,18 @@ pub struct Cursor {
     pub(super) digest: u64,
 }
 
-/// Text that is no cursor.
+/// The error from parsing an invalid cursor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no cursor: give the id of an event or heartbeat of this fsm, whole")]
 pub struct BadCursor(String);
 
 impl Cursor {
-    /// The last entry that the replica had applied which gave it out, or that of the event before it.
+    /// Returns the issuing replica's applied index, or the entry index of the preceding event.
     pub fn index(&self) -> Index {
         self.index
     }
 
-    /// The number of the event behind it.
+    /// Returns the number of the next event.
     pub fn number(&self) -> u64 {
         self.number
     }
@@ -56,7 +56,7 @@ impl FromStr for Cursor {
                 digest: next(16)?,
             })
         };
-        // One that is cut off would look like that of another history.
+        // Require an exact round trip: a truncated cursor would appear to come from another history.
         let whole = read().filter(|cursor| cursor.to_string() == text);
         whole.ok_or_else(|| BadCursor(text.chars().take(SHOWN).collect()))
     }

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cursor, Event, Events};
 
-/// A page ends once it has so many bytes.
+/// The size in bytes at which a page is full.
 const PAGE_BYTES: u64 = 64 << 10;
 
-/// Or once so many events were looked at, for the worker may be waiting to publish.
+/// The maximum number of events scanned per page, since the worker may be waiting for the lock.
 const PAGE_EVENTS: usize = 1024;
 
 /// A handle on the published events of one fsm; cheap to clone.
@@ -28,36 +28,36 @@ struct Shown {
 /// Where a reader begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
-    /// Behind all that this replica has.
+    /// After all events that this replica has.
     Now,
-    /// Behind the events of all entries up to this one, which a query may have seen.
+    /// After the events of all entries up to this one, which a query may have seen.
     Index(Index),
     After(Cursor),
 }
 
-/// Some events in their order.
+/// A page of events, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Page {
-    /// Each with the cursor behind it.
+    /// The events, each with the cursor that follows it.
     #[serde(with = "shared")]
     pub events: Vec<(Cursor, Arc<Event>)>,
-    /// Where it begins.
+    /// The cursor at which the page begins.
     pub begin: Cursor,
-    /// Where to go on. Events on other topics may lie before it.
+    /// The cursor for the next read, which may skip events on other topics.
     pub next: Cursor,
-    /// There are events behind that already.
+    /// Whether more events are already available after `next`.
     pub has_more: bool,
     /// The last entry after which a command that waits may succeed without any event.
     pub stirred: Index,
 }
 
-/// Why there is no page.
+/// An error from reading events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Unread {
-    /// What the reader has heard is not of this history: it must query again.
+    /// The reader's position belongs to another history. The reader must query the state again.
     Reset,
-    /// The next events are no longer kept: it must query again.
+    /// The next events are no longer retained. The reader must query the state again.
     Compacted,
     /// This replica has not applied that entry yet.
     Behind(Index),
@@ -68,7 +68,7 @@ pub enum Unread {
 }
 
 impl Feed {
-    /// Shows the events as of the entry `applied`. It takes as long as there are new ones.
+    /// Publishes the events as of the entry `applied`, usually in time proportional to the number of new events.
     pub(crate) fn publish(&self, group: GroupId, applied: Index, events: Option<&Events>) {
         let mut shown = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match (shown.as_mut(), events) {
@@ -86,7 +86,7 @@ impl Feed {
         }
     }
 
-    /// The next events whose topics begin with one of these texts; of all topics if there is none.
+    /// Returns the next events whose topic starts with one of `topics`. An empty list matches all topics.
     ///
     /// # Errors
     /// See [`Unread`].
@@ -127,7 +127,7 @@ impl Feed {
 }
 
 impl Shown {
-    /// The place at which a reader begins, which is among the events in memory or behind the last.
+    /// Resolves `start` to a cursor within, or at the end of, the events in memory.
     fn cursor(&self, start: Start) -> Result<Cursor, Unread> {
         let (events, marks) = (&self.events, &self.events.marks);
         let (index, number) = match start {
@@ -168,7 +168,7 @@ impl Shown {
                 true => Unread::Asleep,
                 false => Unread::Compacted,
             })?;
-        // The replica that gave it out was past the entry of the next event, and lacked that event.
+        // Detect a cursor whose replica had applied the next event's entry without emitting that event.
         let next = events.kept.get((cursor.number - events.first()) as usize);
         let has_missed = next.is_some_and(|it| it.index < cursor.index);
         match digest == cursor.digest && !has_missed {
@@ -190,14 +190,14 @@ impl Events {
         }
     }
 
-    /// Whether these are the older ones, with more at the end and fewer at the beginning.
+    /// Returns true if these events result from `older` by appending and evicting only.
     fn go_on_from(&self, older: &Self) -> bool {
         self.is_shelved == older.is_shelved
             && self.first() >= older.first()
             && self.digest_before(older.marks.next) == Some(older.marks.digest)
     }
 
-    /// Becomes what the newer ones are, which [go on from](Self::go_on_from) these.
+    /// Updates these events to match `newer`, which must [continue](Self::go_on_from) them.
     fn follow(&mut self, newer: &Self) {
         let (gone, known) = (
             newer.first() - self.first(),
@@ -210,7 +210,7 @@ impl Events {
     }
 }
 
-/// Events travel without their `Arc`.
+/// Serializes events without their `Arc`.
 mod shared {
     use serde::{Deserialize as _, Deserializer, Serializer};
 

@@ -22,7 +22,7 @@ const KEPT_ESTIMATES: usize = 6;
 const MIN_CONVERSION_TIME: Duration = Duration::from_millis(15);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// The required progress: the remaining rows must fall by one for every so many conversions.
+/// The required progress: the number of conversions within which the remaining rows must fall by one.
 const CONVERSIONS_PER_ROW: u64 = 4;
 
 /// The pressure rises while writes outpace the backfill. Each level halves the pause, and each level above the first

@@ -10,7 +10,7 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index};
 use crate::payload::{Body, decode};
 use crate::{LogError, LogReader};
 
-/// Bytes of entries that are read at once. The entry is among the first of its log.
+/// The size of each log read. The creating entry is near the start of the log.
 const READ_BYTES: usize = 64 << 10;
 
 /// Returns true if one of these entries creates the fsm.

@@ -1,4 +1,4 @@
-//! What one tenant uses.
+//! The resource usage of one tenant.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use super::bucket::TokenBucket;
 use super::{Resource, Throttled, Totals};
 use crate::directory::{Quota, Quotas};
 
-/// Seconds after which it is forgotten who has used more than his share: others did not want it then.
+/// The time constant with which recent usage decays. Older excess is forgiven, since no other tenant needed it.
 const SHARE_WINDOW_SECONDS: f64 = 1.0;
 
-/// So often a tenant that has used more than its share begins all the same.
+/// The interval at which a tenant that exceeds its share may start work anyway.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time for which somebody is told to wait: an admin may have raised the quota by then.
+/// The maximum retry delay suggested to a client. An admin may have raised the quota by then.
 const MAX_RETRY_SECONDS: f64 = 60.0;
 
 /// How long a tenant counts as active after its last command or query.
@@ -25,9 +25,9 @@ pub(super) struct Account {
     updated: Instant,
     commands: TokenBucket,
     fuel: TokenBucket,
-    /// By the second, of the last moments only, for each [`Resource`].
+    /// The recent usage per second of each [`Resource`].
     recent: [f64; 2],
-    /// When it last began though it had used more than its share.
+    /// The last time that the tenant started work despite exceeding its share.
     last_turn: Option<Instant>,
     /// When the tenant's last command or query ended.
     last_active: Option<Instant>,
@@ -46,12 +46,12 @@ impl Account {
         self.recent = self.recent.map(|used| used * kept);
     }
 
-    /// So many commands or queries are let in.
+    /// Reserves tokens for `count` admitted commands or queries.
     pub(super) fn reserve(&mut self, count: u64) {
         self.commands.reserve(count);
     }
 
-    /// So many are done, with so much fuel.
+    /// Charges completed commands or queries, and their fuel.
     pub(super) fn charge(&mut self, commands: u64, fuel: u64) {
         self.commands.take(commands);
         self.fuel.take(fuel);
@@ -76,7 +76,7 @@ impl Account {
         self.recent[resource as usize]
     }
 
-    /// Whether it may begin now though it has used more than its share.
+    /// Returns true, at most once per `TURN_INTERVAL`, to let a tenant over its share start work.
     pub(super) fn take_turn(&mut self, now: Instant) -> bool {
         let is_due = |last| now.since(last) >= TURN_INTERVAL;
         let has_turn = self.last_turn.is_none_or(is_due);
@@ -86,7 +86,7 @@ impl Account {
         has_turn
     }
 
-    /// The first of its buckets that is empty.
+    /// Returns the error for the first empty bucket, if any.
     pub(super) fn excess(&self, tenant: &str, quotas: &Quotas) -> Option<Throttled> {
         self.buckets().into_iter().find_map(|(quota, bucket)| {
             let rate = *quotas.get(&quota)?;
@@ -105,7 +105,7 @@ impl Account {
         })
     }
 
-    /// Like [`excess`](Self::excess), for a client: a refusal counts.
+    /// Like [`excess`](Self::excess), but counts a refusal in the totals.
     pub(super) fn check(&mut self, tenant: &str, quotas: &Quotas) -> Result<(), Throttled> {
         let excess = self.excess(tenant, quotas);
         self.totals.throttled += u64::from(excess.is_some());
@@ -120,7 +120,7 @@ impl Account {
         self.totals
     }
 
-    /// Whether nobody would miss it.
+    /// Returns true if the buckets are idle, so that the account can be dropped.
     pub(super) fn is_at_rest(&self) -> bool {
         self.commands.is_at_rest() && self.fuel.is_at_rest()
     }

@@ -1,12 +1,13 @@
-//! Which tenant may begin a command or a query on this node, and which has to wait.
+//! Per-tenant rate limits and weighted fair sharing for commands and queries on one node.
 //!
-//! A quota is a token bucket that holds ten seconds' worth. With 100 commands a second, a tenant that was idle may send 1000 at
-//! once, and then 100 a second. Nobody knows what a command costs before it has run, so a tenant may begin while any token is left.
+//! A rate quota is a token bucket that holds ten seconds' worth. With 100 commands per second, an idle tenant may send
+//! 1000 at once, and then 100 per second. A command's cost is known only afterwards, so work is admitted while any
+//! token is left.
 //!
-//! Processors and log are shared by weight when they are busy. Whoever has used more than his share of one of them begins
-//! when it has room again, and once in each second all the same. So the node is never idle, and nobody is shut out.
+//! Busy processors and a busy log are shared by weight. A tenant that exceeds its share waits until the resource is no
+//! longer busy, but may start work once per second regardless. No capacity is wasted, and no tenant starves.
 //!
-//! Each node counts what its own replicas apply and what it answers: that is what the node pays for.
+//! Each node counts its own costs: the commands that its replicas apply, and the queries that it answers.
 
 mod account;
 mod bucket;
@@ -26,19 +27,19 @@ use self::write_window::WritesInFlight;
 pub use self::write_window::{LARGE_WRITE_BYTES, WriteTicket};
 use crate::directory::{DirectoryState, Quota, Refusal, tenant_of};
 
-/// With so many bytes waiting the log is busy. It writes them within some hundredths of a second.
+/// The write backlog at which the log counts as busy. Writing it takes a few tens of milliseconds.
 pub const BUSY_LOG_BYTES: usize = 2 << 20;
 
-/// The longest wait for a share. The client may have gone long before.
+/// The maximum wait for a share. The client may have given up long before.
 pub const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// Between two looks whether there is room.
+/// The interval at which waiting work is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// So much more than its share is still a tenant's share.
+/// The factor by which a tenant may exceed its share without having to wait.
 const TOLERANCE: f64 = 1.1;
 
-/// What tenants share by weight.
+/// A resource that tenants share by weight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Resource {
     /// Measured in fuel.
@@ -48,7 +49,7 @@ enum Resource {
 }
 
 impl Resource {
-    /// A tenant that uses less by the second has no part in the others' shares.
+    /// Returns the usage per second below which a tenant is ignored when computing shares.
     fn threshold(self) -> f64 {
         match self {
             Self::Processors => 1e6,
@@ -60,90 +61,91 @@ impl Resource {
 /// How busy the node is.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Load {
-    /// No processor is left for one more guest.
+    /// Whether no processor is free for another guest.
     pub processors_busy: bool,
     /// Bytes that wait to be written to the log.
     pub log_backlog: usize,
 }
 
-/// Commands or queries for one fsm that want to begin together.
+/// A batch of commands or queries for one fsm, admitted together.
 #[derive(Debug, Clone, Copy)]
 pub struct Work {
     /// The group of the fsm.
     pub group: GroupId,
-    /// How many of them count against the tenant's quota.
+    /// The number of requests charged to the tenant's quota.
     pub count: usize,
-    /// The bytes that commands bring to the log; none for queries.
+    /// The bytes that the commands add to the log, or `None` for queries.
     pub log_bytes: Option<usize>,
 }
 
-/// Work that its tenant's quotas have let in, and that may have to wait for its share.
+/// Work that has passed its tenant's quotas, but may have to wait for its share.
 #[derive(Debug)]
 pub struct Claim {
     work: Work,
     deadline: Instant,
 }
 
-/// What becomes of a [`Claim`].
+/// The result of polling a [`Claim`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// The work begins.
     Begin,
     /// Ask again after this time.
     Wait(Duration),
-    /// Its time is over, and the node is still busy.
+    /// The claim has timed out, and the node is still busy.
     Busy,
 }
 
-/// A tenant's bucket is empty.
+/// The error returned when a tenant's token bucket is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Throttled {
-    /// Whose it is.
+    /// The tenant's name.
     pub tenant: String,
-    /// The quota that it stands for.
+    /// The exhausted quota.
     pub quota: Quota,
-    /// What the tenant has used by the second lately.
+    /// The tenant's recent usage per second.
     pub average: u64,
-    /// What it may use by the second.
+    /// The allowed usage per second.
     pub rate: u64,
-    /// When it is worth another try.
+    /// The suggested delay before a retry.
     pub retry_seconds: u64,
 }
 
 /// What a tenant has used since this process started.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Totals {
-    /// Commands and queries.
+    /// The number of commands and queries.
     pub commands: u64,
-    /// Their fuel.
+    /// The fuel consumed.
     pub fuel: u64,
     /// Requests that were refused because a bucket was empty.
     pub throttled: u64,
 }
 
-/// What all tenants use of one node.
+/// Tracks and limits the tenants' usage of one node.
 ///
-/// Work is first [claimed](Self::claim), then [polled](Self::poll) until it begins, and [charged](Self::charge) when it is done.
+/// Work is first [claimed](Self::claim), then [polled](Self::poll) until it begins, and [charged](Self::charge) when it
+/// is done.
 #[derive(Debug, Default)]
 pub struct Shares {
-    /// Whose fsm each group is; a name never changes.
+    /// The cached tenant of each group, which never changes.
     owners: BTreeMap<GroupId, Arc<str>>,
     accounts: BTreeMap<Arc<str>, Account>,
-    /// Of each tenant that has any.
+    /// The number of open connections of each connected tenant.
     connections: BTreeMap<String, u64>,
     in_flight: WritesInFlight,
 }
 
 impl Shares {
-    /// Whether work for a group needs a claim. Without tenants there is nobody to share with.
+    /// Returns true if work for `group` needs a claim. Group 0 and clusters without tenants are exempt.
     pub fn apply_to(directory: &DirectoryState, group: GroupId) -> bool {
         group != GroupId::SYSTEM && !directory.tenants.is_empty()
     }
 
-    /// Lets work in that can wait for so long.
+    /// Admits work that may wait up to `timeout` for its share.
     ///
     /// # Errors
-    /// If a bucket of its tenant is empty.
+    /// Fails if one of the tenant's buckets is empty.
     pub fn claim(
         &mut self,
         now: Instant,
@@ -160,7 +162,7 @@ impl Shares {
         Ok(Claim { work, deadline })
     }
 
-    /// Says whether the work of a claim begins now.
+    /// Decides whether the claimed work may begin now.
     pub fn poll(
         &mut self,
         now: Instant,
@@ -190,7 +192,7 @@ impl Shares {
         Verdict::Begin
     }
 
-    /// The fsm of a group has done so many commands or queries, with so much fuel.
+    /// Charges completed commands or queries, and their fuel, to a group's tenant.
     pub fn charge(
         &mut self,
         now: Instant,
@@ -203,10 +205,10 @@ impl Shares {
         }
     }
 
-    /// Lets a tenant do something that takes no tokens itself.
+    /// Checks a tenant's rate quotas without consuming tokens.
     ///
     /// # Errors
-    /// If one of its buckets is empty.
+    /// Fails if one of the tenant's buckets is empty.
     pub fn check(
         &mut self,
         now: Instant,
@@ -219,7 +221,7 @@ impl Shares {
         }
     }
 
-    /// Whether a group's tenant has tokens left, for work that nobody waits for: a no does not count as a refusal.
+    /// Returns true if a group's tenant has tokens left. Meant for background work, so it counts no refusal.
     pub fn has_tokens(&mut self, now: Instant, directory: &DirectoryState, group: GroupId) -> bool {
         self.owner(directory, group).is_none_or(|tenant| {
             let account = self.account(now, directory, &tenant);
@@ -228,7 +230,7 @@ impl Shares {
         })
     }
 
-    /// What a tenant uses by the second, and how many connections it has.
+    /// Returns a tenant's usage per second, and its number of connections.
     pub fn usage(
         &mut self,
         now: Instant,
@@ -240,10 +242,10 @@ impl Shares {
         [commands, fuel, (Quota::Connections, connections)]
     }
 
-    /// Counts one more connection for a tenant.
+    /// Counts a new connection of a tenant.
     ///
     /// # Errors
-    /// If it has as many as it may have.
+    /// Fails if the tenant has reached its connection quota.
     pub fn connect(&mut self, directory: &DirectoryState, tenant: &str) -> Result<(), Refusal> {
         let used = self.connections.get(tenant).copied().unwrap_or_default();
         match quota(directory, tenant, Quota::Connections) {
@@ -261,7 +263,7 @@ impl Shares {
         }
     }
 
-    /// A connection of a tenant has ended.
+    /// Records that a tenant's connection has closed.
     pub fn disconnect(&mut self, tenant: &str) {
         if let Some(count) = self.connections.get_mut(tenant) {
             *count -= 1;
@@ -271,7 +273,7 @@ impl Shares {
         }
     }
 
-    /// A group is gone from this node. Its tenant's buckets stay as empty as they are.
+    /// Forgets a group that was removed from this node. Its tenant's buckets are not refilled.
     pub fn forget(&mut self, group: GroupId) {
         self.owners.remove(&group);
         let has_fsm = |tenant: &Arc<str>| self.owners.values().any(|owner| owner == tenant);
@@ -279,10 +281,10 @@ impl Shares {
             .retain(|tenant, account| !account.is_at_rest() || has_fsm(tenant));
     }
 
-    /// A tenant is removed, and the next one of its name begins with nothing.
+    /// Forgets a removed tenant, so that a later tenant of the same name starts afresh.
     pub fn forget_tenant(&mut self, tenant: &str) {
         self.accounts.remove(tenant);
-        // A replica of its last fsm may still be at work here.
+        // A replica of the tenant's last fsm may still be running here.
         self.owners.retain(|_, owner| **owner != *tenant);
     }
 
@@ -302,7 +304,7 @@ impl Shares {
         Some(owner)
     }
 
-    /// Whether a tenant has used more of a resource lately than its weight gives it beside the others.
+    /// Returns true if a tenant's recent usage of `resource` exceeds its weighted share.
     fn is_ahead(
         &mut self,
         now: Instant,
@@ -338,16 +340,16 @@ impl Shares {
     }
 }
 
-/// The part of a busy node that a tenant gets, beside those of others.
+/// Returns a tenant's weight, which determines its relative share of a busy node.
 pub fn weight(directory: &DirectoryState, tenant: &str) -> u64 {
     quota(directory, tenant, Quota::Weight).unwrap_or(1)
 }
 
-/// How many commands or queries of a tenant begin together at most.
+/// Returns the maximum number of a tenant's commands or queries to admit together.
 pub fn batch_limit(directory: &DirectoryState, tenant: &str) -> u64 {
-    /// A quota for one second makes at least so many batches. With larger ones a tenant would get far into debt, and wait long.
+    /// The minimum number of batches per second of quota. Larger batches would cause deep debt and long waits.
     const BATCHES_PER_SECOND: u64 = 4;
-    /// The limit under a quota of fuel, which is known only afterwards.
+    /// The batch limit under a fuel quota, since fuel is known only afterwards.
     const METERED_BATCH: u64 = 16;
 
     let commands = quota(directory, tenant, Quota::CommandsPerSecond);

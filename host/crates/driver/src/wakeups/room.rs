@@ -1,8 +1,8 @@
-//! What the one reader of a waiting room reads next, and whom that wakes. Polled.
+//! Decides which events a waiting room's single reader reads next, and which waiters they wake.
 //!
-//! The *head* follows the new events for all waiters. A waiter comes some time after the entry that told it to wait, so
-//! the head may be past its event. A *review* therefore reads from the oldest entry of all who have come since the last
-//! one, up to where the head stood when it began. The two take turns, so neither holds the other up.
+//! The *head* follows new events for all waiters. A waiter is added some time after the entry that made it wait, so the
+//! head may have passed its event. A *review* therefore rereads from the oldest new waiter's entry up to the head's
+//! position at the start of the review. Head and review alternate, so that neither starves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::task::WaiterId;
 #[derive(Debug, Default)]
 pub struct Room {
     wakeups: Wakeups,
-    /// Where the head reads on. None before the first review has ended, and after a gap.
+    /// The head's position. `None` before the first review has ended, and after a gap.
     head: Option<Cursor>,
     /// The `stirred` of the last page that the head has read.
     stirred: Index,
@@ -34,13 +34,13 @@ struct Review {
     waiters: BTreeSet<WaiterId>,
 }
 
-/// A page that a room needs, of all topics.
+/// A request to read one page of events on all topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Read {
     pub start: Start,
-    /// A page without events is news if its `stirred` is above this.
+    /// The last known `stirred`. An empty page with a higher value still counts as an update.
     pub stirred: Index,
-    /// The reader may wait for news, until another waiter comes.
+    /// Whether the reader may block for an update, until another waiter is added.
     pub may_wait: bool,
     is_review: bool,
 }
@@ -50,25 +50,25 @@ impl Room {
         self.wakeups.is_empty()
     }
 
-    /// A command was told at the entry `since` to wait for this topic.
+    /// Adds a waiter whose command has been waiting for `topic` since the entry `since`.
     pub fn add(&mut self, id: WaiterId, topic: &str, since: Index) {
         self.wakeups.add(id, topic, since);
         self.arrivals.insert(id);
     }
 
-    /// A waiter has given up.
+    /// Removes a waiter that has given up.
     pub fn remove(&mut self, id: WaiterId) {
         self.wakeups.remove(id);
         self.forget(id);
     }
 
-    /// Whether nobody has looked yet at all that this waiter may have missed.
+    /// Returns true if the events that a waiter may have missed are not fully reviewed yet.
     pub fn is_unreviewed(&self, id: WaiterId) -> bool {
         let is_in = |review: &Review| review.waiters.contains(&id);
         self.arrivals.contains(&id) || self.review.as_ref().is_some_and(is_in)
     }
 
-    /// What to read now, if anything. A read may be given up; else its end is told before the next is asked for.
+    /// Returns the next read, if any. The caller must report or abandon a read before requesting another.
     pub fn next_read(&mut self) -> Option<Read> {
         if self.review.as_ref().is_none_or(|it| it.waiters.is_empty()) {
             self.review = self.begin_review();
@@ -84,7 +84,7 @@ impl Room {
         })
     }
 
-    /// A read has given this page.
+    /// Handles the page that `read` returned.
     pub fn take(&mut self, now: Instant, read: Read, page: &Page) {
         if read.is_review {
             return self.take_reviewed(now, page);
@@ -98,7 +98,7 @@ impl Room {
         (self.head, self.stirred) = (Some(page.next), page.stirred);
     }
 
-    /// The events of a read are gone, or of another history. Any of them may have been what is waited for.
+    /// Handles a read whose events are evicted or from another history, by waking the waiters that may have missed one.
     pub fn take_gap(&mut self, now: Instant, read: Read) {
         let concerned: Vec<_> = match read.is_review {
             true => self.end_review_at_gap(),
@@ -118,7 +118,7 @@ impl Room {
         self.wakeups.deadline()
     }
 
-    /// The waiters that are to try again now. They wait no longer.
+    /// Removes and returns the waiters that are due for a retry.
     pub fn poll(&mut self, now: Instant) -> Vec<WaiterId> {
         let woken = self.wakeups.poll(now);
         woken.iter().for_each(|id| self.forget(*id));
@@ -166,7 +166,7 @@ impl Room {
             } else if !has_ended {
                 review.waiters.insert(id);
             } else if waiter.since.saturating_sub(1) > through {
-                // Only a read from its own entry shows whether this history has that entry.
+                // Only a read from the waiter's own entry shows whether this history includes that entry.
                 self.arrivals.insert(id);
             }
         }
@@ -178,7 +178,7 @@ impl Room {
         }
     }
 
-    /// Answers the oldest waiters, for whom the review began there. The others get a new one.
+    /// Ends the review, and returns the oldest waiters, which the gap affects. The others get a new review.
     fn end_review_at_gap(&mut self) -> Vec<WaiterId> {
         let Some(review) = self.review.take() else {
             return Vec::new();
