@@ -20,7 +20,7 @@ use crate::well_formed;
 /// The table that holds the catalog.
 pub const CATALOG: &str = ".catalog";
 
-/// The most bytes of the catalog that are read. A guest can write anything into that table.
+/// The maximum number of bytes read from the catalog, into which a guest can write anything.
 const MAX_CATALOG_BYTES: usize = 16 << 20;
 
 /// The stored description of each table.
@@ -94,7 +94,7 @@ impl Catalog {
         Some(&self.entries.get(table)?.key)
     }
 
-    /// The author's version of a table whose rows the host has converted. Such rows mean just what they store.
+    /// Returns the author's version of a table that the host has converted, whose rows need no migration on read.
     pub fn converted_version(&self, table: &str) -> Option<u32> {
         let entry = self
             .entries

@@ -1,4 +1,4 @@
-//! Identities of plugins, snapshots and states.
+//! The digests that identify plugins, snapshots and states.
 
 use std::fmt;
 

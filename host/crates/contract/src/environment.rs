@@ -1,4 +1,4 @@
-//! What a state machine may know about the world.
+//! The time and randomness that a state machine can observe.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,19 +14,19 @@ pub struct Environment {
     pub seed: [u8; 32],
 }
 
-/// Some of the random bytes that the commands of an entry can draw.
+/// A range of the random bytes that an entry's commands can draw.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Draws {
-    /// Each call of an entry has a stream of its own.
+    /// The random stream. Each call of an entry has its own.
     pub stream: u32,
-    /// The place of the first byte in that.
+    /// The offset of the first byte in the stream.
     pub from: u64,
-    /// The place behind the last.
+    /// The offset after the last byte.
     pub to: u64,
 }
 
 impl Draws {
-    /// Whether they are none.
+    /// Returns true if the range is empty.
     pub fn is_empty(&self) -> bool {
         self.from >= self.to
     }

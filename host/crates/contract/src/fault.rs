@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::Limits;
 
-/// The replicated reason of a failed call: a closed set without any text of the engine.
+/// The replicated reason for a failed call. The set is closed, and contains no text from the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FailureClass {
-    /// It trapped (panic, unreachable, out of bounds, ...).
+    /// The guest trapped, for example by a panic or an out-of-bounds access.
     Trap,
-    /// It ran out of fuel.
+    /// The call ran out of fuel.
     Fuel,
-    /// It asked for more memory or table space than its limit.
+    /// The guest exceeded its limit on memory or table space.
     Memory,
-    /// It recursed too deep.
+    /// The guest overflowed its stack.
     Stack,
-    /// Its reply is malformed, miscounted or too large.
+    /// The reply is malformed, too large, or has the wrong number of outcomes.
     BadResult,
 }
 
@@ -33,28 +33,28 @@ impl fmt::Display for FailureClass {
     }
 }
 
-/// What a node can say of a failed call to whoever wrote the machine. It may differ between nodes, so no verdict
-/// depends on it, and nothing of it is replicated.
+/// Diagnostics for a failed call, for the machine's author. They may differ between nodes, so they are not replicated
+/// and never affect a verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Explanation {
     /// The cause, the last lines that the machine wrote in this call, and its stack.
     pub lines: Vec<String>,
-    /// The limit that was too small.
+    /// The limit that was exceeded, if any.
     pub limit: Option<HitLimit>,
 }
 
-/// A limit that a call wanted more of.
+/// A limit that a call exceeded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HitLimit {
-    /// Its name in [`Limits`].
+    /// The limit's name in [`Limits`].
     pub name: String,
     pub value: u64,
-    /// How much the call wanted, where that is known.
+    /// The amount that the call needed, if known.
     pub needed: Option<u64>,
 }
 
 impl HitLimit {
-    /// The limit of this name.
+    /// Describes the limit called `name`, with its value from `limits`.
     pub fn new(limits: &Limits, name: &str, needed: Option<u64>) -> Self {
         let value = limits.by_name().find(|(known, _)| *known == name);
         Self {
@@ -77,12 +77,12 @@ impl fmt::Display for HitLimit {
 }
 
 impl Explanation {
-    /// Bytes of text in it.
+    /// Returns the length of the text in bytes.
     pub fn len(&self) -> usize {
         self.lines.iter().map(String::len).sum()
     }
 
-    /// Whether there is nothing to say.
+    /// Returns true if there is neither text nor a limit.
     pub fn is_empty(&self) -> bool {
         self.lines.is_empty() && self.limit.is_none()
     }
@@ -97,7 +97,7 @@ impl From<&str> for Explanation {
     }
 }
 
-/// One line for each thing there is to say.
+/// Writes the lines, followed by the exceeded limit.
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.lines.join("\n"))?;
@@ -108,28 +108,27 @@ impl fmt::Display for Explanation {
     }
 }
 
-/// The ways in which a call can go wrong. They are never mixed, because only the first two are the
-/// same on every replica. After `Failed` and `Host` the instance is poisoned.
+/// An error from a call to a state machine. Only `Refused` and `Failed` are the same on every replica, so the kinds
+/// must never be mixed. After `Failed` or `Host`, the instance is poisoned.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    /// `init`, `restore` or `snapshot` returned an error of the machine's own: its bytes.
+    /// `init`, `restore` or `snapshot` returned this error.
     #[error("refused by the guest: {}", String::from_utf8_lossy(.0))]
     Refused(Vec<u8>),
-    /// The call failed, the same on every replica.
+    /// The call failed deterministically.
     #[error("failed ({class}): {detail}")]
     Failed {
         /// The replicated class.
         class: FailureClass,
-        /// For whoever wrote the machine. Never replicated.
+        /// Diagnostics for the machine's author. Never replicated.
         detail: Explanation,
     },
-    /// This build of the host does not know the rules that the machine runs under: what it runs
-    /// instead, and that the node must be upgraded. Never replicated; the state machine stands still
-    /// on this node until then.
+    /// This build does not support the machine's epoch or contract; the message says what it supports. Never
+    /// replicated. The machine is blocked on this node until the node is upgraded.
     #[error("{0}")]
     Unsupported(String),
-    /// This host has no room for it now: memory, disk, or the time to compile it. Never replicated; the
-    /// state machine stands still on this node and is tried again.
+    /// This host temporarily lacks memory, disk space or compilation time. Never replicated. The machine is blocked on
+    /// this node, and is retried later.
     #[error("{0}")]
     NoRoom(String),
     /// This host failed. Never replicated: this replica halts the state machine.

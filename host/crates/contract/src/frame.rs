@@ -11,47 +11,47 @@ use bytes::Bytes;
 
 use crate::{Limits, Reply};
 
-/// Bytes of an outcome before its reply: status and length.
+/// The size of an outcome's status and length fields.
 pub const OUTCOME_HEADER: usize = 5;
 
-/// The fewest bytes that a command takes: its length.
+/// The minimum size of an encoded command, which is its length field.
 const MIN_COMMAND: usize = 4;
 
-/// A frame that is not what the contract says.
+/// A frame that violates the contract.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The frame ends too early.
     #[error("frame: ends inside the field at offset {offset}")]
     Short {
-        /// Where that field begins.
+        /// The offset of the truncated field.
         offset: usize,
     },
-    /// The frame goes on after its end.
+    /// The frame has trailing bytes.
     #[error("frame: {extra} bytes after its end")]
     Trailing {
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
-    /// There is not one outcome for each command.
+    /// The number of outcomes differs from the number of commands.
     #[error("frame: {outcomes} outcomes for {commands} commands")]
     Count {
-        /// Outcomes in the frame.
+        /// The number of outcomes in the frame.
         outcomes: u32,
-        /// Commands that were applied.
+        /// The number of commands that were applied.
         commands: usize,
     },
     /// An outcome is neither ok nor refused.
     #[error("frame: outcome {ordinal} has status {status}")]
     Status {
-        /// Its place in the frame.
+        /// The outcome's position in the frame.
         ordinal: usize,
-        /// Its status.
+        /// The invalid status.
         status: u8,
     },
     /// One reply, or all together, are larger than the limit.
     #[error("frame: replies of {bytes} bytes, the limit is {limit}")]
     TooLarge {
-        /// Their size.
+        /// The size of the reply or replies.
         bytes: u64,
         /// The limit.
         limit: u64,
@@ -59,18 +59,18 @@ pub enum FrameError {
     /// An effect is of a kind that this build does not know.
     #[error("frame: outcome {ordinal} has an effect of kind {kind}")]
     Effect {
-        /// The place of its outcome in the frame.
+        /// The outcome's position in the frame.
         ordinal: usize,
-        /// Its kind.
+        /// The unknown kind.
         kind: u8,
     },
-    /// A topic is empty, too long, or no printable text.
+    /// A topic is empty, too long, or not printable text.
     #[error(
         "frame: outcome {ordinal} has a topic that is not printable text of 1 to {} bytes",
         crate::MAX_TOPIC_BYTES
     )]
     Topic {
-        /// The place of its outcome in the frame.
+        /// The outcome's position in the frame.
         ordinal: usize,
     },
 }
@@ -84,14 +84,14 @@ pub fn write_commands<'a>(out: &mut Vec<u8>, commands: impl ExactSizeIterator<It
     }
 }
 
-/// Checks a frame of commands and says where in it each command is.
+/// Validates a frame of commands and returns each command's byte range.
 ///
 /// # Errors
-/// The frame is cut off or goes on after its end.
+/// Fails if the frame is truncated or has trailing bytes.
 pub fn read_commands(frame: &[u8]) -> Result<Vec<Range<usize>>, FrameError> {
     let mut reader = Reader { frame, at: 0 };
     let count = reader.u32()?;
-    // A count that cannot be true must not reserve memory.
+    // Cap the allocation, because the count is untrusted.
     let mut commands = Vec::with_capacity((count as usize).min(frame.len() / MIN_COMMAND));
     for _ in 0..count {
         let len = reader.u32()? as usize;
@@ -102,11 +102,10 @@ pub fn read_commands(frame: &[u8]) -> Result<Vec<Range<usize>>, FrameError> {
     Ok(commands)
 }
 
-/// Decodes the answer to a frame of `commands` and checks it against the limits. The replies share
-/// the memory of the frame.
+/// Decodes the answer to a frame of `commands` and checks it against `limits`. The replies share the frame's memory.
 ///
 /// # Errors
-/// The guest broke the contract: the result of the call is bad.
+/// Fails if the guest violated the contract, which makes the call a bad result.
 pub fn read_outcomes(
     frame: &Bytes,
     commands: usize,
@@ -153,7 +152,7 @@ impl<'a> Reader<'a> {
         Self { frame, at: 0 }
     }
 
-    /// Bytes behind their length.
+    /// Reads a length-prefixed byte string.
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], FrameError> {
         let len = self.u32()?;
         self.take(len as usize)

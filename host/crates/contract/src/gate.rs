@@ -1,13 +1,15 @@
-//! The gates of engine epochs: what waits for an epoch, because an older node could not read it or would compute
-//! something else (docs/determinism.md). Whoever needs to know asks here, and compares no numbers.
+//! Feature gates by engine epoch (docs/determinism.md).
+//!
+//! A gated feature is one that older nodes could not read or would compute differently. Use these gates instead of
+//! comparing epoch numbers.
 
-/// Something that exists from one engine epoch on.
+/// A feature that is available from a certain engine epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Gate {
-    /// An instruction costs what it takes.
+    /// Each instruction's fuel is weighted by its cost.
     FairFuel,
-    /// Logs and requests between nodes say who gave a command.
+    /// Log entries and requests between nodes include a command's caller.
     Callers,
     /// The directory has access tokens, tenants and the audit trail.
     Access,
@@ -18,7 +20,7 @@ pub enum Gate {
 }
 
 impl Gate {
-    /// Whether an fsm or a node in this epoch has what is behind the gate.
+    /// Returns true if the feature is available in `epoch`.
     pub const fn is_open_in(self, epoch: u32) -> bool {
         let first = match self {
             Self::FairFuel | Self::Callers | Self::Access => 2,
@@ -29,8 +31,8 @@ impl Gate {
     }
 }
 
-/// Whether this is the only epoch of release 461fb13, whose forms a log in it may still have. The directory runs in no
-/// epoch, and has the number 0.
+/// Returns true for the only epoch of release 461fb13, whose logs may still use that release's formats. The directory
+/// has no epoch, and uses the number 0.
 pub const fn is_first_epoch(epoch: u32) -> bool {
     epoch == 1
 }

@@ -1,4 +1,4 @@
-//! Images: all that an instance is between two calls, taken by the host without the guest's help.
+//! Images: complete memory snapshots of an instance between two calls, taken without the guest's help.
 
 use std::any::Any;
 use std::fmt;
@@ -6,23 +6,23 @@ use std::fmt;
 use crate::Fault;
 use crate::rows::Rows;
 
-/// Bytes of a page of an image, on every machine.
+/// The page size of an image, on all platforms.
 pub const PAGE_BYTES: usize = 4096;
 
 /// The bytes of a page.
 pub type Page = [u8; PAGE_BYTES];
 
-/// Says which of two images is the older one, if one comes from the other by forks and freezes. It is the host's own
-/// affair and never replicated. The default is older than all.
+/// Orders images that derive from each other by forks and freezes. It is local to the host and never replicated. The
+/// default is older than all images.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Generation(pub u64);
 
-/// An instance that is frozen. It never changes, whatever that instance or its forks go on to do.
+/// An immutable snapshot of an instance, unaffected by later calls to that instance or its forks.
 ///
-/// It is *exact*: a fork answers, and uses fuel, just as the instance would have. So a replica may freeze and fork whenever
-/// it likes, and no other one has to know.
+/// An image is *exact*: a fork returns the same results and uses the same fuel as the original. Each replica may
+/// therefore freeze and fork at any time, without coordination.
 pub trait Image: Any + Send + Sync + fmt::Debug {
-    /// All of it but its pages: the sizes of its memories, its globals and its handles. The same on every replica.
+    /// Returns everything except the pages: memory sizes, globals and handles. It is the same on every replica.
     fn outline(&self) -> Vec<u8>;
 
     /// The rows of its tables, if the plugin can have any.
@@ -30,30 +30,30 @@ pub trait Image: Any + Send + Sync + fmt::Debug {
         None
     }
 
-    /// When it was taken.
+    /// Returns the image's generation.
     fn generation(&self) -> Generation;
 
-    /// The numbers of the pages that may differ from those of an older image, in ascending order. For the default
-    /// generation these are all pages that may have anything but zeros.
+    /// Returns the pages that may differ from an older image, in ascending order. For the default generation, these are
+    /// all pages that may be non-zero.
     fn changed_since(&self, older: Generation) -> Vec<u32>;
 
-    /// Reads one of those pages.
+    /// Reads a page that `changed_since` has listed.
     ///
     /// # Errors
-    /// The host's fault.
+    /// Fails only on a host fault.
     fn read(&self, number: u32, into: &mut Page) -> Result<(), Fault>;
 }
 
-/// Where the pages of an image come from when it is loaded.
+/// A source of pages for loading an image.
 pub trait Pages {
-    /// The next page and its number, or none at the end. It replaces an earlier one of the same number, and pages that
-    /// never come have zeros.
+    /// Returns the next page and its number, or `None` at the end. A page replaces any earlier one with the same
+    /// number. Omitted pages are zero.
     ///
     /// # Errors
-    /// Ends the loading.
+    /// An error aborts the load.
     fn next(&mut self) -> Result<Option<(u32, &Page)>, Fault>;
 
-    /// The rows that were saved with them, if there were any.
+    /// Returns the rows that were saved with the image, if any.
     fn rows(&self) -> Option<&Rows> {
         None
     }

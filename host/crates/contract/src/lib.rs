@@ -1,9 +1,8 @@
-//! The contract between a host and a state machine: what a machine is given, what it may use, what
-//! it answers and how a call can fail.
+//! The contract between a host and a state machine: its inputs, limits, results and failures.
 //!
-//! `coracle-driver` decides when a machine is called, `coracle-runtime` runs it in a sandbox. Both
-//! take these types from here, because replicas only agree if every part of the host means the same
-//! by them. This crate knows neither Raft, WebAssembly nor the engine that keeps rows on disk.
+//! `coracle-driver` decides when a machine is called, and `coracle-runtime` runs it in a sandbox. Both use these types,
+//! because replicas agree only if all parts of the host interpret them identically. This crate does not depend on Raft,
+//! WebAssembly or the storage engine.
 
 pub mod catalog;
 mod digest;

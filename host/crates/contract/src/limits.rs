@@ -1,19 +1,17 @@
-//! What a state machine may use.
+//! The resource limits of a state machine.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Makes [`Limits`] of one table: name, default, and what it means. The order is that in which they
-/// are stored, so a new limit stands last.
+/// Generates [`Limits`] from a list of names, defaults and docs. The order is the storage order, so append new limits.
 macro_rules! limits {
     ($($(#[doc = $doc:literal])+ $name:ident = $default:expr,)+) => {
-        /// Bounds on one state machine. They are replicated and changed by log entries only, because
-        /// a command that breaks a limit must break it on every replica.
+        /// The resource limits of one state machine. They are replicated and change only through log entries, because a
+        /// command that exceeds a limit must exceed it on every replica.
         ///
-        /// Limits stand in entries, snapshots, the directory and calls. They are stored as a list of
-        /// numbers, so that none of these needs a new version for a new limit; `docs/formats.md`
-        /// shows how one is added.
+        /// Limits appear in entries, snapshots, the directory and calls. They are stored as a list of numbers, so that
+        /// a new limit needs no new format version. `docs/formats.md` shows how to add one.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[serde(into = "Vec<u64>", try_from = "Vec<u64>")]
         pub struct Limits {
@@ -36,11 +34,11 @@ macro_rules! limits {
 }
 
 limits! {
-    /// Linear memory, all memories together, bytes.
+    /// The maximum total size of the linear memories, in bytes.
     memory_bytes = 256 << 20,
-    /// Elements over all tables.
+    /// The maximum total number of elements in WebAssembly tables.
     table_elements = 100_000,
-    /// Fuel for one command; a group has that of its commands, from epoch 2 on of four at most.
+    /// Fuel for one command. A call gets this much per command, for at most four commands from epoch 2 on.
     command_fuel = 50_000_000,
     /// Fuel for one query.
     query_fuel = 500_000_000,
@@ -48,31 +46,31 @@ limits! {
     start_fuel = 1_000_000_000,
     /// Fuel for `snapshot` and `restore` per MiB of linear memory (and one MiB more).
     state_fuel_per_mib = 2_000_000_000,
-    /// Bytes in one command.
+    /// The maximum size of one command, in bytes.
     command_bytes = 1 << 20,
-    /// Bytes of reply to one command or query.
+    /// The maximum size of the reply to one command or query, in bytes.
     reply_bytes = 1 << 20,
-    /// Bytes of reply to one batch, the commands of one entry. People know it as `batch_reply_bytes`.
+    /// The maximum total size of one batch's replies, in bytes. Its public name is `batch_reply_bytes`.
     group_reply_bytes = 4 << 20,
-    /// Bytes of one snapshot's state.
+    /// The maximum size of a portable snapshot, in bytes.
     snapshot_bytes = 1 << 30,
-    /// Bytes of log output per call; what is beyond is dropped. A single line that is longer than a reply may be fails the call.
+    /// The maximum log output per call, in bytes; the rest is dropped. One line longer than a reply fails the call.
     log_bytes = 64 << 10,
-    /// Bytes of all timers, 128 for each included.
+    /// The maximum total size of the timers, including 128 bytes per timer.
     timer_bytes = 32 << 20,
-    /// Bytes of the newest events that are kept, 96 for each included.
+    /// The maximum total size of the retained events, including 96 bytes per event.
     event_bytes = 4 << 20,
-    /// Bytes of the rows of all tables and indexes, 32 for each included.
+    /// The maximum total size of all tables and indexes, including 32 bytes per row.
     store_bytes = 1 << 30,
 }
 
 /// How many limits every release knows. The others are stored only if one of them is not at its default.
 const FIRST_LIMITS: usize = 11;
 
-/// How many limits the releases know that have the feature `methods`, and lack `store`.
+/// The number of limits in releases that have the feature `methods` but not `store`.
 const LIMITS_BEFORE_STORE: usize = 13;
 
-/// Limits that people know by another name than the one that is stored and sent: that one, and theirs.
+/// The stored name and the public name of each renamed limit.
 const RENAMED: [(&str, &str); 1] = [("group_reply_bytes", "batch_reply_bytes")];
 
 /// A limit that is given under both of its names.
@@ -98,10 +96,10 @@ impl Limits {
         fields.into_iter()
     }
 
-    /// These limits, with the values that `changes` names.
+    /// Returns these limits with `changes` applied.
     ///
     /// # Errors
-    /// If there is no limit of such a name.
+    /// Fails if a name is unknown.
     pub fn with(mut self, changes: &BTreeMap<String, u64>) -> Result<Self, UnknownLimit> {
         let mut fields = BTreeMap::from(self.fields());
         for (name, value) in changes {
@@ -111,16 +109,16 @@ impl Limits {
         Ok(self)
     }
 
-    /// The name by which people know a limit of [`by_name`](Self::by_name).
+    /// Returns the public name for a stored name from [`by_name`](Self::by_name).
     pub fn public_name(stored: &str) -> &str {
         let renamed = RENAMED.iter().find(|(former, _)| *former == stored);
         renamed.map_or(stored, |(_, name)| name)
     }
 
-    /// What somebody has given by either name, under the names that [`with`](Self::with) and every release know.
+    /// Translates public names into the stored names that [`with`](Self::with) and all releases accept.
     ///
     /// # Errors
-    /// If a limit is there under both.
+    /// Fails if a limit is given under both names.
     pub fn with_stored_names<T>(
         given: impl IntoIterator<Item = (String, T)>,
     ) -> Result<BTreeMap<String, T>, LimitGivenTwice> {
@@ -135,13 +133,13 @@ impl Limits {
         Ok(given)
     }
 
-    /// Whether nodes without the feature `methods` can read them.
+    /// Returns true if nodes without the feature `methods` can read these limits.
     pub fn suit_older_nodes(self) -> bool {
         let later = |limits: Self| limits.by_name().skip(FIRST_LIMITS);
         later(self).eq(later(Self::default()))
     }
 
-    /// Whether only nodes with the feature `store` can read them.
+    /// Returns true if reading these limits needs the feature `store`.
     pub fn need_store(self) -> bool {
         self.store_bytes != Self::default().store_bytes
     }

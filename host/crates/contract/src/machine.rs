@@ -12,34 +12,34 @@ use crate::{
     Digest, Draws, Environment, Fault, Gate, Image, Limits, Origin, Pages, Returned, Schema,
 };
 
-/// Everything that a state machine can observe or a verdict depends on, beside its commands.
+/// Everything other than commands that a state machine can observe or that affects a verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MachineSpec {
     /// SHA-256 of the plugin's bytes; [`MachineSpec::NATIVE`] for the directory.
     pub plugin: Digest,
     /// The plugin's settings, sorted by key.
     pub config: Vec<(String, String)>,
-    /// Its bounds.
+    /// The resource limits.
     pub limits: Limits,
     /// Version of the contract the plugin was built against, e.g. `0.1.0`.
     pub contract: String,
-    /// Engine epoch that runs it.
+    /// The engine epoch under which the machine runs.
     pub epoch: u32,
 }
 
 impl MachineSpec {
-    /// Stands for the directory, which is part of the host.
+    /// The placeholder digest of the directory, which is built into the host.
     pub const NATIVE: Digest = Digest([0; 32]);
 
-    /// Whether its engine epoch has what is behind this gate.
+    /// Returns true if `gate` is open in this spec's engine epoch.
     pub fn has(&self, gate: Gate) -> bool {
         gate.is_open_in(self.epoch)
     }
 
-    /// This spec under a newer engine epoch.
+    /// Returns this spec under a newer engine epoch.
     ///
-    /// From epoch 2 on an instruction costs what it takes, so the same work costs more. A machine that
-    /// enters it gets twice the fuel, lest it fail where it did not before.
+    /// From epoch 2 on, instructions are weighted by cost, so the same work needs more fuel. A machine that enters that
+    /// epoch gets twice the fuel, so that calls that used to succeed still do.
     #[must_use]
     pub fn in_epoch(mut self, epoch: u32) -> Self {
         if !self.has(Gate::FairFuel) && Gate::FairFuel.is_open_in(epoch) {
@@ -58,7 +58,7 @@ impl MachineSpec {
     }
 }
 
-/// How many times more the same work costs behind [`Gate::FairFuel`], rounded up.
+/// The factor by which [`Gate::FairFuel`] raises the cost of the same work, rounded up.
 const FAIR_FUEL: u64 = 2;
 
 /// The machine's answer to one command or query.
@@ -66,25 +66,25 @@ const FAIR_FUEL: u64 = 2;
 pub enum Reply {
     /// Success.
     Ok(Bytes),
-    /// The machine refused it, with a reason of its own.
+    /// The machine refused the call, with this reason.
     Refused(Bytes),
 }
 
-/// Where a snapshot goes.
+/// The destination of a portable snapshot.
 pub trait Sink {
-    /// Takes the next bytes.
+    /// Writes the next chunk.
     ///
     /// # Errors
-    /// The host's fault; ends the snapshot.
+    /// An error is a host fault, and aborts the snapshot.
     fn write(&mut self, chunk: &[u8]) -> Result<(), String>;
 }
 
-/// Where a restore comes from.
+/// The source of a portable snapshot.
 pub trait Source {
-    /// At most `max` of the next bytes; empty at the end.
+    /// Reads at most `max` bytes. Returns an empty vector at the end.
     ///
     /// # Errors
-    /// The host's fault; ends the restore.
+    /// An error is a host fault, and aborts the restore.
     fn read(&mut self, max: usize) -> Result<Vec<u8>, String>;
 
     /// The rows that belong to this state, if there are any.
@@ -98,8 +98,8 @@ pub trait Source {
     }
 }
 
-/// One running instance. After a [`Fault`] other than a refusal it is poisoned: every later call is
-/// a host fault, and it is only good for being dropped.
+/// A running instance. Any [`Fault`] other than a refusal poisons it: all later calls are host faults, and it must be
+/// dropped.
 pub trait Machine: Send + fmt::Debug {
     /// Applies a frame of commands (see [`read_commands`](crate::read_commands)) and gives one reply
     /// for each.
@@ -108,7 +108,7 @@ pub trait Machine: Send + fmt::Debug {
     /// [`Fault::Failed`] or [`Fault::Host`]; a refusal is a [`Reply`].
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault>;
 
-    /// Its methods, if it has any. Then it is given commands by [`call`](Self::call), and never by `apply`.
+    /// Returns the schema, if the machine has methods. Such a machine takes commands only by [`call`](Self::call).
     fn schema(&self) -> Option<Arc<Schema>> {
         None
     }
@@ -135,125 +135,122 @@ pub trait Machine: Send + fmt::Debug {
     /// Replaces the rows between two calls. The new rows differ only in tables that the guest cannot see.
     ///
     /// # Errors
-    /// Only this host's.
+    /// Fails only on a host fault.
     fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
         drop(rows);
         Err(Fault::Host("this state machine has no tables".into()))
     }
 
-    /// Its last call is to be undone, and it is only good for being dropped. The next fork may take its memory over.
+    /// Marks the last call as undone. The instance must then be dropped, and the next fork may reuse its memory.
     fn abandon(&mut self) {}
 
-    /// Answers a query. Never on an instance that applies: a query may change its memory, and then
-    /// its history would differ from those of the other replicas.
+    /// Runs a query. Never call this on the live instance: a query may change memory, so replicas would diverge.
     ///
     /// # Errors
     /// [`Fault::Failed`] or [`Fault::Host`]; a refusal is a [`Reply`].
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault>;
 
-    /// Has an imaged query instance become again what it was before the queries since its last command. Answers false if
-    /// it cannot, and is then only good for being dropped.
+    /// Reverts an imaged query instance to its state after its last command. Returns false on failure, after which the
+    /// instance must be dropped.
     fn undo_queries(&mut self) -> bool {
         false
     }
 
-    /// Whether what the guest writes in the next calls is kept out of the node's log, because they are repetitions.
+    /// Sets whether the guest's log output is suppressed, as it is for replayed calls.
     fn set_silent(&mut self, is_silent: bool) {
         let _ = is_silent;
     }
 
-    /// Writes the whole state into the sink.
+    /// Writes the whole state to `sink`.
     ///
     /// # Errors
-    /// Any [`Fault`]; a failing sink is the host's.
+    /// Any [`Fault`]. An error from the sink is a host fault.
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault>;
 
-    /// Whether the instance can be frozen. That follows from the plugin and the epoch in its spec, so all replicas agree on it.
+    /// Returns true if the instance can be frozen. This depends only on the plugin and epoch, so all replicas agree.
     fn is_imaged(&self) -> bool {
         false
     }
 
-    /// Takes an image, and goes on as if nothing had happened.
+    /// Takes an image without changing the instance's state.
     ///
     /// # Errors
-    /// Only this host's.
+    /// Fails only on a host fault.
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
         Err(no_images())
     }
 
-    /// About how many pages its commands have touched since it was frozen, without those that they touch all the time.
-    /// Each makes the next freeze longer, and the way back after a failure. It differs between replicas.
+    /// Estimates the pages touched since the last freeze, excluding those that commands touch constantly. Each page
+    /// slows the next freeze and the recovery from a failure. The value differs between replicas.
     fn touched_pages(&self) -> u64 {
         0
     }
 
-    /// Has it go on under other limits, for its next snapshot: one that lacks fuel is saved with more.
+    /// Changes the limits for the next snapshot, so that a state that lacked fuel can be saved with more.
     fn set_limits(&mut self, limits: &Limits) {
         let _ = limits;
     }
 
-    /// Whether the machine wants to know who gives a command. Unless it has methods, it then gets one in each call. All replicas
-    /// agree on it.
+    /// Returns true if the machine reads the caller. Without methods, it then gets one command per call. All replicas
+    /// agree on this.
     fn asks_caller(&self) -> bool {
         false
     }
 
-    /// Who gives the command or query of the next call, if that is known.
+    /// Sets the caller of the next command or query, if known.
     fn set_caller(&mut self, caller: Option<&[u8]>) {
         let _ = caller;
     }
 
-    /// The random bytes that the commands of its last call have drawn.
+    /// Returns the range of random bytes that the last call drew.
     fn drawn(&self) -> Draws {
         Draws::default()
     }
 
-    /// Has the commands of the next call draw these random bytes, and behind them the stream `spare`. Only for a replay
-    /// beside an fsm.
+    /// Makes the next call draw `draws` and then the stream `spare`. Used only in replays alongside an fsm.
     fn set_draws(&mut self, draws: Draws, spare: u32) {
         let _ = (draws, spare);
     }
 
-    /// Fuel used by successful calls of `apply` and `query` since the start or fork. That of `apply` is the same on every
-    /// replica.
+    /// Returns the fuel used by successful `apply` and `query` calls since the start or fork. The fuel of `apply` is
+    /// the same on every replica.
     fn fuel_used(&self) -> u64;
 
-    /// The least `state_fuel_per_mib` with which its last `snapshot` or `restore` would have succeeded; 0 where that is not
-    /// known.
+    /// Returns the minimum `state_fuel_per_mib` for the last `snapshot` or `restore` to succeed, or 0 if unknown.
     fn state_fuel_needed(&self) -> u64 {
         0
     }
 
-    /// Bytes of memory it holds; 0 where that is not known.
+    /// Returns the memory size in bytes, or 0 if unknown.
     fn memory_bytes(&self) -> u64 {
         0
     }
 }
 
-/// Makes instances.
+/// A factory for instances.
 pub trait Machines: Send + Sync + fmt::Debug {
     /// Whether this node has the plugin, compiled or ready to be.
     fn has(&self, plugin: &Digest) -> bool;
 
-    /// Where its instances keep their rows; none: in memory.
+    /// Returns the store for the instances' rows, or `None` if rows stay in memory.
     fn store(&self) -> Option<Arc<dyn Store>> {
         None
     }
 
-    /// The methods of a plugin, if it has any: what [`Machine::schema`] says of its instances.
+    /// Returns a plugin's schema, if it has methods, as [`Machine::schema`] would.
     ///
     /// # Errors
-    /// Only this host's.
+    /// Fails only on a host fault.
     fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
         let _ = spec;
         Ok(None)
     }
 
-    /// A fresh instance after `init`, or after `restore` if a source is given. `slack` is for a
-    /// query instance: its limits are wider, so that it never fails where the live instance did not.
+    /// Starts an instance with `init`, or with `restore` if a source is given. `slack` relaxes the limits for a query
+    /// instance, so that it never fails where the live instance did not.
     ///
     /// # Errors
-    /// Any [`Fault`]; a refusal is the machine's own.
+    /// Any [`Fault`]. A refusal comes from the machine itself.
     fn start(
         &self,
         spec: &MachineSpec,
@@ -262,7 +259,7 @@ pub trait Machines: Send + Sync + fmt::Debug {
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault>;
 
-    /// Like `start`, for a start that repeats an earlier one: what the guest writes meanwhile is not shown.
+    /// Like `start`, but suppresses the guest's log output because it repeats an earlier start.
     ///
     /// # Errors
     /// As for `start`.
@@ -276,11 +273,10 @@ pub trait Machines: Send + Sync + fmt::Debug {
         self.start(spec, environment, source, slack)
     }
 
-    /// A fresh instance that is what an image of the same plugin is. No export of the guest is called. `slack`: as for
-    /// `start`.
+    /// Creates an instance from an image of the same plugin, without calling the guest. See `start` for `slack`.
     ///
     /// # Errors
-    /// [`Fault::Failed`] if the image does not fit the plugin or its limits; others are this host's.
+    /// [`Fault::Failed`] if the image does not fit the plugin or its limits. Other errors are host faults.
     fn fork(
         &self,
         spec: &MachineSpec,
@@ -291,10 +287,10 @@ pub trait Machines: Send + Sync + fmt::Debug {
         Err(no_images())
     }
 
-    /// An image that was saved: its [outline](Image::outline) and its pages.
+    /// Loads a saved image from its [outline](Image::outline) and its pages.
     ///
     /// # Errors
-    /// As for `fork`, and those of the pages.
+    /// As for `fork`, and any error from `pages`.
     fn load(
         &self,
         spec: &MachineSpec,

@@ -1,4 +1,4 @@
-//! What a machine sends on a link, and the answer that it gets (docs/contract-messages.md).
+//! The messages that a machine sends on links, and their answers (docs/contract-messages.md).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,22 +6,22 @@ use serde_json::Value;
 
 use crate::{MethodKind, Schema, method_of, well_formed};
 
-/// The most bytes that a message's command, or its callback, may have. Part of the semantics, like the next two.
+/// The maximum size of a message's command or callback. This and the next two constants are part of the semantics.
 pub const MAX_MESSAGE_BYTES: usize = 256 << 10;
 
-/// The most bytes of a result, reason or body that an answer has.
+/// The maximum size of an answer's result, reason or body.
 pub const MAX_ANSWER_BYTES: usize = 64 << 10;
 
-/// The most bytes that the name of a link may have.
+/// The maximum length of a link's name.
 pub const MAX_LINK_NAME_BYTES: usize = 64;
 
-/// Stands before a link's name in the topic on which commands wait for room in its queue.
+/// The prefix of the topic on which commands wait for queue space. The link's name follows.
 pub const LINK_TOPIC_PREFIX: &str = "coracle/links/";
 
-/// Stands before the sender's name in the caller of a message.
+/// The prefix of a message's caller. The sender's name follows.
 pub const FSM_CALLER_PREFIX: &str = "fsm:";
 
-/// Follows the method's name in the timer of an answer. No SDK writes a space behind a brace.
+/// Follows the method name in an answer's timer. It is unambiguous because no SDK writes a space after a brace.
 const ANSWER_MARK: &str = r#" { "answer":{"link":""#;
 
 /// A call that a command sends.
@@ -35,10 +35,10 @@ pub struct Message {
 /// The call of a timer method that takes the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Callback {
-    /// Without the argument `answer`.
+    /// The encoded call, without the argument `answer`.
     #[serde(with = "serde_bytes")]
     pub command: Vec<u8>,
-    /// Otherwise it takes only the answers that are not `ok`.
+    /// Whether the callback also receives `ok` answers.
     pub takes_success: bool,
 }
 
@@ -63,25 +63,25 @@ pub enum SendError {
     ForgedAnswer,
 }
 
-/// What became of a message.
+/// The outcome of a message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MessageOutcome {
     #[default]
     Ok,
-    /// The receiver has said no. It is certainly not applied.
+    /// The receiver refused the message, which was definitely not applied.
     Refused,
-    /// The receiver could not take it. It is certainly not applied.
+    /// The receiver could not process the message, which was definitely not applied.
     Failed,
     /// The message may have been applied.
     Unknown,
 }
 
-/// What the sender is told of a message.
+/// The answer that a message's sender receives.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageAnswer {
     pub outcome: MessageOutcome,
-    /// Private, because only valid JSON may be put among the callback's arguments.
+    /// The JSON result. It is private because only valid JSON may be spliced into the callback's arguments.
     result: Option<String>,
     pub reason: String,
     pub status: u16,
@@ -95,29 +95,29 @@ pub fn is_link_name(name: &str) -> bool {
     (1..=MAX_LINK_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
-/// The link whose answer a timer brings, if it is such a timer.
+/// Returns the link's name if `timer` delivers an answer.
 pub fn answered_link(timer: &[u8]) -> Option<&str> {
     let rest = timer[method_of(timer).len()..].strip_prefix(ANSWER_MARK.as_bytes())?;
     let name = str::from_utf8(rest.split(|it| *it == b'"').next()?).ok()?;
     is_link_name(name).then_some(name)
 }
 
-/// Whether the method of this call may take answers. Clients could forge those to any other kind.
+/// Returns true if `call` names a timer method. Other kinds cannot take answers, because clients could forge them.
 pub fn takes_answers(schema: Option<&Schema>, call: &[u8]) -> bool {
     let method = schema.and_then(|it| it.method(method_of(call)));
     method.is_some_and(|it| it.kind == MethodKind::Timer)
 }
 
 impl Message {
-    /// The bytes of its command and its callback.
+    /// Returns the size of the command and the callback in bytes.
     pub fn size(&self) -> usize {
         self.command.len() + self.callback.as_ref().map_or(0, |it| it.command.len())
     }
 
-    /// Checks all but whether its link exists, and answers the name of that.
+    /// Validates the message and returns its link's name. Does not check that the link exists.
     ///
     /// # Errors
-    /// Why a machine with this schema cannot send it.
+    /// Fails if a machine with this schema cannot send the message.
     pub fn check(&self, schema: Option<&Schema>) -> Result<&str, SendError> {
         let shown = |name: &[u8]| text(name, 2 * MAX_LINK_NAME_BYTES);
         let callback = self.callback.as_ref().map(|it| &it.command[..]);
@@ -140,7 +140,7 @@ impl Callback {
         self.takes_success || outcome != MessageOutcome::Ok
     }
 
-    /// The command of the timer that brings an answer. The id keeps two equal refunds from being one timer.
+    /// Encodes the timer that delivers an answer. The id keeps two equal callbacks from merging into one timer.
     pub fn timer(&self, link: &str, id: &str, answer: &MessageAnswer) -> Vec<u8> {
         debug_assert!(is_link_name(link), "it needs no escapes");
         let method = method_of(&self.command);
@@ -165,7 +165,7 @@ impl Callback {
 impl MessageOutcome {
     pub const ALL: [Self; 4] = [Self::Ok, Self::Refused, Self::Failed, Self::Unknown];
 
-    /// What the manual calls it.
+    /// Returns the outcome's name, as used in the manual.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -177,10 +177,10 @@ impl MessageOutcome {
 }
 
 impl MessageAnswer {
-    /// That of a method which has returned this.
+    /// Creates the answer for a method that returned `result`.
     pub fn ok(result: &[u8]) -> Self {
         let result = (result.len() <= MAX_ANSWER_BYTES).then(|| well_formed(result));
-        // Within two lists it is as deep as among the arguments, where a parser may have a limit.
+        // Two enclosing lists match the result's depth in the arguments, where a parser may limit nesting.
         let is_json = |bytes: &[u8]| {
             let nested = [b"[[", bytes, b"]]"].concat();
             serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
@@ -194,7 +194,7 @@ impl MessageAnswer {
         }
     }
 
-    /// One that has only a reason.
+    /// Creates an answer with only an outcome and a reason.
     pub fn because(outcome: MessageOutcome, reason: impl AsRef<[u8]>) -> Self {
         let reason = reason.as_ref();
         Self {
@@ -205,7 +205,7 @@ impl MessageAnswer {
         }
     }
 
-    /// That of a hook's server.
+    /// Creates the answer for a hook's HTTP response.
     pub fn of_response(outcome: MessageOutcome, status: u16, body: &[u8]) -> Self {
         Self {
             outcome,
@@ -225,7 +225,7 @@ impl MessageAnswer {
         self.result.as_deref()
     }
 
-    /// Turns a refusal or a failure into `unknown`, for a message of which an earlier try may have arrived.
+    /// Turns a refusal or failure into `unknown`, because an earlier attempt may have been delivered.
     pub fn in_doubt(mut self) -> Self {
         if matches!(
             self.outcome,
@@ -238,7 +238,7 @@ impl MessageAnswer {
         self
     }
 
-    /// The bytes of its texts.
+    /// Returns the total size of the result, reason and body.
     pub fn size(&self) -> usize {
         self.result().map_or(0, str::len) + self.reason.len() + self.body.len()
     }

@@ -1,4 +1,4 @@
-//! Calls into a machine with methods: where commands come from, and what comes of them (docs/contract.md).
+//! The origins and results of calls into a machine with methods (docs/contract.md).
 //!
 //! ```text
 //! returns:  m u32 | m x (status u8 | bytes | if the status is 0: k u32 | k x effect)
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::frame::{Reader, within};
 use crate::{Callback, FrameError, Limits, Message};
 
-/// The most bytes that a topic may have. Part of the semantics.
+/// The maximum length of a topic. Part of the semantics.
 pub const MAX_TOPIC_BYTES: usize = 256;
 
 const UNDO: u8 = 128;
@@ -23,16 +23,16 @@ const UNDO: u8 = 128;
 /// Where the commands of one call come from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Origin {
-    /// Names the random numbers of the call among those of its entry. A call that is repeated has the same.
+    /// The call's random stream within its entry. A replayed call uses the same stream.
     pub stream: u32,
-    /// What the time of a timer was set to; none for the commands of clients.
+    /// A timer's due time, or `None` for clients' commands.
     pub due: Option<u64>,
-    /// Each client with the end of its commands. Neighbours mostly have the same one.
+    /// The callers, run-length encoded as the end position of each caller's commands.
     clients: Vec<(usize, Option<Vec<u8>>)>,
 }
 
 impl Origin {
-    /// That of commands which these clients have given, in their order.
+    /// Creates the origin of clients' commands, given each command's caller in order.
     pub fn of_clients<'a>(stream: u32, each: impl IntoIterator<Item = Option<&'a [u8]>>) -> Self {
         let mut clients: Vec<(usize, Option<Vec<u8>>)> = Vec::new();
         for (position, client) in each.into_iter().enumerate() {
@@ -48,7 +48,7 @@ impl Origin {
         }
     }
 
-    /// That of a timer.
+    /// Creates the origin of a timer call.
     pub fn of_timer(stream: u32, due: u64) -> Self {
         Self {
             stream,
@@ -57,39 +57,39 @@ impl Origin {
         }
     }
 
-    /// Who has given the command at this position.
+    /// Returns the caller of the command at `position`.
     pub fn client(&self, position: usize) -> Option<&[u8]> {
         let at = self.clients.partition_point(|(end, _)| *end <= position);
         self.clients.get(at)?.1.as_deref()
     }
 }
 
-/// What came of one command.
+/// The result of one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Returned {
     pub ending: Ending,
-    /// The command has not succeeded, and may have changed the state. The call has ended with it.
+    /// Whether the command did not succeed but may have changed the state. Such a command ends the call.
     pub needs_undo: bool,
-    /// None unless it has succeeded.
+    /// The effects, which are empty unless the command succeeded.
     pub effects: Vec<Effect>,
 }
 
 /// How a method has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ending {
-    /// With this result.
+    /// The method succeeded with this result.
     Ok(Bytes),
-    /// With this reason.
+    /// The method refused with this reason.
     Refused(Bytes),
     /// The call may succeed after an event on this topic.
     NotYet(Bytes),
-    /// There is no such method, or the arguments do not fit: in the words of the machine.
+    /// The method does not exist, or the arguments are invalid. Contains the machine's error message.
     BadCall(Bytes),
 }
 
 impl Ending {
-    /// How a query has ended that a machine with methods has answered with this error. `query` has no status, so a mark at
-    /// the beginning stands for it. The marks are words, because nodes of earlier releases show them as a refusal.
+    /// Decodes a query's error from a machine with methods. `query` has no status, so a prefix encodes it. The prefixes
+    /// are readable text because earlier releases show them as part of a refusal.
     pub fn of_query(bytes: Bytes) -> Self {
         let behind = |mark: &[u8]| bytes.starts_with(mark).then(|| bytes.slice(mark.len()..));
         match (behind(b"\x02not yet: "), behind(b"\x03bad call: ")) {
@@ -100,12 +100,12 @@ impl Ending {
     }
 }
 
-/// What a command does beside changing the state.
+/// A side effect of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Tells those who watch the topic.
+    /// Emits an event to the topic's watchers.
     Emit { topic: Bytes, data: Bytes },
-    /// Has this command applied at a time, in nanoseconds since the Unix epoch. Its bytes name the timer.
+    /// Sets a timer for `due`, in nanoseconds since the Unix epoch. The command's bytes identify the timer.
     Set { due: u64, command: Bytes },
     /// Removes the timer with this command, if there is one.
     Cancel { command: Bytes },
@@ -114,7 +114,7 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// The bytes that it holds.
+    /// Returns the size of the effect's data in bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Emit { topic, data } => topic.len() + data.len(),
@@ -124,7 +124,7 @@ impl Effect {
     }
 }
 
-/// The name of the method that a command or query calls: all before its first space.
+/// Returns the method name of a command or query, which is the text before the first space.
 pub fn method_of(command: &[u8]) -> &[u8] {
     command
         .split(|byte| *byte == b' ')
@@ -139,11 +139,11 @@ pub fn is_topic(bytes: &[u8]) -> bool {
         && str::from_utf8(bytes).is_ok()
 }
 
-/// Decodes the answer to a frame of `commands` and checks it against the limits. There is one outcome for each command,
-/// or for each up to the first that needs to be undone. All share the memory of the frame.
+/// Decodes the answer to a frame of `commands` and checks it against `limits`. There is one outcome per command, up to
+/// the first that must be undone. The outcomes share the frame's memory.
 ///
 /// # Errors
-/// The guest broke the contract: the result of the call is bad.
+/// Fails if the guest violated the contract, which makes the call a bad result.
 pub fn read_returns(
     frame: &Bytes,
     commands: usize,
@@ -193,7 +193,7 @@ fn read_one(
     })
 }
 
-/// What each effect counts beside its bytes, so that many small ones cannot take much memory either.
+/// The bytes charged per effect in addition to its data, which bounds the memory of many small effects.
 const EFFECT_OVERHEAD: u64 = 32;
 
 fn read_effects(
@@ -219,7 +219,7 @@ fn read_effects(
                 Effect::Emit { topic, data }
             }
             [1] => Effect::Set {
-                // A guest tells a timer from a client's command by a time that is not 0.
+                // A guest distinguishes timers from clients' commands by a non-zero due time.
                 due: u64::from_le_bytes(reader.array()?).max(1),
                 command: counted(reader, EFFECT_OVERHEAD)?,
             },

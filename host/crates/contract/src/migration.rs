@@ -117,7 +117,7 @@ impl Target<'_> {
             .ok_or_else(|| MigrationError::out_of_fuel(&self.spec.limits))
     }
 
-    /// Returns `None`, and does not switch, if the fuel is not enough.
+    /// Like `finish`, but returns `None` without switching if `max_fuel` is not enough.
     fn finish_within(
         &self,
         rows: &mut Rows,

@@ -1,9 +1,9 @@
-//! Text of guests in logs and on terminals.
+//! Escapes guests' text for logs and terminals.
 
 use std::borrow::Cow;
 
-/// The text on one line, with nothing in it that a terminal or a reader of logs takes for more than
-/// text: control characters, other ends of lines and marks of direction are shown by their escapes.
+/// Returns `text` as one line that is safe for terminals and logs. Escapes control characters other than tab, Unicode
+/// line separators, and bidirectional marks.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(is_more_than_text) {
         return Cow::Borrowed(text);

@@ -31,17 +31,17 @@ pub(crate) use table::check_name;
 pub use table::{Row, RowsSummary, TableSummary};
 pub use tree::{Changes, Compaction, Entries, Live, Store, Tree, TreeFile, TreeFiles};
 
-/// The most tables with rows that one fsm may have. The public constants here are part of the semantics.
+/// The maximum number of non-empty tables per fsm. The public constants here are part of the semantics.
 pub const MAX_TABLES: usize = 256;
 pub const MAX_NAME_BYTES: usize = 128;
 pub const MAX_KEY_BYTES: usize = 1 << 10;
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
-/// Versions that the rows of one table have at a time.
+/// The maximum number of row versions in one table at a time.
 pub const MAX_VERSIONS: usize = 64;
-/// What a row counts beside its key and its value.
+/// The bytes charged per row, in addition to its key and value.
 pub const ROW_OVERHEAD: u64 = 32;
 
-/// A write flushes by itself at so many times the bytes at which a flush is due.
+/// The multiple of the flush threshold at which a write forces a flush.
 const SPILL_FACTOR: u64 = 4;
 
 /// All rows of one machine at one moment. The default has none, and no store: all its rows stay in memory.
@@ -57,7 +57,7 @@ pub struct Rows {
     next_id: u64,
     bytes: u64,
     recent: Recent,
-    /// Bytes of the rows that were deleted since the last flush. The tree has not heard of that.
+    /// The size of the rows deleted since the last flush, which the tree does not reflect yet.
     freed_bytes: u64,
     tree: Option<Arc<dyn Tree>>,
     store: Option<Arc<dyn Store>>,
@@ -66,7 +66,7 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Returns empty rows, which move into this store once they are many.
+    /// Creates an empty set of rows that spills to `store` when it grows large.
     pub fn new(store: Option<Arc<dyn Store>>) -> Self {
         Self {
             store,
@@ -78,7 +78,7 @@ impl Rows {
         self.tables.is_empty()
     }
 
-    /// What counts toward the limit `store_bytes`.
+    /// Returns the size that counts toward the limit `store_bytes`.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -89,7 +89,7 @@ impl Rows {
         sums.fold(0, u64::wrapping_add)
     }
 
-    /// The tables by name; none if there is no row.
+    /// Returns the totals of each table, or `None` if there are no rows.
     pub fn summary(&self) -> Option<RowsSummary> {
         let tables = self.tables.iter().map(|(name, it)| it.summary(name));
         (!self.is_empty()).then(|| RowsSummary {
@@ -106,7 +106,7 @@ impl Rows {
         self.recent.bytes() + self.gaps.memory_bytes()
     }
 
-    /// Counts the possible reads of the disk since the rows were made or read, which a restart would repeat.
+    /// Returns the number of potential disk reads since the rows were created or loaded. A restart would repeat them.
     /// The count differs between replicas.
     pub fn accesses(&self) -> u64 {
         self.accesses
@@ -152,7 +152,7 @@ impl Rows {
         self.replace((name, table), place, old, row, limit)
     }
 
-    /// Deletes a row, and answers whether there was one.
+    /// Deletes a row, and returns true if it existed.
     pub fn remove(&mut self, name: &str, key: &[u8]) -> Result<bool, StoreError> {
         let table = self.table(name).filter(|_| key.len() <= MAX_KEY_BYTES);
         let Some(mut table) = table.cloned() else {
@@ -293,7 +293,7 @@ impl Rows {
         Ok(())
     }
 
-    /// Keeps one long call within bounded memory. Answers whether it has flushed.
+    /// Flushes if needed to bound the memory of a long call. Returns true if it flushed.
     fn spill_if_due(&mut self) -> Result<bool, StoreError> {
         let most = self
             .store
@@ -332,7 +332,7 @@ impl Rows {
     }
 }
 
-/// Rows are a tenant's data, which no log may show.
+/// Omits the rows, which are tenant data and must not be logged.
 impl fmt::Debug for Rows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Rows")

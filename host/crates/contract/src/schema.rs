@@ -1,4 +1,4 @@
-//! The schema of a machine with methods: what can be called, with which arguments, and what it gives (docs/contract.md).
+//! The schema of a machine: its methods, with their parameters and results (docs/contract.md).
 
 mod field_order;
 mod outline;
@@ -15,10 +15,10 @@ pub use self::types::{Mismatch, Primitive, Type};
 use crate::catalog::Declaration;
 use crate::{is_topic, printable, well_formed};
 
-/// The most bytes that a schema may have.
+/// The maximum size of a schema.
 pub const MAX_SCHEMA_BYTES: usize = 256 << 10;
 
-/// The most bytes that the name of a method or parameter may have.
+/// The maximum length of a method's or parameter's name.
 const MAX_NAME_BYTES: usize = 64;
 
 /// The timer method that the host calls after the creation of an fsm and after each upgrade.
@@ -30,7 +30,7 @@ pub const ON_MEMBERS: &str = "on_members";
 /// The timer method with which the SDKs of release 0.3.0 fill new indexes. The host calls it when it calls [`ON_START`].
 pub const FILL_INDEXES: &str = "coracle_fill_indexes";
 
-/// What a plugin with methods says of them. Members that this build does not know are passed over.
+/// A plugin's description of its methods and events. Unknown members are ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Schema {
@@ -52,10 +52,10 @@ pub struct Schema {
 pub struct Method {
     pub name: String,
     pub kind: MethodKind,
-    /// What the method does, for people.
+    /// The method's documentation.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub doc: String,
-    /// None if the machine does not say: it gets any arguments then.
+    /// The parameters, or `None` if they are undeclared and any arguments are accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Vec<Parameter>>,
     #[serde(default)]
@@ -65,15 +65,15 @@ pub struct Method {
     pub checks_first: bool,
 }
 
-/// Who calls a method.
+/// The kind of a method, which determines who may call it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MethodKind {
-    /// Clients through the log, and timers.
+    /// Called by clients through the log, and by timers.
     Command,
-    /// Clients; it changes nothing.
+    /// Called by clients, and read-only.
     Query,
-    /// Only timers.
+    /// Called only by timers.
     Timer,
 }
 
@@ -89,7 +89,7 @@ pub struct Parameter {
     pub optional: bool,
 }
 
-/// A topic, or the beginning of several, and the type of their events.
+/// A topic or topic prefix, and the type of its events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Topic {
@@ -98,7 +98,7 @@ pub struct Topic {
     pub shape: Type,
 }
 
-/// Why bytes are no schema.
+/// An error from decoding a schema.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SchemaError {
@@ -147,16 +147,16 @@ fn listed(names: &[String]) -> String {
     }
 }
 
-/// So much of a name that nobody knows is repeated in an error.
+/// Truncates an untrusted name for an error message.
 fn shortened(name: &str) -> String {
     name.chars().take(2 * MAX_NAME_BYTES).collect()
 }
 
 impl Schema {
-    /// Reads what a plugin has declared.
+    /// Decodes and validates a plugin's schema.
     ///
     /// # Errors
-    /// [`SchemaError`] says what is wrong with it.
+    /// Returns a [`SchemaError`] if the schema is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, SchemaError> {
         if bytes.len() > MAX_SCHEMA_BYTES {
             return Err(SchemaError::TooLarge(bytes.len()));
@@ -191,10 +191,10 @@ impl Schema {
             .filter(|it| it.kind != MethodKind::Timer)
     }
 
-    /// The command or query of this name.
+    /// Returns the command or query called `name`.
     ///
     /// # Errors
-    /// Names those that there are.
+    /// Fails if there is none. The error lists the available methods.
     pub fn find(&self, name: &str) -> Result<&Method, BadCall> {
         let found = self.public().find(|it| it.name == name);
         found.ok_or_else(|| BadCall::UnknownMethod {
@@ -225,7 +225,7 @@ impl Method {
     /// Checks the arguments of a call.
     ///
     /// # Errors
-    /// The first that is unknown, missing or of another type.
+    /// Reports the first argument that is unknown, missing or of the wrong type.
     pub fn check(&self, arguments: &Map<String, Value>) -> Result<(), BadCall> {
         let Some(params) = &self.params else {
             return Ok(());
@@ -266,7 +266,7 @@ impl Method {
 }
 
 impl Method {
-    /// With what `inner` calls its types.
+    /// Formats the method's signature, using `inner` to name its types.
     fn signature(&self, inner: &mut dyn FnMut(&Type) -> String) -> String {
         let Some(params) = &self.params else {
             return format!("{}(...)", self.name);
@@ -283,7 +283,7 @@ impl Method {
     }
 }
 
-/// Its signature, such as `push(job: string, tries?: integer) -> integer`.
+/// Writes the signature, such as `push(job: string, tries?: integer) -> integer`.
 impl std::fmt::Display for Method {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.signature(&mut Type::to_string))

@@ -143,7 +143,7 @@ impl TimerIndex {
         Arc::ptr_eq(&self.schema, schema)
     }
 
-    /// Returns `None` for a timer that only its bytes identify.
+    /// Returns a timer's normalised key, or `None` if only its bytes identify it.
     pub fn key(&self, command: &[u8]) -> Option<TimerKey> {
         let method = &self.schema.methods[*self.methods.get(method_of(command))?];
         if answered_link(command).is_some() {

@@ -1,8 +1,8 @@
-//! JSON may have half a surrogate pair, as JavaScript writes it for a text that is cut within an emoji. Rust's text may not.
+//! Repairs lone surrogates in JSON. JavaScript writes them for text cut within an emoji, but Rust strings forbid them.
 
 use std::borrow::Cow;
 
-/// Replaces each half of a surrogate pair that stands alone by U+FFFD. The result is for reading: pass the original on.
+/// Replaces each lone surrogate with U+FFFD. Use the result only for parsing, and forward the original.
 pub fn well_formed(json: &[u8]) -> Cow<'_, [u8]> {
     let unit = |at: usize| {
         let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;

@@ -95,7 +95,7 @@ impl TableDeclaration {
     }
 }
 
-/// Go writes an empty list or map as null.
+/// Deserializes null as the default value, because Go writes an empty list or map as null.
 pub(super) fn null_as_default<'de, D, T>(from: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,

@@ -26,7 +26,7 @@ const REMARKS: [&str; 4] = ["title", "doc", "description", "x-enum-varnames"];
 const MAX_STEPS: usize = 4_000_000;
 const BYTES_PER_STEP: usize = 64;
 
-/// Ignores titles, documentation, and the order of fields and of an enum's values.
+/// Compares two types, ignoring titles, documentation, and the order of fields and enum values.
 pub(super) fn are_equal(a: &Value, b: &Value) -> bool {
     let mut normalize = |members: &mut Map<String, Value>| {
         members.retain(|name, _| !REMARKS.contains(&name.as_str()));
@@ -80,7 +80,7 @@ fn visit(shape: &mut Value, action: &mut impl FnMut(&mut Map<String, Value>)) {
     }
 }
 
-/// Says what a plugin of `reader_sdk` with the type `new` would lose or misread of an `old` row.
+/// Returns an error if a plugin of `reader_sdk` with the type `new` would lose or misread part of an `old` row.
 pub(super) fn check(old: &Value, new: &Value, reader_sdk: &str) -> Result<(), String> {
     let loss = compare(old, new, reader_sdk);
     match loss.dropped.first() {
@@ -228,7 +228,7 @@ impl Comparison<'_> {
         Ok(loss)
     }
 
-    /// The least that any of the `readers` loses. None of the types is a union or an enum.
+    /// Returns the smallest loss among the `readers`. None of the types is a union or an enum.
     fn best_reader(
         &mut self,
         old: &Value,
@@ -392,7 +392,7 @@ fn format_of(shape: &Value) -> Option<&str> {
     }
 }
 
-/// Ignores the bounds of 64-bit integers, which only some SDKs declare.
+/// Returns a number's range. Ignores the bounds of 64-bit integers, which only some SDKs declare.
 fn range_of(shape: &Value) -> (f64, f64) {
     let bound = |name: &str| {
         shape[name]

@@ -119,7 +119,8 @@ impl<'a> Space<'a> {
                 .sum::<u64>()
     }
 
-    /// While there are dirty keys, the shadows may hold deleted rows, and may therefore exceed the limit.
+    /// Checks the size limit. While there are dirty keys, the shadows may hold deleted rows, so twice the limit is
+    /// allowed.
     pub(super) fn check(&self, rows: &Rows) -> Result<(), MigrationError> {
         let (needed, limit) = (self.needed(rows), self.limits.store_bytes);
         match needed > limit && (needed / 2 > limit || !has_dirty_keys(rows)) {

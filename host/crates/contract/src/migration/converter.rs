@@ -13,7 +13,7 @@ use crate::{
     write_commands,
 };
 
-/// The command with which the host has a plugin convert a row.
+/// The command that makes a plugin convert a row.
 pub const CONVERT: &str = "coracle_convert";
 
 const DROPS_UNKNOWN_FIELDS: u8 = 1;
@@ -23,7 +23,7 @@ const HAS_FORMER_KEY: u8 = 2;
 /// constants, it is part of the semantics.
 const ROW_FUEL_FACTOR: u64 = 8;
 
-/// The fuel that stands for the host's own work on a row, and on each byte.
+/// The fuel charged for the host's work per row and per byte.
 pub(super) const HOST_ROW_FUEL: u64 = 100_000;
 const HOST_BYTE_FUEL: u64 = 64;
 
@@ -186,7 +186,7 @@ pub(super) fn call_as_timer(
     }
 }
 
-/// Appends bytes behind their length.
+/// Appends a length-prefixed byte string.
 pub(super) fn append(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend((bytes.len() as u32).to_le_bytes());
     out.extend(bytes);

@@ -6,16 +6,16 @@ use crate::catalog::key;
 use crate::rows::{RowsError, StoreError};
 use crate::{Explanation, FailureClass, Fault, HitLimit, Limits, printable};
 
-/// The most characters of a reason that are kept. Part of the semantics.
+/// The number of characters to which a reason is truncated. Part of the semantics.
 const MAX_REASON_CHARS: usize = 3000;
 
 /// Why a schema change has not happened.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
-    /// The plugin cannot take over the rows. Every replica finds the same.
+    /// The plugin cannot take over the rows. This is the same on every replica.
     #[error("{}", .0.reason)]
     Failed(Box<Failure>),
-    /// This node has failed, which decides nothing.
+    /// A local fault, which does not decide the outcome of the change.
     #[error(transparent)]
     Host(Fault),
 }

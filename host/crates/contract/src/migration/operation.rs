@@ -23,7 +23,7 @@ pub struct MigrationStatus {
     pub stored_bytes: u64,
 }
 
-/// How far the conversion of one table is.
+/// The progress of one table's conversion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableProgress {
     pub table: String,
@@ -33,7 +33,7 @@ pub struct TableProgress {
 }
 
 impl MigrationStatus {
-    /// Returns none if there is nothing to report.
+    /// Returns the status of `rows`, or `None` if there is nothing to report.
     pub fn of(rows: &Rows) -> Option<Self> {
         let state = rows.has_migration_state().then(|| rows.migration())?;
         let tables = state.backfills.iter().map(|(table, backfill)| {

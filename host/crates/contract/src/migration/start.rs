@@ -6,7 +6,7 @@ use super::{MigrationError, Target, legacy, operation, switch};
 use crate::rows::{Rows, Store};
 use crate::{Environment, Fault, Machine, MachineSpec, Schema, Source};
 
-/// The most bytes of a state that are passed on at once.
+/// The maximum chunk size for reading a state.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// What a start does with rows of another schema.

@@ -5,7 +5,7 @@ use std::io;
 use super::{MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_TABLES, MAX_VALUE_BYTES, MAX_VERSIONS};
 use crate::Fault;
 
-/// This node's files have failed. No guest ever sees that.
+/// A local storage failure. Guests never see it.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error("the files of its tables: {0}")]
@@ -14,7 +14,7 @@ pub enum StoreError {
     Damaged(String),
 }
 
-/// Why a row is not taken. All but the last are the same on every replica.
+/// An error from writing or loading a row. All variants except `Store` are the same on every replica.
 #[derive(Debug, thiserror::Error)]
 pub enum RowsError {
     #[error(
@@ -40,9 +40,9 @@ pub enum RowsError {
 }
 
 impl StoreError {
-    /// Returns true for an error that may pass without a repair: the disk is full, or the node has too many open files.
+    /// Returns true for a transient shortage of disk space, memory or file descriptors.
     pub fn is_lack(&self) -> bool {
-        /// `ENFILE` and `EMFILE`, which have no kind.
+        /// `ENFILE` and `EMFILE` have no `ErrorKind`.
         const TOO_MANY_FILES: [Option<i32>; 2] = [Some(23), Some(24)];
         use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull};
         matches!(self, Self::Io(error) if TOO_MANY_FILES.contains(&error.raw_os_error())

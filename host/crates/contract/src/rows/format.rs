@@ -1,4 +1,4 @@
-//! Rows on their way into a snapshot file and out of it.
+//! The encodings of rows in snapshot files.
 //!
 //! ```text
 //! plain:   for each table by name:  u8 1 | name: bytes
@@ -37,7 +37,7 @@ const MAX_LISTING_BYTES: usize = 64 << 20;
 /// A chunk of plain rows ends with the row that brings it to this size.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// The bytes of rows, in pieces.
+/// An iterator over chunks of encoded rows.
 pub type Chunks<'a> = Box<dyn Iterator<Item = Result<Vec<u8>, StoreError>> + 'a>;
 
 #[derive(Serialize, Deserialize)]
@@ -47,12 +47,12 @@ struct Listing {
     manifest: Vec<u8>,
 }
 
-/// Gives plain rows in chunks. It checks each table against its sums, and ends after an error.
+/// An iterator over chunks of plain rows. It verifies each table's totals, and ends after an error.
 #[derive(Debug)]
 pub struct PlainRows {
-    /// The tables that are not done.
+    /// The remaining tables.
     rows: Rows,
-    /// The next key of the first table, and what its rows so far add up to.
+    /// The current table's next key, and the totals of its rows so far.
     progress: Option<(Bytes, Table)>,
 }
 
@@ -64,7 +64,8 @@ impl Rows {
         }
     }
 
-    /// The form that is soonest written, and the files that it needs: linked if there are any, and else plain.
+    /// Encodes the rows in the fastest form: linked if there are table files, which are also returned, and otherwise
+    /// plain.
     ///
     /// During a schema change the rows are always linked, unless they have no store.
     pub fn linked(&self) -> Result<(Chunks<'_>, Option<TreeFiles>), StoreError> {
@@ -119,7 +120,7 @@ impl Rows {
         record(tag, &encoded.expect("invariant: plain data encodes"), None)
     }
 
-    /// Reads plain rows of at most `limit` bytes. Users bring them too, so nothing is believed.
+    /// Reads plain rows of at most `limit` bytes. The input may be an upload, so it is fully validated.
     pub fn read_plain(
         store: Option<Arc<dyn Store>>,
         input: &mut dyn Read,
@@ -162,7 +163,7 @@ impl Rows {
         }
     }
 
-    /// Reads what [`linked`](Self::linked) gave with these files.
+    /// Reads the output of [`linked`](Self::linked), given its files.
     pub fn read_linked(
         store: Arc<dyn Store>,
         input: &mut dyn Read,
@@ -196,7 +197,7 @@ impl Rows {
             tree: Some(store.open(&listing.manifest, files)?),
             ..Self::new(Some(store))
         };
-        // A merge that was due when they were saved comes with the next flush.
+        // If a merge was due when the rows were saved, the next flush triggers it.
         let on_disk = files.iter().map(|it| it.bytes).fold(0, u64::saturating_add);
         rows.freed_bytes = on_disk.saturating_sub(rows.stored_bytes());
         while let Some(tag) = input.tag()? {
@@ -250,7 +251,7 @@ impl PlainRows {
 impl Iterator for PlainRows {
     type Item = Result<Vec<u8>, StoreError>;
 
-    /// No chunk is empty.
+    /// Returns the next chunk, which is never empty.
     fn next(&mut self) -> Option<Self::Item> {
         let (name, table) = self.rows.tables.first()?;
         let chunk = self.chunk(&name.clone(), &table.clone());

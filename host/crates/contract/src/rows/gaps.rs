@@ -1,29 +1,29 @@
-//! Ranges of places in which a scan has found only deleted rows.
+//! Caches the key ranges in which a scan found only tombstones.
 //!
-//! Those stay in the files until a merge, and cost no fuel. Without gaps, each scan of a queue would step over all jobs that
-//! are done.
+//! Tombstones stay in the files until a merge, and cost no fuel. Without these gaps, each scan of a queue would step
+//! over all completed jobs.
 
 use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 use rpds::RedBlackTreeMapSync as Map;
 
-/// The most gaps that are kept. Beyond that, the half that saves least is forgotten.
+/// The maximum number of gaps. At this limit, the half with the fewest tombstones is evicted.
 const MAX_GAPS: usize = 1024;
 
-/// The memory of a gap between usual keys.
+/// The estimated memory of one gap with typical keys.
 const GAP_BYTES: u64 = 256;
 
 /// The known gaps, by their starts. No two touch.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Gaps(Map<Bytes, Gap>);
 
-/// No row is from `start` to below `end`.
+/// A range `start..end` that contains no rows.
 #[derive(Debug, Clone)]
 pub(super) struct Gap {
     pub(super) start: Bytes,
     pub(super) end: Bytes,
-    /// About how many deleted rows are in it.
+    /// The approximate number of tombstones in the range.
     pub(super) deleted: u64,
 }
 
@@ -72,7 +72,7 @@ impl Gaps {
         self.0.insert_mut(gap.start.clone(), gap);
     }
 
-    /// Splits the gap around a place that has got a row.
+    /// Splits the gap that contains `place`, where a row has been inserted.
     pub(super) fn fill(&mut self, place: &Bytes) {
         let Some(gap) = self.around(place).cloned() else {
             return;
@@ -112,7 +112,7 @@ impl Gaps {
     }
 }
 
-/// The next place in the order of bytes.
+/// Returns the immediate successor of `place` in byte order.
 pub(super) fn after(place: &[u8]) -> Bytes {
     [place, &[0]].concat().into()
 }

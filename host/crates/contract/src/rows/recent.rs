@@ -7,10 +7,10 @@ use rpds::RedBlackTreeMapSync as Map;
 
 use super::table::Row;
 
-/// The memory of a recent write beside its key and its value.
+/// The memory overhead of a recent write, in addition to its key and value.
 const CHANGE_OVERHEAD: u64 = 192;
 
-/// The words at the beginning of a place that the map holds itself: the table's id, and 16 bytes of the key.
+/// The number of leading words of a place that are stored inline: the table's id and 16 bytes of the key.
 const PREFIX_WORDS: usize = 3;
 
 #[derive(Clone, Default)]
@@ -22,16 +22,16 @@ pub(super) struct Recent {
 /// A write that is not in the tree yet.
 #[derive(Debug, Clone)]
 pub(super) struct Change {
-    /// None: it is deleted.
+    /// The new row, or `None` for a deletion.
     pub(super) row: Option<Row>,
-    /// The tree has no such row, so its deletion leaves no trace.
+    /// Whether the row is absent from the tree, so that deleting it needs no tombstone.
     pub(super) is_new: bool,
 }
 
-/// A place, in the order of its bytes. Most comparisons end within the prefix, and are spared a miss of the processor's cache.
+/// A table id and key, ordered bytewise. Most comparisons end in the inline prefix, which avoids a cache miss.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
-    /// Big-endian, and filled up with zeros.
+    /// The leading bytes, big-endian and zero-padded.
     prefix: [u64; PREFIX_WORDS],
     bytes: Bytes,
 }

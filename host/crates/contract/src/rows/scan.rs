@@ -12,10 +12,10 @@ use super::table::{Row, key_of};
 use super::{MAX_KEY_BYTES, Rows};
 use crate::catalog::key::skip_parts;
 
-/// The fewest adjacent deleted rows that are worth a gap. To begin anew behind it costs about as much as to pass them.
+/// The minimum number of adjacent tombstones for a gap. A seek costs about as much as stepping over this many.
 const LEAST_DELETED: u64 = 32;
 
-/// The keys from `start` to below `end`. The default is all of them, ascending.
+/// The key range `start..end`. The default is all keys, ascending.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Range<'a> {
     pub start: &'a [u8],
@@ -26,7 +26,7 @@ pub struct Range<'a> {
 type Entry = Result<(Bytes, Option<Row>), StoreError>;
 
 impl Rows {
-    /// Gives the rows of a range to `take`, with their keys, for as long as that answers true.
+    /// Calls `take` with each key and row in `range`, until it returns false.
     pub fn scan(
         &mut self,
         table: &str,
@@ -36,7 +36,7 @@ impl Rows {
         let Some(table) = self.table(table) else {
             return Ok(());
         };
-        // No key tells a longer bound from its beginning.
+        // Truncating a longer bound does not change how it compares with any key.
         let place = |key: &[u8]| table.place(&key[..key.len().min(MAX_KEY_BYTES + 1)]);
         let (start, end) = (
             place(range.start),
@@ -104,7 +104,7 @@ impl Rows {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Looks for gaps beside some of the rows that are deleted. A query scans a copy, so what it finds is lost.
+    /// Looks for gaps around a sample of the deleted keys. Queries scan a copy, so the gaps that they find are lost.
     pub(super) fn look_for_gaps(&mut self, table: &str, key: &[u8]) -> Result<(), StoreError> {
         if !xxh3_64(key).is_multiple_of(LEAST_DELETED) {
             return Ok(());

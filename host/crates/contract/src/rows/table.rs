@@ -1,4 +1,4 @@
-//! A row, and what the rows of one table add up to.
+//! Rows, and the totals of their tables.
 
 use std::collections::BTreeMap;
 
@@ -12,27 +12,27 @@ use super::{MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES, MAX_VERSIONS, ROW_OV
 pub(super) const ID_BYTES: usize = size_of::<u64>();
 const VERSION_BYTES: usize = size_of::<u32>();
 
-/// A value behind its version, which is little-endian.
+/// A stored row: a little-endian version, followed by the value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row(Bytes);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Table {
-    /// The prefix of the places of its rows, which differs between replicas.
+    /// The key prefix of the table's rows in the tree. It differs between replicas.
     pub(super) id: u64,
     pub(super) bytes: u64,
     pub(super) sum: u64,
     versions: BTreeMap<u32, u64>,
 }
 
-/// What the rows of an fsm add up to. It is the same on every replica, and stands in the header of a snapshot.
+/// The totals of an fsm's rows. They are the same on every replica, and are stored in snapshot headers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowsSummary {
     /// The tables, sorted by name.
     pub tables: Vec<TableSummary>,
 }
 
-/// What the rows of one table add up to.
+/// The totals of one table's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSummary {
     pub name: String,
@@ -102,7 +102,7 @@ impl Table {
         [&self.id.to_be_bytes(), key].concat().into()
     }
 
-    /// Returns the first place behind all places of this table.
+    /// Returns the exclusive upper bound of this table's places.
     pub(super) fn end(&self) -> Bytes {
         Self::new(self.id.saturating_add(1)).place(&[])
     }
@@ -138,7 +138,7 @@ impl Table {
 }
 
 impl RowsSummary {
-    /// What counts toward the limit `store_bytes`.
+    /// Returns the size that counts toward the limit `store_bytes`.
     pub fn bytes(&self) -> u64 {
         self.tables
             .iter()
@@ -146,7 +146,7 @@ impl RowsSummary {
             .fold(0, u64::saturating_add)
     }
 
-    /// The tables without those in which an SDK keeps its own notes.
+    /// Iterates over the tables, excluding the SDKs' metadata tables.
     pub fn visible(&self) -> impl Iterator<Item = &TableSummary> {
         self.tables.iter().filter(|it| !it.name.starts_with('.'))
     }

@@ -1,4 +1,4 @@
-//! What rows ask of the disk. A *place* is the id of a table, big-endian, and then a key.
+//! The storage interface for rows. A *place* is a storage key: the big-endian table id, followed by the row's key.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -12,41 +12,41 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::error::StoreError;
 
-/// Bytes of a file that are checked at once.
+/// The buffer size for verifying a file.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Places in order, each with its bytes. One without is deleted, and costs time all the same.
+/// An ordered iterator over places and values. `None` is a tombstone, which still takes time to scan.
 pub type Entries = Box<dyn Iterator<Item = Result<(Bytes, Option<Bytes>), StoreError>>>;
 
-/// Places in ascending order, each with its new bytes, or none to delete it.
+/// An ascending iterator over places and their new values. `None` deletes a place.
 pub type Changes<'a, 'b> = &'a mut dyn Iterator<Item = (&'b [u8], Option<&'b [u8]>)>;
 
-/// Makes the trees of one process.
+/// A factory for the trees of one process.
 pub trait Store: Send + Sync + fmt::Debug {
     /// The memory of recent writes at which a flush is due.
     fn flush_bytes(&self) -> u64;
 
-    /// An empty tree.
+    /// Creates an empty tree.
     fn create(&self) -> Result<Arc<dyn Tree>, StoreError>;
 
-    /// The tree whose [`Tree::files`] these were. It does not need them to stay.
+    /// Opens a tree from the output of [`Tree::files`]. The caller may delete those files afterwards.
     fn open(&self, manifest: &[u8], files: &[TreeFile]) -> Result<Arc<dyn Tree>, StoreError>;
 }
 
-/// An ordered map on disk. What it holds never changes, although its files do.
+/// An ordered map on disk. Its contents are immutable, although its files may change.
 pub trait Tree: Send + Sync + fmt::Debug {
     fn get(&self, place: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// Returns the entries from `start` to below `end`, which must be greater.
+    /// Returns the entries in `start..end`, which must not be an empty range.
     fn range(&self, start: &[u8], end: &[u8], is_reverse: bool) -> Entries;
 
-    /// Another tree, which has these changes too. It may lose the places that are not `live`.
+    /// Returns a new tree with `changes` applied. It may drop the places that are not `live`.
     fn with(&self, changes: Changes<'_, '_>, live: &Live) -> Result<Arc<dyn Tree>, StoreError>;
 
-    /// The files that it has now.
+    /// Returns the tree's current files.
     fn files(&self) -> Result<TreeFiles, StoreError>;
 
-    /// Fails once any use of the files has found them damaged.
+    /// Fails if any access has found the files corrupt.
     fn check(&self) -> Result<(), StoreError>;
 
     /// Starts to rewrite the files without their deleted rows. The work continues in the successors of this tree.
@@ -68,7 +68,7 @@ pub enum Compaction {
     Incomplete,
 }
 
-/// Which places of a tree are rows.
+/// Describes which of a tree's places belong to existing tables.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 pub struct Live {
     pub(super) ids: BTreeSet<u64>,
@@ -77,13 +77,13 @@ pub struct Live {
     pub bytes: u64,
 }
 
-/// All that it takes to open a tree again.
+/// The data needed to reopen a tree.
 #[derive(Debug, Clone)]
 pub struct TreeFiles {
-    /// The store's description of the files, which nobody else reads.
+    /// The store's opaque description of the files.
     pub manifest: Vec<u8>,
     pub files: Vec<TreeFile>,
-    /// The files stay while this does.
+    /// Keeps the files from being deleted.
     pub pin: Arc<dyn Any + Send + Sync>,
 }
 
@@ -92,7 +92,7 @@ pub struct TreeFiles {
 pub struct TreeFile {
     pub path: PathBuf,
     pub bytes: u64,
-    /// XXH3 of all its bytes.
+    /// The XXH3 hash of the whole file.
     pub checksum: u128,
 }
 
@@ -113,7 +113,7 @@ impl TreeFile {
         }
     }
 
-    /// Gives the file a second name, which must be free. Where the file system has no links, that is a durable copy.
+    /// Hard-links the file to the new path `to`, or makes a durable copy if linking fails.
     pub fn link(&self, to: &Path) -> io::Result<()> {
         fs::hard_link(&self.path, to).or_else(|_| {
             let (mut file, mut copy) = (fs::File::open(&self.path)?, fs::File::create_new(to)?);
@@ -124,7 +124,7 @@ impl TreeFile {
 }
 
 impl Live {
-    /// False for a place in a table that was cleared. That also holds for every tree that comes of this one.
+    /// Returns false for a place in a cleared table. That result also holds for all trees derived from this one.
     pub fn has(&self, place: &[u8]) -> bool {
         let id = place.first_chunk().map(|id| u64::from_be_bytes(*id));
         id.is_none_or(|id| id >= self.next_id || self.ids.contains(&id))

@@ -1,34 +1,34 @@
-//! A schema for people: a type that has a name is written out once, and is called by that name elsewhere.
+//! A human-readable schema, in which each named type is defined once and referenced by name.
 
 use std::collections::BTreeMap;
 
 use super::{MethodKind, Schema, Type};
 use crate::printable;
 
-/// The declarations of a schema, each as one line of harmless text.
+/// The declarations of a schema, each as one line of printable text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outline {
     /// The signature of each method, in the order of the schema.
     pub methods: Vec<String>,
-    /// Each topic with the type of its events, likewise.
+    /// Each topic with its event type, in the order of the schema.
     pub events: Vec<String>,
-    /// The types that those name. The second of two types with one name is `NAME#2`.
+    /// The named types that methods and events use. The second type with the same name is `NAME#2`.
     pub types: BTreeMap<String, Definition>,
 }
 
-/// What the name of a type stands for.
+/// The definition of a named type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Definition {
-    /// Such as `{id: string, lines: list<Line>}`.
+    /// The type's notation, such as `{id: string, lines: list<Line>}`.
     pub notation: String,
-    /// If it is a record, each field by its name, such as `id: string`.
+    /// A record's fields by name, each in a form such as `id: string`.
     pub fields: BTreeMap<String, String>,
 }
 
 impl Schema {
-    /// The schema as people read it.
+    /// Returns a human-readable form of the schema.
     pub fn outline(&self) -> Outline {
         let (mut names, mut outline) = (Names::default(), Outline::default());
         for method in &self.methods {
@@ -45,7 +45,7 @@ impl Schema {
 }
 
 impl MethodKind {
-    /// What schemas call it.
+    /// Returns the kind's name, as written in schemas.
     pub fn word(self) -> &'static str {
         match self {
             Self::Command => "command",
@@ -57,7 +57,7 @@ impl MethodKind {
 
 #[derive(Default)]
 struct Names {
-    /// By title, and then by notation.
+    /// The assigned names, by title and then by notation.
     given: BTreeMap<String, BTreeMap<String, String>>,
     types: BTreeMap<String, Definition>,
 }

@@ -10,27 +10,27 @@ use serde_json::{Map, Number, Value};
 use super::field_order::{self, Position};
 use crate::printable;
 
-/// Characters of a wrong value that an error repeats.
+/// The maximum number of characters of an invalid value that an error quotes.
 const SHOWN: usize = 80;
 
-/// Parts of a value that one check looks at. Alternatives multiply the work, and a tenant writes both the type and the
-/// value. What is left unchecked is the machine's to refuse.
+/// The work limit of one check. Unions multiply the work, and a tenant controls both the type and the value. The
+/// machine must validate whatever remains unchecked.
 const MAX_STEPS: u32 = 100_000;
 
-/// A set of JSON values; all of them if nothing is said.
+/// A set of JSON values. The default allows any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Type {
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub primitive: Option<Primitive>,
-    /// The author's name for it.
+    /// The author's name for the type.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
-    /// What its values stand for, such as `uuid`. Like the next two, it is for generated clients, and is not checked.
+    /// The values' format, such as `uuid`. This and the next two fields are unchecked hints for generated clients.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "note")]
     pub format: Option<String>,
-    /// The most digits behind the seconds of a `date-time`.
+    /// The maximum number of fractional-second digits of a `date-time`.
     #[serde(rename = "x-fraction-digits", deserialize_with = "note")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fraction_digits: Option<u8>,
@@ -38,32 +38,32 @@ pub struct Type {
     #[serde(rename = "x-enum-varnames", deserialize_with = "note")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value_names: Option<Vec<String>>,
-    /// One of these values.
+    /// The allowed values of an enum.
     #[serde(rename = "enum", skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<Value>,
-    /// A value of one of these types.
+    /// The alternatives of a union.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub any_of: Vec<Self>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub minimum: Option<Number>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maximum: Option<Number>,
-    /// The items of a list.
+    /// The item type of a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<Box<Self>>,
-    /// The items of a tuple, which has no others.
+    /// The item types of a tuple, which allows no further items.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prefix_items: Vec<Self>,
     /// The fields of a record.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", with = "field_order")]
     pub properties: BTreeMap<String, Self>,
-    /// Those of them that must be there.
+    /// The names of a record's required fields.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub required: Vec<String>,
-    /// The values of a map.
+    /// The value type of a map.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub additional_properties: Option<Box<Self>>,
-    /// What the keys of a map stand for. They are not checked.
+    /// The key type of a map. Keys are not checked.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "note")]
     pub property_names: Option<Box<Self>>,
     /// The type of a map's keys, where `property_names` does not give it. Only clients with exact types use this
@@ -71,16 +71,16 @@ pub struct Type {
     #[serde(rename = "x-keys", deserialize_with = "note")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<Box<Self>>,
-    /// Whether a list stands for a set.
+    /// Whether a list represents a set.
     #[serde(rename = "x-set", deserialize_with = "note")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_set: Option<bool>,
-    /// Set if this is the type of a record's field.
+    /// The field's position, if this is the type of a record's field.
     #[serde(skip)]
     pub(super) position: Position,
 }
 
-/// Reads a member that earlier releases pass over, so a plugin that has it in another form must still load.
+/// Deserializes a member leniently. Earlier releases ignore it, so a plugin with another form must still load.
 fn note<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
     Ok(serde_json::from_value(Value::deserialize(from)?).ok())
 }
@@ -98,19 +98,19 @@ pub enum Primitive {
     Object,
 }
 
-/// A value that is not of its type.
+/// A value that does not match its type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{}` is {found}: want {wanted}", printable(.path))]
 #[non_exhaustive]
 pub struct Mismatch {
-    /// The way to it, such as `lines[0].count`.
+    /// The path to the value, such as `lines[0].count`.
     pub path: String,
     pub found: String,
     pub wanted: String,
 }
 
 impl Mismatch {
-    /// This mismatch as seen from what has the value under this name or index.
+    /// Prepends a field name or index to the path.
     pub(super) fn within(mut self, step: &str) -> Self {
         let is_field = !self.path.is_empty() && !self.path.starts_with('[');
         let step: String = step.chars().take(SHOWN).collect();
@@ -119,11 +119,11 @@ impl Mismatch {
     }
 }
 
-/// A mismatch before it is put into words: most are those of alternatives, and are dropped.
+/// An unformatted mismatch. Formatting is deferred, because most come from a union's alternatives and are dropped.
 struct Miss<'a> {
     wanted: &'a Type,
     found: Option<&'a Value>,
-    /// From the value outwards.
+    /// The path, innermost step first.
     steps: Vec<String>,
 }
 
@@ -135,10 +135,10 @@ impl Miss<'_> {
 }
 
 impl Type {
-    /// Checks a value.
+    /// Checks a value against this type.
     ///
     /// # Errors
-    /// The first part of it that does not fit.
+    /// Reports the first part of the value that does not match.
     pub fn check(&self, value: &Value) -> Result<(), Mismatch> {
         let mut left = MAX_STEPS;
         self.walk(value, &mut left).map_err(|miss| {
@@ -237,7 +237,7 @@ impl Primitive {
         match self {
             Self::Null => value.is_null(),
             Self::Boolean => value.is_boolean(),
-            // One beyond 64 bits is read as a float.
+            // An integer beyond 64 bits is parsed as a float.
             Self::Integer => value.as_f64().is_some_and(|it| it.fract() == 0.0),
             Self::Number => value.is_number(),
             Self::String => value.is_string(),
@@ -248,7 +248,7 @@ impl Primitive {
 }
 
 impl Type {
-    /// With what `inner` calls the types within it. `fields` gets those of a record.
+    /// Formats the type, using `inner` to name nested types. A record's fields are also added to `fields`.
     pub(super) fn notation(
         &self,
         inner: &mut dyn FnMut(&Self) -> String,
@@ -285,7 +285,7 @@ impl Type {
     }
 }
 
-/// In a short notation like that of TypeScript, on one line.
+/// Writes the type on one line, in a TypeScript-like notation.
 impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.notation(&mut Self::to_string, &mut BTreeMap::new()))

@@ -20,7 +20,7 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// Returns `None` if the arguments are not a JSON object, or take too many steps.
+    /// Normalises a command's arguments. Returns `None` if they are not a JSON object, or take too many steps.
     pub(super) fn read(method: &Method, command: &[u8]) -> Option<Self> {
         let (_, text) = str::from_utf8(command).ok()?.split_once(' ')?;
         let (json, numbers) = extract_numbers(text);
@@ -244,7 +244,7 @@ impl<'a> Reader<'a> {
         Some(if let [only] = fitting[..] { only } else { &ANY })
     }
 
-    /// Looks at the kind of a value, and at the fields and tags of a record.
+    /// Checks a value's kind, and a record's fields and tags, against `shape`.
     fn fits(&mut self, shape: &Type, value: &Value) -> Option<bool> {
         let mut fits =
             shape.primitive.is_none_or(|kind| kind.has(value)) && self.allows(shape, value)?;
