@@ -1,6 +1,6 @@
-//! What one process that compiles may use: all that any plugin is promised, or less where this node has less.
+//! The resource limits of a compiler process: the full amount guaranteed to every plugin, or less on a small node.
 //!
-//! A compilation that fails with less says nothing of the plugin.
+//! A compilation that fails with less than the full amount is not the plugin's fault.
 
 use std::sync::Arc;
 
@@ -10,36 +10,36 @@ use crate::budget::{Budget, Share};
 use crate::compile::STACK_BYTES;
 use crate::stage::StageError;
 
-/// Memory that compiling a plugin may take.
+/// The maximum memory for compiling a plugin.
 pub(crate) const MEMORY_BYTES: u64 = 1 << 30;
-/// Processor time that it may take, over all threads.
+/// The maximum CPU time for compiling a plugin, summed over all threads.
 pub(crate) const PROCESSOR_SECONDS: u64 = 120;
-/// Threads that compile functions beside it: each needs memory of its own.
+/// The number of helper threads that compile functions. Each needs its own memory.
 const HELPERS: usize = 4;
-/// The stack of each.
+/// The stack size of each helper thread.
 pub(crate) const HELPER_STACK_BYTES: usize = 16 << 20;
-/// Stacks are address space until they are used, but count as memory.
+/// The full allowance. It includes the stacks, which count as memory even while unused.
 pub(crate) const FULL_BYTES: u64 =
     MEMORY_BYTES + (STACK_BYTES + HELPERS * HELPER_STACK_BYTES) as u64;
-/// With less, not even the smallest plugin is compiled.
+/// The minimum memory for compiling even the smallest plugin.
 const LEAST_BYTES: u64 = 48 << 20;
-/// Addresses for the compiler itself and for one memory of the plugin.
+/// The address space for the compiler itself and for one of the plugin's memories.
 const FULL_ADDRESSES: u64 = 8 << 30;
 
-/// The memory of the node that compilers can have.
+/// The node's memory that is available to compilers.
 #[derive(Debug)]
 pub(crate) struct Compilers {
-    /// What guests can never take.
+    /// The memory reserved for compilers, which guests cannot use.
     own: Arc<Budget>,
     guests: Arc<Budget>,
-    /// For both together.
+    /// The total for compilers and guests.
     all_bytes: u64,
 }
 
-/// What one compiler may use. Nobody else gets that memory until this is dropped.
+/// The memory reserved for one compiler, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Allowance {
-    /// With its stacks.
+    /// The size of the reservation, including stacks.
     pub(crate) bytes: u64,
     _shares: [Share; 2],
 }
@@ -57,7 +57,7 @@ impl Compilers {
         }
     }
 
-    /// As much as there is, but for a quarter of what the guests have left: they go on meanwhile.
+    /// Reserves as much of the full allowance as possible, but leaves running guests a quarter of their free memory.
     pub(crate) fn allow(&self) -> Result<Allowance, StageError> {
         let wanted = within_hard_limit(Resource::Data, FULL_BYTES);
         let (mut own, mut borrowed) = (self.own.share(), self.guests.share());
@@ -77,12 +77,12 @@ impl Compilers {
 }
 
 impl Allowance {
-    /// Fewer threads need less memory.
+    /// Returns the number of helper threads, which is reduced when memory is short.
     pub(crate) fn helpers(&self) -> usize {
         if self.bytes < FULL_BYTES { 1 } else { HELPERS }
     }
 
-    /// Why it is this node's fault if the compiler gets no more memory; none if the plugin has had all that it may.
+    /// Returns the local error to report if the compiler runs out of memory, or `None` if it had the full allowance.
     pub(crate) fn lack_of_memory(&self) -> Option<StageError> {
         let addresses = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
         let (bytes, of) = if within_hard_limit(Resource::Data, FULL_BYTES) == self.bytes
@@ -106,7 +106,7 @@ impl Allowance {
     }
 }
 
-/// The stack of a compiler that has so much memory in all. A plugin can make it use all of it.
+/// Returns the stack size for a compiler with `all_bytes` of memory. A plugin can make it use the whole stack.
 pub(crate) fn stack_bytes(all_bytes: u64) -> usize {
     if all_bytes < FULL_BYTES {
         (all_bytes / 8) as usize
@@ -115,12 +115,12 @@ pub(crate) fn stack_bytes(all_bytes: u64) -> usize {
     }
 }
 
-/// The seconds after which a compiler is told to end. At the hard limit it would be killed without a word.
+/// Returns a compiler's soft CPU limit in seconds. It stays below the hard limit, which kills without a diagnostic.
 pub(crate) fn processor_seconds() -> u64 {
     within_hard_limit(Resource::Cpu, PROCESSOR_SECONDS + 1).saturating_sub(1)
 }
 
-/// No process may raise a hard limit.
+/// Clamps `wanted` to the hard limit, which the process cannot raise.
 pub(crate) fn within_hard_limit(resource: Resource, wanted: u64) -> u64 {
     getrlimit(resource)
         .maximum

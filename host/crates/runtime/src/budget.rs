@@ -1,9 +1,7 @@
-//! The memory that this node has for guests, over all fsms and their readers, and for what it keeps
-//! because of them.
+//! The node-wide memory budget for guests, their query instances, and the data that the node keeps for them.
 //!
-//! An fsm's own limit is the same on every replica, and breaking it is an outcome that all of them see. This
-//! budget is the node's own affair: what does not fit into it never shows in a guest. Its fsm pauses on this
-//! node and is tried again.
+//! An fsm's own limit is the same on every replica, and exceeding it is a replicated outcome. This budget is local, and
+//! guests never observe it: when it is exhausted, the fsm pauses on this node and is retried.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,27 +12,27 @@ use rustix::process::{Resource, getrlimit};
 use crate::flush::Flusher;
 use crate::image::Arena;
 
-/// What there is for the guests of this node.
+/// The resources that this node's guests share.
 #[derive(Debug, Clone)]
 pub(crate) struct Budgets {
-    /// Memory that they use.
+    /// The budget for memory in use.
     pub(crate) memory: Arc<Budget>,
-    /// Addresses set aside for their memories, used or not.
+    /// The budget for reserved address space, whether used or not.
     pub(crate) addresses: Arc<Budget>,
-    /// Where the pages of their images are. The process that compiles has none.
+    /// The storage for images' pages. The compiler process has none.
     pub(crate) arena: Option<Arc<Arena>>,
-    /// Where their rows are; none: in memory.
+    /// The store for rows, or `None` to keep them in memory.
     pub(crate) store: Option<Arc<dyn Store>>,
     pub(crate) flusher: Arc<Flusher>,
 }
 
-/// Half of the addresses that a process has on most machines.
+/// Half of a process's address space on most machines.
 const ADDRESSES: u64 = 64 << 40;
 
-/// Of a limited address space, what is left to the node's own threads and heaps.
+/// The part of a limited address space that is reserved for the node's own threads and heaps.
 const OWN_ADDRESSES: u64 = 3 << 30;
 
-/// How much there is of something, and how much of it is in use.
+/// The limit and current use of a resource.
 #[derive(Debug)]
 pub(crate) struct Budget {
     of: &'static str,
@@ -42,14 +40,14 @@ pub(crate) struct Budget {
     used: AtomicU64,
 }
 
-/// Bytes that somebody has taken; given back when this is dropped.
+/// A reservation from a budget, which is released on drop.
 #[derive(Debug)]
 pub struct Share {
     budget: Arc<Budget>,
     bytes: u64,
 }
 
-/// There is not enough left.
+/// The error for a reservation that exceeds its budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the guests of this node use {used} of the {limit} bytes of {of} that they may have together, \
@@ -64,7 +62,7 @@ pub(crate) struct NoMemory {
 
 impl Budgets {
     pub(crate) fn new(memory_bytes: u64, arena: Option<Arena>) -> Self {
-        // The process that compiles may not ask.
+        // The confined compiler process may not query its limits.
         let addresses = arena.as_ref().map_or(ADDRESSES, |_| addresses());
         Self {
             memory: Budget::new("memory (limits.guest_memory_bytes)", memory_bytes),
@@ -76,7 +74,7 @@ impl Budgets {
     }
 }
 
-/// The addresses that guests can have: fewer under `ulimit -v`, and where the kernel has only 39 bits of them.
+/// Returns the address space for guests. It is smaller under `ulimit -v`, and on kernels with 39-bit addresses.
 fn addresses() -> u64 {
     let limit = getrlimit(Resource::As).current;
     let granted = limit.map(|limit| limit.saturating_sub(OWN_ADDRESSES));
@@ -91,12 +89,12 @@ impl Budget {
         Arc::new(Self { of, limit, used })
     }
 
-    /// How much of it is in use, and how much there is.
+    /// Returns the amount in use and the limit.
     pub(crate) fn state(&self) -> (u64, u64) {
         (self.used.load(Ordering::Relaxed), self.limit)
     }
 
-    /// Nothing yet, of this budget.
+    /// Creates an empty reservation.
     pub(crate) fn share(self: &Arc<Self>) -> Share {
         Share {
             budget: Arc::clone(self),
@@ -106,12 +104,12 @@ impl Budget {
 }
 
 impl Share {
-    /// Nothing yet, of the same budget.
+    /// Creates an empty reservation from the same budget.
     pub(crate) fn another(&self) -> Self {
         self.budget.share()
     }
 
-    /// Takes more.
+    /// Reserves `bytes` more, or fails if that exceeds the budget.
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), NoMemory> {
         let Budget { of, limit, used } = &*self.budget;
         let fits = |used: u64| used.checked_add(bytes).filter(|used| used <= limit);
@@ -129,7 +127,7 @@ impl Share {
         }
     }
 
-    /// Takes as much of this as there is, and says how much that was.
+    /// Reserves up to `bytes` more, and returns the amount reserved.
     pub(crate) fn grow_up_to(&mut self, bytes: u64) -> u64 {
         let Budget { limit, used, .. } = &*self.budget;
         let there = |used: u64| bytes.min(limit.saturating_sub(used));
@@ -140,8 +138,7 @@ impl Share {
         taken
     }
 
-    /// Takes exactly so much, whether it is there or not: for what cannot be refused. Whoever wants more
-    /// meets the limit then.
+    /// Sets the reservation even if it exceeds the budget, for memory that cannot be refused. Later requests then fail.
     pub fn set(&mut self, bytes: u64) {
         let used = &self.budget.used;
         used.fetch_add(bytes, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Compiled code on disk: never replicated, never trusted without this node's own signature.
+//! The disk cache of compiled code. It is never replicated, and is trusted only with this node's MAC.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,18 +15,18 @@ use crate::functions::Packs;
 use crate::secret::{MAC_BYTES, Secret};
 use crate::stage::StageError;
 
-/// Most files of a cache that has a capacity.
+/// The maximum number of files in a cache that has a capacity.
 const MAX_FILES: usize = 1024;
 
-/// Largest file that is read: some times what the largest component compiles to.
+/// The maximum size of a cached file, which is several times the code of the largest component.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
-/// What compiled code is made from and for.
+/// Identifies compiled code by its plugin, epoch and engine.
 #[derive(Debug)]
 pub(crate) struct CacheKey {
     digest: [u8; 32],
     epoch: u32,
-    /// Hash of the engine's version, its knobs and the target.
+    /// A hash of the engine's version, settings and target.
     compatibility: u64,
 }
 
@@ -41,7 +41,7 @@ impl CacheKey {
         }
     }
 
-    /// The name of its file.
+    /// Returns the name of the cache file.
     pub(crate) fn file(&self) -> String {
         let digest = self.digest.iter().map(|byte| format!("{byte:02x}"));
         let digest: String = digest.collect();
@@ -63,11 +63,11 @@ impl CacheKey {
 pub(crate) struct Cache {
     folder: PathBuf,
     secret: Secret,
-    /// Bytes of the disk that stay free.
+    /// The disk space to leave free.
     reserve: u64,
-    /// With one, the folder serves commands that can do without it, and nobody says what to remove.
+    /// If set, the cache is best-effort and evicts files by itself, as command-line tools need.
     capacity: Option<Capacity>,
-    /// Tells builds of such a command apart. A newer one must not take an older one's word that a plugin is sound.
+    /// Identifies the build of such a tool, so that a newer build does not trust an older one's validation.
     program: String,
 }
 
@@ -100,7 +100,7 @@ impl Cache {
         Packs::open(&self.folder, &self.secret, scope.as_bytes(), spare)
     }
 
-    /// Also recreates the folder, which a cache cleaner may delete at any time.
+    /// Returns the free disk space. Also recreates the folder, which a cache cleaner may delete at any time.
     fn free_bytes(&self) -> Result<u64, StageError> {
         create_folder(&self.folder)?;
         let room = rustix::fs::statvfs(&self.folder);
@@ -108,7 +108,7 @@ impl Cache {
         Ok(room.f_bavail.saturating_mul(room.f_frsize))
     }
 
-    /// What was compiled earlier, if there is such a file and it is ours.
+    /// Loads cached code, if the file exists and has a valid MAC.
     pub(crate) fn load(&self, key: &CacheKey) -> Result<Option<Compiled>, StageError> {
         let path = self.folder.join(key.file());
         let bytes = match read(&path) {
@@ -147,7 +147,7 @@ impl Cache {
         gone(fs::remove_file(&path)).map_err(|source| failed("remove", &path, &source))
     }
 
-    /// Removes all compiled code but that of these keys: it is of other engines, or unfinished.
+    /// Removes all compiled code except the files in `keys`, including unfinished files and those of other engines.
     pub(crate) fn retain(&self, keys: &BTreeSet<String>) -> Result<(), StageError> {
         if self.capacity.is_some() {
             return Ok(());
@@ -168,7 +168,7 @@ impl Cache {
         Ok(())
     }
 
-    /// Keeps what was just compiled, if there is room.
+    /// Caches compiled code, if there is enough disk space.
     pub(crate) fn store(&self, key: &CacheKey, compiled: &Compiled) -> Result<(), StageError> {
         let written = self.write(key, compiled);
         let Some(capacity) = self.capacity else {
@@ -185,7 +185,7 @@ impl Cache {
         Ok(())
     }
 
-    /// Temporary file, then rename. Nothing depends on it being durable.
+    /// Writes a temporary file and renames it. The cache need not be durable, so there is no fsync.
     fn write(&self, key: &CacheKey, compiled: &Compiled) -> Result<(), StageError> {
         let code = postcard::to_stdvec(compiled);
         let code = code.map_err(|error| StageError::Compile(error.to_string()))?;
@@ -199,7 +199,7 @@ impl Cache {
             );
             return Ok(());
         }
-        // Another node may write the same.
+        // Another node may be writing the same file.
         let temporary = path.with_extension(format!("tmp-{}", std::process::id()));
         let write = || {
             let mut options = fs::File::options();
@@ -229,7 +229,7 @@ fn create_folder(folder: &Path) -> Result<(), StageError> {
     created.map_err(|source| failed("create", folder, &source))
 }
 
-/// The length and the time of this program's file.
+/// Returns the size and modification time of the running executable.
 fn program() -> Option<String> {
     let about = fs::metadata(coracle_os::own_program().ok()?).ok()?;
     Some(format!("{} {:?}", about.len(), about.modified().ok()?))
@@ -241,7 +241,7 @@ fn is_code(name: &str) -> bool {
     digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Counts a file that somebody else has removed as removed.
+/// Treats a missing file as successfully removed.
 fn gone(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -249,7 +249,7 @@ fn gone(removed: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// The whole file; `None` if it is larger than any that is written here.
+/// Reads a whole file, or returns `None` if it exceeds `MAX_FILE_BYTES`.
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = fs::File::open(path)?;
     let length = file.metadata()?.len();
@@ -257,13 +257,13 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         return Ok(None);
     }
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
-    // It may have grown since.
+    // The file may have grown since its size was checked.
     file.take(length).read_to_end(&mut bytes)?;
     Ok(Some(bytes))
 }
 
-/// The engine offers its compatibility only through `Hash`; the standard hasher may differ between
-/// builds of the standard library.
+/// A SHA-256 `Hasher`. The engine exposes its compatibility only through `Hash`, and the standard hasher may differ
+/// between Rust releases.
 struct StableHash(Sha256);
 
 impl Hasher for StableHash {

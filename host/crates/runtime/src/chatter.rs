@@ -1,40 +1,39 @@
-//! How much a plugin may write into the log of its node, and for which fsm it does.
+//! Rate-limits a plugin's log output and attributes it to an fsm.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How often the count begins anew.
+/// The length of the rate limit's window.
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// Bytes of text that a plugin may write in that time, over all its instances of one tenant. One call may write less
-/// (`log_bytes`), but there may be many calls.
+/// The maximum output per window of one plugin's instances in one tenant. `log_bytes` limits only single calls.
 const MAX_BYTES: u64 = 256 << 10;
 
-/// What stands before the text in each line of the log, beside the fsm's name: time, level, where it comes from. Without
-/// it a plugin that writes a letter at a time would fill fifty times as much.
+/// The bytes charged per line for its time, level and target. Otherwise, a plugin that writes one character per line
+/// could log fifty times as much.
 const LINE_BYTES: u64 = 80;
 
 /// The level of a warning, as guests number it.
 const WARN: u8 = 3;
 
-/// The fsm that instances run for. It is asked for each line, since a node that has just started may not know all yet.
+/// Identifies the fsm of an instance. It is queried for each line, because a starting node may not know the names yet.
 pub trait Speaker: Debug + Send + Sync {
-    /// The id of its group.
+    /// Returns the id of the fsm's group.
     fn group(&self) -> u64;
 
-    /// Its name.
+    /// Returns the fsm's name, if known.
     fn fsm(&self) -> Option<&str>;
 
-    /// Its tenant.
+    /// Returns the fsm's tenant, if known.
     fn tenant(&self) -> Option<&str>;
 
-    /// Hears each line that its guests write, whatever the level of the node's log. Levels go from 0, trace, to 4, error.
+    /// Receives each line from the fsm's guests, regardless of the node's log level. Levels are 0 (trace) to 4 (error).
     fn hear(&self, _level: u8, _line: &str) {}
 }
 
-/// What a plugin has written lately, by tenant. Nothing of this shows in a guest.
+/// A plugin's log rate limiter, per tenant. Guests cannot observe it.
 #[derive(Debug, Default)]
 pub(crate) struct Chatter {
     lately: Mutex<BTreeMap<String, Lately>>,
@@ -47,17 +46,17 @@ struct Lately {
     is_cut: bool,
 }
 
-/// The way of one instance into the log.
+/// An instance's handle to the node's log.
 #[derive(Debug, Default)]
 pub(crate) struct Voice {
     pub(crate) chatter: Arc<Chatter>,
     pub(crate) speaker: Option<Arc<dyn Speaker>>,
-    /// Its calls are repetitions.
+    /// Whether output is suppressed because the calls are replays.
     pub(crate) is_silent: bool,
 }
 
 impl Voice {
-    /// Whether a line with so many bytes of text may be written now. Says so when the first one is not.
+    /// Returns true if a line of `text` bytes is within the rate limit. Logs a warning for the first dropped line.
     pub(crate) fn admits(&self, text: usize) -> bool {
         let bytes = (text + self.names().0.map_or(0, str::len)) as u64 + LINE_BYTES;
         let tenant = self.speaker.as_ref().and_then(|it| it.tenant());
@@ -86,7 +85,7 @@ impl Voice {
         false
     }
 
-    /// The names stand before the text, so that no guest can pass for another.
+    /// Logs a line. The fsm's name precedes the text, so that a guest cannot impersonate another.
     pub(crate) fn log(&self, level: u8, line: &str) {
         if let Some(speaker) = &self.speaker {
             speaker.hear(level, line);

@@ -1,7 +1,6 @@
-//! From a component's bytes to machine code: read, check, instrument, compile, and ask what it is.
+//! Parses, validates, instruments and compiles a component, and calls its `describe`.
 //!
-//! All of this handles bytes that somebody else has written, so a node has it done by a process of its
-//! own (see [`crate::process`]).
+//! The input is untrusted, so a node runs this in a separate process (see [`crate::process`]).
 
 use std::sync::Arc;
 use std::thread;
@@ -24,10 +23,10 @@ use crate::libraries::{Libraries, Loaded, Split, split};
 use crate::lines::Lines;
 use crate::stage::{Caps, MAX_LABEL, StageError};
 
-/// Stack of the thread that reads and runs the plugin. The reader is recursive.
+/// The stack size of the thread that parses and runs the plugin. The parser is recursive.
 pub(crate) const STACK_BYTES: usize = 256 << 20;
 
-/// What a compiler is told beside the component's bytes.
+/// The options for one compilation.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) epoch: Epoch,
@@ -36,25 +35,25 @@ pub(crate) struct Order {
     pub(crate) depth_counter: bool,
 }
 
-/// A component as machine code, and what it says of itself.
+/// A compiled component and its metadata.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Compiled {
     pub(crate) name: String,
     pub(crate) version: String,
     pub(crate) code: Vec<u8>,
-    /// What an instance takes beside its memories and tables.
+    /// The memory per instance, excluding linear memories and tables.
     pub(crate) instance_bytes: u64,
     pub(crate) lines: Lines,
-    /// How many globals its images have, or why it has none.
+    /// The number of globals in an image, or the reason why the plugin cannot be imaged.
     pub(crate) globals: Result<u32, Obstacle>,
-    /// What it has declared of its methods.
+    /// The encoded schema that the plugin declared.
     pub(crate) schema: Option<Vec<u8>>,
     /// The core modules that `code` imports.
     pub(crate) libraries: Libraries,
 }
 
 impl Compiled {
-    /// Its methods, if it has any.
+    /// Decodes the schema, if the plugin has methods.
     pub(crate) fn schema(&self, epoch: &Epoch) -> Result<Option<Schema>, StageError> {
         let Some(bytes) = &self.schema else {
             return Ok(None);
@@ -69,8 +68,7 @@ impl Compiled {
     }
 }
 
-/// Compiles a component on a thread with such a stack. What was compiled of `functions` is not compiled
-/// again.
+/// Compiles a component on a thread with `stack_bytes` of stack, reusing the code cached in `functions`.
 pub(crate) fn compile(
     order: &Order,
     bytes: &[u8],
@@ -111,11 +109,12 @@ fn compile_here(
         let kept = config.enable_incremental_compilation(functions);
         kept.map_err(not_compiled)?;
     }
-    // A plugin with images needs none of the engine's code between components. Lines go by offsets in the whole.
+    // Split only imaged plugins, which need no adapter code between components, and only without line tables, whose
+    // offsets refer to the whole component.
     let may_split = order.optimiser && MEASURED && globals.is_ok() && lines.is_empty();
     let parts = functions.filter(|_| may_split).and_then(|functions| {
         let split = split(&instrumented, inspection.core_imports())?;
-        // Only what fails as a whole is refused, as it is on a node without a cache.
+        // On failure, compile the whole component, so that the result matches a node without a cache.
         in_parts(&order.epoch, &split, &inspection, &config, &functions).ok()?
     });
     let (component, libraries, loaded) = match parts {
@@ -155,7 +154,7 @@ fn compile_here(
     Ok(compiled)
 }
 
-/// Compiles one library after the other, and then the rest, all with the optimiser. None if a frame does not fit.
+/// Compiles each library and then the rest, with the optimiser. Returns `None` if a frame exceeds its estimate.
 fn in_parts(
     epoch: &Epoch,
     split: &Split<'_>,
@@ -163,7 +162,7 @@ fn in_parts(
     config: &Config,
     functions: &Functions,
 ) -> Result<Option<(Component, Libraries, Loaded)>, StageError> {
-    // This one keeps no single functions, which would only slow a library's first compilation.
+    // This engine has no function cache, which would only slow a library's first compilation.
     let engine = new_engine(&deterministic_config(epoch))?;
     let codes = split.libraries.iter().map(|library| {
         functions.library(library.bytes, || engine.precompile_module(library.bytes))
@@ -185,8 +184,7 @@ fn in_parts(
     Ok(fits.then_some((component, libraries, loaded)))
 }
 
-/// Compiles with the optimiser, unless it keeps so many values that the code has forgotten that the frames
-/// are larger than they were taken to be.
+/// Compiles with the optimiser, and falls back to unoptimised code if a stack frame exceeds its estimate.
 fn native(
     order: &Order,
     inspection: &Inspection,
@@ -222,8 +220,8 @@ fn new_engine(config: &Config) -> Result<wasmtime::Engine, StageError> {
     wasmtime::Engine::new(config).map_err(|error| StageError::Engine(format!("{error:#}")))
 }
 
-/// Whether components within it pass strings to each other. The engine converts these by functions of its own,
-/// which it names so, and for which nobody pays: a call that costs nothing could take a second.
+/// Returns true if nested components pass strings to each other, which shows in the names of the engine's transcoders.
+/// Transcoding uses no fuel, so a free call could take a second.
 fn converts_strings(code: &[u8]) -> bool {
     const NAME: &[u8] = b"component-transcode-";
     code.windows(NAME.len()).any(|name| name == NAME)

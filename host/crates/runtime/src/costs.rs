@@ -1,33 +1,31 @@
-//! What instructions cost in fuel from epoch 2 on, so that fuel is a fair clock.
+//! The fuel costs of instructions from epoch 2 on, chosen so that fuel approximates time.
 //!
-//! Most instructions cost 1, and the `kv` plugin's own code does some ten of them in a nanosecond. An
-//! instruction that takes longer costs more, so that no sequence takes more than ten times as long for a
-//! unit of fuel. `coracle-bench --dearest` searches for the sequence that is furthest off.
+//! Most instructions cost 1, and the `kv` plugin runs about ten of them per nanosecond. Slower instructions cost more,
+//! so that no sequence takes more than ten times as long per unit of fuel. `coracle-bench --dearest` searches for the
+//! worst sequence.
 //!
-//! One thing has no fair price: a load that misses all caches takes a hundred times as long as one that
-//! does not, and nobody knows which of them will. Such a guest is slower than its fuel says. It has a share
-//! of the processor like every other one, so it loses time of its own.
+//! Cache misses cannot be priced: a load that misses all caches is a hundred times slower, and is unpredictable. Such a
+//! guest runs slower than its fuel suggests. It still gets only its share of the CPU, so it delays only itself.
 
 use wasmtime::OperatorCost;
 
 /// A jump.
 const JUMP: u8 = 2;
-/// The beginning of a loop, where it is checked in each round how much fuel is left.
+/// A loop header, which checks the remaining fuel in each iteration.
 const LOOP: u8 = 6;
-/// A call, with the work of coming back.
+/// A call, including its return.
 const CALL: u8 = 8;
 /// A call through a table, whose entry has to be checked.
 const CALL_INDIRECT: u8 = 16;
-/// A float that is rounded to a whole number.
+/// Rounding a float to an integer value.
 const ROUNDING: u8 = 10;
-/// A division of whole numbers.
+/// An integer division or remainder.
 const DIVISION: u8 = 16;
-/// What may have to do with a float that is too small for its exponent (subnormal): some processors take a
-/// hundred times as long for those, and nobody knows which will come.
+/// A float operation that may meet subnormal values. They are unpredictable, and a hundred times slower on some CPUs.
 const SMALL_FLOAT: u8 = 40;
-/// An instruction for which the engine's own code is called.
+/// An instruction that calls into the engine.
 const ENGINE: u8 = 40;
-/// An instruction for which the engine asks who may have more memory.
+/// An instruction that consults the resource limiter.
 const GROWTH: u8 = 160;
 
 /// The costs of epoch 2. Replicas agree only if they never change.

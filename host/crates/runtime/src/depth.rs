@@ -1,16 +1,15 @@
-//! The depth counter: an instrumentation pass that ends a recursion at the same call on every
-//! replica, long before the native stack does.
+//! The depth counter, an instrumentation pass that makes stack overflows deterministic.
 //!
-//! Each core module gets a global that holds how many bytes of stack are left. A function takes the
-//! estimated bytes of its frame from it and gives them back at its end; when nothing is left, it
-//! calls `TRIP_NAME`, which traps. A function whose whole call tree is known and small is left
-//! as it is: such a tree ends by itself, and only one of them is on the stack at a time.
+//! It ends a recursion at the same call on every replica, long before the native stack runs out. Each core module gets
+//! a global with the remaining stack bytes. A function subtracts its estimated frame size on entry, and adds it back on
+//! exit. When nothing remains, it calls `TRIP_NAME`, which traps. Functions with a small, fully known call tree are not
+//! counted: such a tree is finite, and only one is on the stack at a time.
 //!
-//! A stack in linear memory usually ends before: where a function begins with LLVM's prologue, it is
-//! checked that its frame fits, for what would follow is an access out of bounds like any other.
+//! The shadow stack in linear memory usually runs out first. Functions with LLVM's prologue therefore check that their
+//! frame fits, because the overflow would otherwise look like any out-of-bounds access.
 //!
-//! A wrapped body is `prologue block BODY end epilogue`: the block stands where the function's own
-//! label was, so branches keep their depths and only `return` becomes a branch.
+//! A wrapped body is `prologue block BODY end epilogue`. The block replaces the function's own label, so branches keep
+//! their depths and only `return` becomes a branch.
 
 use wasm_encoder::{
     BlockType, CodeSection, ConstExpr, Encode, Function, FunctionSection, GlobalSection,
@@ -28,10 +27,10 @@ use crate::stage::StageError;
 /// A call tree that needs no more than this is not counted.
 const UNCOUNTED_BYTES: u64 = 64 << 10;
 
-/// Instructions that check the stack in linear memory.
+/// The number of instructions in the check of the shadow stack.
 const SHADOW_CHECK_LEN: usize = 6;
 
-/// Instructions at the end of a wrapped body.
+/// The number of instructions in a wrapped body's epilogue.
 const EPILOGUE_LEN: usize = 5;
 
 /// The function that traps when the stack is used up; the innermost frame of such a trap.
@@ -70,7 +69,7 @@ pub(crate) fn instrument(
     })
 }
 
-/// How many instructions stand before a function's own, if the pass has added so many in all. Its own follow one for one.
+/// Returns the prologue's length, given the total number of added instructions. The originals follow one for one.
 pub(crate) fn prologue_len(added: usize) -> usize {
     match added {
         ..=SHADOW_CHECK_LEN => added,
@@ -78,7 +77,7 @@ pub(crate) fn prologue_len(added: usize) -> usize {
     }
 }
 
-/// What is the same for all modules.
+/// The parameters that all modules share.
 #[derive(Clone, Copy)]
 struct Pass<'a> {
     epoch: &'a Epoch,
@@ -86,7 +85,7 @@ struct Pass<'a> {
     budget: u64,
 }
 
-/// Which functions are counted: those whose call tree is unknown, endless or large.
+/// Selects the functions to count: those whose call tree is unknown, recursive or large.
 fn counted_functions(module: &ModuleFacts, epoch: &Epoch) -> Vec<bool> {
     tree_bytes(module, epoch)
         .into_iter()
@@ -94,8 +93,7 @@ fn counted_functions(module: &ModuleFacts, epoch: &Epoch) -> Vec<bool> {
         .collect()
 }
 
-/// Per function the bytes its call tree needs, none if that is not known: it calls an import,
-/// calls through a table, or is part of a cycle.
+/// Returns the stack size of each function's call tree, or `None` if it has an import, an indirect call or a cycle.
 fn tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
     enum State {
         New,
@@ -109,7 +107,7 @@ fn tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
             .map(|i| i as usize)
     };
     for root in 0..module.functions.len() {
-        // A stack of our own, for a chain of calls may be as long as the module.
+        // Use an explicit stack, because a call chain may be as long as the module.
         let mut path = vec![root];
         while let Some(&function) = path.last() {
             let facts = &module.functions[function];
@@ -123,7 +121,7 @@ fn tree_bytes(module: &ModuleFacts, epoch: &Epoch) -> Vec<Option<u64>> {
                 path.extend(fresh.filter(|callee| matches!(states[*callee], State::New)));
                 continue;
             }
-            // All callees are done, but those on the way here: they make a cycle.
+            // All callees are done, except those on the current path, which form a cycle.
             let deepest = facts.calls.iter().try_fold(0, |deepest: u64, call| {
                 match callee(*call).map(|callee| &states[callee]) {
                     Some(State::Done(Some(bytes))) => Some(deepest.max(*bytes)),
@@ -151,7 +149,7 @@ fn is_opaque(function: &FunctionFacts, module: &ModuleFacts) -> bool {
     function.indirect || calls.any(|call| *call < module.imported_functions)
 }
 
-/// What a function takes from the counter.
+/// Returns the bytes that a function subtracts from the counter.
 fn frame(function: &FunctionFacts, module: &ModuleFacts, epoch: &Epoch) -> u64 {
     match is_opaque(function, module) {
         true => function.frame + epoch.import_frame,
@@ -290,7 +288,7 @@ impl ModulePass<'_> {
         Ok(encoded(&code))
     }
 
-    /// The body behind a check that its frame in linear memory fits.
+    /// Prepends a check that the function's frame fits on the shadow stack.
     fn checked(
         &self,
         data: &[u8],

@@ -1,4 +1,4 @@
-//! The engine: one per process, every knob set explicitly.
+//! The process-wide engine and its deterministic configuration.
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -27,24 +27,22 @@ use crate::stage::{Caps, Plugin, StageError};
 /// The versions of the contract `coracle:fsm` that this crate serves, oldest first.
 pub const CONTRACTS: &[&str] = &["0.1.0", coracle_contract::timer_values::CONTRACT];
 
-/// Native stack that guest code may use: four times what the depth counter gives out before it trips
-/// ([`Epoch::stack_bytes`]), because its unit is an estimate of a native frame; and what `frames.rs` lets the
-/// last function of a recursion have, which is not counted.
+/// The native stack for guest code. It is four times the depth counter's budget ([`Epoch::stack_bytes`]), because the
+/// counter only estimates frames, plus the uncounted leaf frame that `frames.rs` allows.
 pub(crate) const WASM_STACK_BYTES: usize = (64 + 2) << 20;
 
-/// The stack that a thread must have before it calls `Plugin::start`, `Instance::apply`
-/// or `Instance::query`: what guests may use and room for the host's own frames. It is address
-/// space; only what a guest really uses becomes memory.
+/// The stack size that a thread needs to call `Plugin::start`, `Instance::apply` or `Instance::query`. It covers the
+/// guest's and the host's frames. Only the part that is used takes physical memory.
 pub const STACK_BYTES: usize = WASM_STACK_BYTES + (8 << 20);
 
 /// Innermost frames of a guest that are shown when it traps. The first ten may be those of a panic.
 const BACKTRACE_FRAMES: NonZeroUsize = NonZeroUsize::new(32).unwrap();
 
-/// Address space reserved per linear memory: all a 32-bit memory can ever need, so that growth
-/// never moves it and never fails for want of a neighbour.
+/// The address space reserved per linear memory. It covers all 32-bit addresses, so that growth never moves the memory
+/// or collides with another mapping.
 pub(crate) const MEMORY_RESERVATION: u64 = 4 << 30;
 
-/// What a guest module may use in every epoch. Everything else is refused when it is staged.
+/// The WebAssembly features allowed in every epoch. Staging rejects all others.
 pub(crate) const FEATURES: WasmFeatures = WasmFeatures::MUTABLE_GLOBAL
     .union(WasmFeatures::SATURATING_FLOAT_TO_INT)
     .union(WasmFeatures::SIGN_EXTENSION)
@@ -55,41 +53,40 @@ pub(crate) const FEATURES: WasmFeatures = WasmFeatures::MUTABLE_GLOBAL
     .union(WasmFeatures::EXTENDED_CONST)
     .union(WasmFeatures::COMPONENT_MODEL);
 
-/// How to make an [`Engine`].
+/// The options for creating an [`Engine`].
 #[derive(Clone)]
 pub struct EngineOptions {
-    /// Folder of compiled code; none: compile at every start.
+    /// The folder for compiled code, or `None` to compile at every start.
     pub cache: Option<PathBuf>,
-    /// Bytes of the disk that compiled code leaves free. What has no room is compiled at every start.
+    /// The disk space that the cache leaves free. Code that does not fit is compiled at every start.
     pub cache_reserve_bytes: u64,
-    /// Most bytes of whole plugins in that folder, for commands that can do without it: the least recently used go, and a
-    /// file that fails is no error. None: [`Engine::forget`] and [`Engine::retain`] say what goes.
+    /// The maximum size of the cached plugins, for command-line tools. If set, the least recently used files are
+    /// evicted and I/O errors are ignored. Otherwise, only [`Engine::forget`] and [`Engine::retain`] remove files.
     pub cache_bytes: Option<u64>,
-    /// Known to this node only; proves that compiled code is its own. Must not change while the
-    /// folder is kept (the code would only be compiled again).
+    /// The node's private key for authenticating cached code. Changing it causes recompilation.
     pub node_secret: [u8; 32],
-    /// Caps on what is compiled.
+    /// The size limits for plugins.
     pub caps: Caps,
-    /// The program that compiles in a process of its own: it must call [`serve_compiler`](crate::serve_compiler)
-    /// when it is told [`COMPILE`](crate::COMPILE). None: plugins are compiled in this process, which a hostile
-    /// one can end.
+    /// The program that compiles in a separate process. Given the argument [`COMPILE`](crate::COMPILE), it must call
+    /// [`serve_compiler`](crate::serve_compiler). With `None`, plugins compile in this process, which a hostile plugin
+    /// can crash.
     pub compiler: Option<PathBuf>,
-    /// That process also runs where it cannot give up its system calls.
+    /// Whether the compiler process may run where seccomp is unavailable.
     pub unconfined: bool,
-    /// Keep the code of each function and shared library in `cache` too. The next build of a plugin has most of them, and is ready sooner.
+    /// Whether to also cache individual functions and shared libraries, which speeds up a plugin's next build.
     pub remember: bool,
-    /// The epochs that it runs, oldest first.
+    /// The supported epochs, oldest first.
     pub epochs: &'static [Epoch],
     /// Memory for all guests together, with their code.
     pub guest_memory_bytes: u64,
-    /// Memory for them and the processes that compile, together.
+    /// The total memory for guests and compiler processes.
     pub memory_bytes: u64,
-    /// The quickest that it may use. A slower one only to compare: it is what an older kernel has.
+    /// The fastest paging mode allowed. Lower it only to compare with the behaviour of older kernels.
     pub paging: Paging,
-    /// Off only to compare: outcomes are the same without it.
+    /// Whether to optimise the code. Disable it only for comparisons; outcomes are the same.
     pub optimiser: bool,
-    /// Off only to measure what the depth counter costs: without it a recursion without end is a
-    /// host fault. Never off where commands are replicated.
+    /// Whether to add the depth counter. Without it, infinite recursion is a host fault, so disable it only to measure
+    /// its cost, and never for replicated commands.
     pub depth_counter: bool,
 }
 
@@ -126,7 +123,7 @@ impl fmt::Debug for EngineOptions {
 
 /// Compiles plugins and runs them. One per process.
 pub struct Engine {
-    /// By epoch, oldest first.
+    /// One wasmtime engine per epoch, oldest first.
     epochs: Vec<(Epoch, wasmtime::Engine)>,
     cache: Option<Cache>,
     caps: Caps,
@@ -138,11 +135,10 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Makes the engine.
+    /// Creates the engine.
     ///
     /// # Errors
-    /// [`StageError::Engine`] if this machine cannot run it; [`StageError::Cache`] if the folder
-    /// cannot be made.
+    /// [`StageError::Engine`] if this machine is unsupported, or [`StageError::Cache`] if the folder cannot be created.
     pub fn new(options: EngineOptions) -> Result<Self, StageError> {
         let epochs = options.epochs.iter().map(|epoch| {
             let engine = wasmtime::Engine::new(&deterministic_config(epoch));
@@ -150,7 +146,7 @@ impl Engine {
             Ok((*epoch, engine))
         });
         let cache = match options.cache {
-            // Code without the counter must never be taken for code with it.
+            // Never cache code without the depth counter, which could be mistaken for instrumented code.
             Some(folder) if options.depth_counter => {
                 let reserve = options.cache_reserve_bytes;
                 Some(Cache::open(
@@ -182,7 +178,7 @@ impl Engine {
         })
     }
 
-    /// Has the guests keep their rows in this store instead of in memory.
+    /// Makes guests keep their rows in `store` instead of in memory.
     #[must_use]
     pub fn with_store(mut self, store: Arc<dyn rows::Store>) -> Self {
         self.budgets.store = Some(store);
@@ -193,37 +189,37 @@ impl Engine {
         self.budgets.store.clone()
     }
 
-    /// A share of the memory for guests, for what the node keeps because of one.
+    /// Returns an empty reservation of guest memory, for data that the node keeps on a guest's behalf.
     pub fn share(&self) -> Share {
         self.budgets.memory.share()
     }
 
-    /// How much of that memory is in use, and how much there is.
+    /// Returns the guest memory in use and its limit.
     pub fn memory(&self) -> (u64, u64) {
         self.budgets.memory.state()
     }
 
-    /// How many memories of guests this process has addresses for.
+    /// Returns the number of linear memories that fit in the guests' address space.
     pub fn memories(&self) -> u64 {
         self.budgets.addresses.state().1 / MEMORY_RESERVATION
     }
 
-    /// The paging that the kernel lets it use.
+    /// Returns the paging mode in use.
     pub fn paging(&self) -> Paging {
         let arena = self.budgets.arena.as_ref();
         arena.map_or(Paging::Copied, |arena| arena.paging())
     }
 
-    /// The newest epoch that it runs.
+    /// Returns the newest supported epoch.
     pub fn newest(&self) -> u32 {
         self.epochs.last().map_or(0, |(epoch, _)| epoch.number)
     }
 
-    /// Checks that the engine knows the rules that a state machine runs under. Replicas must not run an entry by
-    /// other rules than those it was written under.
+    /// Checks that the engine supports a machine's contract and epoch. An entry must never run under other rules than
+    /// it was written for.
     ///
     /// # Errors
-    /// [`Fault::Unsupported`] says what it runs instead.
+    /// Returns [`Fault::Unsupported`], which lists the supported versions.
     pub fn knows(&self, spec: &MachineSpec) -> Result<(), Fault> {
         let unknown = |what: &str, runs: String| {
             Fault::Unsupported(format!(
@@ -245,11 +241,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Verifies a plugin, instruments and compiles it for the newest epoch, and asks it what it is. Takes
-    /// from 10 ms (a Rust plugin) to many seconds (an interpreter).
+    /// Validates, instruments and compiles a plugin for the newest epoch, and calls its `describe`. This takes from 10
+    /// ms (a Rust plugin) to many seconds (an interpreter).
     ///
     /// # Errors
-    /// [`StageError`] says what is wrong with the bytes.
+    /// Returns a [`StageError`] if the plugin is invalid or cannot be compiled.
     pub fn stage(&self, bytes: &[u8]) -> Result<Plugin, StageError> {
         self.stage_for(bytes, self.newest())
     }
@@ -262,11 +258,11 @@ impl Engine {
         self.stage_as(bytes, epoch, Some(""))
     }
 
-    /// Stages a plugin with the functions that were compiled for a tenant before. A plugin for everybody has the empty name, and
-    /// one whose tenant is unknown shares nothing.
+    /// Stages a plugin, reusing the functions cached for `tenant`. Pass the empty name for a plugin that all tenants
+    /// share, or `None` to use no function cache.
     ///
     /// # Errors
-    /// [`StageError`] says what is wrong with the bytes.
+    /// Returns a [`StageError`] if the plugin is invalid or cannot be compiled.
     pub fn stage_as(
         &self,
         bytes: &[u8],
@@ -281,7 +277,7 @@ impl Engine {
         if let Some(cache) = &self.cache
             && let Some(compiled) = cache.load(&key)?
         {
-            // An honest file of another build of the engine is of no use. But to compile again makes no room.
+            // Recompile if an authentic file comes from another engine build. That does not help when memory is short.
             let loaded = load(*epoch, engine, &self.budgets, compiled);
             if matches!(loaded, Ok(_) | Err(StageError::NoMemory(_))) {
                 return loaded;
@@ -299,7 +295,7 @@ impl Engine {
         let store = packs.clone().map(|packs| packs as Arc<dyn Store>);
         let compiled = match &self.compiler {
             Some(compiler) => match compiler.compile(&order, bytes, store.as_deref()) {
-                // Keeping functions takes time and memory too, for which no plugin may be refused.
+                // Caching costs time and memory, which must not cause a plugin's rejection. Retry without it.
                 Err(StageError::TooDear { .. }) if store.is_some() => {
                     drop((store, packs));
                     return self.stage_as(bytes, epoch.number, None);
@@ -333,8 +329,7 @@ impl Engine {
         self.keys(plugin).try_for_each(|key| cache.remove(&key))
     }
 
-    /// Removes all compiled code but that of these plugins: of them, what this engine cannot load. Only
-    /// before anything is compiled.
+    /// Removes all cached code except this engine's code for `plugins`. Call this only before compiling anything.
     ///
     /// # Errors
     /// [`StageError::Cache`] if a file cannot be removed.
@@ -346,7 +341,7 @@ impl Engine {
         cache.retain(&keys.map(|key| key.file()).collect())
     }
 
-    /// Under which the code of a plugin is kept, for each epoch.
+    /// Returns a plugin's cache key for each epoch.
     fn keys(&self, plugin: &Digest) -> impl Iterator<Item = CacheKey> {
         let epochs = self.epochs.iter();
         epochs.map(|(epoch, engine)| CacheKey::new(plugin.0, epoch.number, engine))
@@ -357,7 +352,7 @@ impl Engine {
     }
 }
 
-/// The plugin in machine code that this node has made.
+/// Loads and links machine code that this node has compiled.
 fn load(
     epoch: Epoch,
     engine: &wasmtime::Engine,
@@ -392,9 +387,9 @@ impl fmt::Debug for Engine {
     }
 }
 
-/// All that decides what a guest computes, in one place (docs/design.md, "Determinism"). Every proposal is on or off
-/// by [`FEATURES`]; the other knobs are set even where their default is what we want, so that an
-/// update of the engine cannot change them.
+/// Returns all engine settings that affect a guest's results (docs/design.md, "Determinism"). [`FEATURES`] selects the
+/// proposals. Other settings are explicit even where they match the default, so that an engine update cannot change
+/// them.
 pub(crate) fn deterministic_config(epoch: &Epoch) -> Config {
     let costs = match epoch.fair_costs {
         true => fair(),

@@ -1,41 +1,40 @@
-//! Engine epochs: the rules under which guests run.
+//! Engine epochs: the versioned rules under which guests run.
 //!
-//! All replicas must compute the same from an entry, and must still do so when it is replayed years
-//! later. So whatever decides what a guest computes or what it costs is never changed; a new row is
-//! added here, and each fsm says by number which row it runs under. It moves on at a checkpoint, when
-//! every node of the cluster has the new row (docs/determinism.md).
+//! All replicas must compute the same result from an entry, even when it is replayed years later. Anything that affects
+//! a guest's results or fuel is therefore never changed; a new epoch is added instead. Each fsm records its epoch, and
+//! moves to a newer one at a checkpoint once all nodes support it (docs/determinism.md).
 //!
-//! What has no column is the same in all epochs: the knobs of the engine
-//! ([`crate::engine::deterministic_config`]), the price of random bytes, and the contract.
+//! Everything without a field in `Epoch` is the same in all epochs: the engine's settings
+//! ([`crate::engine::deterministic_config`]), the cost of random bytes, and the contract.
 
 use serde::{Deserialize, Serialize};
 
 /// The rules of one epoch. A plugin that one epoch accepts must be accepted by all later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {
-    /// The number by which entries and snapshots name it.
+    /// The number that identifies the epoch in entries and snapshots.
     pub number: u32,
-    /// Fuel of an import's call, whatever it does: the host's work is not metered otherwise.
+    /// The base fuel for calling any import, which accounts for the host's unmetered work.
     pub import_fuel: u64,
     /// Estimated bytes of stack that one component's guest frames may use, all its modules together.
     pub stack_bytes: u64,
-    /// What is added to the estimated frame of a function that calls imports, or through a table, where
-    /// imports may stand: the host has frames of its own where it calls the guest back.
+    /// The bytes added to the estimated frame of a function that may call an import, directly or through a table. They
+    /// cover the host's frames when it calls back into the guest.
     pub import_frame: u64,
-    /// Commands whose fuel one call gets at most, however many commands it applies. If that is not enough,
-    /// the commands are applied one by one, so one that spins costs its neighbours little.
+    /// The maximum number of commands whose fuel one call receives. If that is not enough, the commands run one by one,
+    /// so a spinning command delays the others only briefly.
     pub group_commands: u64,
-    /// Whether instructions cost what they take (`costs.rs`); otherwise each costs one.
+    /// Whether instructions are weighted by cost (`costs.rs`). Otherwise, each costs one.
     pub fair_costs: bool,
     /// Whether a module may have several memories.
     pub many_memories: bool,
-    /// The earliest time that the monotonic clock shows. Go ends where it shows zero.
+    /// The minimum value of the monotonic clock. Go aborts if it reads zero.
     pub first_moment: u64,
     /// Whether the host takes images of the plugins that allow it (docs/images.md).
     pub images: bool,
 }
 
-/// Pinned by the vectors in tests/runtime/golden.rs.
+/// The first epoch, pinned by the vectors in tests/runtime/golden.rs.
 const FIRST: Epoch = Epoch {
     number: 1,
     import_fuel: 100,
@@ -61,13 +60,13 @@ const SECOND: Epoch = Epoch {
     ..FIRST
 };
 
-/// Nothing changes for guests. Nodes that run it read entries with sessions.
+/// The third epoch, which adds sessions to log entries and changes nothing for guests.
 const THIRD: Epoch = Epoch {
     number: 3,
     ..SECOND
 };
 
-/// Nothing changes within a call. A checkpoint saves an image where it can, and the guest does not notice it.
+/// The fourth epoch, in which checkpoints save images where possible. Calls behave as before.
 const FOURTH: Epoch = Epoch {
     number: 4,
     images: true,
@@ -77,8 +76,7 @@ const FOURTH: Epoch = Epoch {
 /// The epochs that this build runs, oldest first.
 pub const EPOCHS: &[Epoch] = &[FIRST, SECOND, THIRD, FOURTH];
 
-/// The [`EPOCHS`] and one that exists for tests only, in which calls of imports are dear and recursion
-/// ends early. A release build does not have it.
+/// The [`EPOCHS`], plus a test epoch with expensive imports and a small stack. Release builds omit it.
 #[cfg(debug_assertions)]
 pub const TEST_EPOCHS: &[Epoch] = &[
     FIRST,

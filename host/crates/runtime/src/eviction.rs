@@ -1,10 +1,10 @@
-//! Keeps the files of a cache within a capacity. A file's time of modification is that of its last use.
+//! Evicts the least recently used files of a cache. A file's modification time records its last use.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// A file that was not used for so long goes even if there is room: its tenant or its engine may be gone.
+/// The idle time after which a file is evicted even if there is space, since its tenant or engine may be gone.
 pub(crate) const MAX_IDLE: Duration = Duration::from_hours(30 * 24);
 
 #[derive(Debug, Clone, Copy)]
@@ -17,11 +17,11 @@ pub(crate) struct Capacity {
 
 /// Notes that a file was used.
 pub(crate) fn touch(file: &File) {
-    // Otherwise it only goes sooner.
+    // A failure only makes the file's eviction earlier.
     let _ = file.set_modified(SystemTime::now());
 }
 
-/// Removes the least recently used of these files, and returns the others, beginning with the one used last.
+/// Evicts cached files to fit `capacity`, and returns the rest, most recently used first.
 pub(crate) fn trim(
     folder: &Path,
     is_cached: impl Fn(&str) -> bool,
@@ -40,7 +40,7 @@ pub(crate) fn trim(
     for (used, bytes, path) in files.into_iter().rev() {
         let is_idle = used.elapsed().is_ok_and(|idle| idle > capacity.idle);
         if is_idle || bytes > room || kept.len() == capacity.files {
-            // Another process may have been quicker. What stays is tried again next time.
+            // Another process may have removed the file. Other failures are retried next time.
             let _ = fs::remove_file(path);
         } else {
             room -= bytes;

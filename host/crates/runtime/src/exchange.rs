@@ -1,8 +1,7 @@
-//! How a snapshot's bytes cross from the guest's thread to the caller's.
+//! Streams a snapshot between the guest's thread and the caller's thread.
 //!
-//! Imports may only use what the store owns, but sinks and sources are borrowed from the caller.
-//! So a call that needs one runs on a thread of its own (which then has the stack that guests
-//! need), and the caller serves it until it returns.
+//! Imports can use only data that the store owns, but sinks and sources are borrowed from the caller. Such a call
+//! therefore runs on its own thread, with a guest-sized stack, while the caller's thread serves it.
 
 use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
@@ -17,23 +16,22 @@ use crate::engine::STACK_BYTES;
 use crate::fault::HostError;
 use crate::urgency::Urgency;
 
-/// Bytes that cross at once, whatever the guest asks for: it may read or write byte by byte, or all of its
-/// memory in one piece.
+/// The chunk size between the threads, regardless of the sizes that the guest reads or writes.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Chunks on their way to a sink.
+/// The maximum number of chunks queued for a sink.
 const CHUNKS_IN_FLIGHT: usize = 4;
 
 thread_local! {
     static TIME_BESIDE: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// The processor time of all `snapshot` and `restore` calls of this thread. Its own clock misses that.
+/// Returns the CPU time of this thread's `snapshot` and `restore` calls, which its own CPU clock does not include.
 pub fn time_beside() -> Duration {
     TIME_BESIDE.get()
 }
 
-/// The guest's end of a sink. What is left in it crosses when it is dropped.
+/// The guest's end of a sink. Buffered bytes are flushed on drop.
 #[derive(Debug)]
 pub(crate) struct SinkPort {
     chunks: BufWriter<Outgoing>,
@@ -58,7 +56,7 @@ impl Write for Outgoing {
 }
 
 impl SinkPort {
-    /// Hands bytes over; false if they do not fit into the snapshot's limit.
+    /// Writes `bytes`, or returns false if they would exceed the snapshot's limit.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<bool, HostError> {
         let Some(left) = self.left.checked_sub(bytes.len() as u64) else {
             return Ok(false);
@@ -96,7 +94,7 @@ impl Read for Incoming {
 }
 
 impl SourcePort {
-    /// Exactly `len` bytes unless the source ends before.
+    /// Reads `len` bytes, or fewer at the end of the source.
     pub(crate) fn read(&mut self, len: usize) -> Result<Vec<u8>, HostError> {
         let mut bytes = Vec::new();
         let read = self.0.by_ref().take(len as u64).read_to_end(&mut bytes);
@@ -105,8 +103,7 @@ impl SourcePort {
     }
 }
 
-/// Runs `call` on a thread of its own while this thread feeds `sink`. The port is gone when the
-/// call is over, for the call consumes it.
+/// Runs `call` on a new thread while this thread writes to `sink`. The call consumes the port, which ends the stream.
 pub(crate) fn with_sink<T: Send>(
     sink: &mut dyn Sink,
     limit: u64,
@@ -159,7 +156,8 @@ pub(crate) fn with_source<T: Send>(
     )
 }
 
-/// A failure of the server explains the call's, so it comes first.
+/// Runs `call` on a new thread and `serve` on this one. An error from `serve` is the root cause, so it takes
+/// precedence.
 fn beside<T: Send>(
     call: impl FnOnce() -> Result<T, Fault> + Send,
     serve: impl FnOnce() -> Result<(), String>,
@@ -169,7 +167,7 @@ fn beside<T: Send>(
             .name("coracle-state".into())
             .stack_size(STACK_BYTES)
             .spawn_scoped(scope, || {
-                // If it cannot be changed, it goes on as urgently as the thread that waits for it.
+                // On failure, the thread keeps its parent's priority.
                 let _unchanged = Urgency::Patient.apply();
                 (call(), clock_gettime(ClockId::ThreadCPUTime))
             })

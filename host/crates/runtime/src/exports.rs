@@ -1,4 +1,4 @@
-//! The guest's exports, and how an instance of them comes to be.
+//! Links a guest, finds its exports, and instantiates it.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::timer_log::TimerLog;
 /// Bytes that `describe` may return, both labels together.
 const DESCRIPTION_BYTES: usize = 4 << 10;
 
-/// Handles of resources that an instance may have. Part of the semantics.
+/// The maximum number of resource handles per instance. Part of the semantics.
 pub(crate) const MAX_HANDLES: usize = 100_000;
 
 /// Types of the functions as the engine checks them.
@@ -35,7 +35,7 @@ pub(crate) type Started = (Result<(), Vec<u8>>,);
 pub(crate) type Applied = (Vec<u8>,);
 pub(crate) type Answered = (Result<Vec<u8>, Vec<u8>>,);
 
-/// What a plugin says of itself.
+/// A plugin's name and version, as returned by `describe`.
 #[derive(ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct Description {
@@ -54,7 +54,7 @@ pub(crate) struct Exports {
 }
 
 impl Exports {
-    /// A plugin that is imaged can do without `snapshot` and `restore`.
+    /// Looks up the contract's exports. `snapshot` and `restore` are optional for an imaged plugin.
     pub(crate) fn find(component: &Component, is_imaged: bool) -> Result<Self, StageError> {
         let machine = component
             .get_export_index(None, MACHINE)
@@ -121,24 +121,24 @@ impl Functions {
 /// A component compiled and linked for one epoch.
 pub(crate) struct Guest {
     pub(crate) epoch: Epoch,
-    /// Whether the plugin wants to know who gives a command.
+    /// Whether the plugin imports the caller interface.
     pub(crate) asks_caller: bool,
-    /// Whether the plugin imports what only nodes with the feature `methods` have.
+    /// Whether the plugin's imports need the feature `methods`.
     pub(crate) imports_methods: bool,
-    /// Whether the plugin imports what only nodes with the feature `store` have.
+    /// Whether the plugin's imports need the feature `store`.
     pub(crate) imports_store: bool,
-    /// Whether the plugin imports what only nodes with the feature `rows` have.
+    /// Whether the plugin's imports need the feature `rows`.
     pub(crate) imports_rows: bool,
-    /// Its methods, if it has declared any.
+    /// The schema, if the plugin has declared methods.
     pub(crate) schema: Option<Arc<Schema>>,
-    /// How many globals its images have, or why it has none.
+    /// The number of globals in an image, or the reason why the plugin cannot be imaged.
     pub(crate) globals: Result<u32, Obstacle>,
     pre: InstancePre<Data>,
     exports: Exports,
     pub(crate) budgets: Budgets,
-    /// Addresses that the memories of an instance take.
+    /// The address space for one instance's memories.
     addresses: u64,
-    /// What an instance takes beside its memories and tables.
+    /// The memory per instance, excluding linear memories and tables.
     instance_bytes: u64,
     chatter: Arc<Chatter>,
     pub(crate) timer_log: TimerLog,
@@ -195,8 +195,8 @@ impl Guest {
         })
     }
 
-    /// A fresh instance in a store of its own, its start fuel partly used. Sees constants only. `is_frozen`: images will be
-    /// taken of it, if the plugin allows that. `left`: memories that it takes over. It may begin silently.
+    /// Creates an instance in its own store, using part of the start fuel and a constant environment. `is_frozen`
+    /// reserves memory for images, if the plugin allows them. `left` holds memories to reuse.
     pub(crate) fn instantiate(
         &self,
         limits: &Limits,
@@ -243,7 +243,7 @@ impl Guest {
         Data::new(self.epoch, limits, settings, memory, taken, voice, lines)
     }
 
-    /// Checks the types of the exports and asks the plugin what it is, and for its schema, if it has one.
+    /// Checks the exports' types, and calls `describe` to get the plugin's name, version and optional schema.
     pub(crate) fn describe(
         &self,
         limits: &Limits,
@@ -260,7 +260,7 @@ impl Guest {
         functions
             .check(&store)
             .map_err(|error| StageError::Contract(format!("{error:#}")))?;
-        // What the guest gives to an import counts too.
+        // The arguments of imports also count toward the copy budget.
         let schema_bytes = usize::from(self.imports_methods) * 4 * MAX_SCHEMA_BYTES;
         store.set_hostcall_fuel(DESCRIPTION_BYTES + schema_bytes);
         store.data_mut().declared = Some(Vec::new());
@@ -281,7 +281,7 @@ impl Guest {
     }
 }
 
-/// A limit in bytes as the engine's budget for what it copies in one call.
+/// Converts a byte limit into the engine's copy budget for one call.
 pub(crate) fn copied_bytes(limit: u64) -> usize {
     usize::try_from(limit).unwrap_or(usize::MAX)
 }

@@ -1,4 +1,4 @@
-//! How an error of the engine is classified.
+//! Classifies the engine's errors as guest failures or host faults.
 
 use std::io;
 
@@ -14,11 +14,10 @@ use crate::lines::Lines;
 use crate::output::Output;
 use crate::store::Data;
 
-/// Letters of a function's name that are shown.
+/// The maximum number of characters shown of a function's name.
 const MAX_NAME: usize = 200;
 
-/// An error of this host on its way through the engine. Private, so that nothing a guest does can
-/// look like one.
+/// A host error that propagates through the engine. The type is private, so that a guest cannot forge it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct HostError(pub(crate) String);
@@ -40,10 +39,10 @@ impl GuestError {
     }
 }
 
-/// Classifies what the engine returned from a call.
+/// Classifies the engine's error from a call.
 ///
-/// The engine has some fifty ways to say that a guest handed over something wrong, most of them plain text.
-/// So what is known is the opposite, what is this node's own affair. All else came from the guest.
+/// The engine reports invalid guest data in about fifty ways, mostly as plain text. This function therefore recognises
+/// the host's own faults, and attributes everything else to the guest.
 pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     data.end_call();
     if let Some(error) = error.downcast_ref::<StoreError>() {
@@ -63,7 +62,7 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     let class = class(error, data.limiter.refused());
     let mut lines = vec![cause(error)];
     lines.extend(data.output.iter().flat_map(Output::last_lines));
-    // A guest has no variables to set, and its stack follows.
+    // A guest has no environment variables, and its stack trace follows anyway.
     lines.retain(|line| !line.starts_with("note: run with `RUST_BACKTRACE"));
     let silent = lines.len() == 1;
     lines.extend(stack(error, &data.lines, silent));
@@ -71,11 +70,11 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     failed(class, Explanation { lines, limit })
 }
 
-/// The limit because of which a call has failed, if it was one.
+/// Returns the limit that caused a call's failure, if any.
 fn hit(error: &wasmtime::Error, class: FailureClass, data: &Data) -> Option<HitLimit> {
     // The engine does not export this type.
     let too_long = format!("{:?}", error.root_cause()) == "HostcallFuelExhausted";
-    // A sink is smaller than its limit where the guest has little memory.
+    // A guest with little memory gets a sink smaller than `snapshot_bytes`, in which case that limit is not the cause.
     let sink = data
         .sink
         .as_ref()
@@ -95,29 +94,28 @@ fn hit(error: &wasmtime::Error, class: FailureClass, data: &Data) -> Option<HitL
     Some(HitLimit::new(&data.limits, name, needed))
 }
 
-/// What the engine says, without the stack.
+/// Returns the engine's error message without the backtrace.
 fn cause(error: &wasmtime::Error) -> String {
     let said = error.chain().map(ToString::to_string);
     let said = said.filter(|text| !text.starts_with("error while executing at wasm backtrace"));
     said.collect::<Vec<_>>().join(": ")
 }
 
-/// The functions that the guest was in, the innermost first, as far as they have names. A guest that was not `silent` may have
-/// told its own stack.
+/// Returns the guest's named stack frames, innermost first. A guest that was not `silent` may have printed its own.
 fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
     if !silent && error.is::<GuestError>() {
-        // It has ended itself, after it said why.
+        // The guest printed its own diagnostics and exited.
         return Vec::new();
     }
     let trace = error.downcast_ref::<WasmBacktrace>();
     let frames = trace.map_or(&[][..], WasmBacktrace::frames);
     let mut lines: Vec<_> = frames.iter().filter_map(|it| frame(it, source)).collect();
-    // Rust takes a dozen calls to end in a panic.
+    // Hide the dozen frames of Rust's panic machinery.
     let panic = lines
         .iter()
         .rposition(|line| line.starts_with("at core::panicking::"));
     lines.drain(..panic.map_or(0, |last| last + 1));
-    // A recursion would be the same line over and over.
+    // Collapse the repeated frames of a recursion.
     lines.dedup();
     match silent && lines.is_empty() && !frames.is_empty() {
         true => vec!["the plugin was built without the names of its functions".into()],
@@ -135,16 +133,16 @@ fn frame(frame: &FrameInfo, source: &Lines) -> Option<String> {
     })
 }
 
-/// Whether the guest would have gone on if this node had more memory, or addresses for it.
+/// Returns true if the call failed because this node lacks memory or address space.
 fn lacks_memory(error: &wasmtime::Error) -> bool {
     error.is::<NoMemory>()
         || error.is::<OutOfMemory>()
         || error.downcast_ref() == Some(&Errno::NOMEM)
 }
 
-/// Whether this node failed. Whatever can do so has a type: our imports, the operating system, and the engine
-/// where it finds itself in a state that it cannot be in. The native stack's end depends on machine and
-/// compiler; the depth counter is there so that it is never reached.
+/// Returns true for a host fault. All such errors are typed: they come from our imports, the operating system, or an
+/// engine bug. A native stack overflow counts too, because it depends on the machine and compiler. The depth counter
+/// exists to prevent it.
 fn is_local(error: &wasmtime::Error) -> bool {
     error.is::<HostError>()
         || error.is::<Errno>()
@@ -160,9 +158,9 @@ fn class(error: &wasmtime::Error, grow_refused: bool) -> FailureClass {
         (Some(Trap::OutOfFuel), _) => FailureClass::Fuel,
         (Some(Trap::UnreachableCodeReached), _) if tripped(error) => FailureClass::Stack,
         (_, Some(class)) if class != FailureClass::Trap => class,
-        // Whoever is refused memory rarely does anything sensible after it.
+        // A failure after a refused allocation is almost always caused by that refusal.
         _ if grow_refused => FailureClass::Memory,
-        // The guest was at work, or it had returned.
+        // A trap or backtrace means that the guest was running. Otherwise it had returned an invalid result.
         _ if trap.is_some() || error.is::<WasmBacktrace>() => FailureClass::Trap,
         _ => FailureClass::BadResult,
     }

@@ -1,23 +1,24 @@
-//! The flush before an image, which is put off while the disk has no room.
+//! Flushes rows before an image, and postpones the flush while the disk is full.
 //!
-//! The fsm must go on then, because its next checkpoint frees the log. The flush within a write still bounds its memory.
+//! The fsm must keep running, because its next checkpoint frees log space. Flushes within writes still bound its
+//! memory.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use coracle_contract::rows::{Rows, StoreError};
 
-/// After a flush without room, none is tried for so long. Each failed command causes an image.
+/// The backoff after a flush fails for lack of space. Otherwise each failed command's image would retry it.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// All instances of an engine have one, as they have one disk.
+/// The flush backoff, which all instances of an engine share because they share a disk.
 #[derive(Debug, Default)]
 pub(crate) struct Flusher {
     paused_until: Mutex<Option<Instant>>,
 }
 
 impl Flusher {
-    /// Flushes the rows, or leaves them as they are for lack of room.
+    /// Flushes the rows, unless disk space is short.
     pub(crate) fn try_flush(
         &self,
         rows: &mut Rows,

@@ -1,12 +1,12 @@
-//! Checks that native stack frames are as small as the depth counter takes them to be.
+//! Checks that native stack frames do not exceed the depth counter's estimates.
 //!
-//! The counter estimates a frame from the function's locals and operands ([`crate::inspect`]), so that all
-//! replicas count the same. A compiler may need more: if a function computes 1 500 products, forgets them,
-//! calls itself and computes them again, the optimiser keeps all of them over the call. Such a recursion would
-//! exhaust the native stack long before the counter trips. So the machine code is measured, and what does not
-//! fit is compiled in another way. The estimate stays the same, hence also what replicas see.
+//! The counter estimates a frame from the function's locals and operands ([`crate::inspect`]), so that all replicas
+//! count alike. Compiled code may need more. If a function computes 1,500 products, calls itself, and computes them
+//! again, the optimiser keeps them all across the call. That recursion would overflow the native stack before the
+//! counter trips. The machine code is therefore measured, and recompiled without the optimiser if it does not fit. The
+//! estimate, and thus the replicated behaviour, does not change.
 //!
-//! Code for x86-64 and aarch64 can be measured. Other processors run what was compiled without the optimiser.
+//! Only x86-64 and aarch64 code can be measured. Other processors always run unoptimised code.
 
 mod aarch64;
 mod x86_64;
@@ -22,22 +22,21 @@ use crate::stage::StageError;
 /// Whether the code for this processor can be measured.
 pub(crate) const MEASURED: bool = cfg!(any(target_arch = "x86_64", target_arch = "aarch64"));
 
-/// How many native bytes there are for each estimated one: the native stack has four times the bytes that
-/// the counter gives out.
+/// The native bytes allowed per estimated byte. The native stack is this multiple of the counter's budget.
 const NATIVE_PER_ESTIMATED: u64 = 4;
 
-/// Native bytes of a function that calls no other one.
+/// The maximum native frame of a leaf function.
 const LEAF_BYTES: u64 = 1 << 20;
 
-/// Native bytes of a frame that nobody has estimated: a quarter of what a function that calls out of its
-/// module may use beyond its own frame.
+/// The maximum native frame of a function without an estimate. It is a quarter of the extra space for a function that
+/// calls out of its module.
 const OTHER_BYTES: u64 = 512;
 
-/// Whether each function's frame is within its estimate. `modules`: those of the plugin that are in this component.
+/// Returns true if every frame is within its estimate. `modules` lists the plugin's modules in this component.
 ///
 /// # Errors
-/// [`StageError::Composed`]: the engine's own code between components calls itself. It belongs to nobody's
-/// estimate (wasmtime#14354 is a recursion without end in there).
+/// [`StageError::Composed`] if the engine's adapter functions call each other. No estimate covers them, and
+/// wasmtime#14354 is an infinite recursion in such code.
 pub(crate) fn fit(component: &Component, modules: &[&ModuleFacts]) -> Result<bool, StageError> {
     let text = component.text();
     let own = |function: &ModuleFunction| function.module.as_u32() >= modules.len() as u32;
@@ -75,11 +74,10 @@ fn most_bytes(function: &ModuleFunction, module: Option<&ModuleFacts>) -> u64 {
         module.functions.get(own as usize)
     });
     match estimate {
-        // It is on the stack once, at its end.
+        // A leaf appears at most once, at the top of the stack.
         Some(function) if function.calls.is_empty() && !function.indirect => LEAF_BYTES,
         Some(function) => NATIVE_PER_ESTIMATED * function.frame,
-        // The one that ends a recursion, and those between components. Whoever calls the latter has
-        // room for them in its own estimate.
+        // The depth counter's trap function, and adapters between components, whose callers' estimates cover them.
         None => OTHER_BYTES,
     }
 }

@@ -1,7 +1,7 @@
-//! Machine code of single functions, kept for a tenant's next plugin, which has most of them, too.
+//! Caches the machine code of individual functions, most of which recur in a tenant's next plugin.
 //!
-//! The engine finds a function by a hash of all that its code is made from, so the result is that of compiling afresh.
-//! A [library](crate::libraries) is kept as if it were one large function.
+//! The engine keys a function by a hash of all its inputs, so the result equals a fresh compilation. A
+//! [library](crate::libraries) is cached like one large function.
 
 mod packs;
 mod pipe;
@@ -20,16 +20,16 @@ use wasmtime::CacheStore;
 pub(crate) use packs::Packs;
 pub(crate) use pipe::{Pipe, serve};
 
-/// A smaller component is compiled within about a second, and does without.
+/// The minimum size of a component that uses the cache. Smaller ones compile in about a second.
 pub(crate) const MIN_COMPONENT_BYTES: usize = 1 << 20;
 
-/// A larger function or library is compiled each time. Python's interpreter has about 20 MiB.
+/// The maximum size of a cached function or library. Python's interpreter has about 20 MiB.
 const MAX_CODE_BYTES: usize = 64 << 20;
 
 /// The engine's hash of a function, of its own version and of its settings.
 pub(crate) type Key = [u8; 32];
 
-/// How the key of a library begins. The rest is a hash.
+/// The prefix of a library's key. The rest is a hash.
 const LIBRARY: &[u8] = b"library:";
 
 /// The key of an instrumented core module. A store serves one epoch and engine.
@@ -45,12 +45,12 @@ pub(crate) fn is_library(key: &Key) -> bool {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Function {
-    /// The processor time that compiling it took.
+    /// The CPU time of the compilation, in microseconds.
     pub(crate) micros: u32,
     pub(crate) code: Vec<u8>,
 }
 
-/// Where one compilation finds and leaves functions. What fails there is only compiled again.
+/// The function cache of one compilation. A failure only causes recompilation.
 pub(crate) trait Store: Send + Sync {
     fn get(&self, key: &Key) -> Option<Function>;
     fn put(&self, key: &Key, function: &Function);
@@ -81,7 +81,7 @@ impl Functions {
         processor_time(ClockId::ProcessCPUTime) + saved
     }
 
-    /// The code of a library: what was kept, or else what `compile` makes, on any number of threads.
+    /// Returns a library's cached code, or calls `compile`, which may use several threads.
     pub(crate) fn library(
         &self,
         module: &[u8],

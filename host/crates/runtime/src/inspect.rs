@@ -1,5 +1,4 @@
-//! Reads a component before anything is compiled: validity, caps, imports, exports, and per
-//! function what the depth counter must know.
+//! Validates a component's size, imports and exports before compilation, and collects facts for the depth counter.
 
 use wasmparser::{
     ComponentExternalKind, ElementItems, ElementKind, Encoding, FuncValidatorAllocations,
@@ -12,8 +11,7 @@ use crate::sections::plausible;
 use crate::stage::{Caps, StageError};
 use crate::structure::Structure;
 
-/// Least native bytes a function's frame is taken to need: return address, saved registers, and
-/// what a call needs around it.
+/// The minimum estimated size of a native frame: the return address, saved registers and call overhead.
 const FRAME_BASE: u64 = 128;
 
 /// Native bytes per local and per operand: without SIMD no value is wider.
@@ -22,7 +20,7 @@ const SLOT: u64 = 8;
 /// Alignment of a stack in linear memory.
 const SHADOW_ALIGN: i32 = 16;
 
-/// The interface that says who gives a command. A plugin that imports it gets one in each call.
+/// The interface that identifies a command's caller. A plugin that imports it gets one command per call.
 pub(crate) const CALLER: &str = "coracle:fsm/caller";
 
 /// The interface of machines with methods. Nodes without the feature `methods` refuse a plugin that imports it.
@@ -79,18 +77,18 @@ const WASI_IMPORTS: &[&str] = &[
 /// The interface every plugin exports.
 pub(crate) const MACHINE: &str = "coracle:fsm/machine@0.1.0";
 
-/// What was found in a component.
+/// The facts collected about a component.
 #[derive(Debug, Default)]
 pub(crate) struct Inspection {
     /// Core modules in the order of their bytes.
     pub(crate) modules: Vec<ModuleFacts>,
     /// The module of each instance of a core module; none if that is not known.
     pub(crate) instances: Vec<Option<usize>>,
-    /// What the engine keeps for one instance of the component, beside memories and tables.
+    /// The engine's memory per instance of the component, excluding linear memories and tables.
     pub(crate) instance_bytes: u64,
 }
 
-/// What the passes must know of a core module.
+/// The facts about a core module that the instrumentation passes need.
 #[derive(Debug, Default)]
 pub(crate) struct ModuleFacts {
     /// Results of each type.
@@ -104,7 +102,7 @@ pub(crate) struct ModuleFacts {
     pub(crate) mutable_globals: Vec<(u32, ValType)>,
     /// Whether the module has an instruction that changes a table or drops a segment.
     pub(crate) changes_tables: bool,
-    /// Elements that each instance keeps to fill tables with.
+    /// The number of passive elements that each instance keeps.
     elements: u64,
     /// Per global whether it may be a toolchain's stack pointer.
     stack_pointers: Vec<bool>,
@@ -112,17 +110,17 @@ pub(crate) struct ModuleFacts {
     pub(crate) functions: Vec<FunctionFacts>,
 }
 
-/// What the depth counter must know of a function.
+/// The facts about a function that the depth counter needs.
 #[derive(Debug)]
 pub(crate) struct FunctionFacts {
     pub(crate) ty: u32,
     /// Estimated native bytes of its frame.
     pub(crate) frame: u64,
-    /// Indexes of the functions it calls by name.
+    /// The indexes of the functions that it calls directly.
     pub(crate) calls: Vec<u32>,
     /// Whether the function calls through a table.
     pub(crate) indirect: bool,
-    /// The frame it takes from the stack in linear memory, if it does so first of all.
+    /// The shadow stack frame, if the function starts by allocating one.
     pub(crate) shadow: Option<ShadowFrame>,
 }
 
@@ -131,11 +129,11 @@ pub(crate) struct FunctionFacts {
 pub(crate) struct ShadowFrame {
     /// The global that is the stack pointer.
     pub(crate) pointer: u32,
-    /// Bytes taken from it.
+    /// The size of the frame.
     pub(crate) bytes: i32,
 }
 
-/// Checks the bytes against everything but their behaviour.
+/// Runs all static checks on a component.
 pub(crate) fn inspect(bytes: &[u8], caps: &Caps) -> Result<Inspection, StageError> {
     caps.check("bytes", bytes.len() as u64, caps.component_bytes)?;
     if Parser::is_core_wasm(bytes) {
@@ -147,7 +145,7 @@ pub(crate) fn inspect(bytes: &[u8], caps: &Caps) -> Result<Inspection, StageErro
     Walk::new(caps).run(bytes)
 }
 
-/// Validates all of an inspected component but the bodies of its functions, and shows each part.
+/// Validates an inspected component except for its function bodies, and calls `each` for every payload.
 pub(crate) fn walk_sections(
     bytes: &[u8],
     mut each: impl FnMut(Payload<'_>, ValidPayload<'_>) -> Result<(), StageError>,
@@ -164,23 +162,23 @@ pub(crate) fn walk_sections(
 fn reader() -> (Parser, Validator) {
     let features = FEATURES.union(WasmFeatures::MULTI_MEMORY);
     let mut parser = Parser::new(0);
-    // How an immediate may be spelt depends on what is on.
+    // The valid encodings of immediates depend on the enabled features.
     parser.set_features(features);
     (parser, Validator::new_with_features(features))
 }
 
 impl Inspection {
-    /// The memories of all instances.
+    /// Returns the number of memories in all instances.
     pub(crate) fn memories(&self) -> u64 {
         self.over_instances(|it| it.memories)
     }
 
-    /// The imports of all instances.
+    /// Returns the number of imports of all instances.
     pub(crate) fn core_imports(&self) -> u64 {
         self.over_instances(|it| it.imports)
     }
 
-    /// The sum over all instances of core modules. One of an unknown module may be of any.
+    /// Sums a value over all core instances. An instance of an unknown module counts as the maximum.
     fn over_instances(&self, of: fn(&ModuleFacts) -> u64) -> u64 {
         let most = self.modules.iter().map(of).max().unwrap_or(0);
         let instances = self.instances.iter();
@@ -200,7 +198,7 @@ impl ModuleFacts {
         self.stack_pointers.push(may_be_stack_pointer);
     }
 
-    /// What the engine keeps for each instance, beside memories and tables.
+    /// Estimates the engine's memory per instance, excluding linear memories and tables.
     fn instance_bytes(&self) -> u64 {
         const GLOBAL: u64 = 16;
         const FUNCTION: u64 = 32;
@@ -210,7 +208,7 @@ impl ModuleFacts {
     }
 }
 
-/// Where LLVM lets a stack begin: aligned, and not among small numbers.
+/// Returns true if `value` looks like LLVM's initial stack pointer: aligned, and not small.
 fn is_stack_top(value: i32) -> bool {
     value >= 1024 && value % SHADOW_ALIGN == 0
 }
@@ -402,7 +400,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// `name` is an interface of the contract's or WASI's version track.
+/// Returns true if `name` is an allowed interface of the contract or of WASI, in a compatible version.
 fn is_known_import(name: &str) -> bool {
     let Some((interface, version)) = name.split_once('@') else {
         return false;

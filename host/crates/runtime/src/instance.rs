@@ -27,26 +27,25 @@ use crate::store::{Data, StateFuel};
 use crate::tables::Tables;
 use crate::timer_log;
 
-/// A snapshot may have so many times the bytes of the instance's memory, and one MiB more, so that
-/// a guest without state cannot fill disks. Part of the semantics.
+/// A snapshot may be this multiple of the instance's memory, plus one MiB, so that a stateless guest cannot fill the
+/// disk. Part of the semantics.
 const SNAPSHOT_PER_MEMORY: u64 = 4;
 
-/// What the guest may hand over at once: for the engine it is memory that nobody counts.
+/// The upper bound on the bytes copied from the guest at once. No budget accounts for that memory.
 const MAX_COPIED_BYTES: u64 = 64 << 20;
 
-/// What the guest may hand over at once, however little memory it may have, and while it writes a snapshot also however
-/// small that may be.
+/// The bytes that may be copied from the guest at once, even under very small memory or snapshot limits.
 const MIN_COPIED_BYTES: u64 = 1 << 20;
 
-/// How much wider the limits of a query instance are.
+/// The factor by which a query instance's limits are relaxed.
 const SLACK: u64 = 4;
 
 impl Plugin {
-    /// A fresh instance after `init`, or after `restore` if a source is given. `slack`: a query
-    /// instance, whose limits are wider so that it never fails where the live one did not.
+    /// Starts an instance with `init`, or with `restore` if a source is given. `slack` relaxes the limits for a query
+    /// instance, so that it never fails where the live instance did not.
     ///
     /// # Errors
-    /// [`Fault`]; a refusal is the guest's own.
+    /// Any [`Fault`]. A refusal comes from the guest itself.
     pub fn start(
         &self,
         spec: &MachineSpec,
@@ -57,10 +56,10 @@ impl Plugin {
         self.begin(spec, environment, source, (slack, false))
     }
 
-    /// Like [`start`](Self::start), but what the guest writes meanwhile is not shown.
+    /// Like [`start`](Self::start), but suppresses the guest's log output during the start.
     ///
     /// # Errors
-    /// Those of [`start`](Self::start).
+    /// As for [`start`](Self::start).
     pub fn start_again(
         &self,
         spec: &MachineSpec,
@@ -120,10 +119,10 @@ impl Plugin {
         }
     }
 
-    /// A fresh instance that is what an image of this plugin is. It shares its pages with that until it writes to them.
+    /// Creates an instance from an image of this plugin, sharing its pages copy-on-write.
     ///
     /// # Errors
-    /// [`Fault::Failed`] if the image does not fit the plugin or its limits; others if this host fails.
+    /// [`Fault::Failed`] if the image does not fit the plugin or its limits. Other errors are host faults.
     pub fn fork(
         &self,
         spec: &MachineSpec,
@@ -192,22 +191,22 @@ impl Plugin {
     }
 }
 
-/// One running state machine. After a [`Fault`] other than a refusal it is poisoned: every later
-/// call is a host fault, and it is only good for being dropped.
+/// A running state machine. Any [`Fault`] other than a refusal poisons it: all later calls are host faults, and it must
+/// be dropped.
 ///
 /// Calls into the guest need a thread with a stack of [`crate::STACK_BYTES`].
 pub struct Instance {
     store: Store<Data>,
     functions: Functions,
-    /// To check its type takes a twentieth of the time of a short query, so only the first query does that.
+    /// The cached `query` function. Checking its type takes a twentieth of a short query's time.
     query: Option<TypedFunc<(Vec<u8>,), Answered>>,
-    /// None if it is not imaged.
+    /// The parts needed for images, or `None` if the plugin is not imaged.
     body: Option<Body>,
     guest: Arc<Guest>,
     fuel_used: u64,
     /// Index of the last entry applied, and how many calls it has had.
     last: (u64, u32),
-    /// In a replay: the random bytes of the next call, and the stream behind them.
+    /// In a replay, the next call's random bytes and the spare stream that follows them.
     next_draws: Option<(Draws, u32)>,
     poisoned: bool,
     /// Whether it is a query instance, which has wider limits.
@@ -218,7 +217,7 @@ pub struct Instance {
 
 impl Instance {
     fn init(&mut self, environment: &Environment) -> Result<(), Fault> {
-        // What instantiation left of it.
+        // `init` gets the start fuel that remains after instantiation.
         let fuel = self.store.get_fuel().map_err(host)?;
         self.begin(
             environment,
@@ -249,7 +248,7 @@ impl Instance {
         result.map_err(Fault::Refused)
     }
 
-    /// One call of `apply`. `origin`: only for a machine with methods. `read` decodes what the guest has answered.
+    /// Calls `apply`, and decodes the result with `read`. `origin` is set only for a machine with methods.
     fn call_apply<T>(
         &mut self,
         environment: &Environment,
@@ -339,7 +338,7 @@ impl Instance {
             environment,
             random,
             ("state_fuel_per_mib", self.state_fuel()),
-            // What does not fit is found when it is written.
+            // The sink enforces the exact limit.
             self.limits().snapshot_bytes.max(MIN_COPIED_BYTES),
         )?;
         let snapshot = self.functions.snapshot.ok_or_else(|| lacks("snapshot"))?;
@@ -379,8 +378,8 @@ impl Instance {
         self.store
             .data_mut()
             .begin_call(environment, random, fuel_from);
-        // Nothing that it hands over is longer than its memory. But the engine makes forty bytes of each one that is
-        // meant for a function which no state machine has.
+        // No argument is larger than the guest's memory, but the engine expands each byte to forty when it calls the
+        // stub of an unsupported function.
         let most = self
             .limits()
             .memory_bytes
@@ -390,7 +389,7 @@ impl Instance {
         self.store.set_fuel(fuel).map_err(host)
     }
 
-    /// The call that has just begun may change rows.
+    /// Allows the current call to change rows.
     fn allow_writes(&mut self) {
         if let Some(tables) = &mut self.store.data_mut().tables {
             tables.is_writable = true;
@@ -398,7 +397,7 @@ impl Instance {
         self.make_room_for_rows();
     }
 
-    /// The call that has just begun may hand over the largest keys and rows, whatever its replies may have.
+    /// Raises the current call's copy budget to fit the largest keys and rows, regardless of the reply limit.
     fn make_room_for_rows(&mut self) {
         if self.store.data().tables.is_some() {
             let copied = self.store.hostcall_fuel().max(2 * MAX_VALUE_BYTES);
@@ -406,7 +405,7 @@ impl Instance {
         }
     }
 
-    /// [`finish`](Self::finish) for `snapshot` and `restore`, which notes the fuel that they need.
+    /// Like [`finish`](Self::finish), but also records the fuel that `snapshot` or `restore` needed.
     fn finish_with_state<T>(
         &mut self,
         call: impl FnOnce(&mut Store<Data>) -> wasmtime::Result<T>,
@@ -485,7 +484,7 @@ impl Machine for Instance {
         }
     }
 
-    /// Randomness is constant, time is that of `environment`.
+    /// Runs a query with constant randomness and the time of `environment`.
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {
         self.usable()?;
         if let Some(body) = &mut self.body {
@@ -511,7 +510,7 @@ impl Machine for Instance {
                 .insert(self.functions.query.typed(&self.store).map_err(host)?),
         };
         let (answer,) = self.finish(|store| query.call(store, (request.to_vec(),)))?;
-        // The engine has held the answer to the limit only if there are no tables.
+        // With tables, the engine's copy budget exceeds the reply limit, so check the limit here.
         let (Ok(reply) | Err(reply)) = &answer;
         let (bytes, limit) = (reply.len() as u64, self.limits().reply_bytes);
         if bytes > limit {
@@ -547,7 +546,7 @@ impl Machine for Instance {
         }
     }
 
-    /// Too many bytes are a [`FailureClass::BadResult`].
+    /// Writes a portable snapshot. Exceeding the size limit is a [`FailureClass::BadResult`].
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
         let in_proportion = self.memory_bytes().saturating_mul(SNAPSHOT_PER_MEMORY);
         let limit = self
@@ -628,7 +627,7 @@ fn bad_outcomes(error: &FrameError, limits: &Limits) -> Fault {
     failed(FailureClass::BadResult, Explanation { lines, limit })
 }
 
-/// A function that a plugin leaves out refuses.
+/// Returns the refusal for an optional function that the plugin does not export.
 fn lacks(function: &str) -> Fault {
     Fault::Refused(format!("the plugin has no `{function}`").into_bytes())
 }
@@ -641,8 +640,8 @@ fn host(error: wasmtime::Error) -> Fault {
     Fault::Host(format!("{error:#}"))
 }
 
-/// The limits of a query instance: wide enough that it never fails where the live instance did not. A
-/// query keeps its own bounds.
+/// Relaxes the limits for a query instance, so that it never fails where the live instance did not. The limits of
+/// queries themselves do not change.
 fn slackened(limits: &Limits) -> Limits {
     Limits {
         memory_bytes: limits.memory_bytes.saturating_mul(SLACK),

@@ -1,8 +1,8 @@
-//! The sandbox: runs plugins as WebAssembly components under wasmtime.
+//! The sandbox, which runs plugins as WebAssembly components under wasmtime.
 //!
-//! Knows no Raft. An [`Engine`] (one per process) stages bytes into a [`Plugin`]; a plugin starts
-//! [`Instance`]s; every call into an instance has a budget and ends in a result or in one of three
-//! kinds of [`Fault`]. No type of wasmtime leaves the crate.
+//! An [`Engine`] (one per process) stages bytes into a [`Plugin`], which starts [`Instance`]s. Every call into an
+//! instance has a budget, and ends in a result or a [`Fault`]. The crate is independent of Raft, and exposes no
+//! wasmtime types.
 
 mod allowance;
 mod budget;
@@ -46,7 +46,7 @@ mod urgency;
 
 pub use budget::Share;
 pub use chatter::Speaker;
-// The first release had these here.
+// Re-exported for compatibility with the first release.
 #[doc(hidden)]
 pub use coracle_contract::{
     Environment, FailureClass, Fault, Limits, Reply, Sink, Source, printable,

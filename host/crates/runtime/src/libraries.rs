@@ -1,10 +1,10 @@
-//! Compiles the shared libraries in a component apart from it, so that the next plugin finds their code by a digest.
+//! Compiles a component's shared libraries separately, so that later plugins can reuse their code by digest.
 //!
 //! An interpreter is such a library: its bytes are the same in each build, and the author's program is data in another
-//! module. Finding its functions one by one takes a third of the time of compiling them.
+//! module. Looking up its functions individually would take a third of the time of compiling them.
 //!
-//! The component imports each library in the place where it had it. So all indexes, the order of instances, images and fuel
-//! stay the same. Without a cache the component stays whole.
+//! The component imports each library at its original position, so indexes, instance order, images and fuel are
+//! unchanged. Without a cache, the component is not split.
 
 use serde::{Deserialize, Serialize};
 use wasm_encoder::{
@@ -24,23 +24,23 @@ use crate::store::Data;
 /// The section that a linker puts first in a shared library.
 const MARK: &str = "dylink.0";
 
-/// A smaller library stays in the component, where calls of it are direct.
+/// The minimum size of a library that is split out. Smaller ones stay in the component, where calls are direct.
 const MIN_LIBRARY_BYTES: usize = 64 << 10;
 
-/// Core imports and canonical functions of a component that is split; Python has about 2,300. For each the engine may look
-/// names of a library up, in every start and fork, and for no fuel.
+/// The maximum number of core imports and canonical functions in a split component; Python has about 2,300. Each may
+/// cause an unmetered name lookup in every start and fork.
 const MAX_LOOKUPS: u64 = 8192;
-/// The longest such name.
+/// The maximum length of a library's import and export names.
 const MAX_NAME_BYTES: usize = 256;
 
-/// A component that imports its libraries, and those.
+/// A component that imports its libraries, together with those libraries.
 pub(crate) struct Split<'a> {
     pub(crate) component: Vec<u8>,
     pub(crate) libraries: Vec<Library<'a>>,
 }
 
 pub(crate) struct Library<'a> {
-    /// Its place among all core modules of the whole component.
+    /// The library's index among all core modules of the original component.
     pub(crate) number: usize,
     pub(crate) bytes: &'a [u8],
 }
@@ -49,11 +49,11 @@ pub(crate) struct Library<'a> {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Libraries {
     pub(crate) codes: Vec<Vec<u8>>,
-    /// The memories of the whole component. The engine cannot count them in one that imports modules.
+    /// The number of memories in the original component. The engine cannot count them once modules are imported.
     pub(crate) memories: u64,
 }
 
-/// [`Libraries`] in an engine.
+/// [`Libraries`] that are loaded into an engine.
 #[derive(Default)]
 pub(crate) struct Loaded {
     pub(crate) modules: Vec<Module>,
@@ -87,12 +87,12 @@ impl Loaded {
     }
 }
 
-/// No plugin has such an import of its own: it would be refused.
+/// Returns a library's import name. It cannot collide, because a plugin with such an import is rejected.
 fn import_name(index: usize) -> String {
     format!("library{index}")
 }
 
-/// Takes the libraries out of a valid component whose instances have so many imports. None if it has none, or cannot import them.
+/// Extracts the libraries from a valid component. Returns `None` if it has none, or if they cannot be imported.
 pub(crate) fn split(bytes: &[u8], core_imports: u64) -> Option<Split<'_>> {
     const CORE_MODULE: u8 = ComponentSectionId::CoreModule as u8;
     let (libraries, types): (Vec<_>, Vec<_>) = find(bytes, core_imports)?.into_iter().unzip();
@@ -107,7 +107,7 @@ pub(crate) fn split(bytes: &[u8], core_imports: u64) -> Option<Split<'_>> {
         Ok(())
     });
     let component = component.ok()?;
-    // The type of a module has narrower limits than a module.
+    // Validate again, because module types have stricter limits than modules.
     walk_sections(&component, |_, _| Ok(())).ok()?;
     Some(Split {
         component,
@@ -148,7 +148,7 @@ fn find(component: &[u8], mut lookups: u64) -> Option<Vec<(Library<'_>, ModuleTy
         }
         Ok(())
     });
-    // The types of the imports would shift the indexes of its own.
+    // The added import types would shift the indexes of the component's own core types.
     if walked.is_err() || has_core_types || found.is_empty() || lookups > MAX_LOOKUPS {
         return None;
     }
@@ -172,7 +172,7 @@ fn short(name: &str) -> Option<&str> {
     (name.len() <= MAX_NAME_BYTES).then_some(name)
 }
 
-/// The type of an import or export. That of a function is declared in `module` first.
+/// Converts the type of an import or export. A function type is first declared in `module`.
 fn entity_type(entity: Entity, types: TypesRef<'_>, module: &mut ModuleType) -> Option<EntityType> {
     Some(match entity {
         Entity::Func(id) => {

@@ -1,19 +1,18 @@
-//! Memory and tables of one instance, over all its modules.
+//! Limits the memories and tables of one instance, across all its modules.
 
 use coracle_contract::Limits;
 use wasmtime::{Error, ResourceLimiter, Result};
 
 use crate::budget::Share;
 
-/// Instances, memories and tables that one component may make. Interpreters linked from many
-/// modules need some dozens.
+/// The maximum number of instances, memories and tables per component. Interpreters need a few dozen.
 const MAX_PARTS: usize = 256;
 
 /// Memory that an element of a table takes.
 const ELEMENT_BYTES: u64 = 16;
 
-/// Grants growth up to the limits, which are the same on every replica. If this host cannot deliver what was
-/// granted, the call ends, for the guest must not see it.
+/// Grants growth up to the replicated limits. If the host cannot supply granted memory, the call is aborted, because
+/// the guest must not observe a local shortage.
 #[derive(Debug)]
 pub(crate) struct Limiter {
     memory: u64,
@@ -21,11 +20,11 @@ pub(crate) struct Limiter {
     tables: u64,
     tables_limit: u64,
     refused: bool,
-    /// The limit that this call wanted more of than there is, and how much.
+    /// The limit that the current call exceeded, and the amount requested.
     hit: Option<(&'static str, u64)>,
-    /// What it has of the node's memory.
+    /// The instance's reservation of the node's memory.
     share: Share,
-    /// How often each byte of its memories counts for that.
+    /// The bytes reserved per byte of linear memory.
     times: u64,
 }
 
@@ -43,12 +42,12 @@ impl Limiter {
         }
     }
 
-    /// Its images take as much again. That is asked for when a memory grows, because a freeze cannot be refused.
+    /// Doubles future reservations to cover images. They are reserved on growth, because a freeze cannot be refused.
     pub(crate) fn count_images(&mut self) {
         self.times = 2;
     }
 
-    /// What it has stays, also if that is more.
+    /// Changes the limits. Existing allocations remain, even if they exceed the new limits.
     pub(crate) fn set_limits(&mut self, limits: &Limits) {
         self.memory_limit = limits.memory_bytes;
         self.tables_limit = limits.table_elements;
@@ -59,7 +58,7 @@ impl Limiter {
         self.memory
     }
 
-    /// Begins a call: what was refused in an earlier one explains nothing in this.
+    /// Clears the refusals of earlier calls, which must not affect this call's classification.
     pub(crate) fn begin_call(&mut self) {
         self.refused = false;
         self.hit = None;
@@ -70,7 +69,7 @@ impl Limiter {
         self.refused
     }
 
-    /// Which limit growth was refused for, and what it would have taken.
+    /// Returns the name of the exceeded limit and the amount requested.
     pub(crate) fn hit(&self) -> Option<(&'static str, Option<u64>)> {
         self.hit.map(|(name, needed)| (name, Some(needed)))
     }
@@ -85,7 +84,7 @@ impl Limiter {
     ) -> bool {
         let (total, limit) = used(self);
         let grown = total.saturating_add(desired.saturating_sub(current) as u64);
-        // A module's own maximum is checked here too: beyond it the engine reports a failure.
+        // Check the module's own maximum too, because the engine would report exceeding it as an error.
         let granted = grown <= limit && maximum.is_none_or(|maximum| desired <= maximum);
         if granted {
             *total = grown;

@@ -1,8 +1,7 @@
-//! The files and lines of a plugin's source, for the stack that its author sees when it traps.
+//! Maps code offsets to source files and lines, for a plugin's stack traces.
 //!
-//! Toolchains write them as DWARF, by places in the code that they made. The engine names places in the code with
-//! the depth counter. The process that compiles reads the one and makes a plain table for the other, so that a node
-//! never reads DWARF.
+//! Toolchains emit DWARF for the original code, but the engine reports offsets in the instrumented code. The compiler
+//! process translates the DWARF into a plain table for those offsets, so that a node never parses DWARF.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +11,20 @@ use wasmparser::{FunctionBody, Parser, Payload};
 
 use crate::depth::prologue_len;
 
-/// Most rows that are read of one module. Code beyond them has no lines.
+/// The maximum number of DWARF rows read per module. Code beyond them has no line numbers.
 const MAX_ROWS: usize = 1 << 19;
 
-/// Most files that are named.
+/// The maximum number of file names.
 const MAX_FILES: usize = 1 << 12;
 
-/// Bytes at the end of a file's name that are kept.
+/// The maximum length of a file name. Longer names keep their end.
 const MAX_FILE_NAME: usize = 120;
 
 /// Which line each instruction of a component comes from.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Lines {
     files: Vec<String>,
-    /// Sorted by the offset in the component from which on each holds.
+    /// The lines, sorted by their start offset in the component.
     rows: Vec<(u32, Option<Line>)>,
 }
 
@@ -35,7 +34,7 @@ struct Line {
     number: u32,
 }
 
-/// Lines by the offset in a module's code section from which on each holds.
+/// Lines by their start offset in a module's code section.
 type Table = BTreeMap<u64, Option<Line>>;
 
 /// The number of each file.
@@ -52,12 +51,12 @@ struct Module<'a> {
 }
 
 impl Lines {
-    /// The lines of a valid component, for the code that the depth counter has made of it.
+    /// Reads a valid component's lines, and maps them to offsets in the instrumented code.
     pub(crate) fn read(original: &[u8], instrumented: &[u8]) -> wasmparser::Result<Self> {
         let (mut lines, mut files) = (Self::default(), Files::new());
         for (old, new) in modules(original)?.iter().zip(modules(instrumented)?) {
             let mut table = Table::new();
-            // The section ends in an error, and one that is damaged is no reason to refuse a plugin.
+            // Reading normally ends with an error, and corrupt debug data is no reason to reject a plugin.
             let _end = read_table(&old.dwarf, &mut files, &mut table);
             if table.is_empty() {
                 continue;
@@ -88,7 +87,7 @@ impl Lines {
         self.rows.is_empty()
     }
 
-    /// What a node needs to keep them.
+    /// Returns the table's memory use in bytes.
     pub(crate) fn bytes(&self) -> usize {
         size_of_val(&self.rows[..]) + self.files.iter().map(String::len).sum::<usize>()
     }
@@ -120,7 +119,7 @@ fn modules(component: &[u8]) -> wasmparser::Result<Vec<Module<'_>>> {
     Ok(modules)
 }
 
-/// Where the instructions of a function are.
+/// Returns the offsets of a function's instructions.
 fn offsets(body: &FunctionBody<'_>) -> wasmparser::Result<Vec<usize>> {
     let operators = body.get_operators_reader()?.into_iter_with_offsets();
     operators.map(|operator| Ok(operator?.1)).collect()

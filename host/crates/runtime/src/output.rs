@@ -1,25 +1,25 @@
-//! What a plugin writes: a line at a time into the log of its node, and the end of it kept in case the call fails.
+//! Forwards a plugin's output to the node's log line by line, and keeps its tail to explain failures.
 
 use coracle_contract::printable;
 
 use crate::chatter::Voice;
 
-/// Bytes of what a call has written that are kept: a panic is the last that one hears of a guest.
+/// The size of the retained tail of a call's output, which holds any panic message.
 const KEPT_BYTES: usize = 8 << 10;
 
-/// A longer line goes into the log in pieces.
+/// The length at which a log line is split.
 const LINE_BYTES: usize = 8 << 10;
 
-/// The output of one instance. Nothing of this shows in a guest.
+/// The output of one instance. The guest cannot observe its state.
 #[derive(Debug)]
 pub(crate) struct Output {
     voice: Voice,
-    /// Bytes that the log still takes in this call.
+    /// The remaining log budget of the current call, in bytes.
     left: u64,
-    /// A line that has not ended, and how important it is.
+    /// The current unfinished line, whose level is `level`.
     line: Vec<u8>,
     level: u8,
-    /// The end of what this call has written.
+    /// The tail of the current call's output.
     kept: Vec<u8>,
 }
 
@@ -49,7 +49,7 @@ impl Output {
         self.kept.clear();
     }
 
-    /// Takes text that may end in the middle of a line.
+    /// Writes text that may end in the middle of a line.
     pub(crate) fn write(&mut self, level: u8, text: &[u8]) {
         self.keep(text);
         if self.voice.is_silent {
@@ -71,7 +71,7 @@ impl Output {
                 self.line.extend(more);
                 shown
             });
-            // What is not shown must not take time either, for the guest has not paid for it.
+            // Stop at the rate limit, because the guest's fuel does not cover processing the dropped text.
             if !shown || piece.ends_with(b"\n") && !self.flush() {
                 self.line.clear();
                 self.left = 0;
@@ -80,7 +80,7 @@ impl Output {
         }
     }
 
-    /// Takes a message of its own.
+    /// Writes a complete log message.
     pub(crate) fn write_message(&mut self, level: u8, text: &[u8]) {
         self.flush();
         self.write(level, text);
@@ -88,7 +88,7 @@ impl Output {
         self.flush();
     }
 
-    /// Writes the line into the log, although it may not have ended; false if the plugin has written too much lately.
+    /// Logs the current line, even if unfinished. Returns false if the rate limit dropped it.
     pub(crate) fn flush(&mut self) -> bool {
         let line = self.line.trim_ascii_end();
         let shown = line.is_empty() || self.voice.admits(line.len());

@@ -27,24 +27,24 @@ use crate::compile::{Compiled, Order, compile};
 use crate::functions::{self, Functions, Pipe, Store};
 use crate::stage::StageError;
 
-/// The word by which a program is told to be the compiler.
+/// The argument that makes the program run as the compiler.
 pub const COMPILE: &str = "compile-plugin";
 
-/// Time that it may take.
+/// The wall-clock timeout of a compilation.
 const TIME: Duration = Duration::from_secs(180);
-/// The exit code of a compiler whose time is over.
+/// The exit code of a compiler that has timed out.
 const LATE: u8 = 75;
-/// Variables by which it is told its memory, and that it may do without seccomp. It needs them before it reads anything.
+/// The environment variables for the memory limit and for running without seccomp. Both apply before any input is read.
 const MEMORY_VARIABLE: &str = "COMPILER_BYTES";
 const UNCONFINED_VARIABLE: &str = "COMPILER_UNCONFINED";
-/// The stack of the thread that watches the time.
+/// The stack size of the watchdog thread.
 const WATCH_STACK_BYTES: usize = 256 << 10;
-/// Largest order.
+/// The maximum size of an encoded request.
 const MAX_ORDER_BYTES: usize = 64 << 10;
-/// Largest machine code that a node takes.
+/// The maximum size of the machine code that a node accepts.
 const MAX_CODE_BYTES: u64 = 256 << 20;
 
-/// What comes before the component.
+/// The header that precedes the component.
 #[derive(Serialize, Deserialize)]
 struct Request {
     order: Order,
@@ -53,7 +53,7 @@ struct Request {
     has_functions: bool,
 }
 
-/// The program that compiles, and what it is given.
+/// The compiler program and its resources.
 #[derive(Debug)]
 pub(crate) struct Compiler {
     pub(crate) program: PathBuf,
@@ -85,7 +85,7 @@ impl Compiler {
             .spawn()
             .map_err(failed)?;
         let answer = talk(&mut child, order, bytes, store);
-        // It may be in the middle of something if its answer was too long.
+        // The process may still be running if its answer was too long.
         let _ended = child.kill();
         let status = child.wait().map_err(failed)?;
         match answer.ok().and_then(|answer| read_answer(&answer)) {
@@ -98,7 +98,7 @@ impl Compiler {
     }
 }
 
-/// Whether this is how a compiler fails that gets no thread or no mapping.
+/// Returns true if the error could come from a failure to create a thread or mapping.
 fn may_lack_memory(error: &StageError) -> bool {
     match error {
         StageError::Compile(why) => why.contains(&format!("os error {}", libc::ENOMEM)),
@@ -106,10 +106,10 @@ fn may_lack_memory(error: &StageError) -> bool {
     }
 }
 
-/// The plugin is to blame only if it has used up all that a plugin may have.
+/// Explains why a compiler exited without an answer. The plugin is blamed only if it used the full allowance.
 fn why_ended(status: ExitStatus, allowance: &Allowance) -> StageError {
     match (status.signal(), processor_seconds()) {
-        // What a program does that gets no more memory, or no more stack.
+        // These signals indicate a failed allocation or a stack overflow.
         (Some(libc::SIGABRT | libc::SIGSEGV), _) => allowance
             .lack_of_memory()
             .unwrap_or_else(|| too_dear("memory", format!("{} MiB", MEMORY_BYTES >> 20))),
@@ -134,12 +134,12 @@ fn too_slow() -> StageError {
     too_dear("processor time", format!("{PROCESSOR_SECONDS} s"))
 }
 
-/// Reads an answer. Whoever wrote it has read a plugin, which may have taken it over.
+/// Decodes an answer. It is untrusted, because a plugin may have compromised the compiler.
 pub(crate) fn read_answer(bytes: &[u8]) -> Option<Result<Compiled, StageError>> {
     postcard::from_bytes(bytes).ok()
 }
 
-/// Hands the order over and reads the answer.
+/// Sends the request, serves the function cache, and reads the answer.
 fn talk(
     child: &mut Child,
     order: &Order,
@@ -158,7 +158,7 @@ fn talk(
     let told = [&length, &order[..], bytes]
         .into_iter()
         .try_for_each(|part| to.write_all(part));
-    // One that ends before it has read everything may have said why.
+    // A compiler that exits before reading all input may still have written an error.
     let _gone = told;
     let mut answer = Vec::new();
     let mut from = BufReader::new(child.stdout.take().ok_or_else(gone)?);
@@ -170,7 +170,7 @@ fn talk(
     Ok(answer)
 }
 
-/// What a program does that is told [`COMPILE`]: compiles the component on its standard input.
+/// The entry point for [`COMPILE`]. Compiles the component on standard input.
 pub fn serve_compiler() -> ExitCode {
     let told = std::env::var(MEMORY_VARIABLE)
         .ok()
@@ -178,7 +178,7 @@ pub fn serve_compiler() -> ExitCode {
     let memory = told.unwrap_or(FULL_BYTES);
     let answer = match restrict(memory) {
         Ok(()) => answer(stack_bytes(memory)),
-        // An old kernel, or a container that forbids it.
+        // The kernel is too old, or the container forbids these restrictions.
         Err(error) => encoded(&Err(StageError::Compiler(format!(
             "it cannot give up its rights, and compiles nothing with them: {error}"
         )))),
@@ -212,24 +212,24 @@ fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
     let pipe = || Functions::new(Arc::new(Pipe::new(from, io::stdout())));
     let functions = request.has_functions.then(pipe);
     let compiled = compile(&request.order, &bytes, functions.clone(), stack_bytes);
-    // Otherwise a plugin could get in by instalments, which no new node could compile.
+    // Count the time that the cache saved. Otherwise a plugin could grow gradually until no new node can compile it.
     let is_too_slow = functions.is_some_and(|it| it.time_afresh().as_secs() >= PROCESSOR_SECONDS);
     encoded(&compiled.and_then(|it| (!is_too_slow).then_some(it).ok_or_else(too_slow)))
 }
 
-/// Gives up all that compiling does not need.
+/// Applies resource limits, and drops all privileges that compiling does not need.
 fn restrict(memory_bytes: u64) -> io::Result<()> {
     let limit = |resource, most: u64| {
-        // At the second one the process is killed without a word.
+        // Keep the hard limit higher, because it kills the process without a diagnostic.
         let [current, maximum] =
             [most, most + most.div_ceil(8)].map(|it| Some(within_hard_limit(resource, it)));
         setrlimit(resource, Rlimit { current, maximum })
     };
-    // Whoever would read the answer is the thread that has started this process.
+    // Only the thread that started this process reads the answer, so the process need not outlive it.
     coracle_os::become_expendable()?;
     // Not needed for safety.
     let _ = rustix::process::nice(10);
-    // macOS counts addresses against this limit, and refuses one below those that a process begins with.
+    // macOS counts address space against this limit, and rejects a value below the process's initial use.
     if let Err(error) = limit(Resource::Data, memory_bytes)
         && IS_LINUX
     {
@@ -244,10 +244,10 @@ fn restrict(memory_bytes: u64) -> io::Result<()> {
     }
 }
 
-/// Whether a compiler can give up its system calls here. It is tried on a thread that ends at once.
+/// Checks that a compiler can confine itself with seccomp, by trying it on a short-lived thread.
 ///
 /// # Errors
-/// What the kernel says.
+/// Returns the kernel's error.
 pub fn check_seccomp() -> io::Result<()> {
     let trial = thread::Builder::new().spawn(confine)?.join();
     trial.map_err(|_| io::Error::other("the trial panicked"))?

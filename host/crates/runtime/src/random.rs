@@ -3,15 +3,15 @@
 use coracle_contract::{Draws, Environment};
 use sha2::{Digest as _, Sha256};
 
-/// What instantiation, `describe` and the randomness of queries see: hash seeds are drawn there, and
-/// they must not differ between an instance that began at entry 1 and one restored at entry 1000.
+/// The environment for instantiation, `describe`, and the randomness of queries. Hash seeds are drawn there, and must
+/// not differ between an instance started at entry 1 and one restored at entry 1000.
 pub(crate) const CONSTANT: Environment = Environment {
     index: 0,
     time: 0,
     seed: [0; 32],
 };
 
-/// Which call draws from a stream; keeps the streams of one entry apart.
+/// The kind of call that draws from a stream. It separates the streams of one entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Call {
@@ -23,8 +23,8 @@ pub(crate) enum Call {
     Query = 5,
 }
 
-/// A stream of random bytes: SHA-256 of (seed, index, call, ordinal, counter). Nothing is hashed
-/// before the first byte is drawn, for most calls draw none.
+/// A stream of random bytes: SHA-256 of (seed, index, call, ordinal, counter). Hashing is lazy, because most calls draw
+/// nothing.
 #[derive(Debug)]
 pub(crate) struct Random {
     seed: [u8; 32],
@@ -35,12 +35,12 @@ pub(crate) struct Random {
     block: [u8; 32],
     used: usize,
     drawn: Draws,
-    /// The place at which it goes on with another ordinal.
+    /// The offset at which the stream switches to another ordinal, and that ordinal.
     turn: Option<(u64, u32)>,
 }
 
 impl Random {
-    /// `ordinal` counts the calls of this kind within one entry.
+    /// Creates a stream. `ordinal` counts the calls of this kind within one entry.
     pub(crate) fn new(environment: &Environment, call: Call, ordinal: u32) -> Self {
         let Environment { index, seed, .. } = *environment;
         Self {
@@ -59,7 +59,7 @@ impl Random {
         }
     }
 
-    /// The bytes that commands have drawn before, and behind them the stream `spare`.
+    /// Creates a stream that replays `draws`, and then continues with the stream `spare`.
     pub(crate) fn repeating(environment: &Environment, draws: Draws, spare: u32) -> Self {
         let mut random = Self::new(environment, Call::Apply, draws.stream);
         let block = random.block.len() as u64;

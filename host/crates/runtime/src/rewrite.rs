@@ -5,7 +5,7 @@ use wasmparser::BinaryReader;
 
 use crate::stage::StageError;
 
-/// What a pass makes of a core module.
+/// A function that rewrites one core module.
 type Pass<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, StageError>;
 
 /// Replaces every core module of a component, in the order of their bytes.
@@ -22,7 +22,7 @@ pub(crate) fn rewrite_modules(bytes: &[u8], pass: Pass<'_>) -> Result<Vec<u8>, S
     })
 }
 
-/// Copies the header and hands over section by section.
+/// Copies the header, and calls `section` to write each section.
 pub(crate) fn rewrite_sections(
     bytes: &[u8],
     mut section: impl FnMut(u8, &[u8], &mut Vec<u8>) -> Result<(), StageError>,

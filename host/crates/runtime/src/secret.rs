@@ -1,4 +1,4 @@
-//! The secret by which a node knows compiled code as its own.
+//! The secret with which a node authenticates its own compiled code.
 
 use sha2::{Digest as _, Sha256};
 
@@ -30,7 +30,7 @@ impl Secret {
         pad(0x5c).chain_update(inner).finalize().into()
     }
 
-    /// Compares without a data-dependent exit.
+    /// Verifies a MAC in constant time.
     pub(crate) fn verifies(&self, mac: &[u8; MAC_BYTES], context: &[u8], code: &[u8]) -> bool {
         let expected = self.mac(context, code);
         expected

@@ -1,11 +1,11 @@
-//! How many items a section says it has, against the bytes it has for them.
+//! Checks a section's declared item count against its size.
 
 use wasmparser::{Payload, SectionLimited};
 
 use crate::stage::StageError;
 
-/// Refuses a section with more items than bytes. The validator makes room for as many as are
-/// announced, up to 128 MiB for a section of four bytes.
+/// Rejects a section with more items than bytes. The validator preallocates for the declared count, up to 128 MiB for a
+/// four-byte section.
 pub(crate) fn plausible(payload: &Payload<'_>) -> Result<(), StageError> {
     let Some((items, bytes)) = announced(payload) else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! One plugin as a maker of state machines, for whoever runs it without a node.
+//! An instance factory for a single plugin, for running it without a node.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,20 +11,20 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{Engine, Plugin, StageError};
 
-/// Starts instances of one plugin, whichever a log names.
+/// Starts instances of one plugin, regardless of which plugin the log names.
 #[derive(Debug)]
 pub struct SolePlugin {
     engine: Arc<Engine>,
     bytes: Vec<u8>,
-    /// By the epoch it is compiled for.
+    /// The compiled plugin for each epoch.
     staged: Mutex<BTreeMap<u32, Plugin>>,
 }
 
 impl SolePlugin {
-    /// Stages it for the newest epoch; for others when a log asks for them.
+    /// Stages a plugin for the newest epoch. Other epochs are staged on demand.
     ///
     /// # Errors
-    /// [`StageError`] says what is wrong with the bytes.
+    /// Returns a [`StageError`] if the plugin is invalid or cannot be compiled.
     pub fn stage(engine: Arc<Engine>, bytes: Vec<u8>) -> Result<Self, StageError> {
         let plugin = engine.stage(&bytes)?;
         let staged = BTreeMap::from([(engine.newest(), plugin)]);

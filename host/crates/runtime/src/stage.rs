@@ -1,4 +1,4 @@
-//! A plugin that can be started, and why bytes are none.
+//! Staged plugins, and the limits and errors of staging.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,31 +12,31 @@ use crate::exports::Guest;
 use crate::image::Obstacle;
 use crate::inspect::MACHINE;
 
-/// Most bytes of a plugin's name or version.
+/// The maximum length of a plugin's name or version.
 pub(crate) const MAX_LABEL: usize = 256;
 
-/// Caps on what is compiled, so that compilation ends in bounded time.
+/// The size limits for plugins, which bound the compilation time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caps {
-    /// Bytes of a component. Interpreters have up to 20 MiB.
+    /// The maximum size of a component. Interpreters have up to 20 MiB.
     pub component_bytes: u64,
-    /// Core modules in a component.
+    /// The maximum number of core modules.
     pub modules: u64,
-    /// Instances of core modules in a component.
+    /// The maximum number of core module instances.
     pub instances: u64,
-    /// Instances of components in a component.
+    /// The maximum number of component instances.
     pub component_instances: u64,
-    /// Memories over all instances. Each takes 4 GiB of addresses, even if it is empty.
+    /// The maximum number of memories. Each reserves 4 GiB of address space, even if it is empty.
     pub memories: u64,
-    /// Bytes that a node needs for the globals and functions of all instances, beside their memories.
+    /// The maximum memory for the globals and functions of all instances, excluding linear memories.
     pub instance_bytes: u64,
-    /// Components within each other.
+    /// The maximum nesting depth of components.
     pub nesting: u64,
-    /// Functions over all modules.
+    /// The maximum number of functions in all modules.
     pub functions: u64,
-    /// Bytes of one function's code.
+    /// The maximum size of one function's code.
     pub body_bytes: u64,
-    /// Estimated bytes of one function's stack frame.
+    /// The maximum estimated size of one function's stack frame.
     pub frame_bytes: u64,
 }
 
@@ -68,7 +68,7 @@ impl Caps {
     }
 }
 
-/// Why bytes are no plugin for this engine.
+/// An error from validating, compiling or loading a plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StageError {
     /// Neither a module nor a component.
@@ -87,12 +87,12 @@ pub enum StageError {
     Cap {
         /// What was counted.
         what: String,
-        /// How much of it there is.
+        /// The measured amount.
         found: u64,
         /// The cap.
         cap: u64,
     },
-    /// Imports that no state machine gets.
+    /// The plugin has imports that are not available to state machines.
     #[error("imports what a state machine may not use: {}", .0.join(", "))]
     Imports(Vec<String>),
     /// The interface of the contract is missing.
@@ -101,32 +101,32 @@ pub enum StageError {
     /// An import or export does not have the contract's type.
     #[error("does not fit the contract: {0}")]
     Contract(String),
-    /// The engine refused to compile it.
+    /// The engine could not compile the plugin.
     #[error("cannot be compiled: {0}")]
     Compile(String),
-    /// The plugin is put together of components in a way that cannot be bounded: one is imported, or they pass strings to
-    /// each other, or something so complex that the engine's own code between them calls itself.
+    /// The cost of calls between the plugin's components cannot be bounded: a component is imported, strings are
+    /// passed, or the types are so complex that the engine's adapter functions call each other.
     #[error(
         "is put together of components whose calls to each other cannot be bounded: none may be imported, and \
          instead of strings or large variants they must pass lists of bytes. If componentize-qjs has made it, \
          `coracle build FILE.wasm` makes a plugin of it"
     )]
     Composed,
-    /// Its functions need more of the native stack than their locals and operands explain.
+    /// A function's native stack frame exceeds the estimate from its locals and operands.
     #[error("a function needs a larger stack frame than its locals and operands explain")]
     Frames,
-    /// Compiling it takes more than this node gives.
+    /// The compilation exceeded a resource limit.
     #[error("compiling it needs more than {limit} of {what}")]
     TooDear {
-        /// Memory or time.
+        /// The resource: memory or processor time.
         what: String,
-        /// How much there is of it.
+        /// The limit, with its unit.
         limit: String,
     },
-    /// The node has no memory for its code.
+    /// The node has no memory for the compiled code.
     #[error("{0}")]
     NoMemory(String),
-    /// The process that compiles failed. That is this node's fault.
+    /// The compiler process failed, which is a local fault.
     #[error("the compiler failed: {0}")]
     Compiler(String),
     /// The plugin could not be instantiated within a default fsm's limits.
@@ -135,32 +135,32 @@ pub enum StageError {
     /// `describe` failed.
     #[error("describe failed: {0}")]
     Describe(String),
-    /// `describe` returned something that is no label.
+    /// `describe` returned an invalid name or version.
     #[error("describe gave a {field} that is not printable text of 1 to {MAX_LABEL} bytes")]
     Label {
-        /// Name or version.
+        /// The invalid field: `name` or `version`.
         field: String,
     },
     /// This machine cannot run the engine.
     #[error("cannot make the engine: {0}")]
     Engine(String),
-    /// The folder of compiled code failed.
+    /// An I/O error in the cache of compiled code.
     #[error("cannot {action} {}: {reason}", path.display())]
     Cache {
-        /// What was being done.
+        /// The operation that failed.
         action: String,
-        /// With which file.
+        /// The affected path.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The operating system's error.
         reason: String,
     },
-    /// This node could not give the compiler what a plugin may take.
+    /// This node could not give the compiler its full allowance.
     #[error("this node {0}; the plugin may be sound")]
     Lacks(String),
 }
 
 impl StageError {
-    /// Why a call failed while a plugin was staged; `guest` names the call if the plugin itself is the reason.
+    /// Converts the fault of a call during staging. `guest` wraps failures that the plugin caused.
     pub(crate) fn of(fault: Fault, guest: fn(String) -> Self) -> Self {
         match fault {
             Fault::NoRoom(reason) => Self::NoMemory(reason),
@@ -169,8 +169,7 @@ impl StageError {
         }
     }
 
-    /// Whether this node has failed, and not the plugin: elsewhere, or later, the same bytes may
-    /// do.
+    /// Returns true for a local failure, after which the same plugin may succeed later or on another node.
     pub fn is_local(&self) -> bool {
         matches!(
             self,
@@ -196,7 +195,7 @@ impl From<wasmparser::BinaryReaderError> for StageError {
     }
 }
 
-/// How toolchains are told to do without a proposal that is off here.
+/// The toolchain flags that disable each unsupported proposal.
 const FLAGS: [(WasmFeatures, &str); 5] = [
     (
         WasmFeatures::CM_ASYNC,
@@ -240,7 +239,7 @@ impl Plugin {
         }
     }
 
-    /// A copy of the plugin whose new instances name this fsm in their lines of the log.
+    /// Returns a copy of the plugin whose new instances attribute their log lines to `speaker`.
     #[must_use]
     pub fn speaking_for(&self, speaker: Option<Arc<dyn Speaker>>) -> Self {
         Self {
@@ -249,17 +248,17 @@ impl Plugin {
         }
     }
 
-    /// What it calls itself.
+    /// Returns the plugin's declared name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Why the host cannot take images of it; none if it can.
+    /// Returns the reason why the plugin cannot be imaged, if any.
     pub fn obstacle(&self) -> Option<Obstacle> {
         self.guest.globals.err()
     }
 
-    /// Its methods, if it has any.
+    /// Returns the schema, if the plugin has methods.
     pub fn schema(&self) -> Option<&Arc<Schema>> {
         self.guest.schema.as_ref()
     }
@@ -279,7 +278,7 @@ impl Plugin {
         self.guest.imports_rows
     }
 
-    /// The version it gives itself.
+    /// Returns the plugin's declared version.
     pub fn version(&self) -> &str {
         &self.version
     }

@@ -1,4 +1,4 @@
-//! What the host keeps per instance, and how imports reach it.
+//! The host's per-instance state, which imports access through the wasmtime store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ pub(crate) type Settings = Arc<BTreeMap<Vec<u8>, Vec<u8>>>;
 pub(crate) struct Data {
     pub(crate) limits: Limits,
     pub(crate) limiter: Limiter,
-    /// Only away while it is written to.
+    /// The log output. It is `None` only during a write.
     pub(crate) output: Option<Output>,
     pub(crate) lines: Arc<Lines>,
     pub(crate) settings: Settings,
     pub(crate) environment: Environment,
-    /// Who gives the command or query of this call, and of the next one.
+    /// The caller of the current command or query.
     pub(crate) caller: Option<Vec<u8>>,
     pub(crate) next_caller: Option<Vec<u8>>,
     /// Where the commands of this call come from, if the machine has methods.
@@ -41,15 +41,15 @@ pub(crate) struct Data {
     /// The limit that gives this call its fuel.
     pub(crate) fuel_from: &'static str,
     pub(crate) state_fuel: StateFuel,
-    /// Only during `snapshot`.
+    /// The snapshot sink, set only during `snapshot`.
     pub(crate) sink: Option<SinkPort>,
-    /// Only during `restore`.
+    /// The snapshot source, set only during `restore`.
     pub(crate) source: Option<SourcePort>,
-    /// None unless it can have tables, and while it is instantiated.
+    /// The rows, or `None` during instantiation or if the plugin cannot have tables.
     pub(crate) tables: Option<Box<Tables>>,
     pub(crate) epoch: Epoch,
     pub(crate) handles: Handles,
-    /// Addresses for its memories, and what the engine keeps for it.
+    /// The reservations for address space and for the engine's per-instance memory.
     _taken: [Share; 2],
 }
 
@@ -91,7 +91,7 @@ impl Data {
         self.limiter.set_limits(limits);
     }
 
-    /// Its rows have changed.
+    /// Updates the memory reservation after the rows have changed.
     pub(crate) fn count_rows(&mut self) -> Result<(), NoMemory> {
         self.tables.as_mut().map_or(Ok(()), |it| it.count())
     }
@@ -114,7 +114,7 @@ impl Data {
         self.fuel_from = fuel_from;
     }
 
-    /// Ends a call: a line that the guest has not ended goes into the log as it is.
+    /// Ends a call: makes the tables read-only, and logs any unfinished line.
     pub(crate) fn end_call(&mut self) {
         if let Some(tables) = &mut self.tables {
             tables.is_writable = false;
@@ -125,12 +125,12 @@ impl Data {
     }
 }
 
-/// How much of its fuel a call of `snapshot` or `restore` needs. Nothing that a guest sees depends on it.
+/// Measures the fuel that `snapshot` or `restore` needs. The guest cannot observe it.
 #[derive(Debug, Default)]
 pub(crate) struct StateFuel {
     per_mib: u64,
     granted: u64,
-    /// The least `state_fuel_per_mib` with which it would have come this far.
+    /// The minimum `state_fuel_per_mib` with which the call would have reached this point.
     pub(crate) needed: u64,
 }
 
@@ -143,7 +143,7 @@ impl StateFuel {
         }
     }
 
-    /// The call has so much left, and gets so much more.
+    /// Records that the call has `left` fuel, and is granted `more`.
     pub(crate) fn note(&mut self, left: u64, more: u64) {
         let used = u128::from(self.granted.saturating_sub(left));
         let needed = (used * u128::from(self.per_mib)).div_ceil(self.granted.max(1).into());

@@ -1,7 +1,7 @@
-//! How many instances of components and core modules there are when a component is started.
+//! Counts the component and core module instances that instantiating a component creates.
 //!
-//! Components may stand in each other, and one may be started several times. So a component of a few hundred
-//! bytes can ask for a million instances: it starts one twice that starts another one twice, and so on.
+//! Components can be nested and instantiated repeatedly. A few hundred bytes can thus request a million instances, if
+//! each level instantiates the next one twice.
 
 use wasmparser::{
     ComponentAlias, ComponentExternalKind, ComponentInstance, ComponentOuterAliasKind,
@@ -10,7 +10,7 @@ use wasmparser::{
 
 use crate::stage::{Caps, StageError};
 
-/// The core module that an instance is of: its place among all modules; none if that is not known.
+/// The index of an instance's core module among all modules, if known.
 type Module = Option<usize>;
 
 /// The components that are being read, the outer one first.
@@ -25,27 +25,27 @@ pub(crate) struct Structure {
 #[derive(Debug, Default)]
 struct Scope {
     modules: Vec<Module>,
-    /// For each component within it what it makes when it is started.
+    /// The instances that each nested component creates when instantiated.
     components: Vec<Made>,
-    /// What it makes itself.
+    /// The instances that this component creates.
     made: Made,
 }
 
-/// What comes to be when a component is started.
+/// The instances created by instantiating a component.
 #[derive(Debug, Clone, Default)]
 struct Made {
     instances: Vec<Module>,
-    /// Instances of components, which may have nothing in them.
+    /// The number of component instances, including empty ones.
     components: u64,
 }
 
 impl Structure {
-    /// A component begins.
+    /// Enters a component.
     pub(crate) fn begin(&mut self) {
         self.open.push(Scope::default());
     }
 
-    /// The innermost component ends.
+    /// Leaves the innermost component.
     pub(crate) fn end(&mut self) {
         let Some(Scope { made, .. }) = self.open.pop() else {
             return;
@@ -56,7 +56,7 @@ impl Structure {
         }
     }
 
-    /// A core module begins, the `number`th of all.
+    /// Records a core module, whose index among all modules is `number`.
     pub(crate) fn module(&mut self, number: usize) {
         if let Some(scope) = self.open.last_mut() {
             scope.modules.push(Some(number));
@@ -75,7 +75,7 @@ impl Structure {
                 for import in section.clone() {
                     match import?.ty {
                         ComponentTypeRef::Module(_) => scope.modules.push(None),
-                        // What it makes when it is started is not known here.
+                        // The instances of an imported component cannot be counted.
                         ComponentTypeRef::Component(_) => return Err(StageError::Composed),
                         _ => {}
                     }
@@ -170,7 +170,7 @@ impl Scope {
         Ok(())
     }
 
-    /// An export gives what it exports another index.
+    /// Records the new index that an export gives to its item.
     fn again(&mut self, kind: ComponentExternalKind, index: usize) {
         match kind {
             ComponentExternalKind::Module => {

@@ -12,17 +12,17 @@ use crate::flush::Flusher;
 #[derive(Debug)]
 pub(crate) struct Tables {
     pub(crate) rows: Rows,
-    /// Whether the present call may change them.
+    /// Whether the current call may change the rows.
     pub(crate) is_writable: bool,
     share: Share,
-    /// The memory that `share` has, and that which another instance answers for.
+    /// The memory reserved in `share`. It excludes `shared`, which another instance has reserved.
     counted: u64,
     shared: u64,
 }
 
 impl Tables {
-    /// Those of a new instance, which takes these rows over; none if its plugin can have none. A query instance pays only for
-    /// what it writes itself.
+    /// Creates a new instance's tables from `rows`, or returns `None` if the plugin cannot have tables. A query
+    /// instance reserves memory only for its own writes.
     pub(crate) fn of(
         guest: &Guest,
         rows: Option<&Rows>,
@@ -56,7 +56,7 @@ impl Tables {
         Ok(Some(tables))
     }
 
-    /// Brings its share of the node's memory up to date.
+    /// Updates the reservation of the node's memory.
     pub(crate) fn count(&mut self) -> Result<(), NoMemory> {
         let bytes = self.rows.memory_bytes().saturating_sub(self.shared);
         match bytes > self.counted {
@@ -67,7 +67,7 @@ impl Tables {
         Ok(())
     }
 
-    /// The rows for an image. A flush comes first, so that every fork of the image goes on from the newest tree.
+    /// Returns the rows for an image. Flushes first if due, so that every fork starts from the newest tree.
     pub(crate) fn freeze(&mut self, flusher: &Flusher) -> Result<Rows, Fault> {
         if self.rows.is_flush_due() {
             let flushed = flusher.try_flush(&mut self.rows, Instant::now);

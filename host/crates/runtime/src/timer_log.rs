@@ -1,4 +1,4 @@
-//! What becomes of timers, in the log of a node that asks for it: `coracle dev` does.
+//! Traces timer activity to the node's log, when enabled, as it is by `coracle dev`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -9,23 +9,23 @@ use coracle_contract::{
 };
 use tracing::Level;
 
-/// Most fsms of one plugin whose timers are followed.
+/// The maximum number of fsms per plugin whose last position is tracked.
 const MAX_FSMS: usize = 1024;
 
-/// Most bytes of a command or a reason that are shown.
+/// The maximum length of a logged command or reason.
 const SHOWN: usize = 400;
 
-/// The last command or timer that was told of, for each group: a call is repeated when a later one is undone.
+/// The last logged position of each group, so that calls repeated after an undo are not logged twice.
 #[derive(Debug, Default)]
 pub(crate) struct TimerLog(Mutex<BTreeMap<u64, (u64, usize)>>);
 
-/// Whether anybody listens.
+/// Returns true if timer tracing is enabled.
 pub(crate) fn is_wanted() -> bool {
     tracing::enabled!(target: "coracle::timer", Level::TRACE)
 }
 
 impl TimerLog {
-    /// Tells of one call of the fsm in this group.
+    /// Logs the timer activity of one call.
     pub(crate) fn tell(
         &self,
         group: u64,
@@ -40,7 +40,7 @@ impl TimerLog {
         if timer.is_some_and(|command| command.starts_with(CONVERT.as_bytes())) {
             return;
         }
-        // The author has not set it, and need only hear of its failure.
+        // The host set this timer, so the author needs to see only its failures.
         let is_ok = |all: &Vec<Returned>| all.iter().all(|it| matches!(it.ending, Ending::Ok(_)));
         if timer == Some(FILL_INDEXES.as_bytes()) && returned.as_ref().is_ok_and(is_ok) {
             return;

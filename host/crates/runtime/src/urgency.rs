@@ -1,30 +1,29 @@
-//! Who goes first when the processors are busy.
+//! The scheduling priorities of a node's threads.
 //!
-//! Guests may compute for as long as their fuel lasts, beside a node that has to answer at once. Linux shares the
-//! processors by two numbers of each thread: its niceness says how much it gets, and the length of its turns how
-//! soon. A thread that wakes up does not have to wait if its own turns are shorter than those of the thread that
-//! runs. So whoever computes for long takes long turns, but rarely.
+//! Guests may compute until their fuel runs out, while the node must respond promptly. In Linux, a thread's niceness
+//! sets its share of the CPU, and its time slice sets its latency: a waking thread preempts one with a longer slice.
+//! Long computations therefore get long but infrequent slices.
 //!
-//! Before version 6.12 Linux knows only the niceness.
+//! Before version 6.12, Linux supports only the niceness.
 
 use std::io;
 use std::time::Duration;
 
-/// How urgent the work of a thread is.
+/// The scheduling priority of a thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
     /// Consensus, log, network and clients.
     Node,
-    /// Guests, as long as they answer soon.
+    /// Short guest calls.
     Guest,
-    /// Guests that compute for long.
+    /// Long-running guest calls.
     Patient,
     /// Writing snapshots, for which no command waits.
     Background,
 }
 
 impl Urgency {
-    /// How far it stands behind the node, as in nice(1).
+    /// Returns the niceness relative to the node, as in nice(1).
     fn niceness(self) -> i32 {
         match self {
             Self::Node => 0,
@@ -33,7 +32,7 @@ impl Urgency {
         }
     }
 
-    /// The length of its turns; zero: what is usual.
+    /// Returns the time slice, or zero for the default.
     fn turn(self) -> Duration {
         match self {
             Self::Node | Self::Guest | Self::Background => Duration::ZERO,
@@ -41,12 +40,12 @@ impl Urgency {
         }
     }
 
-    /// Makes the calling thread as urgent as this.
+    /// Applies this priority to the calling thread.
     ///
     /// # Errors
-    /// What the operating system says; nothing has changed then.
+    /// Returns the operating system's error, in which case nothing has changed.
     pub fn apply(self) -> io::Result<()> {
-        // The process's first thread is always the node's own.
+        // The niceness is relative to the main thread, which always has the node's priority.
         coracle_os::schedule(self.niceness(), self.turn())
     }
 }

@@ -19,14 +19,15 @@ impl Word {
         self.bits(lowest, count) << (64 - count) >> (64 - count)
     }
 
-    /// `b` and `bl`; `br`, `blr` and `ret`; `udf`. No prologue has one, and constants only stand behind one.
+    /// Returns true for `b`, `bl`, `br`, `blr`, `ret` and `udf`. These never occur in a prologue, and precede any
+    /// constants.
     fn leaves(self) -> bool {
         self.is(0x7c00_0000, 0x1400_0000)
             || self.is(0xfe00_0000, 0xd600_0000)
             || self.is(0xffff_0000, 0)
     }
 
-    /// What it leaves in x16, through which the size of a large frame goes.
+    /// Returns the value of x16 after this instruction. That register holds the size of a large frame.
     fn x16(self, before: i64) -> i64 {
         let shift = 16 * self.bits(21, 2);
         let half = self.bits(5, 16) << shift;
@@ -45,7 +46,7 @@ impl Word {
         }
     }
 
-    /// The bytes that it takes from the stack; negative if it gives some back.
+    /// Returns the stack bytes that this instruction allocates, or a negative number if it frees some.
     fn takes(self, x16: i64) -> i64 {
         let sign = 2 * self.bits(30, 1) - 1;
         if self.is(0xbf80_03ff, 0x9100_03ff) {
@@ -79,7 +80,7 @@ pub(super) fn calls(code: &[u8], offset: usize, functions: &BTreeSet<usize>) -> 
     })
 }
 
-/// The most bytes that a function has taken from the stack before it first jumps, calls or returns.
+/// Returns a function's peak stack use before its first jump, call or return.
 pub(super) fn native_frame(code: &[u8]) -> u64 {
     let (mut x16, mut taken, mut most) = (0, 0_i64, 0);
     for word in words(code).take_while(|word| !word.leaves()) {

@@ -35,7 +35,7 @@ pub(super) fn calls(code: &[u8], offset: usize, functions: &BTreeSet<usize>) -> 
 ///
 /// Bytes that only look like this make the frame seem larger, never smaller.
 pub(super) fn native_frame(code: &[u8]) -> u64 {
-    /// The beginning of a function, with the probes of a large frame.
+    /// The number of bytes to scan, which covers the prologue and the probes of a large frame.
     const PROLOGUE: usize = 128;
     let beginning = &code[..code.len().min(PROLOGUE)];
     let taken = beginning

@@ -1,4 +1,4 @@
-//! Functions on disk. A compilation leaves its new ones as one *pack*, which never changes, so processes need no lock.
+//! The disk cache of functions. Each compilation writes one immutable *pack*, so processes need no lock.
 //!
 //! ```text
 //! pack:   the code of each function | an entry for each | u32 count
@@ -41,14 +41,14 @@ const DRAFT_CAPACITY: Capacity = Capacity {
     idle: Duration::from_mins(10),
 };
 
-/// Less new code is compiled again: each edit would leave a pack, and push a useful one out.
+/// The minimum size of a pack. Otherwise every edit would create a pack and evict a useful one.
 pub(super) const MIN_PACK_BYTES: u64 = 256 << 10;
 const MAX_PACK_BYTES: u64 = SCOPE_CAPACITY.bytes / 2;
 
-/// Most entries of one pack, and of those that one compilation holds in memory.
+/// The maximum number of entries in one pack, and in memory for one compilation.
 const MAX_ENTRIES: usize = 1 << 18;
 
-/// A function that took so long may have needed much of a compiler's memory.
+/// The compile time from which a function is assumed to have needed much of the compiler's memory.
 pub(super) const COSTLY_MICROS: u32 = 1_000_000;
 
 const ENTRY_BYTES: usize = size_of::<Key>() + MAC_BYTES + 8;
@@ -59,13 +59,13 @@ const UNFINISHED: &str = "part";
 /// The packs of one scope, for one compilation.
 pub(crate) struct Packs {
     folder: PathBuf,
-    /// Derived for the scope, so that a pack which is renamed into another one is of no use there.
+    /// A key derived for the scope, so that a pack renamed into another scope fails verification.
     secret: Secret,
-    /// How the names of the scope's files begin.
+    /// The prefix of the scope's file names.
     prefix: String,
     files: Vec<Pack>,
     entries: BTreeMap<Key, Entry>,
-    /// The one pack that gives costly functions. Those of several were never seen to fit into one compiler together.
+    /// The only pack that may supply costly functions. Those of several packs may not fit in one compiler's memory.
     costly_pack: OnceLock<usize>,
     draft: Mutex<Option<Draft>>,
 }
@@ -75,7 +75,7 @@ struct Pack {
     is_used: AtomicBool,
 }
 
-/// What a pack claims of a function. Only its MAC shows whether that is true.
+/// A pack's index entry for a function. It is untrusted until its MAC is verified.
 struct Entry {
     pack: usize,
     offset: u64,
@@ -97,7 +97,7 @@ impl Packs {
         let name = secret.mac(b"coracle pack name 1", scope);
         let name = u64::from_le_bytes(std::array::from_fn(|at| name[at]));
         let prefix = format!("{PREFIX}{name:016x}-");
-        // Packs must not be what brings a disk near its reserve.
+        // Write no packs when free disk space is close to the reserve.
         let draft = (spare_bytes >= FOLDER_CAPACITY.bytes).then(|| Draft::create(folder, &prefix));
         let mut packs = Self {
             folder: folder.to_owned(),
@@ -110,7 +110,7 @@ impl Packs {
         };
         trim(folder, PREFIX, UNFINISHED, DRAFT_CAPACITY);
         for path in trim(folder, &packs.prefix, FINISHED, SCOPE_CAPACITY) {
-            // One that cannot be read is never used, and so is the first to go.
+            // An unreadable pack is never used, and is therefore evicted first.
             let _unread = packs.add(&path);
         }
         packs
@@ -151,9 +151,9 @@ impl Packs {
         self.draft.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps the new functions of a compilation that has succeeded, and removes the packs that have no room beside them.
+    /// Saves the new functions of a successful compilation, and evicts packs beyond the capacity.
     pub(crate) fn keep(&self) -> io::Result<()> {
-        // Of two packs with one function the newer must stay ahead, since the older may be damaged.
+        // Preserve the order: if two packs have the same function, the older copy may be corrupt.
         for pack in self.files.iter().rev() {
             if pack.is_used.load(Ordering::Relaxed) {
                 eviction::touch(&pack.file);
@@ -172,7 +172,7 @@ impl Store for Packs {
     fn get(&self, key: &Key) -> Option<Function> {
         let entry = self.entries.get(key)?;
         let (pack, micros) = (&self.files[entry.pack], entry.micros);
-        // Nothing is compiled at the same time as a library, so the memory for it adds to no other.
+        // Libraries are compiled one at a time, so their memory needs do not add up.
         let is_costly = micros >= COSTLY_MICROS && !is_library(key);
         let is_barred = is_costly && *self.costly_pack.get_or_init(|| entry.pack) != entry.pack;
         if is_barred || entry.length as usize > MAX_CODE_BYTES {
@@ -201,7 +201,7 @@ fn trim(folder: &Path, prefix: &str, extension: &str, capacity: Capacity) -> Vec
     eviction::trim(folder, is_its, capacity)
 }
 
-/// What a MAC covers beside the code.
+/// Returns the data that a MAC covers in addition to the code.
 fn context(key: &Key, micros: u32) -> Vec<u8> {
     [&key[..], &micros.to_le_bytes()].concat()
 }
@@ -231,14 +231,14 @@ impl Draft {
         self.file.write_all(&function.code)
     }
 
-    /// Nothing depends on it being durable.
+    /// Writes the index and renames the pack. It need not be durable, so there is no fsync.
     fn finish(mut self) -> io::Result<()> {
         let count = (self.entries.len() / ENTRY_BYTES) as u32;
         self.file.write_all(&self.entries)?;
         self.file.write_all(&count.to_le_bytes())?;
         let file = self.file.into_inner()?;
         let path = file.path().with_extension(FINISHED);
-        // The time of a write is coarser, and may lie before that of the packs which were just used.
+        // Write timestamps are coarse, and could otherwise precede those of the packs that were just touched.
         eviction::touch(&file.persist(path)?);
         Ok(())
     }

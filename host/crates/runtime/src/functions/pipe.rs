@@ -11,14 +11,14 @@ use std::sync::Mutex;
 
 use super::{Function, Key, MAX_CODE_BYTES, Store};
 
-/// The compiler's final answer begins with 0 or 1, and so with neither of these.
+/// The request tags start at 2, because the compiler's final answer starts with 0 or 1.
 const GET: u8 = 2;
 const PUT: u8 = 3;
 
 const MISSING: u8 = 0;
 const FOUND: u8 = 1;
 
-/// The compiler's end.
+/// The compiler's end of the pipe.
 pub(crate) struct Pipe<R, W>(Mutex<(R, W)>);
 
 impl<R, W> Pipe<R, W> {
@@ -39,13 +39,13 @@ impl<R: Read + Send, W: Write + Send> Store for Pipe<R, W> {
 
     fn put(&self, key: &Key, function: &Function) {
         if let Ok(mut ends) = self.0.lock() {
-            // If the node is gone, nobody wants the plugin either.
+            // If the node has exited, the result is not needed.
             let _ = send(&mut ends.1, PUT, key, Some(function));
         }
     }
 }
 
-/// Serves a compiler until its final answer begins. A plugin may have taken it over.
+/// Serves a compiler's requests until its final answer starts. A plugin may have compromised the compiler.
 pub(crate) fn serve(
     store: &dyn Store,
     from: &mut impl BufRead,

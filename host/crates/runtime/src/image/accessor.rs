@@ -7,7 +7,7 @@ use super::handles::{Handles, Kind};
 use crate::imports::{InputStream, OutputStream, Pollable, SinkHandle, SourceHandle};
 use crate::store::Data;
 
-/// What all names begin with that the host adds to a component.
+/// The prefix of all names that the host adds to a component.
 pub(super) const PREFIX: &str = "coracle-image-";
 
 /// Reads and writes a global by its number, as bits.
@@ -43,7 +43,7 @@ impl<'a> Accessor<'a> {
         globals.try_for_each(|global| set.call(&mut *self.store, global))
     }
 
-    /// Grows a memory by so many pages of 64 KiB.
+    /// Grows a memory by `pages` pages of 64 KiB.
     pub(super) fn grow(&mut self, memory: u32, pages: u32) -> Result<()> {
         let grow = self.function::<(u32, u32), (u32,)>(GROW)?;
         let (before,) = grow.call(&mut *self.store, (memory, pages))?;
@@ -54,7 +54,7 @@ impl<'a> Accessor<'a> {
         Ok(())
     }
 
-    /// Has the table become another one, which is sound: all its slots are filled, and then emptied in the right order.
+    /// Rebuilds the handle table to match the valid table `wanted`, by filling all slots and freeing them in order.
     pub(super) fn set_handles(&mut self, wanted: &Handles) -> Result<()> {
         let had = self.store.data().handles.clone();
         ensure!(
@@ -92,7 +92,7 @@ impl<'a> Accessor<'a> {
             return put.call(&mut *self.store, (resource,));
         };
         let take = self.function::<(u32,), (Resource<T>,)>(&format!("{TAKE}-{name}"))?;
-        // No handle is 0.
+        // Handles start at 1.
         let (taken,) = take.call(&mut *self.store, (slot + 1,))?;
         ensure!(
             taken.rep() == slot,

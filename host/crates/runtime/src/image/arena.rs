@@ -1,7 +1,7 @@
-//! The arena: one file in memory that holds the pages of all images of an engine, and what the kernel can do with it.
+//! The arena: one in-memory file for the pages of all an engine's images, and the kernel features that it uses.
 //!
-//! One file for each fsm would use up the descriptors that the log and the clients need. Where pages cannot be shared
-//! the file is of no use, and they are kept on the heap.
+//! A file per fsm would exhaust the descriptors that the log and clients need. Where pages cannot be shared, they are
+//! kept on the heap instead.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,56 +16,56 @@ use coracle_os::Tracker;
 use super::lineage::bytes;
 use super::mapping::Memory;
 
-/// Bytes of a plot: room for the largest memories that a component may have. Only what is written takes memory.
+/// The size of a plot, which fits a component's largest memories. Only written pages use physical memory.
 const PLOT_BYTES: u64 = 64 << 30;
 
-/// Plots that there are.
+/// The number of plots in the arena.
 const PLOTS: u64 = 1 << 20;
 
-/// Bytes that are given back at once. Nobody can write to the file meanwhile.
+/// The size of each hole punched in the file. Punching blocks all writers.
 const CLEARED_BYTES: u64 = 4 << 20;
 
-/// Pages whose state is asked for at once.
+/// The number of pagemap entries read at once.
 const ASKED_PAGES: usize = 8192;
 
 /// Bits of an entry of the pagemap: in memory or swapped out, and a page of a file.
 const THERE: u64 = 0b11 << 62;
 const OF_FILE: u64 = 1 << 61;
 
-/// How an image and its instances come by their pages, from the slowest way to the quickest. Nothing but the time differs.
+/// How images and instances share pages, from slowest to fastest. The modes differ only in speed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Paging {
     /// A fork copies all pages, and a freeze compares all.
     Copied,
-    /// They share pages, and a freeze looks at each to see whether it is a copy. That takes Linux 5.14.
+    /// Pages are shared, and a freeze checks each page for a private copy. Requires Linux 5.14.
     Shared,
-    /// They share pages, and the kernel notes which are written. That takes Linux 6.7, and `userfaultfd`.
+    /// Pages are shared, and the kernel tracks writes. Requires Linux 6.7 and `userfaultfd`.
     Tracked,
 }
 
 #[derive(Debug)]
 pub(crate) struct Arena {
-    /// None: the system has no such files.
+    /// The in-memory file, if the system supports one.
     file: Option<File>,
-    /// None: pages are copied instead of shared, and all of them are compared to find those that have changed.
+    /// The process's pagemap. Without it, pages are copied, and changes are found by comparing all pages.
     pagemap: Option<File>,
-    /// None: the pages that were written are found in the pagemap.
+    /// The write tracker. Without it, written pages are found in the pagemap.
     tracker: Option<Tracker>,
-    /// How many plots were ever given out, and those of them that are free again.
+    /// The number of plots ever allocated, and the free list.
     plots: Mutex<(u64, Vec<u64>)>,
 }
 
-/// The part of the arena that one instance and its forks have. It has zeros at first.
+/// The region of the arena for one instance and its forks. It is initially zero.
 #[derive(Debug)]
 pub(super) struct Plot {
     arena: Arc<Arena>,
     number: u64,
-    /// Its pages, if the arena shares none.
+    /// The plot's pages, if the arena cannot share pages.
     own: Mutex<BTreeMap<u32, Box<Page>>>,
 }
 
 impl Arena {
-    /// One with the quickest paging that the kernel has, up to this one.
+    /// Creates an arena with the fastest paging that the kernel supports, up to `best`.
     pub(crate) fn new(best: Paging) -> io::Result<Self> {
         let file = match coracle_os::memory_file("coracle-images", PLOTS * PLOT_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => None,
@@ -75,7 +75,7 @@ impl Arena {
             file,
             pagemap: coracle_os::pagemap().ok(),
             tracker: None,
-            // The first one is for the trial.
+            // Plot 0 is reserved for the feature probes.
             plots: Mutex::new((1, Vec::new())),
         };
         if best < Paging::Shared || !arena.passes_trial().unwrap_or(false) {
@@ -90,8 +90,8 @@ impl Arena {
         Ok(arena)
     }
 
-    /// Tries all that sharing relies on: Linux has it since 5.14, where pages have 4 KiB and `/proc` is there.
-    /// gVisor punches no holes, so nothing in the file would ever be given back.
+    /// Probes the features that sharing needs: Linux 5.14, 4 KiB pages, `/proc`, and hole punching. gVisor lacks the
+    /// last, so the file's memory would never be freed.
     fn passes_trial(&self) -> io::Result<bool> {
         self.punch(0)?;
         let page = |number: usize| number * PAGE_BYTES..(number + 1) * PAGE_BYTES;
@@ -103,7 +103,7 @@ impl Arena {
         Ok(self.own_pages(&memory, &(0..4))? == [1, 3])
     }
 
-    /// Page 0 is read, 1 is a copy that is written again, 2 one that is not, and 3 is given a copy by another thread.
+    /// Probes write tracking. Page 0 is read, 1 is a rewritten copy, 2 is an unchanged copy, and 3 is detached.
     fn tracker_passes_trial(&self) -> io::Result<bool> {
         let (mut memory, all) = (Memory::alone(4 * PAGE_BYTES)?, 0..4);
         memory.map(bytes(&all), self.file()?, 0)?;
@@ -116,7 +116,7 @@ impl Arena {
         Ok(written == [1, 3] && self.written_pages(&memory, &all, true)?.is_empty())
     }
 
-    /// Begins to note writes to these pages, if the kernel can do that.
+    /// Starts tracking writes to `pages`. Returns false if the kernel cannot.
     pub(super) fn track(&self, memory: &Memory, pages: &Range<usize>) -> io::Result<bool> {
         let tracked = self
             .tracker
@@ -125,7 +125,7 @@ impl Arena {
         Ok(tracked.transpose()?.is_some())
     }
 
-    /// Those of these tracked pages that were written since they were last forgotten, in ascending order.
+    /// Returns the tracked pages written since the last call with `forget`, in ascending order.
     pub(super) fn written_pages(
         &self,
         memory: &Memory,
@@ -163,7 +163,7 @@ impl Arena {
         self.pagemap.is_some()
     }
 
-    /// Those of these pages that may be neither those of the file nor untouched zeros, in ascending order.
+    /// Returns the pages that may be private copies, rather than file pages or untouched zeros, in ascending order.
     pub(super) fn own_pages(
         &self,
         memory: &Memory,
@@ -231,7 +231,7 @@ impl Plot {
         (!self.arena.shares()).then(|| self.own.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Lets these bytes of a memory be the plot's from this page on.
+    /// Maps the plot, starting at `page`, over `bytes` of a memory.
     pub(super) fn map(
         &self,
         page: u32,
@@ -241,7 +241,7 @@ impl Plot {
         memory.map(bytes, self.arena.file()?, self.offset(page))
     }
 
-    /// Gives it back, if nothing but these pages was ever used. One that cannot be cleared is never given out again.
+    /// Frees the plot. `used` must cover all pages ever used. A plot that cannot be cleared is never reused.
     pub(super) fn give_back(&self, used: impl Iterator<Item = Range<u32>>) -> io::Result<()> {
         for pages in used.filter(|_| self.arena.shares()) {
             let bytes = self.offset(pages.start)..self.offset(pages.end);

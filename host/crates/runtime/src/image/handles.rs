@@ -1,7 +1,7 @@
-//! The handles that a guest holds. The engine keeps them in a table that nobody can read, so the host keeps the same table.
+//! Mirrors a guest's handle table, which the engine does not expose.
 //!
-//! They belong to an image for two reasons. Toolchains keep some for ever, such as Rust that of standard output. And the
-//! engine gives out the slot that was freed last, so even an empty table has a history that a guest can see.
+//! Handles are part of an image for two reasons. Toolchains keep some forever, such as Rust's standard output. The
+//! engine also reuses the most recently freed slot, so a guest can observe the history of even an empty table.
 
 use serde::{Deserialize, Serialize};
 use wasmtime::Result;
@@ -10,7 +10,7 @@ use wasmtime::component::Resource;
 use crate::exports::MAX_HANDLES;
 use crate::store::Context;
 
-/// What a handle stands for. Images hold it: new variants go to the end.
+/// The kind of resource behind a handle. Images store it, so add new variants at the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Kind {
     Sink,
@@ -21,7 +21,7 @@ pub(crate) enum Kind {
     Stderr,
 }
 
-/// The table. The engine knows each resource by the number of its slot here.
+/// The host's copy of the handle table. The engine identifies each resource by its slot here.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Handles {
     /// What each slot holds, or held last.
@@ -31,12 +31,12 @@ pub(crate) struct Handles {
 }
 
 impl Handles {
-    /// A resource that the guest is given at once.
+    /// Allocates a resource, which must be passed to the guest immediately.
     pub(crate) fn give<T: 'static>(&mut self, kind: Kind) -> Resource<T> {
         let slot = self.next();
         match self.free.pop() {
             Some(_) => self.slots[slot as usize] = kind,
-            // The engine refuses it, unless this is a logical plugin of whose handles the host has lost count.
+            // The engine rejects this handle, unless the host has lost count of a logical plugin's handles.
             None if self.slots.len() == MAX_HANDLES => return Resource::new_own(0),
             None => self.slots.push(kind),
         }
@@ -53,7 +53,7 @@ impl Handles {
         self.slots.get(resource.rep() as usize).copied()
     }
 
-    /// The slots that are in use; none if a free one is not there, or is named twice.
+    /// Returns the slots in use, or `None` if the free list has an invalid or duplicate slot.
     pub(super) fn used(&self) -> Option<Vec<u32>> {
         let mut is_used = vec![true; self.slots.len()];
         for slot in &self.free {

@@ -29,8 +29,8 @@ const FUNCTIONS: [(&str, &[ValType], &[ValType]); 5] = [
     (TAKE, &[ValType::I32], &[ValType::I32]),
 ];
 
-/// Adds the accessor to a component, after other passes that have left its structure alone. Also says how many globals
-/// an image of it has.
+/// Adds the accessor to a component, and returns the number of globals in its images. Earlier passes must have
+/// preserved the component's structure.
 pub(crate) fn instrument(
     bytes: &[u8],
     inspection: &Inspection,
@@ -46,7 +46,7 @@ pub(crate) fn instrument(
     ModuleSection(&accessor).append_to_component(&mut out);
     instantiate(&survey, &mut out);
     lift(&survey, &mut out);
-    // Earlier epochs have accepted it, so this one must.
+    // Earlier epochs accepted the component, so run it without images instead of rejecting it.
     Ok(match walk_sections(&out, |_, _| Ok(())) {
         Ok(()) => Ok((out, globals)),
         Err(_) => Err(Obstacle::Names),
@@ -87,7 +87,7 @@ fn with_exports(module: &[u8], facts: &ModuleFacts) -> Result<Vec<u8>, StageErro
     Ok(out)
 }
 
-/// The module, and how many globals it reaches.
+/// Builds the accessor module, and returns it with the number of globals that it imports.
 fn accessor(survey: &Survey, inspection: &Inspection) -> (Module, u32) {
     const ANY_MEMORY: MemoryType = MemoryType {
         minimum: 0,
@@ -153,7 +153,7 @@ fn body(name: &str, memories: u32, globals: &[ValType]) -> Function {
         GROW => choose(code, 0..memories, &|code, at| {
             code.local_get(1).memory_grow(at);
         }),
-        // The engine does the work of these two, when it passes the handle.
+        // For `take` and `put`, the engine does the work when it transfers the handle.
         TAKE => _ = code.local_get(0).return_(),
         _ => _ = code.return_(),
     }
@@ -161,7 +161,7 @@ fn body(name: &str, memories: u32, globals: &[ValType]) -> Function {
     function
 }
 
-/// Code that does the case which the first parameter names, and returns.
+/// Emits a binary search that runs the case selected by the first parameter, and returns.
 fn choose(
     code: &mut InstructionSink<'_>,
     cases: std::ops::Range<u32>,

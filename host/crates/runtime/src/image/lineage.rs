@@ -1,7 +1,7 @@
 //! A lineage: the pages that an instance, its images and their forks have in common.
 //!
 //! Its plot of the arena holds the newest image. Instances map that, and the kernel copies a page when they write to it.
-//! A freeze writes the pages that have changed into the plot. Whoever still needs what stood there gets a copy first:
+//! A freeze writes the pages that have changed into the plot. Each user of the old contents gets a copy first:
 //!
 //! ```text
 //!                 plot   older image   fork that runs   instance
@@ -29,10 +29,10 @@ use copies::Copies;
 
 pub(crate) use legacy::Legacy;
 
-/// Page numbers that each memory has. The second memory begins with this one.
+/// The number of page numbers reserved for each memory.
 pub(super) const MEMORY_PAGES: u32 = 1 << 20;
 
-/// Neighbours that are compared and copied at once.
+/// The maximum number of adjacent pages that are compared and copied at once.
 const RUN_PAGES: usize = 64;
 
 /// The newest generation of all lineages.
@@ -46,15 +46,15 @@ pub(super) struct Lineage {
 
 #[derive(Debug)]
 struct Users {
-    /// When each page of each memory was last written. A page has zeros if it never was.
+    /// The generation in which each page of each memory was last written. Unwritten pages are zero.
     written: Vec<Arc<Vec<Generation>>>,
     images: Vec<Weak<Version>>,
     views: Vec<View>,
-    /// Of the last freeze.
+    /// The generation of the last freeze.
     generation: Generation,
-    /// The memories of an instance whose call has failed since.
+    /// The memories of an instance that has failed since the last freeze, kept for reuse.
     left: Vec<Memory>,
-    /// Of the budget to which kept pages count. The instance that applies has a share for the plot.
+    /// A handle to the budget for preserved pages. The live instance's reservation covers the plot itself.
     share: Share,
 }
 
@@ -64,9 +64,9 @@ struct View {
     memory: usize,
     address: usize,
     watch: Watch,
-    /// So many pages it had when it was last forked or frozen. These map the plot.
+    /// The memory's size in pages at its last fork or freeze. These pages map the plot.
     pages: usize,
-    /// Those of them that were copies then; none unless writes to them are tracked.
+    /// The pages that were private copies at that time, or `None` if writes are not tracked.
     copies: Option<Copies>,
 }
 
@@ -75,9 +75,9 @@ struct View {
 pub(super) struct Version {
     pub(super) lineage: Arc<Lineage>,
     pub(super) generation: Generation,
-    /// Pages of each memory.
+    /// The size of each memory, in pages.
     sizes: Vec<usize>,
-    /// The pages that the plot no longer has, and the share for them.
+    /// The pages that have been overwritten in the plot, and the reservation for them.
     kept: Mutex<(BTreeMap<u32, Box<Page>>, Share)>,
 }
 
@@ -108,7 +108,7 @@ impl Lineage {
         self.plot.arena()
     }
 
-    /// Its first image, of pages that `fill` writes. `fill` is told whether there is such a page.
+    /// Creates the lineage's first image from the pages that `fill` writes. Writing an out-of-range page returns false.
     pub(super) fn load<E>(
         self: &Arc<Self>,
         sizes: Vec<usize>,
@@ -131,9 +131,9 @@ impl Lineage {
         Ok(self.version(&mut users, generation, sizes))
     }
 
-    /// The image of these memories. After an error they are good for nothing, and older images are as they were.
+    /// Takes an image of `memories`. After an error, the memories are unusable but older images are intact.
     ///
-    /// With it comes the number of pages that were written before the last freeze, too.
+    /// Also returns the number of written pages that were also written before the previous freeze.
     pub(super) fn freeze(
         self: &Arc<Self>,
         memories: &mut [Memory],
@@ -176,7 +176,7 @@ impl Lineage {
         version
     }
 
-    /// Without those that are gone.
+    /// Locks the lineage's users, and prunes dropped views and images.
     fn users(&self) -> MutexGuard<'_, Users> {
         let mut users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
         users.views.retain(|view| view.watch.is_alive());
@@ -225,8 +225,8 @@ impl Freeze<'_> {
         let (arena, tracked) = (self.plot.arena(), copies.as_ref().map_or(0, |_| had));
         let mut own = arena.written_pages(self.memory, &(0..tracked), true)?;
         own.extend(arena.own_pages(self.memory, &(tracked..size))?);
-        // After a rollback the plot may have pages behind the end of the image that this comes from. They are replaced,
-        // and count as changed even if the same was written again.
+        // After an undo, the plot may have stale pages beyond the end of this memory's image. Replace them, and count
+        // them as changed even if their bytes are equal.
         let written = Arc::make_mut(&mut self.users.written[self.number]);
         for (page, written) in written.iter_mut().enumerate().take(size).skip(had) {
             if *written != Generation::default() {
@@ -261,15 +261,15 @@ impl Freeze<'_> {
         Ok(rewritten)
     }
 
-    /// Writes those of these pages into the plot that differ from it, and names the others. The first `tracked`
-    /// pages of the memory are among them only if they were written.
+    /// Writes the changed `pages` to the plot, and returns the unchanged ones. Pages below `tracked` are listed only if
+    /// they were written.
     fn store(&mut self, pages: &[usize], tracked: usize) -> io::Result<Vec<usize>> {
         let mut same = Vec::new();
         let mut old = vec![[0; PAGE_BYTES]; pages.len().min(RUN_PAGES)];
         for run in runs(pages, RUN_PAGES) {
             let old = &mut old[..run.len()];
             let first = number(self.number, run.start);
-            // To compare takes as long as to write, and few writes change nothing.
+            // Comparing costs as much as writing, and few writes leave a page unchanged.
             let skips_reading = run.end <= tracked && self.images.is_empty();
             if !skips_reading {
                 self.plot.read(first, old.as_flattened_mut())?;
@@ -289,7 +289,7 @@ impl Freeze<'_> {
         Ok(same)
     }
 
-    /// Gives all others who have these pages their own copies.
+    /// Gives older images and other instances private copies of `pages`, before the plot is overwritten.
     fn protect(&self, pages: &Range<usize>, old: &[Page]) -> io::Result<()> {
         let within = |size: usize| pages.start.min(size)..pages.end.min(size);
         for image in self.images {
@@ -310,12 +310,12 @@ impl Freeze<'_> {
 }
 
 impl Version {
-    /// Pages of each memory.
+    /// Returns the size of each memory, in pages.
     pub(super) fn sizes(&self) -> &[usize] {
         &self.sizes
     }
 
-    /// Replaces the bytes of fresh memories, which have grown to its sizes, by its own.
+    /// Loads this image into fresh memories, which must already have the image's sizes.
     pub(super) fn fork_into(&self, memories: &mut [Memory], mut legacy: Legacy) -> io::Result<()> {
         let mut users = self.lineage.users();
         for (at, memory) in memories.iter_mut().enumerate() {
@@ -332,7 +332,8 @@ impl Version {
         Ok(())
     }
 
-    /// The pages are looked at without the lock: a saver often loses its processor, and a freeze would have to wait for it.
+    /// Returns the pages written after `older`. Scans without the lock, so that a preempted saver cannot block a
+    /// freeze.
     pub(super) fn changed_since(&self, older: Generation) -> Vec<u32> {
         let written = self.lineage.users().written.clone();
         let mut changed = Vec::new();
@@ -343,8 +344,8 @@ impl Version {
         changed
     }
 
-    /// A read does not wait for a freeze. That keeps a page before it overwrites it, so what was read from the plot is sound
-    /// if the page is not kept afterwards.
+    /// Reads a page without waiting for a freeze. A freeze preserves each page before overwriting it, so the plot's
+    /// data is valid unless a preserved copy exists after the read.
     pub(super) fn read(&self, number: u32, into: &mut Page) -> io::Result<()> {
         self.lineage.plot.read(number, into)?;
         if let Some(kept) = self.kept().0.get(&number) {
@@ -366,7 +367,7 @@ pub(super) fn number(memory: usize, page: usize) -> u32 {
     memory as u32 * MEMORY_PAGES + page as u32
 }
 
-/// The memory of a page, and where it stands in that.
+/// Splits a page number into a memory index and a page within that memory.
 fn place(number: u32) -> (usize, usize) {
     let (memory, page) = (number / MEMORY_PAGES, number % MEMORY_PAGES);
     (memory as usize, page as usize)
@@ -376,7 +377,7 @@ pub(super) fn bytes(pages: &Range<usize>) -> Range<usize> {
     pages.start * PAGE_BYTES..pages.end * PAGE_BYTES
 }
 
-/// Ascending pages as runs of neighbours, none longer than `most`.
+/// Groups ascending pages into contiguous ranges of at most `most` pages.
 fn runs(pages: &[usize], most: usize) -> impl Iterator<Item = Range<usize>> {
     let neighbours = pages.chunk_by(|one, next| one + 1 == *next);
     let runs = neighbours.flat_map(move |run| run.chunks(most));

@@ -6,13 +6,13 @@
 //! ```
 //!
 //! Invariants:
-//! 1. A [`Mapping`] owns its addresses from its making until it is dropped, and every system call here stays within them.
+//! 1. A [`Mapping`] owns its addresses from its creation until it is dropped, and every system call here stays within them.
 //! 2. The first `len` bytes can be read and written, all others cannot, and `len` never shrinks. The engine's code relies
 //!    on that instead of checking bounds. A mapping that is taken over is one exception: until it is settled, the bytes
 //!    of its former instance can be accessed too. Only the plugin's start functions run meanwhile, and they have never
 //!    gone beyond `len`, or there would have been no former instance.
 //! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance, and a
-//!    call into the guest borrows the whole instance, so the guest stands still meanwhile.
+//!    call into the guest borrows the whole instance, so the guest is not running meanwhile.
 //! 4. Other threads have a [`Watch`]. It can do one thing, which changes no byte, so the guest may run meanwhile.
 
 #![allow(
@@ -32,16 +32,16 @@ use std::sync::{Arc, Weak};
 use rustix::mm::{self, MapFlags, MprotectFlags, ProtFlags};
 use wasmtime::{LinearMemory, MemoryCreator, MemoryType};
 
-/// Bytes that are unmapped at once. No other thread of the process can map anything meanwhile.
+/// The number of bytes unmapped at once. Unmapping blocks all other mapping calls in the process.
 const UNMAPPED_BYTES: usize = 16 << 20;
 
 const READ_WRITE: ProtFlags = ProtFlags::READ.union(ProtFlags::WRITE);
 const PRIVATE: MapFlags = MapFlags::PRIVATE.union(MapFlags::NORESERVE);
 
 thread_local! {
-    /// The memories of the instance that this thread is making. The engine has no other way to say whose they are.
+    /// The memories of the instance that this thread is creating. The engine offers no other way to identify them.
     static MADE: RefCell<Vec<rustix::io::Result<Memory>>> = const { RefCell::new(Vec::new()) };
-    /// Those that it is to take over.
+    /// The memories that the new instance should reuse.
     static LEFT: RefCell<VecDeque<Memory>> = const { RefCell::new(VecDeque::new()) };
 }
 
@@ -51,33 +51,33 @@ struct Mapping {
     capacity: usize,
     guard: usize,
     len: AtomicUsize,
-    /// So many bytes are still accessible from a former instance.
+    /// The number of bytes that remain accessible from a former instance.
     inherited: AtomicUsize,
-    /// So many of these were replaced by zeros.
+    /// The number of inherited bytes that have been zeroed.
     cleared: AtomicUsize,
-    /// Whether they are replaced as it grows.
+    /// Whether inherited bytes are zeroed as the memory grows.
     clears: AtomicBool,
 }
 
-/// A linear memory as the host of its instance has it.
+/// The owning instance's handle to a linear memory.
 #[derive(Debug)]
 pub(crate) struct Memory(Arc<Mapping>);
 
-/// A linear memory as other threads have it, for as long as it is there.
+/// A weak handle to a linear memory, for other threads.
 #[derive(Debug)]
 pub(super) struct Watch(Weak<Mapping>);
 
-/// A linear memory as the engine has it.
+/// The engine's handle to a linear memory.
 struct Linear(Arc<Mapping>);
 
-/// Makes the memories of an engine.
+/// Allocates linear memories for the engine.
 pub(crate) struct Creator;
 
-/// Has an instance made, and gives its memories in the order in which they came to be. If one could not be made, the
-/// engine's error is only a text, which would pass for the guest's fault; so this error comes first.
+/// Runs `instantiate`, and returns the instance's memories in creation order. An allocation error takes precedence,
+/// because the engine reports it as plain text, which would be blamed on the guest.
 ///
-/// `left`: the memories of a former instance of the same plugin. They have zeros for the new one, until it
-/// [keeps the rest](Memory::keep_the_rest).
+/// `left` holds the memories of a former instance of the same plugin. They read as zero until the new instance [keeps
+/// the rest](Memory::keep_the_rest).
 pub(crate) fn with_memories<T>(
     left: Vec<Memory>,
     instantiate: impl FnOnce() -> wasmtime::Result<T>,
@@ -106,7 +106,7 @@ impl Mapping {
         })
     }
 
-    /// The next of those that were left, if nobody else has it any more.
+    /// Takes the next reusable mapping, if it has no other owner and the right size.
     fn take_over(capacity: usize, guard: usize) -> Option<Self> {
         let mut mapping = Arc::into_inner(LEFT.with_borrow_mut(VecDeque::pop_front)?.0)?;
         *mapping.inherited.get_mut() = std::mem::take(mapping.len.get_mut());
@@ -114,7 +114,7 @@ impl Mapping {
         ((mapping.capacity, mapping.guard) == (capacity, guard)).then_some(mapping)
     }
 
-    /// Replaces bytes behind `len` by zeros.
+    /// Zeroes bytes beyond `len`.
     fn clear(&self, bytes: Range<usize>, access: ProtFlags) -> rustix::io::Result<()> {
         assert!(self.len() <= bytes.start, "invariant: nobody uses them");
         let (start, flags) = (self.at(bytes.start), PRIVATE | MapFlags::FIXED);
@@ -148,7 +148,7 @@ impl Mapping {
         std::ptr::with_exposed_provenance_mut(self.base + offset)
     }
 
-    /// Where bytes that can be accessed begin.
+    /// Returns a pointer to the start of `bytes`, which must be accessible.
     fn start_of(&self, bytes: &Range<usize>) -> *mut c_void {
         let is_inside = bytes.start <= bytes.end && bytes.end <= self.len();
         assert!(is_inside, "invariant: the bytes are within the memory");
@@ -171,7 +171,7 @@ impl Drop for Mapping {
 }
 
 impl Memory {
-    /// One that belongs to no instance.
+    /// Creates a memory that belongs to no instance.
     pub(super) fn alone(len: usize) -> io::Result<Self> {
         let mapping = Mapping::reserve(len, 0)?;
         mapping.grow_to(len)?;
@@ -182,23 +182,23 @@ impl Memory {
         self.0.len()
     }
 
-    /// Its address, as the kernel knows it.
+    /// Returns the memory's base address.
     pub(super) fn address(&self) -> usize {
         self.0.base
     }
 
-    /// Those of these bytes.
+    /// Returns the address range of `bytes`.
     pub(super) fn addresses(&self, bytes: Range<usize>) -> Range<usize> {
         let start = self.0.start_of(&bytes).addr();
         start..start + bytes.len()
     }
 
-    /// From now on it grows into the bytes of its former instance, if it has had one.
+    /// Stops zeroing, so that further growth exposes the bytes of the former instance, if any.
     pub(super) fn keep_the_rest(&mut self) {
         self.0.clears.store(false, Ordering::Release);
     }
 
-    /// Gives up the bytes of its former instance that it has not grown into, and names those that it has.
+    /// Releases the inherited bytes beyond the current size, and returns the range that still has inherited contents.
     pub(super) fn settle(&mut self) -> io::Result<Range<usize>> {
         let inherited = self.0.inherited.swap(0, Ordering::AcqRel);
         self.0.clear(self.len()..inherited, ProtFlags::empty())?;
@@ -215,8 +215,8 @@ impl Memory {
         unsafe { std::slice::from_raw_parts_mut(start, bytes.len()) }
     }
 
-    /// Replaces whole pages by those of a file. The file never sees what is written here; but this sees what is written
-    /// to the file, in every page that it has no copy of. The file must never become shorter.
+    /// Maps whole pages of a file copy-on-write. Writes to the memory never reach the file, but writes to the file are
+    /// visible in every page without a private copy. The file must never shrink.
     pub(super) fn map(&mut self, bytes: Range<usize>, file: &File, offset: u64) -> io::Result<()> {
         let (start, flags) = (self.0.start_of(&bytes), PRIVATE | MapFlags::FIXED);
         if !bytes.is_empty() {
@@ -226,7 +226,7 @@ impl Memory {
         Ok(())
     }
 
-    /// Gives up its own copies of whole pages. They are those of the file again, or zeros where there is none.
+    /// Drops the private copies of whole pages, which revert to the file's contents, or to zero without a file.
     pub(super) fn discard(&mut self, bytes: Range<usize>) -> io::Result<()> {
         let start = self.0.start_of(&bytes);
         // SAFETY: as in `map`.
@@ -239,7 +239,7 @@ impl Watch {
         self.0.strong_count() > 0
     }
 
-    /// Has the memory take its own copies of whole pages, so that it does not see when the file changes there.
+    /// Forces private copies of whole pages, so that later writes to the file do not affect them.
     pub(super) fn detach(&self, bytes: Range<usize>) -> io::Result<()> {
         if let Some(mapping) = self.0.upgrade() {
             let start = mapping.start_of(&bytes);

@@ -1,7 +1,8 @@
-//! What a query instance was before its queries, so that they can be undone in place.
+//! Records a query instance's state before its queries, so that they can be undone in place.
 //!
-//! A new fork for each write would have to repeat all commands since the image. So the instance keeps a copy of each page
-//! that its commands have written since the fork, and the image has all others. The kernel says which pages to look at.
+//! Forking again after each write would replay all commands since the image. Instead, the instance copies each page
+//! that its commands have written since the fork, and the image supplies the rest. The kernel reports the written
+//! pages.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -18,26 +19,26 @@ use crate::budget::Share;
 /// The pages of a fork as its commands have left them.
 #[derive(Debug)]
 pub(super) struct Mark {
-    /// The mark ends with its image and does not keep it: every freeze would have to copy pages for that.
+    /// The fork's image. The reference is weak, because every freeze would have to copy pages for a retained image.
     image: Weak<Version>,
     memories: Vec<Marked>,
     /// Commands were called since the pages were last copied.
     is_outdated: bool,
-    /// To track writes makes the first read of each page slower, so an instance that is only queried goes without.
+    /// Whether to track writes. Tracking slows each page's first read, so it stays off until the first undo.
     tracks: bool,
     share: Share,
 }
 
 #[derive(Debug, Default)]
 struct Marked {
-    /// Those that may differ from the image's.
+    /// Copies of the pages that may differ from the image.
     pages: BTreeMap<usize, Box<Page>>,
-    /// The kernel notes writes to so many pages.
+    /// The number of pages for which the kernel tracks writes.
     tracked: usize,
 }
 
 impl Mark {
-    /// That of a fresh fork of this image.
+    /// Creates the mark for a new fork of `image`.
     pub(super) fn new(image: &Arc<Version>, memories: usize, share: Share) -> Self {
         Self {
             image: Arc::downgrade(image),
@@ -48,12 +49,12 @@ impl Mark {
         }
     }
 
-    /// None once a newer one has taken its place.
+    /// Returns the image, or `None` once a newer one has replaced it.
     pub(super) fn image(&self) -> Option<Arc<Version>> {
         self.image.upgrade()
     }
 
-    /// A command is called.
+    /// Records that a command is about to run.
     pub(super) fn outdate(&mut self) {
         self.is_outdated = true;
     }
@@ -81,7 +82,7 @@ impl Mark {
         Ok(())
     }
 
-    /// Puts back the pages that were written since, in memories that have not grown.
+    /// Restores the pages written since the mark was set. The memories must not have grown.
     pub(super) fn put_back(&mut self, image: &Version, memories: &mut [Memory]) -> io::Result<()> {
         for (at, (marked, memory)) in self.memories.iter_mut().zip(memories).enumerate() {
             for page in marked.written(image.lineage.arena(), memory, false)? {
@@ -96,7 +97,7 @@ impl Mark {
         Ok(())
     }
 
-    /// Writes its pages into the memories of another fork of the image, to which it belongs from now on.
+    /// Writes the saved pages into another fork of the same image, and transfers the mark to that fork.
     pub(super) fn move_to(&mut self, memories: &mut [Memory]) {
         for (marked, memory) in self.memories.iter_mut().zip(memories) {
             marked.tracked = 0;
@@ -115,8 +116,8 @@ impl Mark {
 }
 
 impl Marked {
-    /// What a page of a memory was, unless it is `now` still the image's. Not every kernel can say which pages were written,
-    /// and a copy of each would double the memory.
+    /// Returns the saved copy of a page, or `None` if there is none and `now` equals the image. Some kernels cannot
+    /// report written pages, and copying every page would double the memory.
     fn copy(
         &mut self,
         image: &Version,
@@ -135,7 +136,7 @@ impl Marked {
         }
     }
 
-    /// The pages that may have been written since they were last forgotten.
+    /// Returns the pages that may have been written since the last call with `forget`.
     fn written(&self, arena: &Arena, memory: &Memory, forget: bool) -> io::Result<Vec<usize>> {
         let mut pages = arena.written_pages(memory, &(0..self.tracked), forget)?;
         pages.extend(arena.own_pages(memory, &(self.tracked..memory.len() / PAGE_BYTES))?);

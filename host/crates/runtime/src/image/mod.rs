@@ -41,7 +41,7 @@ pub(crate) use instrument::instrument;
 pub(crate) use mapping::{Creator, Memory, with_memories};
 pub use survey::Obstacle;
 
-/// How often a file may have all pages of its image. Those that nodes write have them twice at most.
+/// The maximum number of pages in a file, as a multiple of its image's size. Nodes write at most twice that size.
 const MAX_REPEATS: u64 = 4;
 
 /// An image of a sandboxed instance.
@@ -50,41 +50,41 @@ pub(crate) struct Frozen {
     outline: Outline,
     pages: Arc<Version>,
     rows: Option<Box<Rows>>,
-    /// The entry of its last call and how many calls that has had, for one that is frozen in the middle of an entry.
+    /// The index of the last entry and its number of calls, for an image taken within an entry.
     pub(crate) last: (u64, u32),
 }
 
-/// What an instance needs to be frozen.
+/// The parts of an instance that are needed to take an image.
 pub(crate) struct Body {
     bound: Bound,
     memories: Vec<Memory>,
     globals: u32,
-    /// None until it is first frozen, unless it is a fork.
+    /// The shared pages, or `None` until the first freeze of an instance that is not a fork.
     lineage: Option<Arc<Lineage>>,
-    /// The page faults of its commands since it was frozen: the first write to a page after a freeze is one.
+    /// The commands' page faults since the last freeze. The first write to a page after a freeze causes one.
     pub(crate) faults: u64,
-    /// So many pages it wrote before the last freeze that it had written before an earlier one too.
+    /// The number of pages that were written before both of the last two freezes.
     rewritten: u64,
-    /// Only of a fork that answers queries.
+    /// The pages for undoing queries. Only query instances have them.
     mark: Option<Mark>,
-    /// What it was before the queries since its last command, but for its pages.
+    /// The outline before the queries that have run since the last command.
     unqueried: Option<Outline>,
 }
 
-/// What has come of the attempt to undo queries in place.
+/// The result of an attempt to undo queries in place.
 pub(crate) enum Undone {
     InPlace,
-    /// Memories do not shrink, nor does the table of handles: a fresh instance has to [take over](Body::take_over).
+    /// A memory grew or the handle table changed, so a fresh instance must [take over](Body::take_over).
     Grown,
-    /// The instance is no fork, or a newer image has taken the place of its own.
+    /// The instance is not a fork, or a newer image has replaced its own.
     Impossible,
 }
 
 impl Plugin {
-    /// An image of this plugin that was saved. Whether it fits shows when it is forked.
+    /// Loads a saved image of this plugin. Its compatibility is checked when it is forked.
     ///
     /// # Errors
-    /// [`Fault::Failed`] if it is no image or has more memory than the limit; others if this host fails.
+    /// [`Fault::Failed`] if the image is malformed or exceeds the memory limit. Other errors are host faults.
     pub fn load(
         &self,
         spec: &MachineSpec,
@@ -101,7 +101,7 @@ impl Plugin {
             let limit = Some(HitLimit::new(&spec.limits, "memory_bytes", Some(bytes)));
             return Err(failed(FailureClass::Memory, Explanation { lines, limit }));
         }
-        // From the fork on, the instance answers for these bytes.
+        // Reserve the memory during the load. After a fork, the instance's reservation covers it.
         let mut share = self.guest.budgets.memory.share();
         share
             .grow(bytes)
@@ -173,19 +173,20 @@ impl Body {
         })
     }
 
-    /// Pages that are written again and again do not count: they cost the same however soon it is frozen.
+    /// Estimates the pages touched since the last freeze. Hot pages are excluded, because they cost the same at any
+    /// time.
     pub(crate) fn touched_pages(&self) -> u64 {
         self.faults.saturating_sub(self.rewritten)
     }
 
-    /// Its instance is lost. The next fork that is to apply entries takes its memories over.
+    /// Hands a failed instance's memories to the next fork that will apply entries.
     pub(crate) fn leave(&mut self) {
         if let Some(lineage) = &self.lineage {
             lineage.leave(std::mem::take(&mut self.memories));
         }
     }
 
-    /// Has a fresh instance become what the image is.
+    /// Loads `image` into a fresh instance.
     pub(crate) fn take_on(
         &mut self,
         store: &mut Store<Data>,
@@ -203,7 +204,7 @@ impl Body {
             let mut growth = (0..).zip(growth);
             growth.try_for_each(|(memory, pages)| accessor.grow(memory, pages))?;
             accessor.set_globals(&outline.globals)?;
-            // Bits that a global has no room for would be in the digest only on replicas that have not frozen since.
+            // Reject excess bits, which would enter the digest only on replicas that have not frozen since.
             wasmtime::ensure!(
                 accessor.globals(self.globals)? == outline.globals,
                 "a global of the image is too wide"
@@ -225,7 +226,7 @@ impl Body {
     }
 
     pub(crate) fn before_command(&mut self) {
-        // Queries that were not undone are a part of it now.
+        // Queries that were not undone become permanent.
         if self.unqueried.take().is_some() {
             self.mark = None;
         }
@@ -260,7 +261,7 @@ impl Body {
         Ok(Undone::InPlace)
     }
 
-    /// Has a fresh instance become what another was before its queries; whether it has.
+    /// Loads the state that `other` had before its queries into a fresh instance. Returns false if that is unavailable.
     pub(crate) fn take_over(
         &mut self,
         store: &mut Store<Data>,
@@ -272,7 +273,7 @@ impl Body {
         else {
             return Ok(false);
         };
-        // It grows afterwards: behind the end of its image, the plot may have the pages of a newer one.
+        // Fork at the image's size and grow afterwards, because the plot may hold a newer image's pages beyond it.
         let sizes = pages.sizes().iter();
         let sizes = sizes.map(|pages| (pages * PAGE_BYTES / WASM_PAGE_BYTES) as u32);
         let wanted = std::mem::replace(&mut outline.memories, sizes.collect());
@@ -301,7 +302,7 @@ impl Frozen {
         frozen.ok_or_else(|| Fault::Host("the image is of no sandbox".into()))
     }
 
-    /// What a lost instance has left to its forks.
+    /// Takes the memories that a failed instance left for reuse.
     pub(crate) fn inherit(&self) -> (Vec<Memory>, Legacy) {
         self.pages.lineage.inherit()
     }
@@ -337,7 +338,7 @@ fn lineage(budgets: &Budgets) -> Result<Arc<Lineage>, Fault> {
     Ok(Lineage::new(arena.plot().map_err(fault)?, share))
 }
 
-/// The size of a memory as WebAssembly counts it.
+/// Returns a memory's size in WebAssembly pages.
 fn steps(memory: &Memory) -> u32 {
     (memory.len() / WASM_PAGE_BYTES) as u32
 }

@@ -1,4 +1,4 @@
-//! The outline of an image: all of it but its pages. Snapshots hold it, as a version byte and then the fields in postcard.
+//! The outline of an image: everything except its pages. Snapshots store it as a version byte followed by postcard.
 
 use coracle_contract::{FailureClass, Fault, PAGE_BYTES};
 use serde::{Deserialize, Serialize};
@@ -10,15 +10,15 @@ use crate::fault::failed;
 
 const VERSION: u8 = 1;
 
-/// Bytes by which a linear memory grows.
+/// The size of a WebAssembly page.
 pub(super) const WASM_PAGE_BYTES: usize = 64 << 10;
 
-/// Memories that a plot of the arena has room for.
+/// The maximum number of memories that fit in a plot of the arena.
 const MAX_MEMORIES: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Outline {
-    /// The size of each memory, in steps of 64 KiB.
+    /// The size of each memory, in 64 KiB pages.
     pub(super) memories: Vec<u32>,
     /// The bits of each mutable global.
     pub(super) globals: Vec<u64>,
@@ -30,7 +30,7 @@ impl Outline {
         postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
     }
 
-    /// Users bring images too, so nothing is believed.
+    /// Decodes and fully validates an outline, which may come from an upload.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         let Some((&VERSION, rest)) = bytes.split_first() else {
             return Err(unfit("its outline has an unknown version"));
@@ -46,14 +46,14 @@ impl Outline {
         }
     }
 
-    /// The pages of each memory.
+    /// Returns the size of each memory, in image pages.
     pub(super) fn pages(&self) -> impl Iterator<Item = usize> {
         let sizes = self.memories.iter();
         sizes.map(|size| *size as usize * (WASM_PAGE_BYTES / PAGE_BYTES))
     }
 }
 
-/// An image that this plugin cannot have made. Every replica finds the same.
+/// Returns the deterministic failure for an image that this plugin cannot have produced.
 pub(super) fn unfit(reason: &str) -> Fault {
     let line = format!("the image does not fit the plugin: {reason}");
     failed(FailureClass::BadResult, line.as_str().into())

@@ -1,4 +1,4 @@
-//! Whether a component can be imaged, and what an image of it consists of. That follows from its bytes alone.
+//! Determines from a component's bytes whether it can be imaged, and what its images contain.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ use wasmparser::{
 use crate::inspect::{Inspection, walk_sections};
 use crate::stage::StageError;
 
-/// Mutable globals of all instances. Each of them is read at every freeze.
+/// The maximum number of mutable globals in all instances. Every freeze reads them all.
 pub(super) const MAX_GLOBALS: usize = 16_384;
 
 /// The resources that a guest can be given.
@@ -32,17 +32,17 @@ const RESOURCES: [&str; 5] = [
 /// Why a plugin is not imaged: it has state that an image would miss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Obstacle {
-    /// It runs under an engine epoch without images.
+    /// The plugin runs under an engine epoch without images.
     Epoch,
-    /// It has instructions that change tables or drop segments.
+    /// The plugin has instructions that change tables or drop segments.
     Tables,
-    /// A mutable global holds a reference, or there are very many.
+    /// A mutable global holds a reference, or there are too many globals.
     Globals,
-    /// It is made of several components that run code.
+    /// The plugin consists of several components that run code.
     Nested,
-    /// It defines resources, imports one as two types, or passes one in another way than its interface says.
+    /// The plugin defines resources, imports one as two types, or passes one differently from its interface.
     Resources,
-    /// It uses names that the host adds, or leaves no room for them.
+    /// The plugin uses names that the host adds, or has no capacity for them.
     Names,
 }
 
@@ -59,17 +59,17 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// What the accessor must know of the outer component.
+/// The facts about the outer component that the accessor needs.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    /// The index of each instance of a core module, and which module that is, in the order of their making.
+    /// The index and module of each core instance, in creation order.
     pub(super) instances: Vec<(u32, usize)>,
     /// The index of the imported instance that has each resource, by its name.
     pub(super) resources: BTreeMap<&'static str, u32>,
     pub(super) counts: Counts,
 }
 
-/// How many indexes of each kind are taken.
+/// The size of each index space.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) modules: u32,
@@ -82,7 +82,7 @@ pub(super) struct Counts {
 #[derive(Default)]
 struct Walk {
     survey: Survey,
-    /// What is open; the outer component comes first.
+    /// The stack of open components and modules, outermost first.
     open: Vec<Encoding>,
     core_instances: u32,
     component_instances: u32,
@@ -156,7 +156,7 @@ impl Walk {
     fn canonical(&mut self, function: &CanonicalFunction) {
         match function {
             CanonicalFunction::Lift { type_index, .. } => self.lifted.push(*type_index),
-            // It could call itself as another component would, and so move handles where the host does not see it.
+            // The component could call its own export, and so move handles without the host's knowledge.
             CanonicalFunction::Lower { .. } if !self.lifted.is_empty() => {
                 self.obstacle = Some(Obstacle::Nested);
             }
@@ -199,8 +199,8 @@ impl Walk {
         Ok(())
     }
 
-    /// The engine lets `own` and `borrow` pass for each other. A handle that the guest gives away, or that it was only lent,
-    /// leaves its table without a word to the host.
+    /// Returns true if a handle could leave the guest's table without notice. The engine treats `own` and `borrow` as
+    /// interchangeable, and does not report a handle that the guest gives away or has only borrowed.
     fn hides_handles(&self, types: TypesRef<'_>) -> bool {
         let takes = |function: ComponentFuncTypeId, is: fn(&ComponentDefinedType) -> bool| {
             let mut params = types[function].params.iter();
@@ -242,7 +242,7 @@ impl Walk {
                 else {
                     continue;
                 };
-                // The name under which a type is first seen says which of the host's it is.
+                // The first name of a type determines which host resource it is.
                 if seen.contains(&id.resource()) {
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! `coracle:fsm/{environment,caller,methods,log,state}@0.1.0`.
+//! Implements `coracle:fsm/{environment,caller,methods,log,state}@0.1.0`.
 
 use coracle_contract::{FailureClass, MAX_SCHEMA_BYTES};
 use wasmtime::Result;
@@ -9,19 +9,19 @@ use crate::image::release;
 use crate::output::Output;
 use crate::store::{Context, Data, charge};
 
-/// Most bytes that one `random` gives.
+/// The maximum number of bytes that one `random` call returns.
 const MAX_RANDOM: u32 = 65_536;
 
-/// Most bytes that one `source.read` gives.
+/// The maximum number of bytes that one `source.read` call returns.
 const MAX_READ: u32 = 1 << 20;
 
 /// Fuel of a random byte, which costs half a round of SHA-256.
 pub(super) const RANDOM_FUEL: u64 = 8;
 
-/// Where a snapshot goes. There is one at a time, so the handle says nothing.
+/// The resource type of a snapshot sink. Only one sink exists at a time, so it holds no data.
 pub(crate) struct SinkHandle;
 
-/// Where a restore comes from.
+/// The resource type of a snapshot source.
 pub(crate) struct SourceHandle;
 
 pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
@@ -79,7 +79,7 @@ fn methods(linker: &mut Linker<Data>) -> Result<()> {
         |mut store: Context<'_>, (schema,): (WasmList<u8>,)| {
             charge(&mut store, schema.len() as u64)?;
             if store.data().declared.is_some() {
-                // One byte too many is enough to refuse it.
+                // One byte over the limit is enough to reject the schema.
                 let kept = schema.len().min(MAX_SCHEMA_BYTES + 1);
                 let schema = schema.as_le_slice(&store)[..kept].to_vec();
                 store.data_mut().declared = Some(schema);
@@ -121,7 +121,7 @@ fn log(linker: &mut Linker<Data>) -> Result<()> {
     )
 }
 
-/// Passes text on. Nothing comes back to the guest.
+/// Forwards a guest's text to its output, with no effect that the guest can observe.
 pub(super) fn write_log(
     store: &mut Context<'_>,
     text: &WasmList<u8>,
@@ -177,8 +177,7 @@ fn too_large(limit: u64) -> GuestError {
     }
 }
 
-/// How large the state will become is not known when `restore` begins, so its fuel comes with the
-/// bytes.
+/// Grants `restore` fuel for the bytes that it has read, since the state's size is not known in advance.
 fn grant_for(store: &mut Context<'_>, bytes: u64) -> Result<()> {
     let per_mib = u128::from(store.data().limits.state_fuel_per_mib);
     let granted = u64::try_from((per_mib * u128::from(bytes)) >> 20).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! What a guest may call.
+//! The host functions that a guest may import.
 
 /// `coracle:fsm/{environment,caller,methods,log,state}`.
 mod contract;
@@ -20,8 +20,7 @@ use crate::store::Data;
 pub(crate) use contract::{SinkHandle, SourceHandle};
 pub(crate) use wasi::{InputStream, OutputStream, Pollable};
 
-/// A linker for one component: ours, and a trap for each function of a known interface that has
-/// no meaning here (files, mostly).
+/// Builds a component's linker. Unsupported functions of known interfaces, mostly for files, trap when called.
 pub(crate) fn linker(component: &Component) -> Result<Linker<Data>> {
     let engine = component.engine();
     let mut linker = Linker::new(engine);
@@ -72,12 +71,12 @@ fn define_trap(
     }
 }
 
-/// Types within the parameters of one function that are looked at. A type that is used twice counts twice.
+/// The maximum number of types examined in one function's parameters, counting each use.
 const MAX_TYPES: u32 = 10_000;
 
-/// Whether a type has flags in a list. The engine makes a text of each flag that is set before it calls a function, also
-/// one that only traps, and counts the letter in its name: a plugin could have it make fifty times as much as it has
-/// memory. No function of WASI takes such a list.
+/// Returns true if a type has flags inside a list, or is too complex. Before any call, even to a trapping stub, the
+/// engine allocates a string per set flag but counts only the name's length. A plugin could thus allocate fifty times
+/// its own memory. No WASI function takes such a list.
 fn lists_flags(ty: &Type, in_list: bool, left: &mut u32) -> bool {
     *left = left.saturating_sub(1);
     if *left == 0 {

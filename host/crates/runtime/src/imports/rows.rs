@@ -1,4 +1,4 @@
-//! `coracle:fsm/rows@0.1.0`. Its fuel follows from the arguments and the answer alone.
+//! Implements `coracle:fsm/rows@0.1.0`. Fuel depends only on the arguments and the result.
 
 mod page;
 
@@ -179,7 +179,7 @@ impl Scan {
     }
 }
 
-/// The engine has copied the name, and may have converted it from UTF-16, however long it is.
+/// Returns the fuel for a name of any length, which the engine has copied and may have converted from UTF-16.
 fn name_fuel(name: &str) -> u64 {
     WRITTEN_BYTE_FUEL * name.len() as u64
 }

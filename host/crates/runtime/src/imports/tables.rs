@@ -1,4 +1,4 @@
-//! `coracle:fsm/store@0.1.0`. Its fuel follows from the arguments and the answer alone.
+//! Implements `coracle:fsm/store@0.1.0`. Fuel depends only on the arguments and the result.
 
 use coracle_contract::rows::{MAX_NAME_BYTES, Range, Row, Rows, RowsError, is_internal};
 use wasmtime::Result;
@@ -122,7 +122,7 @@ fn tables(mut store: Context<'_>, (): ()) -> Result<(Vec<u8>,)> {
     answer(&mut store, bytes, summary.tables.len() as u64)
 }
 
-/// Charges for a call, and gives the name of its table. One that cannot be a name becomes empty, which no table has.
+/// Charges for a call and returns its table's name. An invalid name becomes empty, which matches no table.
 fn begin(store: &mut Context<'_>, table: &List, fuel: u64) -> Result<String> {
     charge(store, CALL_FUEL + fuel)?;
     let name = Some(table.as_le_slice(&*store)).filter(|it| it.len() <= MAX_NAME_BYTES);

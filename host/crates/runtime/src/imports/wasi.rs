@@ -15,10 +15,10 @@ use crate::store::{Context, Data, charge};
 /// Bytes that a guest is told it may write to a stream at once.
 const WRITE_PERMIT: u64 = 64 << 10;
 
-/// Most bytes that one `get-random-bytes` gives; more is refused, for all must be given.
+/// The maximum length for `get-random-bytes`. Larger requests trap, because WASI allows no short result.
 const MAX_RANDOM: u64 = 1 << 20;
 
-/// What `insecure-seed` says, always: hash tables must not depend on when an instance began.
+/// The constant result of `insecure-seed`. Hash tables must not depend on when an instance started.
 const INSECURE_SEED: (u64, u64) = (0x636f_7261_636c_6500, 0x7365_6564_0000_0001);
 
 struct IoError;
@@ -153,8 +153,7 @@ fn io(linker: &mut Linker<Data>) -> Result<()> {
         "poll",
         |mut store: Context<'_>, (all,): (WasmList<Resource<Pollable>>,)| {
             charge(&mut store, all.len() as u64)?;
-            // Nothing here ever has to be waited for, so nobody looks at them: that would take far longer than
-            // their fuel.
+            // All pollables are always ready. Examining them would take far longer than their fuel covers.
             Ok(((0..all.len() as u32).collect::<Vec<u32>>(),))
         },
     )
@@ -316,7 +315,7 @@ fn randoms(linker: &mut Linker<Data>) -> Result<()> {
     answer(&mut seed, "insecure-seed", |_| Ok(INSECURE_SEED))
 }
 
-/// A function without parameters.
+/// Defines a function without parameters.
 fn answer<R>(
     instance: &mut LinkerInstance<'_, Data>,
     name: &str,
@@ -331,7 +330,7 @@ where
     })
 }
 
-/// A method without parameters but its resource.
+/// Defines a method whose only parameter is its resource.
 fn on<T: 'static, R>(
     instance: &mut LinkerInstance<'_, Data>,
     name: &str,

@@ -1,7 +1,7 @@
-//! The pages that a memory keeps as copies of its own, although the plot has the same bytes.
+//! Decides which private page copies a memory keeps after a freeze, although the plot has the same bytes.
 //!
-//! To give a copy up and to make it again takes three times as long as to write to it again. So a busy memory keeps
-//! those that it has written to lately: few if its commands are few, and all if it writes everywhere as fast as it can.
+//! Discarding a copy and faulting it in again takes three times as long as rewriting it. A busy memory therefore keeps
+//! its recently written pages: few under a light load, and all if it writes everywhere at full speed.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -11,20 +11,20 @@ use coracle_contract::Generation;
 
 use super::runs;
 
-/// For so long a copy is kept without being written.
+/// How long a copy is kept after its last write.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// About so many pages are given up one by one at a freeze, for commands wait meanwhile.
+/// The approximate maximum of pages discarded individually per freeze, which blocks commands.
 const GIVEN_UP_PAGES: usize = 2048;
 
-/// The batches have no more than so many numbers for each page of the memory, however fast it writes.
+/// The maximum number of page numbers in all batches, per page of memory.
 const NUMBERS_PER_PAGE: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// The oldest come first. A page may be in several of them, and may be a copy no longer.
+    /// The batches, oldest first. A page may appear in several, and may no longer be a copy.
     batches: VecDeque<Batch>,
-    /// Of pages, in all batches together.
+    /// The total number of page numbers in the batches.
     numbers: usize,
 }
 
@@ -37,16 +37,16 @@ struct Batch {
 }
 
 impl Copies {
-    /// How many of these pages were written before the last freeze, too.
+    /// Counts the `pages` that were also written before the previous freeze.
     pub(super) fn count_rewritten(&self, pages: &[usize]) -> usize {
         let last = self.batches.back().map_or(&[][..], |it| &it.pages);
         let is_rewritten = |page: &&usize| last.binary_search(page).is_ok();
         pages.iter().filter(is_rewritten).count()
     }
 
-    /// Keeps the pages of a freeze, and names those that are given up. `changed`: when each page has last changed.
+    /// Records a freeze's pages, and returns the ranges to discard. `changed` has each page's last generation.
     ///
-    /// A memory that has written nothing, or is frozen seldom, gives up all that it had kept.
+    /// A memory that has written nothing, or is rarely frozen, discards all its earlier copies.
     pub(super) fn renew(
         &mut self,
         (at, generation): (Instant, Generation),
@@ -90,7 +90,7 @@ impl Copies {
         runs(&unused, usize::MAX).collect()
     }
 
-    /// `size`: the pages that the memory has. It may have had more before a failed call.
+    /// Returns all copies for discarding. `size` is the current page count, which may have shrunk after a failed call.
     fn give_up_all(&mut self, size: usize) -> Vec<Range<usize>> {
         let batches = std::mem::take(self).batches.into_iter();
         let mut unused: Vec<_> = batches
@@ -100,7 +100,7 @@ impl Copies {
         unused.sort_unstable();
         unused.dedup();
         match unused[..] {
-            // The pages between them are the plot's, and only have to be mapped again.
+            // Discard one large range. The other pages in it belong to the plot, and only need to be mapped again.
             [first, .., last] if unused.len() > GIVEN_UP_PAGES => {
                 std::iter::once(first..last + 1).collect()
             }

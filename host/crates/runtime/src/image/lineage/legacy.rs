@@ -1,7 +1,7 @@
-//! What an instance whose call has failed leaves to the fork that takes its place: its memories.
+//! Reuses the memories of a failed instance for the fork that replaces it.
 //!
-//! The kernel has mapped their pages one by one as they were used. With 1600 MB it takes 90 ms to undo that, and a second to
-//! do it again. So the fork takes them over, and only the pages that were written since the last freeze are put back.
+//! The kernel maps pages one by one on first use. For 1600 MB, unmapping takes 90 ms and remapping takes a second. The
+//! fork therefore takes over the mappings, and restores only the pages written since the last freeze.
 
 use std::io;
 use std::ops::Range;
@@ -11,11 +11,11 @@ use coracle_contract::{Generation, PAGE_BYTES};
 use super::{Copies, Lineage, View, bytes, number, runs};
 use crate::image::mapping::Memory;
 
-/// What is known of the memories that a fork takes over.
+/// The state of the memories that a fork takes over.
 #[derive(Debug, Default)]
 pub(crate) struct Legacy {
     views: Vec<View>,
-    /// The newest image of the lineage. No later freeze gives these memories their copies.
+    /// The lineage's generation at the takeover. Later freezes do not protect these memories with copies.
     generation: Generation,
 }
 
@@ -25,7 +25,7 @@ impl Lineage {
         self.users().left = memories;
     }
 
-    /// The memories that were left, if there are any.
+    /// Takes the memories that a failed instance left, if any.
     pub(in crate::image) fn inherit(&self) -> (Vec<Memory>, Legacy) {
         let mut users = self.users();
         let memories = std::mem::take(&mut users.left);
@@ -37,7 +37,7 @@ impl Lineage {
         (memories, legacy)
     }
 
-    /// Has a memory of a fork show the plot, which has this generation. Returns its copies if it is tracked.
+    /// Makes a fork's memory match the plot, which is at `generation`. Returns its copies if writes are tracked.
     pub(super) fn show_plot(
         &self,
         (at, memory): (usize, &mut Memory),
@@ -68,7 +68,7 @@ impl Lineage {
         Ok(copies)
     }
 
-    /// The pages stay copies, because most of them are written again when the entries since the freeze are repeated.
+    /// Restores the written pages from the plot. They stay private copies, because the replay rewrites most of them.
     fn put_back(
         &self,
         (at, memory): (usize, &mut Memory),
