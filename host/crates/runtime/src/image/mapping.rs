@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Invariants:
-//! 1. A [`Mapping`] owns its addresses from its creation until it is dropped, and every system call here stays within them.
+//! 1. A [`Mapping`] owns its addresses until it is dropped, and every system call here stays within them.
 //! 2. The first `len` bytes can be read and written, all others cannot, and `len` never shrinks. The engine's code relies
 //!    on that instead of checking bounds. A mapping that is taken over is one exception: until it is settled, the bytes
 //!    of its former instance can be accessed too. Only the plugin's start functions run meanwhile, and they have never
