@@ -1,33 +1,33 @@
-//! Access tokens: the words by which clients show who they are, and what a cluster keeps of them.
+//! Generates, recognises and hashes access tokens.
 
 use std::io;
 
 use coracle_contract::Digest;
 use sha2::{Digest as _, Sha256};
 
-/// Beginning of every access token: programs that look for leaked secrets find them by it.
+/// The prefix of every access token, which lets secret scanners find leaks.
 const PREFIX: &str = "cra1";
 
-/// A new token: 128 random bits.
+/// Generates a token with 128 random bits.
 ///
 /// # Errors
-/// If the operating system has no random bytes to give.
+/// Fails if the operating system's random generator fails.
 pub fn draw() -> io::Result<String> {
     Ok(format!("{PREFIX}{}", coracle_client::random_key()?))
 }
 
-/// The token with these bits, which nobody must be able to guess.
+/// Formats a token from `bits`, which must be unpredictable.
 pub(crate) fn from_bits(bits: &[u8; 16]) -> String {
     format!("{PREFIX}{}", data_encoding::HEXLOWER.encode(bits))
 }
 
-/// Whether a text looks like a token that was drawn, and not like a word that somebody has chosen.
+/// Whether `text` has the format of a generated token.
 pub fn is_token(text: &str) -> bool {
     let drawn = text.strip_prefix(PREFIX);
     drawn.is_some_and(|drawn| drawn.len() == 32 && drawn.bytes().all(|it| it.is_ascii_hexdigit()))
 }
 
-/// A message without the tokens in it, for one that quotes a file.
+/// Redacts the tokens in a message, such as one that quotes a file.
 #[doc(hidden)]
 pub fn hide(message: &str) -> String {
     let mut parts = message.split(PREFIX);
@@ -39,18 +39,18 @@ pub fn hide(message: &str) -> String {
     })
 }
 
-/// What the cluster keeps of a token. Nobody finds the token from it, because there are so many.
+/// Returns the SHA-256 digest that the cluster stores. A token has too much entropy for a brute-force search.
 pub fn digest(token: &str) -> Digest {
     Digest(Sha256::digest(token).into())
 }
 
-/// What the audit trail keeps of a token: the number of which [`id`] is the text.
+/// Returns the numeric form of [`id`], which the audit trail stores.
 pub fn short(digest: &Digest) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = digest.0;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
 
-/// The name by which people and logs speak of a token: 16 hex digits.
+/// Returns a token's public id: 16 hex digits.
 pub fn id(digest: &Digest) -> String {
     digest.to_string().chars().take(16).collect()
 }

@@ -1,4 +1,4 @@
-//! What follows from an address: the socket to bind for it, and the URL that clients use.
+//! Derives listen sockets and client URLs from node addresses.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -8,19 +8,19 @@ use coracle_driver::directory::Node;
 use coracle_transport::Address;
 use tokio::net::{TcpListener, TcpSocket};
 
-/// Between two tries to resolve a name that is waited for.
+/// The delay between attempts to resolve a listen address.
 pub(crate) const LOOKUP_PAUSE: Duration = Duration::from_secs(1);
 
-/// What every certificate for clients names.
+/// The hosts included in every client-facing certificate.
 pub(crate) const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 
-/// The URL of a node that clients reach there. Plain HTTP is for the node's own machine.
+/// Returns the client URL for an address. Only loopback addresses use plain HTTP.
 pub(crate) fn url(http: &Address) -> String {
     let scheme = if http.is_loopback() { "http" } else { "https" };
     format!("{scheme}://{http}")
 }
 
-/// An address for clients as the directory has it. Every release reads this scheme, whatever clients have to use.
+/// Formats a client address for the directory. The scheme is always `http`, which every release can parse.
 pub(crate) fn recorded(http: &Address) -> String {
     format!("http://{http}")
 }
@@ -32,7 +32,7 @@ pub fn without_scheme(url: &str) -> &str {
     rest.unwrap_or(url).trim_end_matches('/')
 }
 
-/// Where clients reach a node that announces these. A configuration may have a wildcard for them.
+/// Returns a node's client address, using the QUIC host if `http` is a wildcard.
 pub(crate) fn for_clients(quic: &Address, http: &Address) -> Address {
     match http.is_wildcard() {
         true => quic.with_port(http.port()),
@@ -40,7 +40,7 @@ pub(crate) fn for_clients(quic: &Address, http: &Address) -> Address {
     }
 }
 
-/// Where clients reach a member.
+/// Returns a member's client address.
 pub(crate) fn of_member(node: &Node) -> Option<Address> {
     let http = without_scheme(&node.http).parse().ok()?;
     Some(match node.quic.parse() {
@@ -49,7 +49,7 @@ pub(crate) fn of_member(node: &Node) -> Option<Address> {
     })
 }
 
-/// What the certificate of a node names that clients reach there.
+/// Returns the hosts for the certificate of a node with this client address.
 pub(crate) fn hosts(http: Option<&Address>) -> Vec<String> {
     let own = http.map(Address::host);
     let own = own.filter(|host| !LOCAL_HOSTS.contains(&host.as_str()));
@@ -58,7 +58,7 @@ pub(crate) fn hosts(http: Option<&Address>) -> Vec<String> {
         .collect()
 }
 
-/// Where to listen in order to be reached at an address, which may be a router's or change while the node runs.
+/// Returns the listen address for an announced address, which may belong to a NAT router or change at run time.
 pub(crate) fn listener_for(announced: &Address) -> Address {
     let any: IpAddr = match announced.socket() {
         _ if announced.is_loopback() => return announced.clone(),
@@ -68,7 +68,7 @@ pub(crate) fn listener_for(announced: &Address) -> Address {
     SocketAddr::new(any, announced.port()).into()
 }
 
-/// What to bind for an address to listen on. `[::]` is all that the machine has, also if that is only IPv4.
+/// Resolves a listen address to a local socket address. `[::]` falls back to `0.0.0.0` without IPv6.
 pub(crate) async fn to_bind(listen: &Address) -> io::Result<SocketAddr> {
     let is_own = |at: &SocketAddr| UdpSocket::bind((at.ip(), 0)).is_ok();
     match listen.socket() {
@@ -86,7 +86,7 @@ pub(crate) async fn to_bind(listen: &Address) -> io::Result<SocketAddr> {
     }
 }
 
-/// Waits until the names among these addresses to listen on stand for this machine.
+/// Waits until both listen addresses resolve to this machine.
 pub(crate) async fn wait_for(listen: [&Address; 2]) {
     for address in listen {
         let mut said = false;
@@ -99,14 +99,14 @@ pub(crate) async fn wait_for(listen: [&Address; 2]) {
     }
 }
 
-/// Listens for clients, of which so many may wait to be accepted.
+/// Binds the client listener with the given accept backlog.
 pub(crate) async fn listen(http: &Address, backlog: u32) -> io::Result<TcpListener> {
     let address = to_bind(http).await?;
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => {
             let socket = TcpSocket::new_v6()?;
-            // The default is a setting of the machine.
+            // The default depends on the system's configuration.
             rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
             socket
         }

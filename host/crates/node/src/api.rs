@@ -1,5 +1,5 @@
-//! What the outside sees of a node: a trait that the server implements, and one admission before it, to which HTTP
-//! and the native protocol bring their requests.
+//! A node's client API: the service traits that the server implements, and the admission control shared by HTTP and the
+//! native protocol.
 
 pub mod access;
 pub(crate) mod admission;

@@ -1,6 +1,6 @@
-//! Backups as the command line and the schedule take them, and new clusters from them (docs/backups.md).
+//! Takes manual and scheduled backups, and creates clusters from them (docs/backups.md).
 //!
-//! `coracle_backup` stores chunks and knows nothing of snapshots. These modules go between the two.
+//! `coracle_backup` only stores chunks. These modules convert between chunks and snapshots.
 
 pub mod catalog;
 pub mod founding;
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use coracle_backup::{Key, Scope};
 use coracle_driver::directory;
 
-/// Sections of the settings that describe a machine, or say whom and what it trusts.
+/// The configuration sections that are machine-specific or define trust. Backups exclude them.
 const OF_THE_MACHINE: [&str; 6] = ["access", "compiler", "listen", "peers", "store", "tls"];
 
 /// Why a backup was not taken or not restored.
@@ -36,9 +36,9 @@ pub enum BackupError {
     #[error(
         "backups {0} and {1} are of different clusters: choose one of `coracle backup list` with --id"
     )]
-    /// Never given: see `Rivals`.
+    /// No longer returned. See `Rivals`.
     Ambiguous(String, String),
-    /// With a line for each.
+    /// The backups belong to several clusters, listed one per line.
     #[error("backups here are of different clusters; choose one with --cluster or --id:{0}")]
     Rivals(String),
     #[error("the newest backup may be {id}, but {reason}; {instead}")]
@@ -48,7 +48,7 @@ pub enum BackupError {
         instead: String,
     },
     #[error("backup {id} lacks {names}: take it all the same, or another one, with --id")]
-    /// Never given: see `Lacks`.
+    /// No longer returned. See `Lacks`.
     Incomplete { id: String, names: String },
     #[error("backup {id} lacks {names}: take it all the same with --id {id}; {instead}")]
     Lacks {
@@ -66,7 +66,7 @@ pub enum BackupError {
     Write { path: PathBuf, reason: String },
 }
 
-/// The key in a file, if one is named.
+/// Reads the encryption key from `path`, if given.
 pub fn read_key(path: Option<&Path>) -> Result<Option<Key>, BackupError> {
     let read = |path: &Path| {
         let key = crate::text::read(path).and_then(|it| it.parse().map_err(io::Error::other));
@@ -78,13 +78,13 @@ pub fn read_key(path: Option<&Path>) -> Result<Option<Key>, BackupError> {
     path.map(read).transpose()
 }
 
-/// Whether a setting goes into backups, and is taken from them. Other nodes may have no zones to wait for.
+/// Whether a setting is backed up and restored. `raft.commit_zones` is not, because the new nodes may have no zones.
 pub fn is_carried(setting: &str) -> bool {
     let section = setting.split_once('.').map(|(section, _)| section);
     section.is_some_and(|it| !OF_THE_MACHINE.contains(&it)) && setting != "raft.commit_zones"
 }
 
-/// A scope as the directory has it.
+/// Converts a backup scope to a directory scope.
 pub fn place_of(scope: &Scope) -> directory::Scope {
     match scope.clone() {
         Scope::Cluster => directory::Scope::Cluster,
@@ -93,7 +93,7 @@ pub fn place_of(scope: &Scope) -> directory::Scope {
     }
 }
 
-/// A scope as backups have it.
+/// Converts a directory scope to a backup scope.
 pub(crate) fn scope_of(place: &directory::Scope) -> Scope {
     match place.clone() {
         directory::Scope::Cluster => Scope::Cluster,

@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about who may do what.
+//! The service interface for authentication, access tokens and auditing.
 
 use std::sync::Arc;
 
@@ -15,20 +15,20 @@ use tokio::time::Instant;
 use super::service::not_served;
 use super::{ApiError, Future, Message};
 
-/// Who asks.
+/// An authenticated client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
-    /// SHA-256 of the token that came.
+    /// The SHA-256 digest of the presented token.
     pub token: Digest,
-    /// What it is good for.
+    /// The token's permissions.
     pub access: Arc<AccessToken>,
 }
 
 impl Caller {
-    /// Stands for the token of a program on the node's own machine that has sent none. No token or key has this digest.
+    /// The placeholder digest of a local client that sent no token. No token or key has this digest.
     pub const LOCAL: Digest = Digest([0; 32]);
 
-    /// What the caller sends to an fsm.
+    /// Wraps `body` in a message from this caller.
     pub fn message(&self, body: Bytes) -> Message {
         Message {
             body,
@@ -41,7 +41,7 @@ impl Caller {
         Author::Principal(self.access.principal.clone())
     }
 
-    /// An error of this fsm as the caller may see it.
+    /// Redacts the parts of an fsm's error that the caller may not see.
     pub fn may_see(&self, fsm: &str, error: ApiError) -> ApiError {
         self.may_see_in(&Scope::Fsm(fsm.to_owned()), error)
     }
@@ -52,10 +52,10 @@ impl Caller {
             .allows(Role::Deploy, &Scope::Fsm(fsm.to_owned()))
     }
 
-    /// Checks that the caller may make a link that leads to this fsm. The answer tells neither its name nor whether it exists.
+    /// Checks that the caller may create a link to `fsm`. The error reveals neither its name nor whether it exists.
     ///
     /// # Errors
-    /// If it may not give that fsm commands itself.
+    /// Fails if the caller lacks the role `write` on `fsm`.
     pub fn check_receiver(&self, fsm: &str) -> Result<(), ApiError> {
         if self.access.allows(Role::Write, &Scope::Fsm(fsm.to_owned())) {
             return Ok(());
@@ -72,12 +72,12 @@ impl Caller {
         }
     }
 
-    /// The key under which the cluster remembers a command: the caller's own, whatever key others
-    /// choose. Those of the first principal are as they were before there were others.
+    /// Scopes an idempotency key to the caller's principal. The first principal's keys stay unprefixed, for
+    /// compatibility.
     pub fn own_key(&self, key: String) -> String {
         match self.access.principal.as_str() {
             FIRST_PRINCIPAL => key,
-            // Neither has a space in it.
+            // Neither a principal nor a key can contain a space.
             principal => format!("{principal} {key}"),
         }
     }
@@ -102,11 +102,11 @@ pub struct ListedAccess {
     pub exact_role: Option<&'static str>,
 }
 
-/// The access tokens.
+/// Manages access tokens and the audit trail.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait AccessService: Send + Sync {
-    /// Who bears the token with this SHA-256. A node that may not know what was revoked waits, and
-    /// then refuses; `alone` has it answer from what it knows.
+    /// Authenticates a token digest. A node that may have missed revocations waits and then fails, unless `alone`
+    /// allows it to answer from local state.
     fn caller(self: Arc<Self>, token: Digest, alone: bool, deadline: Instant) -> Future<Caller>;
 
     /// Gives a cluster that has no tokens its first one.
@@ -118,22 +118,22 @@ pub trait AccessService: Send + Sync {
         not_served()
     }
 
-    /// Writes down that a deed begins. Answers with its id; with none while the cluster keeps no trail yet.
+    /// Records the start of an audited operation. Returns its id, or `None` if the cluster has no audit trail yet.
     fn begin_deed(self: Arc<Self>, deed: Deed, deadline: Instant) -> Future<Option<u64>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Writes down what came of a deed.
+    /// Records the outcome of an audited operation.
     fn end_deed(self: Arc<Self>, id: u64, outcome: String, deadline: Instant) -> Future<()> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// What was written down of deeds where the caller is an admin.
+    /// Returns the audit records of the scopes that the caller administers.
     fn audit_trail(self: Arc<Self>, caller: Caller, deadline: Instant) -> Future<AuditTrail> {
         not_served()
     }
 
-    /// Makes a token that may do no more than the caller.
+    /// Creates a token with at most the caller's permissions.
     fn create_access(
         self: Arc<Self>,
         caller: Caller,

@@ -1,5 +1,5 @@
-//! The one way in: who asks, whether he may, and whether there is room. Single requests over HTTP, the runs of a batch and the
-//! frames of the native protocol all get their [`Permit`] from [`Admission::admit`].
+//! Admission control: authentication, authorization and concurrency limits. HTTP requests, the runs of a batch and
+//! native protocol frames all get their [`Permit`] from [`Admission::admit`].
 
 mod caller;
 pub(crate) mod clients;
@@ -32,22 +32,22 @@ pub use self::limits::HttpLimits;
 pub(crate) use self::limits::Time;
 pub(crate) use self::slots::{Slot, With};
 
-/// Bytes of a JSON body.
+/// The default size limit of a JSON body.
 const JSON_BYTES: usize = 16 << 10;
 
-/// What each command or query of a batch counts beside its bytes.
+/// The memory overhead charged for each command or query in a batch.
 const BYTES_PER_COMMAND: usize = 1 << 10;
 
-/// A token that was good so long ago still is, as far as anybody promises.
+/// How long a successful token check remains valid.
 pub(crate) const SOON: Duration = Duration::from_millis(100);
 
-/// The time that a node which has just started gets to learn again whose tokens are good.
+/// The timeout for rechecking a token. It allows a newly started node to catch up on revocations.
 const TOKEN_RECHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Slots for plugins that are taken in; each is in memory. No tenant has them all.
+/// The maximum number of concurrent plugin uploads, each buffered in memory. No tenant can take all slots.
 const MAX_UPLOADS: usize = 4;
 
-/// Slots for snapshots that are fetched. The disk keeps the file of each until its last byte is taken, also when a newer
+/// The maximum number of concurrent snapshot downloads. Each keeps its file on disk until it finishes, even if a newer
 /// snapshot has replaced it.
 const MAX_DOWNLOADS: usize = 64;
 
@@ -57,20 +57,20 @@ const MAX_INSPECTIONS: usize = 32;
 /// Slots for requests that look at all fsms or ask all nodes.
 const MAX_SURVEYS: usize = 64;
 
-/// How an operation takes requests in.
+/// The admission policy of an API operation.
 #[derive(Clone, Copy)]
 pub(crate) struct Entrance {
-    /// The operation's name in the description; program generators make functions of it.
+    /// The OpenAPI operation id, which code generators use as a function name.
     pub(crate) name: &'static str,
-    /// Whether the audit trail says who did it.
+    /// Whether the operation is audited.
     pub(crate) recorded: bool,
-    /// Who may come in.
+    /// The required permission.
     pub(crate) needs: Needs,
-    /// The most bytes that a body may have.
+    /// Returns the maximum body size.
     pub(crate) body_bytes: fn(&HttpLimits) -> usize,
-    /// Whether a request needs a slot. What an operator needs on a busy node does not.
+    /// Whether a request needs a slot. Operations needed to manage an overloaded node do not.
     pub(crate) gated: bool,
-    /// Whether its answers have an entity tag, so that the handler judges `If-Match`.
+    /// Whether responses have an entity tag, in which case the handler evaluates `If-Match`.
     pub(crate) is_tagged: bool,
 }
 
@@ -88,17 +88,17 @@ impl Entrance {
     }
 }
 
-/// A request that wants in.
+/// A request awaiting admission.
 pub(crate) struct Applicant<'a> {
     pub(crate) came: &'a Came,
     pub(crate) entrance: Entrance,
-    /// What it is about.
+    /// The cluster, tenant or fsm that the request targets.
     pub(crate) scope: &'a Scope,
-    /// By what its client is known, and the time that it gives; or why that cannot be read.
+    /// The credential digest and the requested timeout, or the error from parsing them.
     pub(crate) credentials: Result<(Digest, Time), ApiError>,
 }
 
-/// A request is let in. Its slot is free again when this and the last copy of its payload are gone.
+/// An admitted request. Its slot is released once the permit and all clones of the payload are dropped.
 pub(crate) struct Permit {
     pub(crate) caller: Caller,
     pub(crate) time: Time,
@@ -106,13 +106,13 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    /// Gives the slot back, for a request that goes on to wait.
+    /// Releases the permit's hold on the slot before a long wait.
     pub(crate) fn leave(self) -> (Caller, Time) {
         (self.caller, self.time)
     }
 }
 
-/// What a client has while it watches or waits, instead of a slot among the requests.
+/// The resources that a watching or waiting client holds instead of a request slot.
 pub(crate) struct WatcherPlace {
     _slot: Slot,
     _lasting: Arc<Lasting>,
@@ -126,12 +126,12 @@ impl Drop for WatcherPlace {
     }
 }
 
-/// What a request brings.
+/// A request's payload.
 pub(crate) trait Payload {
-    /// The memory that it counts for.
+    /// Returns the memory to charge for the payload.
     fn bytes(&self) -> usize;
 
-    /// Keeps the slot for as long as that memory, also when nobody waits for the answer any more.
+    /// Ties `slot` to the payload's memory, which can outlive a cancelled request.
     fn keep(&mut self, slot: &Arc<Slot>);
 }
 
@@ -165,7 +165,7 @@ impl Payload for Ask {
     }
 }
 
-/// What stands between the clients and a [`Service`].
+/// The admission control in front of a [`Service`].
 pub(crate) struct Admission {
     service: Arc<dyn Service>,
     limits: watch::Receiver<HttpLimits>,
@@ -189,7 +189,7 @@ impl fmt::Debug for Admission {
 }
 
 impl Admission {
-    /// The limits may change while it serves.
+    /// Creates the admission control. `limits` may change at run time.
     pub(crate) fn new(
         service: Arc<dyn Service>,
         limits: watch::Receiver<HttpLimits>,
@@ -222,10 +222,10 @@ impl Admission {
         &self.metrics
     }
 
-    /// Lets a request in, or says at once why not.
+    /// Admits or rejects a request without queueing it.
     ///
-    /// Its payload is awaited when it is known who asks, and it takes its slot after that: a client that sends a byte now and
-    /// then waits for itself alone.
+    /// The payload is read after authentication but before a slot is taken, so a slow sender cannot block other
+    /// clients.
     pub(crate) async fn admit<P: Payload>(
         &self,
         applicant: Applicant<'_>,
@@ -253,7 +253,8 @@ impl Admission {
         ))
     }
 
-    /// The first step of [`admit`](Self::admit). By itself it opens a stream of requests, of which each is admitted.
+    /// Authenticates and authorizes a request, as the first step of [`admit`](Self::admit). Streams call this once and
+    /// then admit each request.
     pub(crate) async fn identify(
         &self,
         applicant: Applicant<'_>,
@@ -277,12 +278,12 @@ impl Admission {
             .inspect_err(|error| self.denials.log(came, entrance, error))
     }
 
-    /// Whether a token that was good still is. Answers that take long ask now and then.
+    /// Whether a previously accepted token is still valid. Long responses check this periodically.
     pub(crate) async fn is_still_good(&self, token: Digest) -> bool {
         self.check_again(token).await.is_ok()
     }
 
-    /// Checks a token that was good once more. The error tells a revoked token from a node that is cut off.
+    /// Revalidates a token. The error distinguishes a revoked token from a partitioned node.
     pub(crate) async fn check_again(&self, token: Digest) -> Result<(), ApiError> {
         let deadline = Instant::now() + TOKEN_RECHECK_TIMEOUT;
         self.service()
@@ -291,13 +292,14 @@ impl Admission {
             .map(drop)
     }
 
-    /// A slot for a plugin that this caller brings.
+    /// Takes a slot for a plugin upload.
     pub(crate) fn upload_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
         let slot = self.take(&self.uploads, &beside_fsms(caller), 0, MAX_UPLOADS);
         slot.ok_or_else(|| ApiError::new(Code::Busy, "too many uploads are in progress"))
     }
 
-    /// A slot for a look at counters or slow commands, which is wanted most when those for requests are taken.
+    /// Takes a slot for reading counters or slow commands. The pool is separate, so that diagnostics work under
+    /// overload.
     pub(crate) fn survey_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
         let slot = self.take(&self.surveys, &beside_fsms(caller), 0, MAX_SURVEYS);
         slot.ok_or_else(|| {
@@ -316,7 +318,7 @@ impl Admission {
         })
     }
 
-    /// A slot for a snapshot of this fsm that is fetched.
+    /// Takes a slot for a snapshot download.
     pub(crate) fn download_slot(&self, fsm: &str) -> Result<Slot, ApiError> {
         self.take(&self.downloads, fsm, 0, MAX_DOWNLOADS)
             .ok_or_else(|| {
@@ -325,7 +327,7 @@ impl Admission {
             })
     }
 
-    /// Lets a request keep its connection open for long.
+    /// Registers the request's connection as long-lived.
     pub(crate) fn lasting(&self, came: &Came, caller: &Caller) -> Result<Arc<Lasting>, ApiError> {
         self.lasting_for(came, &beside_fsms(caller))
     }
@@ -347,8 +349,8 @@ impl Admission {
             })
     }
 
-    /// A place for a stream of this fsm's events, or for a command of so many bytes that waits. It counts as one more
-    /// connection of the caller's tenant.
+    /// Takes a slot for an event stream, or for a waiting command of size `bytes`. The slot also counts as a connection
+    /// of the caller's tenant.
     pub(crate) fn watcher_place(
         &self,
         (came, caller): (&Came, &Caller),
@@ -375,7 +377,7 @@ impl Admission {
         })
     }
 
-    /// The bearer of a token, if that is good for what is asked.
+    /// Authenticates a token and checks its permission for `scope`.
     async fn authorize(
         &self,
         token: Digest,
@@ -383,7 +385,7 @@ impl Admission {
         entrance: Entrance,
         scope: &Scope,
     ) -> Result<Caller, ApiError> {
-        // What takes no slot is for an operator whose cluster may be in trouble.
+        // Operations without a slot must work during an outage, so they use local token state.
         let known = self
             .service()
             .caller(token, !entrance.gated, time.deadline());
@@ -414,20 +416,20 @@ impl Admission {
         })
     }
 
-    /// One of the slots, of which the fsm's tenant has the share that its weight says.
+    /// Takes a slot, within the weighted share of the fsm's tenant.
     fn take(&self, slots: &Arc<Slots>, fsm: &str, bytes: usize, limit: usize) -> Option<Slot> {
         let weight = self.service.weight(tenant_of(fsm));
         slots.take(fsm, bytes, limit, usize::try_from(weight).unwrap_or(1))
     }
 }
 
-/// The name under which a caller's request counts that is for no fsm: for its tenant, beside that tenant's fsms.
+/// Returns the accounting key for a request that targets no fsm. It is charged to the caller's tenant.
 fn beside_fsms(caller: &Caller) -> String {
     let tenant = caller.access.scope.tenant();
     tenant.map_or_else(String::new, |tenant| format!("{tenant}/"))
 }
 
-/// Counts a request until it is answered or its client has gone.
+/// A guard that counts a request as in flight.
 pub(crate) struct Inflight<'a>(&'a Metrics);
 
 impl<'a> Inflight<'a> {

@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about the cluster's authority.
+//! The service interface for the cluster's certificate authority (CA).
 
 use std::sync::Arc;
 
@@ -8,20 +8,20 @@ use tokio::time::Instant;
 use super::Future;
 use super::service::not_served;
 
-/// The authority that signs certificates.
+/// Shows and rotates the cluster's CA.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait AuthorityService: Send + Sync {
-    /// Whose certificates clients have to trust.
+    /// Returns the CA certificates that clients must trust.
     fn authority(self: Arc<Self>) -> Future<AuthorityInfo> {
         not_served()
     }
 
-    /// Has a new one sign the certificates of all nodes, beside the old one.
+    /// Reissues all node certificates under a new CA. The old CA stays trusted.
     fn replace_authority(self: Arc<Self>, deadline: Instant) -> Future<AuthorityInfo> {
         not_served()
     }
 
-    /// Trusts the old one no more.
+    /// Stops trusting the old CA.
     fn finish_authority(
         self: Arc<Self>,
         finish: FinishAuthority,

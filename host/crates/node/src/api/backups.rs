@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about backups.
+//! The service interface for backups.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use super::service::not_served;
 use super::{Caller, Future};
 
-/// What goes into backups, and their schedule.
+/// Provides backup data and manages the backup schedule.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait BackupService: Send + Sync {
-    /// All that a backup holds beside states and files.
+    /// Returns a backup's metadata: everything except states and files.
     fn inventory(
         self: Arc<Self>,
         caller: Caller,
@@ -24,7 +24,8 @@ pub trait BackupService: Send + Sync {
         not_served()
     }
 
-    /// The state of an fsm with all that was acknowledged by now, in pieces. It ends at the deadline, unless files are on their way.
+    /// Streams an fsm's state, including all acknowledged commands. Ends at the deadline, unless files are being
+    /// transferred.
     fn pieces(
         self: Arc<Self>,
         fsm: String,
@@ -42,7 +43,7 @@ pub trait BackupService: Send + Sync {
         not_served()
     }
 
-    /// Notes on an admin's word that somebody has signed a plugin.
+    /// Records a plugin's signer on an admin's authority, without a signature.
     fn restore_signer(
         self: Arc<Self>,
         caller: Caller,
@@ -72,7 +73,7 @@ pub trait BackupService: Send + Sync {
         not_served()
     }
 
-    /// Has the schedule run now.
+    /// Starts a scheduled backup now.
     fn run_schedule(self: Arc<Self>, deadline: Instant) -> Future<BackupStatus> {
         not_served()
     }

@@ -1,4 +1,4 @@
-//! Errors of the service, on their way to a client.
+//! The error type that the service returns to clients.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ impl ApiError {
         }
     }
 
-    /// The guest ran the command and said no.
+    /// Creates the error for a command that the guest ran and refused.
     pub fn refused(reply: Vec<u8>) -> Self {
         Self {
             problem: Box::new(Problem::refused(reply)),
@@ -35,63 +35,63 @@ impl ApiError {
         }
     }
 
-    /// Where the sender knows better than the code's default.
+    /// Overrides the code's default outcome.
     #[must_use]
     pub fn with_outcome(mut self, outcome: Outcome) -> Self {
         self.problem.outcome = outcome;
         self
     }
 
-    /// Where HTTP has a status that says more than that of the code.
+    /// Overrides the code's default HTTP status.
     #[must_use]
     pub(crate) fn with_status(mut self, status: u16) -> Self {
         self.problem.status = status;
         self
     }
 
-    /// Gives it a code that [`Code`] does not have.
+    /// Adds a more specific code than [`Code`] can express.
     #[must_use]
     pub fn with_exact_code(mut self, word: &str) -> Self {
         *self.problem = self.problem.with_exact_code(word);
         self
     }
 
-    /// What to do about it.
+    /// Adds a suggested remedy.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
         self.problem.hint = Some(hint.into());
         self
     }
 
-    /// When to try again, in seconds.
+    /// Sets the retry delay, in seconds.
     #[must_use]
     pub fn with_retry_after(mut self, seconds: u64) -> Self {
         self.problem.retry_after = Some(seconds);
         self
     }
 
-    /// The node that leads.
+    /// Sets the current leader.
     #[must_use]
     pub fn with_leader(mut self, leader: Option<u64>) -> Self {
         self.problem.leader = leader;
         self
     }
 
-    /// The log index of the outcome.
+    /// Sets the log index of the outcome.
     #[must_use]
     pub fn with_index(mut self, index: u64) -> Self {
         self.problem.index = Some(index);
         self
     }
 
-    /// One line each, e.g. offending imports.
+    /// Sets the detail lines, such as a list of forbidden imports.
     #[must_use]
     pub fn with_details(mut self, details: Vec<String>) -> Self {
         self.problem.details = details;
         self
     }
 
-    /// Without what is only for those who may deploy the fsm: what it wrote into its log, and its limits.
+    /// Removes the guest's log output and limits, which require the role `deploy`.
     #[must_use]
     pub fn for_clients(mut self) -> Self {
         if matches!(
@@ -104,14 +104,14 @@ impl ApiError {
         self
     }
 
-    /// The guest's own bytes.
+    /// Attaches the guest's reply.
     #[must_use]
     pub fn with_reply(mut self, reply: Vec<u8>) -> Self {
         *self.problem = self.problem.with_reply(reply);
         self
     }
 
-    /// Whether this is the outcome of an earlier command with the same key.
+    /// Sets whether this is the outcome of an earlier command with the same key.
     #[must_use]
     pub fn with_replayed(mut self, replayed: bool) -> Self {
         self.replayed = replayed;

@@ -1,4 +1,4 @@
-//! One request for an fsm in the form of the native protocol, and its response. The runs of a batch over HTTP have that form too.
+//! Serves one native protocol request. The runs of an HTTP batch use the same path.
 
 use std::future::ready;
 
@@ -62,7 +62,7 @@ pub(super) async fn answer(
     })
 }
 
-/// Refuses settings of a query that do not go together.
+/// Rejects conflicting query options.
 pub(super) fn check_options(options: QueryOptions) -> Result<(), ApiError> {
     if options.max_staleness.is_none() || options.consistency == Consistency::Stale {
         return Ok(());

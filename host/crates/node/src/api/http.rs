@@ -76,13 +76,13 @@ mod watch;
 pub use super::admission::HttpLimits;
 pub use serve::serve;
 
-/// Bytes of one with the settings of an fsm.
+/// The size limit of a JSON body that contains an fsm's settings.
 const SETTINGS_BYTES: usize = 64 << 10;
 
-/// Has nginx pass an answer on as it comes.
+/// The header that disables response buffering in nginx.
 const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
 
-/// What every handler has.
+/// The state shared by all handlers.
 type Api = Arc<Shared>;
 
 #[derive(Debug)]
@@ -101,18 +101,18 @@ impl Shared {
         self.admission.service()
     }
 
-    /// The time that a request gives, or the usual time for what changes and reads fsms.
+    /// Returns the request's timeout, or the default for commands and queries.
     fn time(&self, headers: &HeaderMap) -> Result<Time, ApiError> {
         self.time_or(headers, self.limits().timeout)
     }
 
-    /// The time that a request gives, or `default`.
+    /// Returns the request's timeout, or `default`.
     fn time_or(&self, headers: &HeaderMap, default: Duration) -> Result<Time, ApiError> {
         request::time_limit(headers, &self.limits(), default).map(Time)
     }
 }
 
-/// Where the description of all operations is.
+/// The path of the OpenAPI document.
 const DESCRIPTION: &str = "/openapi.json";
 
 fn operations() -> Vec<Operation> {
@@ -150,7 +150,7 @@ pub struct Routes {
     api: Api,
 }
 
-/// All paths. The limits may change while it serves.
+/// Builds all routes. `limits` may change at run time.
 pub(crate) fn router(
     service: Arc<dyn Service>,
     limits: Receiver<HttpLimits>,
@@ -196,7 +196,7 @@ pub(crate) fn router(
     Routes { router, api }
 }
 
-/// Names the paths that begin like the one that was asked for, or all.
+/// Returns a 404 error that lists the paths with the same prefix, or else all paths.
 fn unknown_path(uri: &Uri, paths: &[&str]) -> ApiError {
     let near = |path: &&&str| {
         let mut parts = path.split('/').zip(uri.path().split('/'));

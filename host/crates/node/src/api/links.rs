@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about links and hooks.
+//! The service interface for links and hooks.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use tokio::time::Instant;
 use super::service::not_served;
 use super::{Caller, Future};
 
-/// The links of fsms. Each change answers with the links that `fsm` has afterwards.
+/// Manages links. Each change returns the resulting links of `fsm`.
 ///
-/// All names of fsms are whole, and both ends are of one tenant.
+/// All fsm names are fully qualified, and both ends belong to the same tenant.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait LinkService: Send + Sync {
     /// The links of an fsm, as its leader has them.
@@ -54,7 +54,7 @@ pub trait LinkService: Send + Sync {
         not_served()
     }
 
-    /// Has messages and dormant answers tried again at once.
+    /// Retries messages and dormant answers immediately.
     fn retry(self: Arc<Self>, fsm: String, link: String, deadline: Instant) -> Future<FsmLinks> {
         not_served()
     }
@@ -69,12 +69,12 @@ pub trait LinkService: Send + Sync {
         not_served()
     }
 
-    /// Where the hooks of a tenant may lead.
+    /// Returns the hosts that a tenant's hooks may call.
     fn hook_hosts(self: Arc<Self>, tenant: String, deadline: Instant) -> Future<HookHosts> {
         not_served()
     }
 
-    /// Replaces the hosts to which the hooks of a tenant may lead.
+    /// Replaces the hosts that a tenant's hooks may call.
     fn set_hook_hosts(
         self: Arc<Self>,
         tenant: String,

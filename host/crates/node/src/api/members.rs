@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about the members of the cluster.
+//! The service interface for cluster membership.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use tokio::time::Instant;
 use super::Future;
 use super::service::not_served;
 
-/// The members of the cluster, and the tokens that let more of them in.
+/// Manages the cluster's members and join tokens.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait MemberService: Send + Sync {
-    /// How this node sees the members; must not need a leader.
+    /// Returns this node's view of the members. Must work without a leader.
     fn members(self: Arc<Self>) -> Future<MemberList> {
         not_served()
     }
 
-    /// Changes a node; answers when that is recorded.
+    /// Changes a member. Returns once the change is recorded.
     fn change_member(
         self: Arc<Self>,
         node: u64,
@@ -29,7 +29,7 @@ pub trait MemberService: Send + Sync {
         not_served()
     }
 
-    /// Says where an fsm is to run; answers when that is recorded.
+    /// Sets an fsm's nodes. Returns once the change is recorded.
     fn place_fsm(
         self: Arc<Self>,
         name: String,
@@ -53,7 +53,7 @@ pub trait MemberService: Send + Sync {
         not_served()
     }
 
-    /// Lets nobody join with this token any more.
+    /// Revokes a join token.
     fn revoke_token(self: Arc<Self>, id: u64, deadline: Instant) -> Future<TicketRevoked> {
         not_served()
     }

@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about fsms with methods.
+//! The service interface for fsms with methods.
 
 use std::sync::Arc;
 
@@ -15,21 +15,21 @@ use super::{Applied, Future, Message};
 #[non_exhaustive]
 pub struct Wanted {
     pub start: Start,
-    /// Beginnings of topics; none for all.
+    /// Topic prefixes. An empty list matches all topics.
     pub topics: Arc<[String]>,
-    /// When a page without events will do.
+    /// The time at which to return an empty page.
     pub until: Instant,
 }
 
 /// Methods, timers, events and waiting.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait MethodService: Send + Sync {
-    /// The node that leads an fsm, as far as this one knows without asking.
+    /// Returns an fsm's last known leader, without contacting other nodes.
     fn leader_of(&self, fsm: &str) -> Option<u64> {
         None
     }
 
-    /// The methods of an fsm. Unless it must be `current`, it may be that before the last upgrade.
+    /// Returns an fsm's schema. Unless `current` is set, it may predate the last upgrade.
     fn schema(
         self: Arc<Self>,
         fsm: String,
@@ -44,12 +44,12 @@ pub trait MethodService: Send + Sync {
         not_served()
     }
 
-    /// Like [`timers`](Self::timers), with the reasons of traps, for somebody who may deploy the fsm.
+    /// Like [`timers`](Self::timers), but includes trap details, which require the role `deploy`.
     fn explained_timers(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<FsmTimers> {
         self.timers(fsm, deadline)
     }
 
-    /// Like [`apply`](super::Service::apply), but "not yet" does not use the key up.
+    /// Like [`apply`](super::Service::apply), but a "not yet" outcome does not consume the key.
     fn try_apply(
         self: Arc<Self>,
         fsm: String,
@@ -70,8 +70,8 @@ pub trait MethodService: Send + Sync {
         not_served()
     }
 
-    /// Waits for a command that was told to wait for a topic at a log index. Answers whether it is worth another try; if
-    /// not, nothing has happened by `until`.
+    /// Waits for an event on a topic after a log index. Returns true if the call should be retried, or false if nothing
+    /// happened by `until`.
     fn wait(
         self: Arc<Self>,
         fsm: String,
@@ -82,12 +82,12 @@ pub trait MethodService: Send + Sync {
         not_served()
     }
 
-    /// Whether the node is stopping, so that whoever waits should go to another.
+    /// Whether the node is stopping, so that waiting clients should move to another node.
     fn is_stopping(&self) -> bool {
         false
     }
 
-    /// How many streams of events and commands that wait there may be.
+    /// Returns the maximum number of event streams and waiting commands.
     fn max_watchers(&self) -> usize {
         0
     }
@@ -97,7 +97,7 @@ pub trait MethodService: Send + Sync {
         false
     }
 
-    /// Whether one of those origins has this host name.
+    /// Whether an allowed origin has this host name.
     fn allows_name(&self, name: &str) -> bool {
         false
     }

@@ -21,16 +21,16 @@ use crate::api::admission::{Admission, Applicant, Came, Entrance, Inflight, Need
 use crate::api::error::bad_request;
 use crate::api::{ApiError, exchange};
 
-/// Requests of one connection that are in progress. Beyond, nothing is read, and TCP makes the client wait.
+/// The maximum number of in-flight requests per connection. At the limit, reading stops and TCP applies backpressure.
 const MAX_REQUESTS: usize = 512;
-/// Bytes of the requests in progress on one connection, together with those of the responses that the client has not taken.
+/// The maximum bytes of in-flight requests and unread responses per connection.
 const WINDOW_BYTES: usize = 16 << 20;
-/// Bytes of a frame beside its commands, and of a hello.
+/// The maximum size of a hello, and of a frame's overhead beyond its commands.
 const OVERHEAD_BYTES: usize = 4 << 10;
 
 const HELLO: Entrance = Entrance::of("hello", Needs::Nothing);
 
-/// Serves until the client ends or has to make room, or until `closing` and then what is in progress.
+/// Serves a connection until it ends or is evicted. After `closing`, only in-flight requests are completed.
 pub(super) async fn serve(
     admission: &Admission,
     came: &Came,
@@ -60,7 +60,7 @@ pub(super) async fn serve(
     }
 }
 
-/// By what the client is known, and the id of this node.
+/// Authenticates the hello frame. Returns the client's credential digest and this node's id.
 async fn hello(
     admission: &Admission,
     came: &Came,

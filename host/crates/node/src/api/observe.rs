@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about what goes on in its fsms.
+//! The service interface for fsm diagnostics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::Future;
 use super::service::not_served;
 use crate::metrics::{ByMethod, Calls};
 
-/// Fsms, or entries of a log, in one answer.
+/// The maximum number of fsms or log entries in one response.
 pub(crate) const MAX_ROWS: usize = 200;
 
 /// Counters, slow commands, output and logs.
@@ -42,7 +42,7 @@ pub trait ObserveService: Send + Sync {
         not_served()
     }
 
-    /// What an fsm has written on this node after the line with a number.
+    /// Returns the local replica's output after line number `after`.
     fn output(self: Arc<Self>, fsm: String, after: u64, deadline: Instant) -> Future<FsmOutput> {
         not_served()
     }
@@ -58,23 +58,23 @@ pub trait ObserveService: Send + Sync {
         not_served()
     }
 
-    /// What each node has and uses; must not need a leader.
+    /// Returns each node's resource usage. Must work without a leader.
     fn nodes(self: Arc<Self>, deadline: Instant) -> Future<NodeList> {
         not_served()
     }
 
-    /// Who in a scope uses the plugins that are there for it.
+    /// Lists the plugins visible in `scope` and their users.
     fn plugin_uses(self: Arc<Self>, scope: Scope, deadline: Instant) -> Future<PluginUses> {
         not_served()
     }
 }
 
-/// Stands in for a service that shows none of this.
+/// Stands in for a service without diagnostics.
 pub(super) struct Unobserved;
 
 impl ObserveService for Unobserved {}
 
-/// Some of the fsms, in the order of their names.
+/// Selects a filtered page of fsms, ordered by name.
 #[derive(Debug, Clone)]
 pub struct Selection {
     pub(crate) scope: Scope,

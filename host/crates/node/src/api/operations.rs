@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about replicated operations.
+//! The service interface for replicated operations.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub trait OperationService: Send + Sync {
         not_served()
     }
 
-    /// Looks up one of those operations.
+    /// Looks up an operation whose fsms the caller may read.
     fn get_operation(
         self: Arc<Self>,
         caller: Caller,

@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about numbers of replicas, and fsms in batches.
+//! The service interface for replica placement and bulk fsm creation.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub trait PlacementService: Send + Sync {
         not_served()
     }
 
-    /// Creates equal fsms, at least one and all of one tenant.
+    /// Creates one or more identical fsms of one tenant.
     fn create_many(
         self: Arc<Self>,
         names: Vec<String>,
@@ -35,12 +35,12 @@ pub trait PlacementService: Send + Sync {
         not_served()
     }
 
-    /// Where the replicas of an fsm are.
+    /// Returns the locations of an fsm's replicas.
     fn replicas(self: Arc<Self>, name: String, deadline: Instant) -> Future<FsmReplicas> {
         not_served()
     }
 
-    /// Gives an fsm a number of replicas; answers when that is recorded.
+    /// Sets an fsm's replica count. Returns once the change is recorded.
     fn set_replicas(
         self: Arc<Self>,
         caller: Caller,
@@ -51,7 +51,7 @@ pub trait PlacementService: Send + Sync {
         not_served()
     }
 
-    /// The rules, what each node has, and what moves.
+    /// Returns the placement rules, the replicas per node and the moves in progress.
     fn overview(self: Arc<Self>, deadline: Instant) -> Future<ClusterPlacement> {
         not_served()
     }

@@ -1,7 +1,7 @@
-//! A record of the audit trail as programs read it.
+//! The API representation of an audit record.
 //!
-//! The directory's format has one text for what a request names. So it keeps the path there, and after a blank what only the
-//! body says. A path has no blank.
+//! The directory stores a request's target as one string: the path, optionally followed by a space and a subject from
+//! the body. Paths contain no spaces.
 
 use coracle_client::{AuditTrail, Deed};
 use schemars::JsonSchema;
@@ -18,7 +18,7 @@ pub(crate) struct Record {
     subject: Option<String>,
 }
 
-/// What the directory keeps as the target of a deed.
+/// Joins a path and a subject into the stored target.
 pub(crate) fn stored_target(path: &str, subject: Option<&str>) -> String {
     subject.map_or_else(|| path.to_owned(), |subject| format!("{path} {subject}"))
 }

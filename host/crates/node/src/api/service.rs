@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node.
+//! The main service interface between the HTTP layer and a node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,10 +26,10 @@ use super::{
 };
 use crate::events::Subscriber;
 
-/// An answer on its way. Dropping it abandons the wait, not the deed.
+/// A pending response. Dropping it stops the wait, but does not cancel the operation.
 pub type Future<T> = Pin<Box<dyn std::future::Future<Output = Result<T, ApiError>> + Send>>;
 
-/// The answer of a service that does not do what it is asked for.
+/// Returns the error for a method that a service does not implement.
 pub(super) fn not_served<T: Send + 'static>() -> Future<T> {
     Box::pin(std::future::ready(Err(ApiError::new(
         Code::Unavailable,
@@ -37,80 +37,80 @@ pub(super) fn not_served<T: Send + 'static>() -> Future<T> {
     ))))
 }
 
-/// What may be done with a group's leadership.
+/// An action on a group's leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaderAction {
-    /// Hand it over.
+    /// Transfer leadership.
     Transfer {
-        /// To this node; none: to the one that is best placed.
+        /// The target node, or `None` for the best candidate.
         to: Option<u64>,
     },
-    /// Give it up, to whoever is best placed.
+    /// Step down in favour of the best candidate.
     StepDown,
     /// Have this node stand for election.
     Campaign,
-    /// Have this node follow nobody until a leader speaks again.
+    /// Forget the current leader until a leader makes contact again.
     Forget,
     /// Have a majority confirm the leader.
     Verify,
 }
 
-/// The care that is taken of an upgrade.
+/// The safety checks for an upgrade.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Care {
-    /// None.
+    /// No checks.
     Forced,
-    /// It is rehearsed.
+    /// The upgrade is tested in a dry run.
     Rehearsed,
-    /// So is the way back, which is taken if too many calls fail.
+    /// The upgrade and its rollback are both tested, and the upgrade is rolled back if too many calls fail.
     Probation(Probation),
 }
 
 /// A command or a query for an fsm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
-    /// What the guest gets.
+    /// The payload for the guest.
     pub body: Bytes,
-    /// Who sends it: the name of the access token. Only some guests want to know that.
+    /// The principal of the sender's access token. Only some guests use it.
     pub caller: Option<String>,
 }
 
-/// A command was applied, and the guest said ok.
+/// The result of a successful command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// Where in the log.
+    /// The index of the command's log entry.
     pub index: u64,
-    /// The term of that entry.
+    /// The term of the command's log entry.
     pub term: u64,
     /// The guest's answer.
     pub reply: Vec<u8>,
-    /// True if it was applied before under the same key, and this is that answer.
+    /// Whether this is the recorded result of an earlier command with the same key.
     pub replayed: bool,
-    /// The node that was asked.
+    /// The node that received the request.
     pub node: u64,
 }
 
-/// A query was answered.
+/// The result of a successful query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Queried {
-    /// The applied index it saw.
+    /// The applied index of the state that was read.
     pub index: u64,
     /// The guest's answer.
     pub reply: Vec<u8>,
-    /// What was given.
+    /// The consistency level that was provided.
     pub consistency: Consistency,
     /// The term of the group, as far as the node knows.
     pub term: Option<u64>,
     /// The node whose state has answered.
     pub node: u64,
-    /// How old the state may be, where that is known.
+    /// An upper bound on the state's age, if known.
     pub staleness: Option<std::time::Duration>,
 }
 
-/// A node as the outside sees it. Requests to a follower are forwarded below this trait.
+/// A node's client API. The implementation forwards requests from followers to the leader.
 ///
-/// The caller has checked the names of fsms. Every future ends soon after its deadline. What a
-/// service does not define, it does not serve: a test writes only what it is about.
+/// Callers must validate fsm names. Every future completes soon after its deadline. Most methods fail by default, so a
+/// test implements only those that it needs.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait Service:
     AccessService
@@ -135,7 +135,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Names a new session with an fsm; none if that cannot have sessions now.
+    /// Opens a session with an fsm. Returns `None` if sessions are currently unavailable.
     fn open_session(
         self: Arc<Self>,
         caller: Caller,
@@ -145,8 +145,8 @@ pub trait Service:
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Applies the first commands of a run, as a rule all. At the leader, runs that are first polled in their order enter
-    /// the log in that order, unless one has to wait for its tenant's share.
+    /// Applies a prefix of a run, usually all of it. On the leader, runs enter the log in the order of their first
+    /// poll, unless one has to wait for its tenant's share.
     fn apply_run(
         self: Arc<Self>,
         caller: Caller,
@@ -157,7 +157,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Answers the first of these queries, as a rule all, from one read point.
+    /// Answers a prefix of `queries`, usually all of them, from one read point.
     fn query_all(
         self: Arc<Self>,
         caller: Caller,
@@ -180,22 +180,22 @@ pub trait Service:
         not_served()
     }
 
-    /// What serves fsms with methods.
+    /// Returns the service for fsms with methods.
     fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
         Arc::new(NoMethods)
     }
 
-    /// What says what goes on in fsms.
+    /// Returns the diagnostics service.
     fn observer(self: Arc<Self>) -> Arc<dyn ObserveService> {
         Arc::new(Unobserved)
     }
 
-    /// Answers once everything that was acknowledged before is applied here.
+    /// Waits until this node has applied all previously acknowledged commands.
     fn barrier(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Barrier> {
         not_served()
     }
 
-    /// What serves numbers of replicas, and fsms in batches.
+    /// Returns the service for replica placement and bulk creation.
     fn placement(self: Arc<Self>) -> Arc<dyn PlacementService> {
         Arc::new(NoPlacement)
     }
@@ -210,27 +210,27 @@ pub trait Service:
         not_served()
     }
 
-    /// What serves links and hooks.
+    /// Returns the service for links and hooks.
     fn links(self: Arc<Self>) -> Arc<dyn super::LinkService> {
         Arc::new(super::links::NoLinks)
     }
 
-    /// What serves replicated operations.
+    /// Returns the service for replicated operations.
     fn operations(self: Arc<Self>) -> Arc<dyn super::operations::OperationService> {
         Arc::new(super::operations::NoOperations)
     }
 
-    /// What serves backups.
+    /// Returns the backup service.
     fn backups(self: Arc<Self>) -> Arc<dyn super::BackupService> {
         Arc::new(super::backups::NoBackups)
     }
 
-    /// Who leads, as this node knows: one fsm's group, or all.
+    /// Returns this node's view of the leader of one fsm, or of all groups.
     fn leaders(self: Arc<Self>, fsm: Option<String>, deadline: Instant) -> Future<Leaders> {
         not_served()
     }
 
-    /// Does something with the leadership of an fsm's group, or of group 0.
+    /// Performs a leadership action on an fsm's group, or on group 0.
     fn lead(
         self: Arc<Self>,
         fsm: Option<String>,
@@ -245,12 +245,12 @@ pub trait Service:
         not_served()
     }
 
-    /// Hands all leaderships over and takes no new ones, or does so no more.
+    /// Starts or ends a drain. A drained node transfers all its leaderships and accepts no new ones.
     fn drain(self: Arc<Self>, on: bool, deadline: Instant) -> Future<Drained> {
         not_served()
     }
 
-    /// The settings in force.
+    /// Returns the effective settings.
     fn config(self: Arc<Self>) -> Future<ConfigView> {
         not_served()
     }
@@ -269,10 +269,10 @@ pub trait Service:
         not_served()
     }
 
-    /// Follows this node's events, from now on or after `from`.
+    /// Subscribes to this node's events, starting now or after `from`.
     ///
     /// # Errors
-    /// If too many do already.
+    /// Fails if there are too many subscribers.
     fn follow(&self, filter: EventFilter, from: Option<u64>) -> Result<Subscriber, ApiError> {
         Err(ApiError::new(Code::Unavailable, "there are no events here"))
     }
@@ -289,7 +289,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Notes who vouches for a plugin that the caller may use.
+    /// Records a signature for a plugin that the caller may use.
     fn sign_plugin(
         self: Arc<Self>,
         caller: Caller,
@@ -300,7 +300,7 @@ pub trait Service:
         not_served()
     }
 
-    /// How far the nodes are with a plugin, which may not be uploaded yet.
+    /// Returns each node's staging progress for a plugin, whose upload may still be running.
     fn staging(self: Arc<Self>, caller: Caller, digest: DigestHex) -> Future<Staging> {
         not_served()
     }
@@ -320,7 +320,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Creates an fsm; answers when it serves. Asking again for the same is a success.
+    /// Creates an fsm and waits until it serves requests. An identical request succeeds again.
     fn create_fsm(
         self: Arc<Self>,
         name: String,
@@ -342,7 +342,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Whether such an fsm certainly has no state yet.
+    /// Whether an fsm created for a restore is known to have no state yet.
     fn awaits_restore(self: Arc<Self>, name: String, deadline: Instant) -> Future<bool> {
         not_served()
     }
@@ -352,7 +352,7 @@ pub trait Service:
         not_served()
     }
 
-    /// One fsm.
+    /// Returns an fsm by name.
     fn get_fsm(self: Arc<Self>, name: String, deadline: Instant) -> Future<FsmInfo> {
         not_served()
     }
@@ -362,7 +362,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Replaces the plugin of an fsm at a log index; answers when the new one serves. `force`: without a rehearsal.
+    /// Replaces an fsm's plugin at a log index, and waits until the new one serves. `force` skips the dry run.
     fn upgrade(
         self: Arc<Self>,
         name: String,
@@ -373,7 +373,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Upgrades an fsm for a caller whom the history names.
+    /// Upgrades an fsm, recording `caller` in its history.
     fn upgrade_by(
         self: Arc<Self>,
         caller: Caller,
@@ -413,7 +413,7 @@ pub trait Service:
         not_served()
     }
 
-    /// What an upgrade would change.
+    /// Returns the changes that an upgrade would make.
     fn plan_upgrade(
         self: Arc<Self>,
         name: String,
@@ -433,7 +433,7 @@ pub trait Service:
         not_served()
     }
 
-    /// The history of an fsm as far as this node has heard of it, which needs no leader.
+    /// Returns this node's possibly stale copy of an fsm's history. Works without a leader.
     fn stale_history(
         self: Arc<Self>,
         caller: Caller,
@@ -443,7 +443,7 @@ pub trait Service:
         not_served()
     }
 
-    /// What a way back from the last upgrade would lose.
+    /// Returns what a rollback of the last upgrade would lose.
     fn plan_rollback(
         self: Arc<Self>,
         name: String,
@@ -453,7 +453,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Undoes the last upgrade; answers when the old plugin serves.
+    /// Rolls back the last upgrade, and waits until the old plugin serves.
     fn roll_back(
         self: Arc<Self>,
         caller: Caller,
@@ -464,7 +464,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Changes limits of an fsm, by name; answers when they are in force.
+    /// Changes the named limits of an fsm, and waits until they take effect.
     fn set_limits(
         self: Arc<Self>,
         name: String,
@@ -474,12 +474,12 @@ pub trait Service:
         not_served()
     }
 
-    /// Skips an entry at which an fsm stands still; answers when it goes on.
+    /// Skips an entry at which an fsm is stalled, and waits until the fsm resumes.
     fn skip(self: Arc<Self>, name: String, skip: Skip, deadline: Instant) -> Future<Skipped> {
         not_served()
     }
 
-    /// Has the state of one node count, where the replicas of an fsm have diverged.
+    /// Makes one node's state authoritative after an fsm's replicas have diverged.
     fn trust(self: Arc<Self>, name: String, trust: Trust, deadline: Instant) -> Future<Trusted> {
         not_served()
     }
@@ -494,7 +494,7 @@ pub trait Service:
         not_served()
     }
 
-    /// Takes a snapshot now. `force`: an export is not verified.
+    /// Takes a snapshot now. `force` skips the verification of an export.
     fn snapshot(
         self: Arc<Self>,
         name: String,
@@ -505,38 +505,37 @@ pub trait Service:
         not_served()
     }
 
-    /// What this node runs.
+    /// Returns this node's version.
     fn version(self: Arc<Self>) -> Future<Version> {
         not_served()
     }
 
-    /// What all nodes run; must not need a leader.
+    /// Returns the releases of all nodes. Must work without a leader.
     fn releases(self: Arc<Self>) -> Future<Releases> {
         not_served()
     }
 
-    /// Brings a feature into use that no request needs.
+    /// Enables a feature explicitly, without a request that needs it.
     fn use_feature(self: Arc<Self>, name: String, deadline: Instant) -> Future<Releases> {
         not_served()
     }
 
-    /// How this node sees the cluster; must not need a leader.
+    /// Returns this node's view of the cluster. Must work without a leader.
     fn status(self: Arc<Self>) -> Future<StatusReport> {
         not_served()
     }
 
-    /// How the whole cluster is; must not need a leader.
+    /// Returns the cluster's health. Must work without a leader.
     fn health(self: Arc<Self>, deadline: Instant) -> Future<Health> {
         not_served()
     }
 
-    /// Whether the process works at all. Looks at this node only: an outage of the cluster must
-    /// not get every node restarted.
+    /// Runs the liveness checks. They are local, so that a cluster outage does not get every node restarted.
     fn live(&self) -> Vec<Check> {
         Vec::new()
     }
 
-    /// Whether this node should get requests.
+    /// Runs the readiness checks, which decide whether this node should receive requests.
     fn ready(&self) -> Vec<Check> {
         Vec::new()
     }

@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about snapshots.
+//! The service interface for snapshots.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use super::{Caller, Future};
 
 /// A snapshot file that is open; its bytes stay even if it is removed meanwhile.
 pub trait OpenSnapshot: Send {
-    /// What it is.
+    /// Returns the snapshot's metadata.
     fn info(&self) -> &SnapshotInfo;
 
     /// Fills `buffer` from `offset`. Blocks.
     ///
     /// # Errors
     ///
-    /// What is wrong with the file.
+    /// Fails if the file cannot be read.
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String>;
 }
 
-/// Snapshots of this node, and images brought to it.
+/// Serves this node's snapshots and uploaded images.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait SnapshotService: Send + Sync {
     /// The snapshots of an fsm that are on this node, oldest first.
@@ -32,7 +32,7 @@ pub trait SnapshotService: Send + Sync {
         not_served()
     }
 
-    /// Opens one of them; `None`: the newest.
+    /// Opens the snapshot at `index`, or the newest one.
     fn open_snapshot(
         self: Arc<Self>,
         fsm: String,
@@ -42,7 +42,7 @@ pub trait SnapshotService: Send + Sync {
         not_served()
     }
 
-    /// Restores one of them in a fresh instance, and compares; `None`: the newest.
+    /// Restores the snapshot at `index`, or the newest one, in a fresh instance and compares the result.
     fn verify_snapshot(
         self: Arc<Self>,
         fsm: String,
@@ -52,8 +52,8 @@ pub trait SnapshotService: Send + Sync {
         not_served()
     }
 
-    /// Committed entries of an fsm's log, recorded, as many as are read at once: from this one on, or from the
-    /// first that is still there if it is 0. None if there are no more.
+    /// Returns a recording of one batch of committed entries, starting at `from`, or at the oldest entry if `from` is
+    /// 0. The recording has no entries at the end of the log.
     fn entries(self: Arc<Self>, fsm: String, from: u64, deadline: Instant) -> Future<Bytes> {
         not_served()
     }
@@ -69,12 +69,12 @@ pub trait SnapshotService: Send + Sync {
         not_served()
     }
 
-    /// Verifies an image that was brought in full.
+    /// Verifies a fully uploaded image.
     fn finish_image(self: Arc<Self>, caller: Caller, image: DigestHex) -> Future<UploadReceived> {
         not_served()
     }
 
-    /// Restores an fsm from an image; answers with the entry that did it.
+    /// Restores an fsm from an image, and returns the log entry of the restore.
     fn restore(
         self: Arc<Self>,
         fsm: String,
@@ -84,7 +84,7 @@ pub trait SnapshotService: Send + Sync {
         not_served()
     }
 
-    /// Restores an fsm for a caller whom the history names.
+    /// Restores an fsm, recording `caller` in its history.
     fn restore_by(
         self: Arc<Self>,
         caller: Caller,

@@ -1,4 +1,4 @@
-//! What the HTTP layer asks of a node about tenants.
+//! The service interface for tenants.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -9,26 +9,26 @@ use tokio::time::Instant;
 use super::service::not_served;
 use super::{ApiError, Caller, Future};
 
-/// A connection that counts for a tenant.
+/// A guard that charges a connection to a tenant.
 pub type Connected = Box<dyn Any + Send + Sync>;
 
 /// The tenants and their quotas.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait TenantService: Send + Sync {
-    /// The part of a busy node that this tenant gets, beside those of others.
+    /// Returns the tenant's relative share of a busy node.
     fn weight(&self, tenant: &str) -> u64 {
         1
     }
 
-    /// Counts a connection for a tenant, until what is answered is dropped.
+    /// Charges a connection to a tenant until the returned guard is dropped.
     ///
     /// # Errors
-    /// If the tenant has as many as it may have.
+    /// Fails if the tenant has reached its connection quota.
     fn connect(&self, tenant: &str) -> Result<Connected, ApiError> {
         Ok(Box::new(()))
     }
 
-    /// Gives a tenant quotas instead of those it had; creates it if there is none.
+    /// Replaces a tenant's quotas, creating the tenant if necessary.
     fn set_tenant(
         self: Arc<Self>,
         name: String,
@@ -48,7 +48,7 @@ pub trait TenantService: Send + Sync {
         not_served()
     }
 
-    /// Chooses whose signature a tenant wants on its plugins.
+    /// Sets the signers that a tenant trusts for its plugins.
     fn set_signers(
         self: Arc<Self>,
         name: String,
@@ -63,7 +63,7 @@ pub trait TenantService: Send + Sync {
         not_served()
     }
 
-    /// One tenant.
+    /// Returns a tenant by name.
     fn get_tenant(self: Arc<Self>, name: String, deadline: Instant) -> Future<TenantInfo> {
         not_served()
     }

@@ -15,7 +15,7 @@ use super::{BackupError, place_of};
 /// The last microsecond that an id can name, in the year 9999.
 const LAST_TIME: u64 = 253_402_300_799_000_000;
 
-/// All that a repository has shown at one moment.
+/// A point-in-time listing of a repository.
 #[derive(Debug)]
 pub struct Contents {
     pub repository: Repository,
@@ -23,11 +23,11 @@ pub struct Contents {
     pub catalog: Catalog,
 }
 
-/// Which backup is meant.
+/// The criteria for selecting a backup.
 #[derive(Debug, Clone, Default)]
 pub struct Wanted {
     pub id: Option<String>,
-    /// As [`Contents::label`] gives it, or only its name.
+    /// A cluster's name, or its [`Contents::label`].
     pub cluster: Option<String>,
     pub scope: Option<Scope>,
 }
@@ -42,18 +42,18 @@ impl Contents {
         })
     }
 
-    /// The name of a cluster, and what tells it from others of that name.
+    /// Returns a cluster's name with a suffix that distinguishes clusters of the same name.
     pub fn label(owner: &Identity) -> String {
         let [a, b, c, ..] = Hash::of(&owner.born.to_le_bytes()).0;
         format!("{}/{a:02x}{b:02x}{c:02x}", printable(&owner.cluster))
     }
 
-    /// Whether `--cluster` with this word means it.
+    /// Whether the `--cluster` value `word` matches `owner`.
     pub fn is_named(owner: &Identity, word: Option<&str>) -> bool {
         word.is_none_or(|it| it == owner.cluster || it == Self::label(owner))
     }
 
-    /// The backup with the id, or the newest that holds what is wanted. If no scope is, those of the whole cluster come first.
+    /// Selects a backup by id, or else the newest match. Without a scope, whole-cluster backups take precedence.
     pub fn choose(&self, wanted: &Wanted) -> Result<&Owned, BackupError> {
         let unread = self.survey.unread.iter();
         let found = match &wanted.id {
@@ -63,7 +63,7 @@ impl Contents {
                 .filter(|it| self.fits(it, wanted, wanted.scope.as_ref())),
             None => self.newest(wanted, |_| true)?,
         };
-        // Only its name tells when a manifest that cannot be read was written.
+        // An unreadable manifest can only be dated by its id.
         let may_be_meant = |id: &String| match &wanted.id {
             Some(named) => named == id,
             None => found.is_none_or(|it| *id > it.listing.id),
@@ -92,7 +92,8 @@ impl Contents {
             && !self.catalog.ancestors(&chosen.owner).is_empty()
     }
 
-    /// Refuses a successor's backup for a cluster that is its ancestor. That runs, so the successor was a drill.
+    /// Refuses to restore a successor's backup into its ancestor. The ancestor still runs, so the successor was a
+    /// drill.
     pub fn check_target(&self, chosen: &Owned, target: &Inventory) -> Result<(), BackupError> {
         let lineage = target.lineage.as_ref().map(lineage_of);
         let its = Catalog::identity_of(&target.cluster, lineage.as_ref(), target.index);
@@ -109,7 +110,7 @@ impl Contents {
         }
     }
 
-    /// What to do if the backup that was meant is of no use, for people.
+    /// Returns a hint that suggests an alternative to an unusable backup.
     pub fn instead(&self, wanted: &Wanted) -> String {
         let is_sound = |it: &Listing| it.soundness > Soundness::Failed && it.is_complete;
         match self.newest(wanted, is_sound) {
@@ -259,7 +260,7 @@ fn holds(manifest: &Manifest, wanted: &Scope) -> bool {
     exists && place_of(&manifest.inventory.scope).covers(&place_of(wanted))
 }
 
-/// The id of a backup. It goes by the cluster's time, which all who write its backups share.
+/// Returns a backup's id. It is based on the cluster's time, which all writers of its backups share.
 pub(super) fn id_of(inventory: &Inventory) -> String {
     let time = UNIX_EPOCH + Duration::from_micros(inventory.time.min(LAST_TIME));
     let time = humantime::format_rfc3339_millis(time).to_string();

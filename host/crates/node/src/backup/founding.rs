@@ -1,4 +1,4 @@
-//! The directory of a cluster that is made from a backup. It is built by commands, so it keeps all their rules.
+//! Builds the cluster directory for a restored cluster. It applies ordinary commands, so that all invariants hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -19,8 +19,8 @@ use coracle_proto::{Index, Instant, NodeId};
 use super::saved::{Saved, now_in_micros, rule_of};
 use super::{BackupError, place_of};
 
-/// A directory, and the index of its last command. That is far above the old one's, so every fsm gets a group that none
-/// had before, which ends old sessions and cursors.
+/// A new directory and the index of its last command. The index is far above the original's, so every fsm gets a new
+/// group id, which invalidates old sessions and cursors.
 #[derive(Debug)]
 pub struct Founding<'a> {
     pub(crate) state: DirectoryState,
@@ -46,7 +46,7 @@ impl<'a> Founding<'a> {
         };
         let nodes = Vec::from_iter(founders.iter().map(|it| it.node.0));
         new.apply(C::FoundCluster { cluster, founders })?;
-        // Of a part of a cluster, nobody knows what it used.
+        // A partial backup does not record which features were enabled.
         let needed = [
             Feature::IndexAbove,
             Feature::HostNames,
@@ -83,7 +83,7 @@ impl<'a> Founding<'a> {
         }
         new.create_fsms(&nodes)?;
         new.link_fsms()?;
-        // Last, because an fsm goes on that was there before a quota, a signer or a rule.
+        // Apply restrictions last, because an fsm that predates a quota, signer or rule must keep running.
         new.restrict_tenants()?;
         new.restrict_replicas()?;
         // The schedule is not copied, because the cluster of a drill would then write to the original's repository.
@@ -134,7 +134,7 @@ impl<'a> Founding<'a> {
         if record.owners.is_empty() {
             self.apply(C::RegisterPlugin { digest, plugin })?;
         }
-        // Signers that no tenant trusts may fill the list, and then count for nothing.
+        // Untrusted signers may overflow the list. They have no effect, so ignore the error.
         for signer in record.signers.iter().map(|it| Signer(it.0)) {
             let _full = self.apply(C::SignPlugin {
                 plugin: digest,
@@ -148,7 +148,7 @@ impl<'a> Founding<'a> {
         let (saved, mut placer) = (self.saved, Placer::default());
         for (name, fsm) in &saved.fsms {
             let spec = &fsm.header.spec;
-            // The plugin was unused until now, and may have been dropped for others.
+            // The plugin was unused until now, and may have been evicted.
             if !self.state.plugins.contains_key(&spec.plugin) {
                 self.register(fsm.plugin())?;
             }
@@ -161,7 +161,7 @@ impl<'a> Founding<'a> {
                 nodes,
             };
             if let Some(replicas) = saved.replicas(name) {
-                // On too few nodes it keeps its number, and gets the other replicas when nodes join.
+                // With too few nodes, the fsm keeps its replica count and gains replicas as nodes join.
                 let chosen =
                     placer.choose(Instant(0), &self.state, slice::from_ref(name), replicas);
                 let (fsm, for_restore) = (on(chosen.concat()), false);
@@ -186,7 +186,7 @@ impl<'a> Founding<'a> {
         Ok(())
     }
 
-    /// Gives the open links their routes. Each still goes on only if its receiver finds that nothing is lost or doubled.
+    /// Creates routes for the open links. A link resumes only if its receiver finds no lost or duplicated message.
     fn link_fsms(&mut self) -> Result<(), BackupError> {
         let saved = self.saved;
         for link in saved.open_links() {
@@ -217,7 +217,7 @@ impl<'a> Founding<'a> {
         Ok(())
     }
 
-    /// Applies a command of the feature `placement`, which a backup of a part of a cluster does not name.
+    /// Enables the feature `placement`, which a partial backup does not list, and applies `command`.
     fn apply_placing(&mut self, command: C) -> Result<(), BackupError> {
         self.state
             .features
@@ -268,7 +268,7 @@ impl<'a> Founding<'a> {
     }
 }
 
-/// No command makes a token without its maker's, so its words are checked here.
+/// Validates and converts a token record. The directory's command cannot be used, because it needs a creator token.
 fn token(record: &TokenRecord) -> Option<AccessToken> {
     let scope = place_of(&record.scope);
     let place = match &record.scope {

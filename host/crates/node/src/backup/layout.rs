@@ -1,7 +1,7 @@
-//! Fills the data folders of a cluster that was just laid out, so that its nodes start with all of a backup.
+//! Populates the data directories of a newly initialised cluster from a backup.
 //!
-//! Every group gets one snapshot, and an fsm the entry that has `on_start` run.
-//! No client can come between, and no token passes through a cluster that runs.
+//! Every group gets one snapshot, and every fsm also gets the entry that triggers `on_start`. This happens offline, so
+//! no client can interfere and no token passes through a running cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -30,7 +30,7 @@ use crate::server::{FIRST_START, SNAPSHOTS, fill_random};
 
 const PLUGINS: &str = "plugins";
 
-/// Where each file is written once, beside the folders of the nodes.
+/// The staging directory in which each file is written once, next to the node directories.
 const WORKBENCH: &str = "workbench";
 
 /// The settings of a backup, as lines of a configuration file.
@@ -50,7 +50,7 @@ pub fn settings(saved: &Saved) -> Result<String, BackupError> {
     })
 }
 
-/// Fills the folders in `dir`, and answers the new directory. It blocks, so call it beside the `runtime`.
+/// Populates the node directories in `dir`, and returns the cluster directory. Blocks, so call it outside `runtime`.
 pub fn fill(
     (dir, cluster): (&Path, &LaidOut),
     saved: &Saved,
@@ -141,7 +141,7 @@ impl Folders {
             };
             let (store, ..) = Store::open(disk(data)?, options).map_err(failed(data))?;
             nodes.insert(node, (data.clone(), store));
-            // A folder that is carried without its data must not begin an empty cluster.
+            // A node directory that is copied without its data must not start an empty cluster.
             let first_start = config.path.with_file_name(FIRST_START);
             fs::remove_file(&first_start).map_err(failed(&first_start))?;
         }
@@ -207,7 +207,7 @@ impl Folders {
         Ok(())
     }
 
-    /// Moves what is in a folder of the workbench to these nodes. Such files never change, so the nodes may share them.
+    /// Moves the staged files in `folder` to `nodes`. The files are immutable, so the nodes can share hard links.
     fn hand_out(&self, folder: &str, nodes: &[NodeId]) -> Result<(), BackupError> {
         let made = self.workbench.join(folder);
         for file in fs::read_dir(&made).map_err(failed(&made))? {

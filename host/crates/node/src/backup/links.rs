@@ -8,7 +8,7 @@ pub(crate) use coracle_driver::directory::QUEUE_OVERSHOOT;
 use coracle_driver::fsm::read_links;
 use coracle_driver::links::{Incoming, LinkState, Sender, Span};
 
-/// What one state says of its links, without the messages.
+/// The link endpoints in one fsm's state, without the messages.
 #[derive(Debug, Default)]
 pub struct Ends {
     pub outgoing: BTreeMap<String, Queue>,
@@ -87,7 +87,7 @@ impl Ends {
     }
 }
 
-/// Whether a link can go on from these states, which are named by their fsms. One that is held or not yet made cannot.
+/// Whether a link can resume from `states`, which are keyed by fsm. A held or incomplete link cannot.
 pub(crate) fn continues(
     link: &LinkRecord,
     states: &BTreeMap<String, Ends>,
@@ -119,7 +119,7 @@ pub(crate) fn continues(
     }
 }
 
-/// The sets of fsms that links with these ends join, directly or through others.
+/// Returns the connected components of the link graph.
 pub fn linked_sets<'a>(links: impl IntoIterator<Item = [&'a str; 2]>) -> Vec<BTreeSet<String>> {
     let mut neighbours = BTreeMap::<&str, Vec<&str>>::new();
     for [from, to] in links {

@@ -14,7 +14,7 @@ use fastcdc::v2020::FastCDC;
 
 use super::whole::Whole;
 
-/// The least, the usual and the most bytes of a piece that is cut by its contents.
+/// The minimum, average and maximum size of a content-defined piece.
 const CUTS: (usize, usize, usize) = (64 << 10, 256 << 10, 1 << 20);
 
 const HEAD_BYTES: usize = 5;
@@ -26,17 +26,17 @@ pub(crate) enum Kind {
     State = 3,
     Pages = 4,
     End = 5,
-    /// The snapshot broke off. The piece has the reason, for people.
+    /// The transfer failed. The piece contains a human-readable reason.
     Failed = 6,
     /// Rows in their plain form.
     Rows = 7,
-    /// Begins a cut: each of its links that is open has one, with its record in JSON. An end follows, and then the states.
+    /// The JSON record of an open link. A cut starts with one per link, followed by `End` and then the states.
     Links = 8,
-    /// The time of the request is over, and the node still fetches a large snapshot.
+    /// The request's deadline has passed, but the node is still fetching a large snapshot.
     Waiting = 9,
 }
 
-/// Bytes that are no piece.
+/// A piece with an unknown kind or an excessive length.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node sends a piece of kind {0} with {1} bytes: use its release of coracle")]
 pub(crate) struct Unknown(u8, usize);
@@ -60,7 +60,7 @@ impl Kind {
     }
 }
 
-/// Takes the first piece out of what has arrived, if it is whole.
+/// Removes and returns the first piece in `arrived`, if it is complete.
 pub(crate) fn decode(arrived: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Unknown> {
     let Some(&[number, ref length @ ..]) = arrived.first_chunk::<HEAD_BYTES>() else {
         return Ok(None);
@@ -74,10 +74,10 @@ pub(crate) fn decode(arrived: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Un
     Ok((arrived.len() >= end).then(|| (kind, arrived.split_to(end).freeze().slice(HEAD_BYTES..))))
 }
 
-/// Takes a piece; fails once nobody wants more.
+/// A sink for pieces. Fails once the receiver is gone.
 type Give<'a> = &'a mut dyn FnMut(Bytes) -> anyhow::Result<()>;
 
-/// Gives all pieces of a snapshot. Blocks.
+/// Splits a snapshot into pieces and passes them to `give`. Blocks.
 pub(crate) fn cut(mut snapshot: Whole, give: Give<'_>) -> anyhow::Result<()> {
     if let Some(image) = &mut snapshot.header.image {
         image.has_state = false;
@@ -105,7 +105,7 @@ pub(crate) fn cut(mut snapshot: Whole, give: Give<'_>) -> anyhow::Result<()> {
     give(Kind::End.encode(&[]))
 }
 
-/// Gives pieces until at most `left` bytes are left. It cuts by contents, so that inserted bytes do not move all later cuts.
+/// Emits pieces until at most `left` bytes remain. Content-defined chunking keeps insertions from shifting later cuts.
 fn cut_down(window: &mut Vec<u8>, left: usize, kind: Kind, give: Give<'_>) -> anyhow::Result<()> {
     let (least, usual, most) = CUTS;
     while window.len() > left {

@@ -1,4 +1,4 @@
-//! Opens what a node has on disk, and refuses to begin anew where something was lost.
+//! Opens a node's storage, and refuses to start with an empty state after data loss.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -26,7 +26,7 @@ pub const CLUSTER: &str = "cluster";
 /// Folder of the snapshot files.
 pub const SNAPSHOTS: &str = "snapshots";
 
-/// What a node has on disk.
+/// A node's open log and snapshot storage.
 #[derive(Debug)]
 pub(super) struct Storage {
     pub(super) disk: Arc<dyn Disk>,
@@ -102,9 +102,10 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
     })
 }
 
-/// The floor for a group's worker: without its snapshot, if that links damaged rows and the log is complete.
+/// Returns the floor for a group's worker. Omits a snapshot with corrupt rows if the log is complete.
 ///
-/// A worker would meet the damage only at some later read, and a sole replica has nobody to heal it.
+/// The worker would otherwise find the corruption only on a later read, and a sole replica cannot be repaired by a
+/// peer.
 pub(super) fn sound_floor(files: &SnapshotFiles, group: GroupId, floor: &Floor) -> Floor {
     let mut sound = floor.clone();
     if let Some(snapshot) = floor.snapshot.as_ref().filter(|_| floor.base().is_some())
@@ -120,7 +121,7 @@ pub(super) fn sound_floor(files: &SnapshotFiles, group: GroupId, floor: &Floor) 
     sound
 }
 
-/// An earlier release or an operator may have made the folder for all to read. Whoever cannot enter it reads nothing in it.
+/// Restricts the data directory to its owner. An earlier release or an operator may have made it world-readable.
 fn close_to_others(folder: &Path) {
     const STICKY: u32 = 0o1000;
     let closed =
@@ -140,7 +141,7 @@ fn close_to_others(folder: &Path) {
     }
 }
 
-/// How a new node takes the place of one that must not come back.
+/// Returns instructions for replacing a node that must not rejoin.
 fn another_instead(node: u64) -> String {
     format!(
         "Let a new one join: `coracle ticket create --role learner` on another node, `coracle \
@@ -148,7 +149,7 @@ fn another_instead(node: u64) -> String {
     )
 }
 
-/// What is lost does not come back by itself.
+/// Adds recovery instructions to a log error.
 fn advise(error: LogError, node: u64) -> anyhow::Error {
     let remedy = match &error {
         LogError::Lost { .. } | LogError::Damaged { .. } => format!(
@@ -165,7 +166,7 @@ fn advise(error: LogError, node: u64) -> anyhow::Error {
     anyhow::anyhow!("{error}{remedy}")
 }
 
-/// Leaves the cluster's name in the folder, for those who look at it without its configuration.
+/// Records the cluster's name in the data directory, for tools that read it without the configuration.
 fn name_cluster(folder: &Path, cluster: &str) -> anyhow::Result<()> {
     let path = folder.join(CLUSTER);
     if path.exists() {

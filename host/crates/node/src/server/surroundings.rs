@@ -1,5 +1,4 @@
-//! What the machine, a container or a service manager grants this process. What is less than a node wants is found at the
-//! start, and named.
+//! Checks the process's resource limits at startup, and reports those that are too low.
 
 use anyhow::bail;
 use coracle_os::{IS_LINUX, memory_limit};
@@ -9,13 +8,14 @@ use tracing::{info, warn};
 
 use crate::config::Config;
 
-/// With less, the caches of the log and the requests of clients do not fit into the quarter that is the node's own.
+/// The minimum memory at which the log caches and client requests fit in the node's own quarter.
 const SMALL_BYTES: u64 = 512 << 20;
 
-/// With addresses for fewer memories, they are what limits the number of fsms.
+/// The number of guest memories below which the address space limits the number of fsms.
 const FEW_MEMORIES: u64 = 4096;
 
-/// With less the node gets no threads, or the kernel ends it without a word. Images live in one sparse file of many terabytes.
+/// The minimum resource limits. Below these, thread creation fails or the kernel kills the node without a message.
+/// Images are stored in one sparse file of many terabytes.
 const LEAST: [(Resource, u64, &str, &str); 3] = [
     (Resource::Fsize, 1 << 40, "the size of files", "-f"),
     (Resource::Data, 256 << 20, "memory, with all stacks,", "-d"),
@@ -26,11 +26,11 @@ const LEAST: [(Resource, u64, &str, &str); 3] = [
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Memory {
     pub(super) guests: u64,
-    /// For them and the compilers. The rest is the node's own.
+    /// The budget of guests and compilers together. The rest is for the node itself.
     pub(super) with_compilers: u64,
 }
 
-/// Refuses a place where no plugin could be compiled, before anything is written.
+/// Fails if the resource limits are too low or the compiler cannot be sandboxed. Runs before any write.
 pub(super) fn check(config: &Config) -> anyhow::Result<()> {
     for (resource, least, what, flag) in LEAST {
         if let Some(granted) = getrlimit(resource).current.filter(|it| *it < least) {
@@ -65,7 +65,7 @@ pub(super) fn check(config: &Config) -> anyhow::Result<()> {
 
 pub(super) fn memory(config: &Config) -> Memory {
     let limit = memory_limit().unwrap_or(u64::MAX);
-    // It holds for each process by itself, so not for compilers and guests together.
+    // This limit is per process, so it does not bound compilers and guests together.
     let data = getrlimit(Resource::Data).current.unwrap_or(u64::MAX);
     if data < limit {
         warn!(
@@ -95,7 +95,7 @@ pub(super) fn memory(config: &Config) -> Memory {
     }
 }
 
-/// Names what the engine has found.
+/// Logs the platform limitations that the engine detected.
 pub(super) fn report(engine: &Engine) {
     match engine.paging() {
         Paging::Tracked => {}

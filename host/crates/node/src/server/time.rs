@@ -1,4 +1,4 @@
-//! The time that this node goes by, for entries, queries, tokens and certificates. The driver's `Timekeeper` decides it.
+//! The node's time source for entries, queries, tokens and certificates, backed by the driver's `Timekeeper`.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,11 +20,11 @@ pub(super) const NANOS_PER_MILLI: u64 = 1_000_000;
 pub(super) struct Time {
     clock: Clock,
     keeper: Mutex<Timekeeper>,
-    /// The standing has changed.
+    /// Notified when the clock's status changes.
     pub(super) changed: Notify,
 }
 
-/// The clock of this node beside the time that it goes by, in nanoseconds since the Unix epoch.
+/// The system clock and the node's effective time, in nanoseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading {
     pub(super) standing: Standing,
@@ -47,7 +47,7 @@ impl Time {
         self.with(Timekeeper::time)
     }
 
-    /// Since 1970.
+    /// Returns the seconds since the Unix epoch.
     pub(super) fn seconds(&self) -> u64 {
         self.now() / 1_000_000_000
     }
@@ -70,7 +70,7 @@ impl Time {
         })
     }
 
-    /// Polls the keeper. The clocks are read under its lock, so that it sees them in their order.
+    /// Polls the timekeeper. The clocks are read under its lock, so that it sees the readings in order.
     pub(super) fn with<T>(&self, poll: impl FnOnce(&mut Timekeeper, Clocks) -> T) -> T {
         let mut keeper = self.keeper.lock().unwrap_or_else(PoisonError::into_inner);
         let before = keeper.standing();
@@ -83,13 +83,13 @@ impl Time {
 }
 
 impl Reading {
-    /// By how much the clock is ahead; negative if it is behind.
+    /// Returns how far the system clock is ahead of the effective time. Negative if it is behind.
     pub(super) fn offset_seconds(&self) -> f64 {
         (i128::from(self.clock) - i128::from(self.time)) as f64 / 1e9
     }
 }
 
-/// How it is with the clock, and what to do.
+/// Describes the clock's status and how to correct it.
 impl fmt::Display for Reading {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.offset_seconds().abs();

@@ -1,4 +1,4 @@
-//! Who asks: by what a client is known, and whether that is good for what it asks.
+//! Client credentials and permission checks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,42 +11,42 @@ use crate::access;
 use crate::api::admission::clients::Client;
 use crate::api::{ApiError, Caller};
 
-/// How a request has come.
+/// The transport security of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// In clear, and it never left this machine.
+    /// Plaintext over loopback.
     Local,
     Encrypted,
-    /// In clear, over a network.
+    /// Plaintext over a network.
     Exposed,
 }
 
-/// How a request has come.
+/// The connection on which a request arrived.
 #[derive(Clone)]
 pub(crate) struct Came {
     pub(crate) way: Way,
     pub(crate) from: SocketAddr,
-    /// SHA-256 of the key for which the client has shown a certificate, or of the token of its session of the console.
+    /// The SHA-256 digest of the client certificate's key, or of the console session's token.
     pub(crate) shown: Option<[u8; 32]>,
     pub(crate) client: Arc<Client>,
 }
 
 impl Came {
-    /// By what the cluster knows a client that has sent this token, or none.
+    /// Returns the digest that identifies the client. An explicit token takes precedence.
     pub(crate) fn credential(&self, token: Option<&str>) -> Result<Digest, ApiError> {
-        // It knows a client's certificate by its key, as it knows a token by its digest.
+        // The cluster looks up a certificate's key digest like a token digest.
         let shown = self.shown.map(Digest);
-        // Not over TLS: there the header `Host` is not checked, and no program from before the tokens speaks it.
+        // TLS never counts as local: `Host` is not checked there, and clients that predate tokens do not use it.
         let local = (self.way == Way::Local).then_some(Caller::LOCAL);
         let known = token.map(access::digest).or(shown).or(local);
         known.ok_or_else(|| unauthorized("no access token came"))
     }
 }
 
-/// What the access token that comes with a request must be good for.
+/// The permission that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Needs {
-    /// There need not be one.
+    /// No token is required.
     Nothing,
     /// This role: on the fsm or tenant that the path names, or on the cluster if it names none.
     Role(Role),
@@ -57,7 +57,7 @@ pub(crate) enum Needs {
 }
 
 impl Needs {
-    /// Refuses a caller who may not do this in `scope`.
+    /// Fails unless `caller` has this permission in `scope`.
     pub(crate) fn check(self, caller: &Caller, scope: &Scope) -> Result<(), ApiError> {
         let access = &caller.access;
         let (role, scope, is_allowed) = match self {
@@ -73,7 +73,7 @@ impl Needs {
     }
 }
 
-/// Nobody is known by what came, if anything did.
+/// Returns the error for missing or unknown credentials.
 pub(crate) fn unauthorized(detail: &str) -> ApiError {
     ApiError::new(Code::Unauthorized, detail).with_hint(
         "send the header `Authorization: Bearer TOKEN`; `coracle init` has made the first token, and \

@@ -1,10 +1,10 @@
-//! The connections that are open, and what they hold. When there is no room for another one, the one whose
-//! client has been silent for longest goes, first of those that have not even asked for anything: whoever
-//! opens connections and neither sends nor takes anything keeps nobody out. When there is no room for what is on its way, the one goes that has held the most for
-//! the longest, though its client may send or take a byte now and then.
+//! Tracks open connections and their buffered bytes, and evicts slow clients.
 //!
-//! HTTP/2 has several requests on one connection. Each of them is judged as if it were alone, and if one has to go, the
-//! connection does.
+//! At the connection limit, the longest-idle connection is closed, preferring those without a request, so that idle
+//! connections cannot lock other clients out. At the buffer limit, the connection with the largest product of bytes and
+//! time is closed, even if its client still trickles data.
+//!
+//! Each HTTP/2 request is tracked separately, and evicting one closes its connection.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,45 +18,44 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::lasting::Lasting;
 use crate::api::{ApiError, Connected, Service};
 
-/// Bytes of requests that are not complete and of answers that are not taken, over all connections.
+/// The maximum bytes of incomplete requests and unread responses across all connections.
 const HELD_BYTES: usize = 256 << 20;
 
 /// How long a client may take to send the head of a request, and to begin the next one.
 pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client that is silent for so long in the middle of a request or an answer is not there any more. What
-/// it was sent may be a file that was deleted and still takes room on the disk.
+/// The idle timeout in the middle of a request or response. A response may pin a deleted file on disk.
 const GONE: Duration = Duration::from_secs(120);
 
-/// How often a silent client is looked for while a new one waits for its place.
+/// The interval between eviction attempts while a new connection waits.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// The request of a connection that is silent for no longer than this may only be unread.
+/// The minimum idle time before eviction. A newer connection's request may simply not have been read yet.
 const SILENCE_GRACE: Duration = Duration::from_millis(250);
 
-/// Among so many silent connections none has that grace, or a flood of them would slow all others down.
+/// The number of idle connections at which the grace period is dropped, so that a flood cannot delay other clients.
 const FEW_SILENT: usize = 32;
 
-/// All connections, each with a number of its own, and the requests of those that have several at a time.
+/// The registry of open connections and multiplexed requests.
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
     open: Mutex<(u64, BTreeMap<Key, Arc<State>>)>,
     held: AtomicUsize,
 }
 
-/// The number of a connection, and that of a request on it; 0 is the connection itself.
+/// A connection id and a request id. Request id 0 denotes the connection itself.
 type Key = (u64, u64);
 
-/// One connection, or a request on one. It counts as open while this lives.
+/// A registered connection or multiplexed request. Dropping it removes the registration.
 pub(crate) struct Client {
     clients: Arc<Clients>,
     key: Key,
     state: Arc<State>,
-    /// On which the request came; none for a connection.
+    /// The parent connection of a request, or `None` for a connection.
     connection: Option<Arc<Self>>,
-    /// The tenant for which the connection counts: that of the last token.
+    /// The tenant charged for the connection, taken from the most recent token.
     tenant: Mutex<Option<(String, Connected)>>,
-    /// While any of its requests keeps the connection open.
+    /// The connection's long-lived slot, while any request holds it.
     lasting: Mutex<Weak<Lasting>>,
     /// Whether its client has closed its side of the connection.
     hung_up: SetOnce<()>,
@@ -65,34 +64,33 @@ pub(crate) struct Client {
 #[derive(Debug)]
 struct State {
     now: Mutex<Now>,
-    /// Has the connection end.
+    /// Notified to close the connection.
     leave: Arc<Notify>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Now {
-    /// Since when the node waits for the client, to send something or to take it; not while the client
-    /// waits for the node.
+    /// When the node began waiting for the client to send or read. `None` while the client waits for the node.
     silent: Option<Instant>,
-    /// Whether it has asked for something and does not have all of the answer.
+    /// Whether a request is in progress.
     asked: bool,
-    /// Requests on the connection that count for themselves.
+    /// The number of multiplexed requests on the connection.
     requests: usize,
-    /// The connection takes nothing of what is sent on it.
+    /// Whether writes to the connection are blocked.
     stuck: bool,
-    /// Its share of what all hold.
+    /// The bytes buffered for this client.
     held: usize,
-    /// Since when it has held something.
+    /// When `held` last became non-zero.
     since: Instant,
 }
 
 impl Now {
-    /// How much it has held for how long. All that are compared are weighed at the same moment.
+    /// Returns the buffered bytes multiplied by their age. Use the same `at` for all compared clients.
     fn weight(&self, at: Instant) -> u128 {
         self.held as u128 * at.duration_since(self.since).as_micros()
     }
 
-    /// When its client is not there any more, unless it sends or takes something.
+    /// Returns when the idle timeout expires, if the client is idle.
     fn deadline(&self) -> Option<Instant> {
         let most = if self.asked { GONE } else { HEAD_TIMEOUT };
         Some(self.silent? + most)
@@ -100,7 +98,7 @@ impl Now {
 }
 
 impl Clients {
-    /// Takes a connection in.
+    /// Registers a new connection.
     pub(crate) fn add(self: &Arc<Self>) -> Client {
         self.enter(None)
     }
@@ -138,15 +136,15 @@ impl Clients {
         }
     }
 
-    /// Sees to it that one of `places` is free, or will be in a moment. All clients may be waiting for the node just now,
-    /// and fall silent right afterwards.
+    /// Waits until a permit is free or a connection has been evicted. Polls, because a busy client can become idle at
+    /// any time.
     pub(crate) async fn free_one_of(&self, places: &Semaphore) {
         while places.available_permits() == 0 && !self.end_most_silent(SILENCE_GRACE) {
             sleep(LOOK_AGAIN).await;
         }
     }
 
-    /// Ends the connection whose client has been silent for longest; whether there was a silent one.
+    /// Evicts the longest-idle connection. Returns false if there is no candidate.
     fn end_most_silent(&self, grace: Duration) -> bool {
         let silent = self
             .open()
@@ -159,7 +157,7 @@ impl Clients {
         self.end(|now| Some((!now.asked, Reverse(now.silent.filter(|it| !is_spared(it))?))))
     }
 
-    /// Ends the connection for which `blame` answers the most; whether there was one.
+    /// Evicts the connection with the highest `blame`. Returns false if there is no candidate.
     fn end<T: Ord>(&self, blame: impl Fn(&Now) -> Option<T>) -> bool {
         let mut open = self.open();
         let blamed = open
@@ -181,7 +179,7 @@ impl Clients {
         while self.held.load(Ordering::Relaxed) > HELD_BYTES && self.end(blame) {}
     }
 
-    /// When the first request of a connection has waited long enough for its client.
+    /// Returns the earliest idle deadline of a connection and its requests.
     fn deadline(&self, connection: u64) -> Option<Instant> {
         let open = self.open();
         let its = open.1.range((connection, 0)..=(connection, u64::MAX));
@@ -194,21 +192,21 @@ impl Clients {
 }
 
 impl Client {
-    /// One of several requests on this connection, which is not silent while there are any.
+    /// Registers a multiplexed request. While requests exist, they track idleness instead of the connection.
     pub(crate) fn request(self: &Arc<Self>) -> Self {
         self.state.change(|now| now.requests += 1);
         self.clients.enter(Some(Arc::clone(self)))
     }
 
-    /// Returns true for a request that may have others beside it.
+    /// Whether this is a request on a multiplexed connection.
     pub(crate) fn has_company(&self) -> bool {
         self.connection.is_some()
     }
 
-    /// The connection counts for this tenant from now on.
+    /// Charges the connection to `tenant`.
     ///
     /// # Errors
-    /// If the tenant has as many as it may have.
+    /// Fails if the tenant has reached its connection quota.
     pub(crate) fn belongs_to(&self, tenant: &str, api: &dyn Service) -> Result<(), ApiError> {
         let connection = self.connection.as_deref().unwrap_or(self);
         let of = connection.tenant.lock();
@@ -219,7 +217,7 @@ impl Client {
         Ok(())
     }
 
-    /// Counts the connection as a lasting one. `add` is asked unless another request keeps it open already.
+    /// Marks the connection as long-lived. Calls `add` only if no other request has already done so.
     pub(super) fn lasting(&self, add: impl FnOnce() -> Option<Lasting>) -> Option<Arc<Lasting>> {
         let connection = self.connection.as_deref().unwrap_or(self);
         let mut known = connection
@@ -241,39 +239,39 @@ impl Client {
         self.hung_up.wait().await;
     }
 
-    /// Notes that the client has asked for something.
+    /// Records the start of a request.
     pub(crate) fn asks(&self) {
         self.state.now().asked = true;
         self.waits();
     }
 
-    /// Returns true while the client lacks a part of its answer.
+    /// Whether a request is in progress.
     pub(crate) fn has_asked(&self) -> bool {
         self.state.now().asked
     }
 
-    /// Notes that the client has the whole answer.
+    /// Records the end of the response.
     pub(crate) fn is_answered(&self) {
         self.state.now().asked = false;
         self.is_waited_for();
     }
 
-    /// Notes that the client has sent or taken all that there is for now, and waits for the node.
+    /// Stops the idle timer, because the client is waiting for the node.
     pub(crate) fn waits(&self) {
         self.state.now().silent = None;
     }
 
-    /// Notes that the node waits for the client.
+    /// Starts the idle timer, unless it is already running.
     pub(crate) fn is_waited_for(&self) {
         self.state.now().silent.get_or_insert_with(Instant::now);
     }
 
-    /// Whether the connection takes nothing of what is sent on it.
+    /// Records whether writes to the connection are blocked.
     pub(crate) fn is_stuck(&self, stuck: bool) {
         self.state.change(|now| now.stuck = stuck);
     }
 
-    /// Counts more bytes for the client, for which others may have to go.
+    /// Charges buffered bytes to the client. This may evict connections.
     pub(crate) fn hold(&self, bytes: usize) {
         let mut now = self.state.now();
         if now.held == 0 {
@@ -287,16 +285,16 @@ impl Client {
         }
     }
 
-    /// Counts fewer bytes for the client.
+    /// Releases bytes that were charged to the client.
     pub(crate) fn release(&self, bytes: usize) {
         let mut now = self.state.now();
-        // Nothing is left of what a connection held that had to go.
+        // An eviction has already released the connection's bytes.
         let bytes = bytes.min(now.held);
         now.held -= bytes;
         self.clients.held.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Ends when the connection has to make room for another one, or its client is gone.
+    /// Completes when the connection is evicted or times out.
     pub(crate) async fn must_leave(&self) {
         tokio::select! {
             () = self.state.leave.notified() => {}
@@ -308,7 +306,7 @@ impl Client {
         loop {
             match self.clients.deadline(self.key.0) {
                 None => sleep(HEAD_TIMEOUT).await,
-                // A client that has its answer meanwhile has less time than that.
+                // The deadline moves earlier if the response completes in the meantime.
                 Some(until) if until > Instant::now() => {
                     sleep_until(until.min(Instant::now() + HEAD_TIMEOUT)).await
                 }
@@ -319,7 +317,7 @@ impl Client {
 }
 
 impl State {
-    /// A connection is silent while it has no requests or takes nothing.
+    /// Applies `change` and updates the idle timer. A connection is idle if it has no requests or is not reading.
     fn change(&self, change: impl FnOnce(&mut Now)) {
         let mut now = self.now();
         change(&mut now);
@@ -343,10 +341,10 @@ impl Drop for Client {
     }
 }
 
-/// An answer is handed over in pieces of so many bytes, each when the client has taken the last one.
+/// The chunk size of responses. A chunk is handed over only after the previous one was consumed.
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
-/// What a connection holds of a body, until this is dropped.
+/// A guard for body bytes that are charged to a client.
 pub(crate) struct Held {
     client: Arc<Client>,
     bytes: usize,
@@ -370,7 +368,7 @@ impl Held {
         self.client.hold(bytes);
     }
 
-    /// A part of it that is let go later than the rest.
+    /// Splits off a guard for `bytes`, which can be released separately.
     pub(crate) fn split(&mut self, bytes: usize) -> Self {
         let own = bytes.min(self.bytes);
         self.bytes -= own;
@@ -386,7 +384,7 @@ impl Drop for Held {
     }
 }
 
-/// Ends when the node begins to close its connections.
+/// Completes when the node begins to close its connections.
 pub(crate) async fn closed(closing: &mut watch::Receiver<bool>) {
     while !*closing.borrow() && closing.changed().await.is_ok() {}
 }

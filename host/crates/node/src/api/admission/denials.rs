@@ -8,12 +8,12 @@ use tracing::warn;
 use crate::api::ApiError;
 use crate::api::admission::{Came, Entrance};
 
-/// Refusals that are logged in one interval; of others only the number.
+/// The maximum number of denials logged per interval. Further denials are only counted.
 const LOGGED: u32 = 10;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Logs who was refused, but never more than some lines.
+/// A rate-limited log of denied requests.
 #[derive(Debug, Default)]
 pub(super) struct Denials(Mutex<Option<(Instant, u32)>>);
 
@@ -29,7 +29,7 @@ impl Denials {
         }
     }
 
-    /// Whether the next refusal may be shown; if so, how many were not since one was.
+    /// Returns the number of suppressed denials to report, or `None` if this one must be suppressed too.
     fn admit(&self) -> Option<u32> {
         let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (began, count) = since.get_or_insert_with(|| (Instant::now(), 0));

@@ -1,21 +1,21 @@
-//! Connections that a watch, a wait or a stream of events keeps open. Their clients are never silent, so none of them makes
-//! room for another, and they must leave room for commands, probes and admins.
+//! Limits long-lived connections: watches, waits and event streams. They are never evicted as idle, so they must leave
+//! capacity for commands, probes and admins.
 
 use std::sync::Arc;
 
 use super::slots::{Slot, Slots};
 
-/// Of the connections that requests in progress leave free, one in so many stays free of lasting ones.
+/// The divisor that gives the share of spare connections which long-lived connections may not use.
 const KEPT: usize = 4;
 
-/// An fsm or a tenant may have so many times as many as it leaves to the others.
+/// The maximum ratio of an fsm's or tenant's connections to those left for others.
 const WEIGHT: usize = 7;
 
-/// The number of lasting connections, by fsm and tenant.
+/// The number of long-lived connections, by fsm and tenant.
 #[derive(Debug, Default)]
 pub(super) struct LastingConnections(Arc<Slots>);
 
-/// A lasting connection, which counts until this is dropped.
+/// The slot of a long-lived connection, released on drop.
 pub(crate) type Lasting = Slot;
 
 impl LastingConnections {
@@ -23,7 +23,7 @@ impl LastingConnections {
         self.0.count()
     }
 
-    /// Counts one more, unless there are too many. `room`: the connections that requests in progress leave free.
+    /// Takes a slot if one is available. `room` is the number of connections not used by in-flight requests.
     pub(super) fn add(&self, fsm: &str, room: usize) -> Option<Lasting> {
         let added = self.0.take(fsm, 0, room, WEIGHT);
         added.filter(|_| self.count() <= room - room.div_ceil(KEPT))

@@ -1,4 +1,4 @@
-//! How much a node takes from its clients, and how much time a request has.
+//! Size limits, concurrency limits and timeouts for client requests.
 
 use std::future::Future;
 use std::sync::LazyLock;
@@ -13,20 +13,20 @@ use crate::api::ApiError;
 /// How much longer than its own timeout the service may take to answer.
 const GRACE: Duration = Duration::from_millis(250);
 
-/// Bounds of the interface for clients, over HTTP and the native protocol.
+/// The limits of the client API, for both HTTP and the native protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HttpLimits {
-    /// Bytes of one command or query.
+    /// The maximum size of a command or query.
     pub command_bytes: usize,
-    /// Bytes of one plugin.
+    /// The maximum size of a plugin.
     pub plugin_bytes: usize,
-    /// Places for requests in progress, probes apart; without one, the answer is 503 `busy`.
+    /// The number of slots for in-flight requests, excluding probes. Further requests get 503 `busy`.
     pub requests: usize,
-    /// Open connections; for one more, that whose client is silent for longest ends.
+    /// The maximum number of open connections. A new connection evicts the longest-idle one.
     pub connections: usize,
-    /// Time for an apply or a query that names none.
+    /// The default timeout of a command or query.
     pub timeout: Duration,
-    /// The longest time a request may name.
+    /// The maximum timeout that a request may specify.
     pub max_timeout: Duration,
 }
 
@@ -44,15 +44,15 @@ impl Default for HttpLimits {
 }
 
 impl HttpLimits {
-    /// Requests that may be in progress beside so many lasting connections. Half of the other connections stay free for
-    /// those whose clients can be told to go.
+    /// Returns the request limit, given the number of long-lived connections. Half of the other connections stay
+    /// evictable.
     pub(crate) fn slots(&self, lasting: usize) -> usize {
         self.requests
             .min(self.connections().saturating_sub(lasting).div_ceil(2))
     }
 
-    /// Connections that may be open. They take at most half of the files that the process may have open: the
-    /// log, the snapshots and the other nodes need some, too.
+    /// Returns the connection limit, capped at half of the file descriptor limit. The log, snapshots and peers need the
+    /// rest.
     pub(crate) fn connections(&self) -> usize {
         static FILES: LazyLock<Option<u64>> = LazyLock::new(allow_files);
         let files = FILES.and_then(|files| usize::try_from(files).ok());
@@ -60,7 +60,7 @@ impl HttpLimits {
     }
 }
 
-/// The system allows a process more open files than it has at first, if it asks. Returns how many.
+/// Raises the soft limit on open files as far as allowed, and returns the resulting limit.
 fn allow_files() -> Option<u64> {
     let mut files = getrlimit(Resource::Nofile);
     let most = files
@@ -74,17 +74,17 @@ fn allow_files() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
-/// The time that a request has once it has come in full.
+/// A request's timeout, which starts once the request is fully received.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Time(pub(crate) Duration);
 
 impl Time {
-    /// When the service should have answered what it is asked now.
+    /// Returns the deadline for a service call that starts now.
     pub(crate) fn deadline(self) -> Instant {
         Instant::now() + self.0
     }
 
-    /// Waits for a change, which should end by itself; its outcome is unknown if it does not.
+    /// Awaits a write. If the write overruns its own deadline, fails with an unknown outcome.
     pub(crate) async fn act<T>(
         self,
         change: impl Future<Output = Result<T, ApiError>>,
@@ -96,7 +96,7 @@ impl Time {
         })
     }
 
-    /// Waits for what changes nothing, however it ends: nothing about it is in doubt.
+    /// Awaits a read. Reads change nothing, so every failure is reported as not applied.
     pub(crate) async fn read<T>(
         self,
         question: impl Future<Output = Result<T, ApiError>>,

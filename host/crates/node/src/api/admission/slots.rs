@@ -1,9 +1,8 @@
-//! Bounds the requests in progress, and shares the slots among fsms and tenants.
+//! Limits in-flight requests, and shares the slots among fsms and tenants.
 //!
-//! Requests for one fsm may have no more slots than are free. So they get half of them if they are alone, a quarter if another
-//! fsm has the half, and so on. Ten fsms would have them all in this way, so some slots are for those that have few. The same
-//! holds for all fsms of a tenant together; one whose weight is 3 may have three times as many slots as are free. Each fsm of the
-//! default tenant counts for itself.
+//! An fsm may hold at most as many slots as remain free: half if it is alone, a quarter if another fsm holds half, and
+//! so on. Ten fsms could exhaust the slots this way, so some are reserved for fsms that hold few. The same rule applies
+//! to a tenant's total, scaled by its weight. Each fsm of the default tenant counts as a separate tenant.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,16 +10,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
 
-/// A request takes one slot, and one more for each so many bytes of its body.
+/// The body size that costs one additional slot.
 const BYTES_PER_SLOT: usize = 256 << 10;
 
-/// One of so many slots is only for fsms that have few.
+/// The divisor that gives the share of slots reserved for lightly loaded fsms.
 const KEPT: usize = 4;
 
-/// Slots that an fsm may have of those.
+/// The number of slots below which an fsm may use the reserve.
 const FEW: usize = 4;
 
-/// A body that keeps what the request has taken, also when nobody waits for the answer any more.
+/// A body with an attached guard, which lives as long as the bytes even if the request is cancelled.
 pub(crate) struct With<T>(pub(crate) Bytes, pub(crate) T);
 
 impl<T> AsRef<[u8]> for With<T> {
@@ -37,11 +36,11 @@ pub(crate) struct Slots(Mutex<Taken>);
 struct Taken {
     all: usize,
     by_fsm: BTreeMap<String, usize>,
-    /// By the names of tenants; an fsm of the default one stands here itself.
+    /// The slots per tenant. Each fsm of the default tenant has its own entry.
     by_owner: BTreeMap<String, usize>,
 }
 
-/// For whom a request for this fsm counts.
+/// Returns the key of `by_owner` for an fsm.
 fn owner(fsm: &str) -> &str {
     match tenant_of(fsm) {
         DEFAULT_TENANT => fsm,
@@ -58,7 +57,7 @@ pub(crate) struct Slot {
 }
 
 impl Slots {
-    /// The number of slots, `limit`, may change while the node runs.
+    /// Takes slots for a request, or returns `None` if its share is exhausted. `limit` may differ between calls.
     pub(super) fn take(
         self: &Arc<Self>,
         fsm: &str,
@@ -86,7 +85,7 @@ impl Slots {
         })
     }
 
-    /// How many are taken.
+    /// Returns the number of slots in use.
     pub(super) fn count(&self) -> usize {
         self.taken().all
     }

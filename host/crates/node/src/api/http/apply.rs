@@ -39,7 +39,7 @@ async fn routed(
     request: Request,
 ) -> Result<Response, Refusal> {
     let came = gate::came(request.extensions()).clone();
-    // A name that is none is refused once it is known who asks.
+    // An invalid name is rejected after authentication.
     let fsm = name.map(|name| name.0).unwrap_or_default();
     serve(&api, &came, fsm, request).await
 }
@@ -79,7 +79,7 @@ pub(super) async fn serve(
         Ok(admitted) => admitted,
         Err(error) => return Err(gate::refuse(headers, body, error).await),
     };
-    // The libraries send single commands only with a key, so the others are spared the look-up.
+    // The client libraries send single commands only with a key, so other requests skip the leader lookup.
     let has_key = headers.contains_key(header::IDEMPOTENCY_KEY);
     let leader = has_key.then(|| reply::leader(api, &fsm)).flatten();
     if headers.contains_key(header::WAIT) {

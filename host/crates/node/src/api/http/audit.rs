@@ -1,4 +1,4 @@
-//! Writes down who changes what: before an operation begins, and when its outcome is known.
+//! Writes audit records before an operation begins and once its outcome is known.
 
 use std::time::Duration;
 
@@ -15,17 +15,17 @@ use crate::api::admission::{Entrance, Needs};
 use crate::api::record::stored_target;
 use crate::api::{ApiError, Caller};
 
-/// How long an entry of the trail may take to be written.
+/// The timeout for writing an audit record.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long an operation that must work without a leader waits for its entry. After that it is done without one.
+/// The audit timeout for an operation that must work without a leader. After it, the operation runs unaudited.
 const UNGATED_WRITE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The code with which a request has failed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Failed(pub(super) Code);
 
-/// A deed that is written down and goes on; none if it need not be.
+/// Records the start of an operation. Returns the record's id, or `None` if nothing was recorded.
 pub(super) async fn begin(
     api: &Api,
     (parts, body): (&Parts, &[u8]),
@@ -56,7 +56,7 @@ pub(super) async fn begin(
     let written = api.service().begin_deed(deed, Instant::now() + timeout);
     match written.await {
         Ok(id) => Ok(id),
-        // Whoever makes room on a full disk must not be kept from it.
+        // A full disk must not block the operations that free space.
         Err(error) if entrance.gated && error.problem().code != Code::DiskFull => Err(error),
         Err(error) => {
             let (who, what) = (&caller.access.principal, entrance.name);
@@ -66,7 +66,7 @@ pub(super) async fn begin(
     }
 }
 
-/// What only the body or the query names. It takes no value of a setting, which may be a secret.
+/// Extracts the audit subject from the body or query string. Omits setting values, which may be secret.
 fn subject(operation: &str, parts: &Parts, body: &[u8]) -> Option<String> {
     match operation {
         "createAccess" => {
@@ -94,7 +94,7 @@ fn subject(operation: &str, parts: &Parts, body: &[u8]) -> Option<String> {
     }
 }
 
-/// A restore belongs in the trail of its fsms, although its path does not name them.
+/// Returns the audit scope of a restore, whose fsms are named in the body rather than the path.
 fn restored_place(operation: &str, caller: &Caller, body: &[u8]) -> Option<Scope> {
     if operation != "beginRestore" {
         return None;
@@ -106,18 +106,18 @@ fn restored_place(operation: &str, caller: &Caller, body: &[u8]) -> Option<Scope
     caller.access.scope.covers(&place).then_some(place)
 }
 
-/// Where a deed belongs. Those of a tenant must not push others out of the trail.
+/// Returns an operation's audit scope. One tenant's records must not evict those of others.
 fn place_of(needs: Needs, caller: &Caller, named: &Scope) -> Scope {
     match needs {
-        // What is done to a tenant is not the tenant's.
+        // Administering a tenant is a cluster-level operation.
         Needs::Cluster(_) => Scope::Cluster,
-        // The path names no place: tokens and plugins belong to whoever makes them.
+        // The path has no scope: tokens and plugins belong to their creator.
         Needs::Somewhere(_) => caller.access.scope.clone(),
         _ => named.clone(),
     }
 }
 
-/// Writes down what came of it. The client waits for that, and is not told if it fails: its deed is done.
+/// Records an operation's outcome before the response is sent. A failure is only logged, since the operation has run.
 pub(super) async fn end(api: &Api, id: u64, outcome: String) {
     let written = api
         .service()

@@ -1,4 +1,4 @@
-//! `/v1/authority`: whose certificates clients and nodes trust.
+//! `/v1/authority`: the cluster's certificate authority.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use coracle_client::{AuthorityInfo, FinishAuthority};
 use super::operation::{ANY_TOKEN, CLUSTER_ADMIN, Operation, get, post};
 use super::{Api, ApiError, request};
 
-/// Time for all nodes to get new certificates, if the request names none.
+/// The default timeout for reissuing all node certificates.
 const REPLACEMENT: Duration = Duration::from_secs(60);
 
 pub(super) fn operations() -> Vec<Operation> {

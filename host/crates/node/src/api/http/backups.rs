@@ -1,4 +1,4 @@
-//! `/v1/backups`, and what else `coracle backup` and `coracle restore` ask for.
+//! `/v1/backups` and the other routes used by `coracle backup` and `coracle restore`.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::operation::{CLUSTER_ADMIN, DEPLOY, OCTETS, Operation, UPLOAD, delete,
 use super::{Api, UNBUFFERED, request};
 use crate::api::{ApiError, Caller};
 
-/// Time for a snapshot, or for a first look at S3.
+/// The default timeout for taking a snapshot or first contacting S3.
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
 type Status = Result<Json<BackupStatus>, ApiError>;
@@ -96,7 +96,8 @@ async fn status(State(api): State<Api>) -> Status {
     api.service().backups().backup_status().await.map(Json)
 }
 
-/// Replies may get further fields, but a misspelt `key_file` must not leave backups unencrypted.
+/// A schedule that captures unknown fields. Replies may gain fields, but a request with a misspelt `key_file` must not
+/// leave backups unencrypted.
 #[derive(serde::Deserialize)]
 struct Strict {
     #[serde(flatten)]
@@ -176,7 +177,7 @@ async fn pieces(
             backups.cut(fsms, time.deadline())
         }
     };
-    // The node keeps the time itself, because that grows with the files.
+    // The service enforces the timeout itself, because it scales with the file sizes.
     let opened = pieces.await;
     let pieces = time
         .read(std::future::ready(opened))

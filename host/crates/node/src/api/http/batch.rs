@@ -1,5 +1,5 @@
-//! A batch over HTTP: the commands of one body are applied in their order while it comes, and answered as they are done.
-//! The node is the client of a session for it.
+//! HTTP batches. Commands are applied in order while the body streams in, and answered as they complete. The node acts
+//! as the session's client.
 
 pub(super) mod commands;
 mod packed;
@@ -33,10 +33,10 @@ use crate::api::admission::{Applicant, Came, Time};
 use crate::api::{ApiError, Caller, exchange};
 use crate::text::Lines;
 
-/// Runs of one batch that are on their way, while this node leads and answers are [`QUICK`].
+/// The maximum number of in-flight runs per batch, while this node leads and responses are [`QUICK`].
 const MAX_RUNS: usize = 8;
 const QUICK: Duration = Duration::from_millis(500);
-/// Before a run is tried again for which there was no room.
+/// The delay before retrying a run.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The content types of batches.
@@ -49,7 +49,7 @@ pub(super) const MEDIA_TYPES: [(&str, Format); 6] = [
     (header::PACKED_MEDIA_TYPE, Format::Packed),
 ];
 
-/// How commands and answers are written.
+/// The encoding of a batch's commands and answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     Lines,
@@ -57,7 +57,7 @@ pub(super) enum Format {
 }
 
 impl Format {
-    /// That of a request which is a batch.
+    /// Returns the request's batch format, or `None` if it is not a batch.
     pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
         let named = headers
             .get(CONTENT_TYPE)?
@@ -70,7 +70,7 @@ impl Format {
         known.find_map(|(name, format)| named.eq_ignore_ascii_case(name).then_some(format))
     }
 
-    /// That of the answer.
+    /// Returns the media type of the response.
     fn media_type(self) -> &'static str {
         match self {
             Self::Lines => header::LINES_MEDIA_TYPE,
@@ -79,16 +79,16 @@ impl Format {
     }
 }
 
-/// Whether a request that names lines is one command all the same. Before there were batches every body was one,
-/// whatever its type. Since then a batch has needed a token and has had no idempotency key.
+/// Whether a request with a line-based content type is a single command. Before batches existed, every body was one
+/// command. A batch always has a token and never has an idempotency key.
 pub(super) fn is_one_command(format: Format, headers: &HeaderMap, token: Digest) -> bool {
     format == Format::Lines
         && !headers.contains_key(header::SESSION)
         && (token == Caller::LOCAL || headers.contains_key(header::IDEMPOTENCY_KEY))
 }
 
-/// Such a command. From a client with a token it is read like a batch, and refused if it has several lines: that client more
-/// likely means one.
+/// Extracts a single command from a line-based body. If the client has a token, a multi-line body is rejected, because
+/// it was probably meant as a batch.
 pub(super) fn one_command(body: Bytes, token: Digest) -> Result<Bytes, ApiError> {
     if token == Caller::LOCAL {
         return Ok(body);
@@ -116,9 +116,9 @@ struct Batch {
     came: Came,
     token: Digest,
     fsm: String,
-    /// The time that each run may take.
+    /// The timeout for each run.
     time: Time,
-    /// An earlier request may have applied any of its commands.
+    /// Whether an earlier request may have applied some of the commands.
     resumed: bool,
 }
 
@@ -154,10 +154,10 @@ pub(super) async fn serve(
         }
     };
     let mut commands = Commands::new(body, format, api.limits().command_bytes, &batch.came.client);
-    // A client that waits for `100 Continue` gets that only before the head of the answer.
+    // Read first: `100 Continue` can only be sent before the response head.
     commands.receive().await.map_err(|it| batch.ended(it))?;
     if parts.version == Version::HTTP_10 {
-        // nginx, which speaks it, sends no more of a body once the answer has begun.
+        // nginx uses HTTP/1.0, and stops sending the body once the response has begun.
         commands.read_ahead().await.map_err(|it| batch.ended(it))?;
     }
     let (mut replies, body) = Replies::new(format, &batch.came.client, omitted);
@@ -178,7 +178,7 @@ pub(super) async fn serve(
 }
 
 impl Batch {
-    /// The error with which it ends, which is about the commands that have no answer.
+    /// Returns the batch's final error, which applies to all unanswered commands.
     fn ended(&self, error: ApiError) -> ApiError {
         match self.resumed {
             true => error.with_outcome(Outcome::Unknown),
@@ -208,7 +208,7 @@ impl Batch {
         exchange::answer(admission, &self.came, credentials, self.fsm.clone(), ask).await
     }
 
-    /// Sends a run behind those before it. It gives its places back when it is done, also while an older one holds it up.
+    /// Submits a run after its predecessors. It releases its slots on completion, even if an older run is pending.
     async fn begin(
         self: &Arc<Self>,
         run: Ask,
@@ -224,7 +224,7 @@ impl Batch {
             held.add(bytes_of(&heard));
             (heard, held)
         });
-        // Tasks do not begin in their order.
+        // Poll once here, because spawned tasks may start out of order.
         match poll_immediate(&mut asked).await {
             Some(done) => tokio::spawn(std::future::ready(done)),
             None => tokio::spawn(asked),
@@ -259,7 +259,7 @@ impl Batch {
                         let asked = self.begin(run, &part).await;
                         out.push_back(async move { (part, sent, asked.await) });
                     }
-                    // What is on its way is answered first.
+                    // Answer the in-flight runs first.
                     end => read = Some(end.map(drop)),
                 },
                 else => return read.unwrap_or(Ok(())),
@@ -267,7 +267,7 @@ impl Batch {
         }
     }
 
-    /// Brings the oldest run to its end. Returns the leader if its first attempt was enough.
+    /// Completes the oldest run, retrying as needed. Returns the leader if the first attempt succeeded.
     async fn conclude(
         &self,
         session: SessionId,
@@ -308,7 +308,7 @@ impl Batch {
     }
 }
 
-/// An earlier try may have applied a command that has not reached the guest this time.
+/// Marks the outcome as unknown if this attempt did not reach the guest, because an earlier attempt may have.
 fn doubt(answer: &mut Answer) {
     if let Answer::Failed(problem) = answer
         && matches!(
@@ -320,7 +320,7 @@ fn doubt(answer: &mut Answer) {
     }
 }
 
-/// Whether a run that ended so is worth another try. A suspended fsm goes on after the checkpoint that is on its way.
+/// Whether to retry a failed run. A suspended fsm resumes after its pending checkpoint.
 fn passes(error: &ApiError) -> bool {
     error.problem().retryable || error.problem().code == Code::Suspended
 }

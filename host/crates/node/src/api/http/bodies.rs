@@ -1,5 +1,4 @@
-//! Bodies on their way. They tell whether a client sends and takes what it should, and how much memory the
-//! connection holds meanwhile.
+//! Body wrappers that track client idleness and buffered memory.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,17 +52,17 @@ impl HttpBody for Coming {
     }
 }
 
-/// The body of an answer.
+/// The body of a response.
 pub(super) struct Going {
     body: Body,
-    /// What is left of a large piece.
+    /// The unsent remainder of a large frame.
     rest: Bytes,
     held: Held,
 }
 
 impl Going {
     pub(super) fn new(body: Body, client: &Arc<Client>) -> Self {
-        // Of a body that is made as it goes, nothing is there yet.
+        // A streaming body has nothing buffered yet.
         let held = Held::new(
             client,
             usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX),
@@ -72,8 +71,8 @@ impl Going {
         Self { body, rest, held }
     }
 
-    /// On a connection of its own, one piece at most waits behind the body. Where there are others beside it, each
-    /// piece counts until it is gone: a client can have many of them wait.
+    /// Charges a frame until it is dropped, if the connection is multiplexed and can therefore queue many frames. Other
+    /// connections queue at most one.
     fn counted(&mut self, frame: Frame<Bytes>) -> Frame<Bytes> {
         match frame.into_data() {
             Ok(data) if self.held.client().has_company() => {
@@ -108,10 +107,10 @@ impl HttpBody for Going {
         }
         self.held.client().is_waited_for();
         let count = self.rest.len().min(PIECE_BYTES);
-        // A copy: the last piece would keep the memory of all the others.
+        // Copy, because a slice would keep the whole allocation alive.
         let piece = Bytes::copy_from_slice(&self.rest.split_to(count));
         if self.rest.is_empty() {
-            // So would the empty rest.
+            // Even an empty slice keeps the allocation alive.
             self.rest = Bytes::new();
         }
         Poll::Ready(Some(Ok(self.counted(Frame::data(piece)))))

@@ -24,7 +24,7 @@ use crate::text;
 
 pub(super) const PATH: &str = "/v1/fsms/{fsm}/call/{method}";
 
-/// The role that a call needs is known only with its method, so a command is admitted once more, as any other.
+/// The initial admission policy of a call. The required role depends on the method, so a command is admitted again.
 pub(super) const CALL: Entrance = Entrance {
     body_bytes: APPLY.body_bytes,
     ..Entrance::of("call", READ)
@@ -59,7 +59,7 @@ pub(super) async fn serve(
         let queried = waiting::query(api, (came, headers), CALL, fsm, (permit, command));
         queried.await?.into_response()
     } else if headers.contains_key(header::CONSISTENCY) {
-        // Whoever says how to read does not expect to write, and may repeat the request.
+        // A client that sets a read consistency does not expect a write, and may retry the request.
         let hint = "call it as a command, without the header Coracle-Consistency";
         return Err(is_no_query(&method).with_hint(hint).into());
     } else {
@@ -76,7 +76,7 @@ pub(super) async fn serve(
     Ok((leader, response).into_response())
 }
 
-/// Returns what the machine gets for a call that must be of a query.
+/// Validates and encodes a call, which must name a query.
 pub(super) async fn checked_query(
     api: &Api,
     permit: &Permit,
@@ -94,7 +94,7 @@ fn is_no_query(method: &str) -> ApiError {
     request::bad_request(detail).with_exact_code(exact_code::BAD_CALL)
 }
 
-/// Returns true for a refusal that another plugin of the fsm might not have made.
+/// Whether the error comes from schema validation, so that another plugin might have accepted the call.
 pub(super) fn is_refused_by_schema(error: &ApiError) -> bool {
     matches!(
         error.problem().exact_code(),
@@ -102,7 +102,7 @@ pub(super) fn is_refused_by_schema(error: &ApiError) -> bool {
     )
 }
 
-/// The kind of the method, and what the machine gets.
+/// Validates a call against the schema. Returns the method's kind and the encoded call.
 async fn checked(
     api: &Api,
     (permit, headers): (&Permit, &HeaderMap),
@@ -110,7 +110,7 @@ async fn checked(
     body: Bytes,
 ) -> Result<(MethodKind, Bytes), ApiError> {
     let text = text::decode(&body).map_err(request::unreadable)?;
-    // The text goes on as it came, so that no number loses a digit, and no text half a letter.
+    // Forward the original text, which preserves number precision and unpaired surrogates.
     let text = Some(text.trim_ascii())
         .filter(|it| !it.is_empty())
         .unwrap_or("{}");
@@ -141,7 +141,7 @@ async fn checked(
     let kind = match kind.await {
         Ok(kind) if kind != MethodKind::Query => kind,
         Err(error) if !is_refused_by_schema(&error) => return Err(error),
-        // An earlier try was applied by a plugin with other methods, and the log answers as it did then.
+        // An earlier attempt was applied under a different schema, so replay its recorded outcome.
         _ if is_repeated(api, (permit, headers), fsm).await? => MethodKind::Command,
         kind => kind?,
     };

@@ -1,4 +1,4 @@
-//! `/v1/operations`.
+//! `/v1/operations`: begins, lists and cancels replicated operations.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use super::snapshots::ADMIN_TIMEOUT;
 use super::{Api, request};
 use crate::api::{ApiError, Caller};
 
-/// The size of a request to restore, which lists the config and limits of every fsm of a cut.
+/// The maximum size of a restore request, which lists the config and limits of every fsm in a cut.
 const MAX_RESTORE_BYTES: usize = 4 << 20;
 
 type Id = Result<Path<u64>, PathRejection>;

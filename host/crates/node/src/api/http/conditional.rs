@@ -1,4 +1,4 @@
-//! What a download answers to `If-Match`, `If-None-Match`, `If-Range` and `Range` (RFC 9110, sections 13 and 14).
+//! Evaluates `If-Match`, `If-None-Match`, `If-Range` and `Range` for downloads (RFC 9110, sections 13 and 14).
 
 use std::ops::Range;
 
@@ -8,20 +8,20 @@ use coracle_client::Code;
 
 use crate::api::ApiError;
 
-/// What of a file is sent.
+/// The response to a conditional or range request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Selected {
     Whole,
     Part(Range<u64>),
-    /// The client has it already.
+    /// The client's copy is current.
     NotModified,
-    /// The client wants another file.
+    /// `If-Match` does not match the file.
     PreconditionFailed,
-    /// No byte that the client wants is in it.
+    /// The requested ranges lie outside the file.
     NotSatisfiable,
 }
 
-/// For a file of `len` bytes with this strong entity tag, quotes included. It has no date, so no condition on one holds.
+/// Evaluates the headers for a file of `len` bytes with a quoted strong `etag`. The file has no date to match.
 pub(super) fn select(method: &Method, headers: &HeaderMap, etag: &str, len: u64) -> Selected {
     let is_strong = |tag: &str| tag == "*" || tag == etag;
     if headers.contains_key(IF_MATCH) && !tags(headers, IF_MATCH).any(is_strong) {
@@ -41,7 +41,7 @@ pub(super) fn select(method: &Method, headers: &HeaderMap, etag: &str, len: u64)
     }
 }
 
-/// What has no entity tag matches none, so a request that wants one to match must not be carried out.
+/// Rejects a specific `If-Match` on a resource without an entity tag, because it can never match.
 pub(super) fn check_untagged(headers: &HeaderMap, is_tagged: bool) -> Result<(), ApiError> {
     if is_tagged || !headers.contains_key(IF_MATCH) || tags(headers, IF_MATCH).any(|it| it == "*") {
         return Ok(());
@@ -57,7 +57,7 @@ fn tags(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     lists.flat_map(|list| list.split(',')).map(str::trim)
 }
 
-/// Those of the ranges that have any bytes; none if the header is malformed or of another unit.
+/// Parses the non-empty ranges. Returns `None` if the header is malformed or uses another unit.
 fn ranges(text: &str, len: u64) -> Option<Vec<Range<u64>>> {
     let (unit, list) = text.split_once('=')?;
     let specs = list.split(',').map(str::trim).filter(|it| !it.is_empty());
@@ -80,7 +80,7 @@ fn range(spec: &str, len: u64) -> Option<Range<u64>> {
     }
 }
 
-/// One that is too large for 64 bits lies behind the end of every file.
+/// Parses an offset. Overflow saturates, which is past the end of any file.
 fn number(digits: &str) -> Option<u64> {
     let is_one = !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
     is_one.then(|| digits.parse().unwrap_or(u64::MAX))

@@ -1,4 +1,4 @@
-//! Lets web pages in whose origin the operator has allowed (`allowed_origins`). For all others, see [`page`](super::page).
+//! CORS for the origins in `allowed_origins`. For other origins, see [`page`](super::page).
 
 use axum::extract::{Request, State};
 use axum::http::header::{
@@ -12,14 +12,14 @@ use axum::response::{IntoResponse as _, Response};
 
 use super::Api;
 
-/// Seconds for which a browser may remember that it is allowed.
+/// The seconds for which a browser may cache a preflight response.
 const REMEMBERED: &str = "600";
 
 /// Marks a request of a page whose origin is allowed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Allowed;
 
-/// Answers a browser's question before a request, and passes the request on as a program's.
+/// Answers preflights from allowed origins, and forwards their requests without the browser's origin headers.
 pub(super) async fn allow(State(api): State<Api>, mut request: Request, next: Next) -> Response {
     let is_allowed = |it: &&HeaderValue| {
         it.to_str()
@@ -37,7 +37,7 @@ pub(super) async fn allow(State(api): State<Api>, mut request: Request, next: Ne
                 ACCESS_CONTROL_ALLOW_METHODS,
                 "GET, POST, PUT, PATCH, DELETE",
             ),
-            // The star does not stand for this one.
+            // The wildcard does not cover `authorization`.
             (ACCESS_CONTROL_ALLOW_HEADERS, "authorization, *"),
             (ACCESS_CONTROL_MAX_AGE, REMEMBERED),
         ];

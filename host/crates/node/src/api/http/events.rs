@@ -24,7 +24,7 @@ use crate::api::admission::{Came, Lasting};
 use crate::api::{ApiError, Caller};
 use crate::events::{Subscriber, Told};
 
-/// Without an event for so long, a comment says that the connection lives. Only writing shows that a client has gone.
+/// The idle time after which a keep-alive comment is sent. Only a write detects a disconnected client.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// What may stand behind the question mark.
@@ -70,7 +70,7 @@ pub(super) async fn follow(
     Ok((kind, [UNBUFFERED], after, body).into_response())
 }
 
-/// Who has changed what is for admins.
+/// Excludes audit events, which only admins may see.
 fn without_audit(filter: &mut EventFilter) -> Result<(), ApiError> {
     if filter.kinds.contains(&EventKind::Audit) {
         let detail = "the audit trail takes the role admin on the cluster";
@@ -99,7 +99,7 @@ pub(super) fn filter(wanted: &Wanted) -> Result<EventFilter, ApiError> {
     })
 }
 
-/// Somebody who follows the events, for as long as his token is good.
+/// An event subscription, which lasts as long as its token is valid.
 struct Follower {
     subscriber: Subscriber,
     api: Api,
@@ -107,7 +107,7 @@ struct Follower {
     _lasting: Arc<Lasting>,
 }
 
-/// What is to be said next, once the client has taken what came before; nothing after a farewell.
+/// Produces the next chunk on demand. The stream ends after `goaway`.
 async fn next(
     follower: Option<Follower>,
 ) -> Option<(Result<String, Infallible>, Option<Follower>)> {

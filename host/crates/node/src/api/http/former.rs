@@ -12,7 +12,7 @@ use super::Api;
 use super::operation::Operation;
 use crate::api::ApiError;
 
-/// Today's name of an operation, and the name and the path that it had.
+/// The renamed operations: current name, former name and former path.
 const OPERATIONS: [(&str, &str, &str); 5] = [
     ("listTickets", "listTokens", "/v1/tokens"),
     ("createTicket", "createToken", "/v1/tokens"),
@@ -21,7 +21,7 @@ const OPERATIONS: [(&str, &str, &str); 5] = [
     ("addToUpload", "uploadImage", "/v1/images/{digest}/{offset}"),
 ];
 
-/// Today's name of a schema, and the one that it had. Program generators make types of them.
+/// The renamed schemas: current and former name. Code generators use these as type names.
 const SCHEMAS: [(&str, &str); 5] = [
     ("CreateTicket", "CreateToken"),
     ("TicketCreated", "TokenCreated"),
@@ -37,7 +37,7 @@ pub(super) fn operation(today: &Operation) -> Option<Operation> {
     let mut former = today.clone();
     (former.entrance.name, former.path) = (name, path);
     former.successor = Some(today.path);
-    // Only this one has a field of another name.
+    // Only this operation has a renamed field.
     if name == "listTokens" {
         former.handler = get(tokens);
         former = former.answers::<TokenList>();
@@ -65,7 +65,7 @@ pub(super) fn add_schemas(schemas: &mut Map<String, Value>) {
         .for_each(refer_back);
 }
 
-/// Has a part of the description refer to schemas by their former names.
+/// Rewrites the schema references in `part` to their former names.
 pub(super) fn refer_back(part: &mut Value) {
     match part {
         Value::Object(members) => members.values_mut().for_each(refer_back),

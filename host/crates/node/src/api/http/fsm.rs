@@ -1,4 +1,4 @@
-//! `/v1/fsms`: what becomes of an fsm.
+//! `/v1/fsms`: the lifecycle of an fsm.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, p
 use super::{Api, request};
 use crate::api::{ApiError, Caller, Care};
 
-/// Time for creation, upgrade, snapshot and removal that name none: plugins are compiled.
+/// The default timeout for creation, upgrade, snapshot and removal. It allows for compiling a plugin.
 pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) type Name = Result<Path<String>, PathRejection>;
@@ -182,11 +182,11 @@ pub(super) fn check_base(base: u64) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// More than a user may choose, or the backups of an fsm that began there could not be restored. Every index stays below
-/// 2^53, which JSON and JavaScript hold exactly.
+/// The maximum `index_above`. It exceeds the user-facing limit, so that backups of an fsm created at that limit can be
+/// restored. All indexes stay below 2^53, which JSON and JavaScript represent exactly.
 const MAX_BASE: u64 = MAX_INDEX_ABOVE + MAX_INDEX_ABOVE / 2;
 
-/// What a new fsm is made of, without the limits that are `null`.
+/// Builds the specification of a new fsm, omitting limits that are `null`.
 pub(super) fn spec_of(
     plugin: DigestHex,
     config: BTreeMap<String, String>,
@@ -254,7 +254,7 @@ async fn list(
     Ok(Json(FsmList { fsms }))
 }
 
-/// The values of an fsm's config may be secrets, so they are empty for who may not deploy it.
+/// Blanks the fsm's config values, which may be secret, unless the caller may deploy it.
 fn shown(caller: &Caller, mut fsm: FsmInfo) -> FsmInfo {
     if !caller.may_deploy(&fsm.name) {
         fsm.config.values_mut().for_each(String::clear);
@@ -262,7 +262,7 @@ fn shown(caller: &Caller, mut fsm: FsmInfo) -> FsmInfo {
     fsm
 }
 
-/// An fsm, and its state if [`FsmState`] has no word for that.
+/// An fsm, with its exact state if [`FsmState`] cannot express that.
 #[derive(Serialize)]
 struct ExactFsm {
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! `/v1/fsms/{fsm}/openapi.json`: the methods of one fsm, in the part of OpenAPI that program generators understand.
+//! `/v1/fsms/{fsm}/openapi.json`: an fsm's methods, in the subset of OpenAPI that code generators support.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use super::query;
 
 const OF_COMMANDS: &[&str] = &[header::TIMEOUT, header::IDEMPOTENCY_KEY, header::WAIT];
 
-/// Names that the programs of generators use themselves, in lower case.
+/// Names reserved by generated code, in lower case.
 const RESERVED: &str = "any array bool client dict enum error exception false file float int list map none object promise \
     response self set str string t true type union unset";
 
-/// Letters of a type's name. Generators name a file after it.
+/// The maximum length of a type name. Generators use it as a file name.
 const MAX_NAME_LETTERS: usize = 60;
 
 pub(super) fn describe(fsm: &str, schema: &Schema) -> Value {
@@ -81,13 +81,13 @@ fn operation(method: &Method, types: &mut Types) -> Value {
     })
 }
 
-/// The types that have names. A schema repeats a record wherever it is used, and a generator drops a method if it meets
-/// a title for the second time.
+/// The deduplicated named types. An fsm's schema repeats a record at every use, and a generator drops a method that
+/// repeats a title.
 struct Types {
     schemas: Map<String, Value>,
-    /// By title and definition.
+    /// The assigned names, by title and definition.
     names: BTreeMap<(Option<String>, String), String>,
-    /// In lower case, because some file systems know no other.
+    /// The names in use, in lower case because some file systems are case-insensitive.
     taken: BTreeSet<String>,
 }
 
@@ -104,7 +104,7 @@ impl Types {
         }
     }
 
-    /// A type of the fsm's schema, as OpenAPI has it. One without a title is named after its place.
+    /// Converts a schema type to OpenAPI. An untitled type is named after `place`.
     fn convert(&mut self, place: &str, shape: Value) -> Value {
         let Value::Object(mut shape) = shape else {
             return shape;
@@ -139,7 +139,7 @@ impl Types {
         let implied = match (shape.get("type").and_then(Value::as_str), length) {
             (_, Some(length)) => vec![("minItems", json!(length)), ("maxItems", json!(length))],
             (Some("array"), None) => vec![("items", json!({}))],
-            // Without it they take 32 bits.
+            // Without a format, generators assume 32 bits.
             (Some("integer"), None) => vec![("format", json!("int64"))],
             (Some("number"), None) => vec![("format", json!("double"))],
             _ => Vec::new(),
@@ -153,7 +153,7 @@ impl Types {
         }
     }
 
-    /// Generators make an enumeration only of texts, or only of integers.
+    /// Converts an enum, split by value type. Generators support only all-string and all-integer enums.
     fn choice(&mut self, name: (Option<&str>, &str), values: &[Value]) -> Value {
         let (texts, others): (Vec<_>, Vec<_>) = values.iter().partition(|it| it.is_string());
         let (integers, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.is_i64());
@@ -167,7 +167,7 @@ impl Types {
                 .len()
                 < texts.len()
             {
-                // Their constants would have the same name.
+                // The generated constant names would collide.
                 shape["x-enum-varnames"] =
                     (1..=texts.len()).map(|it| format!("VALUE_{it}")).collect();
             }
@@ -188,7 +188,7 @@ impl Types {
         }
     }
 
-    /// A reference to this type, whose name gets a number if another has it.
+    /// Registers a type and returns a reference to it. A conflicting name gets a numeric suffix.
     fn named(&mut self, (title, wanted): (Option<&str>, &str), shape: Value) -> Value {
         let key = (title.map(str::to_owned), shape.to_string());
         let name = self.names.entry(key).or_insert_with(|| {
@@ -204,7 +204,7 @@ impl Types {
     }
 }
 
-/// The words of a text as one, each with a capital.
+/// Converts `text` to a `PascalCase` identifier.
 fn type_name(text: &str) -> String {
     let words = text.split(|it: char| !it.is_ascii_alphanumeric());
     let letters = words.flat_map(|word| word.chars().enumerate());

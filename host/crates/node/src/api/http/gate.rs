@@ -1,4 +1,4 @@
-//! Brings a request over HTTP to the admission: its token, what it is about, and its body.
+//! Passes an HTTP request's credentials, scope and body to admission control.
 
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
@@ -16,7 +16,7 @@ use super::{Api, audit, conditional, request};
 use crate::api::ApiError;
 use crate::api::admission::{Applicant, Came, Entrance, Needs, Permit};
 
-/// The layer before a handler: admits the request, and has the audit trail say what came of it.
+/// Middleware that admits a request and records it in the audit trail.
 pub(super) async fn admit(
     State((api, entrance)): State<(Api, Entrance)>,
     request: Request,
@@ -43,7 +43,7 @@ pub(super) async fn admit(
     };
     let record = audit::begin(&api, (&parts, &body), (&permit.caller, &scope), entrance).await?;
     parts.extensions.insert(permit.caller);
-    // It has done its service, and handlers copy the headers.
+    // The token is no longer needed, and handlers clone the headers.
     parts.headers.remove(AUTHORIZATION);
     let response = next.run(Request::from_parts(parts, body.into())).await;
     if let Some(id) = record {
@@ -52,7 +52,7 @@ pub(super) async fn admit(
     Ok(response)
 }
 
-/// Admits a request about one fsm for a handler that gives its slot back itself. Answers the name and the body too.
+/// Admits a request for a handler that manages its own slot. Returns the fsm's name, the permit and the body.
 pub(super) async fn admit_for_fsm(
     api: &Api,
     parts: &Parts,
@@ -78,7 +78,7 @@ pub(super) async fn admit_from(
     entrance: Entrance,
     mut body: Body,
 ) -> Result<(String, Permit, Bytes), Refusal> {
-    // A name that is none is refused once it is known who asks.
+    // An invalid name is rejected after authentication.
     let scope = Scope::Fsm(name.as_ref().map(|it| it.0.clone()).unwrap_or_default());
     let applicant = applicant(api, came, headers, entrance, &scope);
     let received = receive(api, headers, entrance, &mut body);
@@ -88,7 +88,7 @@ pub(super) async fn admit_from(
     }
 }
 
-/// How a request has come that the router has brought.
+/// Returns the connection information of a routed request.
 pub(super) fn came(extensions: &Extensions) -> &Came {
     extensions
         .get()
@@ -144,10 +144,10 @@ pub(super) struct Refusal {
     ends_connection: bool,
 }
 
-/// Refuses a request that was not let in. What is left of its body is read and thrown away first.
+/// Drains the body of a rejected request and builds the response.
 pub(super) async fn refuse(headers: &HeaderMap, body: Body, error: ApiError) -> Refusal {
     request::discard(headers, body).await;
-    // Its tenant has too many connections, and this one would take the place of one that may stay.
+    // The tenant is over its connection quota, and this connection could displace a permitted one.
     let ends_connection = error.problem().code == Code::Quota;
     Refusal {
         error,
@@ -171,8 +171,7 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// What a request is about. Names are as their handler sees them: in a path `k%76` is `kv` as well, and each spelling
-/// would have slots of its own.
+/// Returns a request's scope. Names are percent-decoded, or else `k%76` and `kv` would get separate slots.
 async fn scope_of(parts: &mut Parts) -> Scope {
     let Ok(names) = RawPathParams::from_request_parts(parts, &()).await else {
         return Scope::Cluster;

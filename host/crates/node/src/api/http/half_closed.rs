@@ -1,7 +1,7 @@
-//! A client that has closed its sending side may still wait for its answer, or be gone: only writing tells which.
+//! Supports half-closed connections. Only a write shows whether such a client is still waiting for its response.
 //!
-//! So the end of its stream is held back while it has a request in progress, but not for long without a write. Otherwise
-//! clients that hang up would keep their slots for as long as their timeouts allow.
+//! EOF is therefore deferred while a request is in progress, but only briefly unless data is written. Otherwise,
+//! disconnected clients would hold their slots until their requests time out.
 
 use std::io;
 use std::pin::Pin;
@@ -15,17 +15,17 @@ use tokio::time::{Sleep, sleep};
 
 use crate::api::admission::clients::Client;
 
-/// How long the next bytes of the answer may take: twice the usual time of a request.
+/// How long EOF is deferred without a write: twice the default request timeout.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Connections that are kept so at a time. Few clients half-close, but a crowd may hang up, and is not to be worked for.
+/// The maximum number of deferred EOFs. Few clients half-close, and a mass disconnect should not waste work.
 const MAX_KEPT: usize = 32;
 static KEPT: Semaphore = Semaphore::const_new(MAX_KEPT);
 
 pub(super) struct HalfClosed<S> {
     stream: S,
     client: Arc<Client>,
-    /// Runs since the end of the stream, or since the last write after it.
+    /// The grace timer, started at EOF and reset by each write.
     grace: Option<(Pin<Box<Sleep>>, SemaphorePermit<'static>)>,
 }
 

@@ -1,4 +1,4 @@
-//! `/v1/leader`: who leads, and handing it over. `/v1/node/drain`: a node that gives all of it up.
+//! `/v1/leader` and `/v1/node/drain`: shows and transfers leadership.
 
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};

@@ -1,4 +1,4 @@
-//! The links of an fsm, and the hosts to which the hooks of a tenant may lead.
+//! The routes for an fsm's links and a tenant's allowed hook hosts.
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -182,7 +182,7 @@ fn names(path: LinkPath) -> Result<(String, String), ApiError> {
 
 fn check_names(fsm: &str, link: &str) -> Result<(), ApiError> {
     check_fsm_name(fsm).map_err(|it| bad_request(it.to_string()))?;
-    // A browser or a proxy would make the removal of the link `..` that of its fsm.
+    // A browser or proxy normalises `..`, which would turn the removal of a link into the removal of its fsm.
     if is_link_name(link) && !matches!(link, "." | "..") {
         return Ok(());
     }
@@ -195,7 +195,7 @@ fn gives_up(query: Result<Query<Removal>, QueryRejection>) -> Result<bool, ApiEr
     Ok(request::query_string(query)?.give_up)
 }
 
-/// The whole name of the fsm at the other end, which may be given without its tenant.
+/// Returns the fully qualified name of the link's other fsm. `given` may omit the tenant.
 fn other_end(fsm: &str, given: &str) -> Result<String, ApiError> {
     check_fsm_name(given).map_err(|it| bad_request(it.to_string()))?;
     let own = tenant_of(fsm);
@@ -208,9 +208,9 @@ fn other_end(fsm: &str, given: &str) -> Result<String, ApiError> {
     }
 }
 
-/// Leaves out what tells of fsms that the caller may not read.
+/// Redacts information about fsms that the caller may not read.
 ///
-/// Whoever may deploy the fsm finds the senders and the reasons in its log anyway.
+/// A caller with the role `deploy` can find the senders and reasons in the fsm's log anyway.
 fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
     let may_deploy = caller.may_deploy(&links.fsm);
     let is_hidden = |fsm: &str| !caller.access.allows(Role::Read, &Scope::Fsm(fsm.into()));
@@ -220,7 +220,7 @@ fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
         {
             *error = "the last try has failed; whoever may read the receiver sees why".into();
         }
-        // A queue without a route, as in a copy, has the words of a receiver that it does not name.
+        // A queue without a route, as in a copied fsm, holds error text from an unidentified receiver.
         if !may_deploy && !link.hook && link.to.is_none() {
             link.last_reason = None;
         }
@@ -231,7 +231,7 @@ fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
     Json(links)
 }
 
-/// What the audit trail keeps of the body of `setLink`. Of an address that is only the scheme, the host and the port.
+/// Returns the audit subject of `setLink`. A URL is reduced to its scheme, host and port.
 pub(super) fn subject(body: &[u8]) -> Option<String> {
     let wanted: SetLink = request::json(body).ok()?;
     let to = wanted.to.filter(|it| check_fsm_name(it).is_ok());
@@ -247,7 +247,7 @@ pub(super) fn subject(body: &[u8]) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(", "))
 }
 
-/// What the audit trail keeps of the query with which a link is removed.
+/// Returns the audit subject of a link removal.
 pub(super) fn removal_subject(uri: &Uri) -> Option<String> {
     gives_up(Query::try_from_uri(uri))
         .ok()?

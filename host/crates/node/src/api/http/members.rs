@@ -190,7 +190,7 @@ fn node_id(path: Given<String>) -> Result<u64, ApiError> {
     parse_node(&text)
 }
 
-/// `4` or `n4`.
+/// Parses a node id, such as `4` or `n4`.
 fn parse_node(text: &str) -> Result<u64, ApiError> {
     let digits = text.strip_prefix('n').unwrap_or(text);
     digits.parse().map_err(|_| {

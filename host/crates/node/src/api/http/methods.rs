@@ -1,4 +1,4 @@
-//! The operations for fsms with methods, and what they say of themselves: schema, timers and OpenAPI.
+//! The routes for fsms with methods, including their schema, timers and OpenAPI document.
 
 use std::sync::Arc;
 

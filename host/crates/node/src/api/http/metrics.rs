@@ -14,7 +14,7 @@ use crate::api::ApiError;
 use crate::api::admission::Inflight;
 use crate::metrics::{MEDIA_TYPE, Metrics};
 
-/// The route of paths that there are not.
+/// The route label for unknown paths.
 const NO_ROUTE: &str = "none";
 
 pub(super) async fn scrape(
@@ -26,7 +26,7 @@ pub(super) async fn scrape(
     Ok(([(CONTENT_TYPE, MEDIA_TYPE)], text).into_response())
 }
 
-/// Measures each request under the path of its route, never under its own.
+/// Records request metrics by route pattern, never by the actual path.
 pub(super) async fn measure(
     State(metrics): State<Arc<Metrics>>,
     request: Request,

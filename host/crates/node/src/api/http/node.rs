@@ -1,5 +1,5 @@
-//! What one node says of itself and is told: status, probes, metrics, events, settings. It takes no
-//! place among the requests in progress, so that it works when nothing else does.
+//! A node's status, probes, metrics, events and settings. These routes need no request slot, so they work under
+//! overload.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
@@ -122,7 +122,7 @@ async fn status(
     let time = api.time(&headers)?;
     let mut status = time.read(api.service().status()).await?;
     if caller.access.role < Role::Read {
-        // It may quote the state.
+        // The reason may quote the fsm's state.
         for it in &mut status.unexportable {
             it.reason = "a token of the role read is told why".into();
         }

@@ -1,4 +1,4 @@
-//! What goes on in nodes and fsms: resources, counters, slow commands, output, and the log in words.
+//! Diagnostic routes: resources, counters, slow commands, guest output and decoded log entries.
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -16,7 +16,7 @@ use crate::api::admission::Needs;
 use crate::api::observe::{FsmOutput, LogPage, MAX_ROWS, NodeList, PluginUses, Selection, Stats};
 use crate::api::{ApiError, Caller};
 
-/// Rows of an answer, by default and at most.
+/// The default and maximum page size.
 const PAGE: (usize, usize) = (50, MAX_ROWS);
 const SLOW_PAGE: (usize, usize) = (100, 1000);
 
@@ -248,7 +248,7 @@ fn limit(given: Option<usize>, (default, most): (usize, usize)) -> Result<usize,
     }
 }
 
-/// The fsm that is named, or all that the caller's token is for.
+/// Returns the authorized scope: the named fsm, or else the token's whole scope.
 fn scope(caller: &Caller, needs: Needs, fsm: Option<String>) -> Result<Scope, ApiError> {
     fsm.as_deref()
         .map_or(Ok(()), check_fsm_name)

@@ -12,7 +12,7 @@ use super::former;
 use super::operation::{Content, OCTETS, Operation};
 use crate::api::admission::Needs;
 
-/// Describes all operations, as OpenAPI 3.1 wants it.
+/// Builds the OpenAPI 3.1 document.
 pub(super) fn describe(operations: &[Operation]) -> Value {
     let mut schemas = generator();
     let mut paths: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
@@ -46,7 +46,7 @@ pub(super) fn describe(operations: &[Operation]) -> Value {
     })
 }
 
-/// What makes the schemas of the node's own types.
+/// Returns the schema generator for the node's API types.
 pub(super) fn generator() -> SchemaGenerator {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();
@@ -58,8 +58,8 @@ pub(super) fn generator() -> SchemaGenerator {
     settings.into_generator()
 }
 
-/// A choice among words becomes an `enum`. Program generators trip over a `oneOf` that has a word in each branch, which
-/// is what `schemars` makes of words that have a description.
+/// Rewrites a `oneOf` of string constants as an `enum`. `schemars` emits the former for documented variants, and code
+/// generators fail on it.
 fn as_a_choice(schema: &mut Schema) {
     let words_of = |branch: &Value| match (&branch["const"], &branch["enum"]) {
         (Value::String(word), _) => Some(vec![json!(word)]),
@@ -119,7 +119,7 @@ fn content(content: &Content, schemas: &mut SchemaGenerator) -> Value {
         Content::Nothing => json!({}),
         Content::Json(draw) | Content::OptionalJson(draw) => {
             let mut schema = draw(schemas);
-            // Program generators take `{}` for anything, and refuse `true`.
+            // Code generators accept `{}` as "any value", but reject `true`.
             schema.ensure_object();
             json!({ "application/json": { "schema": schema } })
         }
@@ -135,7 +135,7 @@ fn content(content: &Content, schemas: &mut SchemaGenerator) -> Value {
     }
 }
 
-/// Each field of the type stands for a parameter.
+/// Describes the query parameters, one per field of the query type.
 fn in_query(operation: &Operation, schemas: &mut SchemaGenerator) -> Vec<Value> {
     let Some(draw) = operation.query else {
         return Vec::new();

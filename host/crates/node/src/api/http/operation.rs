@@ -1,4 +1,4 @@
-//! Operations: a method on a path, what serves it, and what [`openapi`](super::openapi) says of it.
+//! API operations: an HTTP method and path, with a handler and metadata for [`openapi`](super::openapi).
 
 use axum::handler::Handler;
 use axum::routing::{MethodFilter, MethodRouter, on};
@@ -13,31 +13,31 @@ pub(super) const MONITOR: Needs = Needs::Role(Role::Monitor);
 pub(super) const READ: Needs = Needs::Role(Role::Read);
 pub(super) const DEPLOY: Needs = Needs::Role(Role::Deploy);
 pub(super) const ADMIN: Needs = Needs::Role(Role::Admin);
-/// Nobody gives himself more of the cluster.
+/// Requires a cluster admin, so that a tenant cannot raise its own share.
 pub(super) const CLUSTER_ADMIN: Needs = Needs::Cluster(Role::Admin);
-/// What is shown or changed is only what is the caller's.
+/// Requires `read` in any scope. The operation affects only the caller's own resources.
 pub(super) const SOMEWHERE: Needs = Needs::Somewhere(Role::Read);
-/// What is shown is no secret to anybody who has a token.
+/// Accepts any valid token.
 pub(super) const ANY_TOKEN: Needs = Needs::Somewhere(Role::Monitor);
 pub(super) const ADMIN_SOMEWHERE: Needs = Needs::Somewhere(Role::Admin);
-/// Plugins and uploads belong to no fsm until one uses them.
+/// Requires `deploy` in any scope, because plugins and uploads belong to no fsm until one uses them.
 pub(super) const UPLOAD: Needs = Needs::Somewhere(Role::Deploy);
 
-/// One operation.
+/// An HTTP endpoint.
 #[derive(Clone)]
 pub(super) struct Operation {
-    /// In lower case.
+    /// The HTTP method, in lower case.
     pub(super) method: &'static str,
     pub(super) path: &'static str,
     pub(super) handler: MethodRouter<Api>,
     pub(super) entrance: Entrance,
-    /// Its handler sees who asks and reads the body, which is otherwise done before it.
+    /// Whether the handler, rather than the middleware, authenticates the request and reads its body.
     pub(super) admits_itself: bool,
-    /// What it does, in one line.
+    /// A one-line description.
     pub(super) summary: &'static str,
-    /// What may stand behind the question mark.
+    /// The schema of the query string.
     pub(super) query: Option<Draw>,
-    /// Headers of the request that mean something to it.
+    /// The supported request headers.
     pub(super) headers: &'static [&'static str],
     pub(super) body: Content,
     pub(super) answer: Content,
@@ -45,17 +45,17 @@ pub(super) struct Operation {
     pub(super) successor: Option<&'static str>,
 }
 
-/// Draws the schema of a type.
+/// Generates the schema of a type.
 pub(super) type Draw = fn(&mut SchemaGenerator) -> Schema;
 
-/// What a request or an answer carries.
+/// The content of a request or response body.
 #[derive(Clone, Copy)]
 pub(super) enum Content {
     Nothing,
     Json(Draw),
     /// JSON, or nothing for the defaults.
     OptionalJson(Draw),
-    /// Anything, under this media type.
+    /// Arbitrary bytes with this media type.
     Raw(&'static str),
     /// One command or answer, or a batch of them.
     Commands,
@@ -66,7 +66,7 @@ pub(super) const OCTETS: &str = "application/octet-stream";
 
 macro_rules! methods {
     ($($method:ident $filter:ident)*) => {$(
-        /// An operation of this method. It takes a place among the requests in progress.
+        /// Creates an operation with this HTTP method. By default, it needs a request slot.
         pub(super) fn $method<H: Handler<T, Api>, T: 'static>(
             needs: Needs,
             path: &'static str,
@@ -99,19 +99,19 @@ macro_rules! methods {
 methods! { get GET post POST put PUT delete DELETE patch PATCH }
 
 impl Operation {
-    /// It takes no place, and a node does it that knows of no leader: an operator needs it then.
+    /// Lets the operation run without a slot or a leader, for use during an outage.
     pub(super) fn open(mut self) -> Self {
         self.entrance.gated = false;
         self
     }
 
-    /// The audit trail needs no entry for it: another operation says what it was for.
+    /// Excludes the operation from the audit trail, because a related operation is recorded instead.
     pub(super) fn unrecorded(mut self) -> Self {
         self.entrance.recorded = false;
         self
     }
 
-    /// Its answers have an entity tag.
+    /// Declares that responses have an entity tag.
     pub(super) fn tagged(mut self) -> Self {
         self.entrance.is_tagged = true;
         self
@@ -137,13 +137,13 @@ impl Operation {
         self
     }
 
-    /// Its JSON may be longer than that of others.
+    /// Raises the body size limit to `SETTINGS_BYTES`.
     pub(super) fn takes_settings(mut self) -> Self {
         self.entrance.body_bytes = |_| SETTINGS_BYTES;
         self
     }
 
-    /// It takes bytes, at most so many.
+    /// Declares a binary body with the size limit `most`.
     pub(super) fn takes_bytes(mut self, most: fn(&HttpLimits) -> usize) -> Self {
         self.entrance.body_bytes = most;
         self.body = Content::Raw(OCTETS);

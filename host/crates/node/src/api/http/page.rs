@@ -1,13 +1,13 @@
-//! Refuses what comes in clear over a network, and what a browser sends for a web page of somebody else. Whoever looks
-//! at such a page has asked for nothing, and the browser sends it from inside the operator's machine.
+//! Rejects remote plaintext requests and cross-site browser requests. A malicious page could otherwise send requests
+//! from the operator's own machine.
 //!
-//! Two ways lead a page here. It can send a plain form or `fetch` to `http://127.0.0.1:7401`; the browser
-//! then names the page in `Origin` or `Sec-Fetch-Site`. Or its own name suddenly resolves to 127.0.0.1 (DNS
-//! rebinding), and the browser takes both for one site; but `Host` still has that name.
+//! A page can submit a form or `fetch` to `http://127.0.0.1:7401`, in which case `Origin` or `Sec-Fetch-Site` reveals
+//! it. Or it can make its own name resolve to 127.0.0.1 (DNS rebinding), which the browser treats as same-site; `Host`
+//! then still has that name.
 //!
-//! A proxy hides both signs, since it sends a `Host` of its own. So the console names its origin in a further header, which
-//! a browser lets no page of another origin send. A rebound page can send it, but has neither a link nor a session, and
-//! nothing else is let in by that header.
+//! A proxy defeats both checks by replacing `Host`. The console therefore repeats its origin in a custom header, which
+//! cross-origin pages cannot send. A rebound page can send it, but the header only admits requests with a sign-in link
+//! or a session, and that page has neither.
 
 use std::net::IpAddr;
 
@@ -22,15 +22,15 @@ use super::{Api, cors, gate, request, ui};
 use crate::api::ApiError;
 use crate::api::admission::{Way, unauthorized};
 
-/// Content types that a page may send to another site without being asked.
+/// Content types that a page can send cross-site without a preflight.
 const FORMS: [&str; 2] = [TEXT, "multipart/form-data"];
 /// The content type of plain text, which `fetch` in a program sends too, if the body is a string.
 const TEXT: &str = "text/plain";
 
-/// The header that says who asks. Browsers send it only to `https://` and to their own machine.
+/// The fetch metadata header. Browsers send it only over HTTPS and to loopback addresses.
 const SITE: &str = "sec-fetch-site";
 
-/// Passes on what a program sends.
+/// Middleware that rejects remote plaintext and cross-site requests.
 pub(super) async fn refuse(State(api): State<Api>, request: Request, next: Next) -> Response {
     let way = gate::came(request.extensions()).way;
     let Err(error) = check_at_node(&api, way, &request) else {
@@ -52,7 +52,7 @@ pub(super) fn check_at_node(api: &Api, way: Way, request: &Request) -> Result<()
     })
 }
 
-/// `allows_name` says whether the operator vouches for a host name.
+/// Checks a request's transport, host and origin. `allows_name` tests whether the operator trusts a host name.
 pub(super) fn check(
     way: Way,
     request: &Request,
@@ -63,7 +63,7 @@ pub(super) fn check(
                     needs https:// in `proxy_pass`";
         return Err(forbidden("plain HTTP is for the node's own machine".into()).with_hint(hint));
     }
-    // The browser has checked the name of an encrypted connection: a certificate has it.
+    // Over TLS, the browser has already verified the host name against the certificate.
     let named = host(request).filter(|host| way == Way::Local && !is_address(host));
     let is_vouched_for = named.is_some_and(|host| allows_name(name_of(host)));
     // No browser speaks HTTP/1.0; nginx does, and sends the name of its `upstream`.
@@ -125,7 +125,7 @@ fn check_content_type(request: &Request) -> Result<(), ApiError> {
     }
 }
 
-/// Whether a cluster without tokens would take a page for a local program, although nothing shows whose page it is.
+/// Whether the request comes from an unidentified page behind a proxy, which a tokenless cluster would treat as local.
 fn is_unknown_page_behind_proxy(request: &Request) -> bool {
     let has = |name: &str| request.headers().contains_key(name);
     // Every browser names this engine, and programs that call themselves Mozilla do not.
@@ -142,7 +142,7 @@ fn is_unknown_page_behind_proxy(request: &Request) -> bool {
         && request.extensions().get::<cors::Allowed>().is_none()
 }
 
-/// Whether the request gets nowhere without a link or a session, which are judged later.
+/// Whether the request depends on a console link or session, which is validated later.
 fn is_of_console(request: &Request) -> bool {
     let signs_in = request.method() == Method::POST && request.uri().path() == ui::SESSION;
     signs_in || request.headers().contains_key(ui::SECRET)
@@ -158,11 +158,11 @@ fn text<'a>(request: &'a Request, header: &str) -> Option<&'a str> {
 }
 
 fn host(request: &Request) -> Option<&str> {
-    // HTTP/2 has the host in the address.
+    // HTTP/2 carries the host in the URI.
     text(request, HOST.as_str()).or_else(|| Some(request.uri().authority()?.as_str()))
 }
 
-/// Without the port, which a proxy often drops.
+/// Strips the port, which proxies often drop.
 fn name_of(host: &str) -> &str {
     host.split(':').next().unwrap_or(host)
 }
@@ -171,7 +171,7 @@ fn forbidden(detail: String) -> ApiError {
     ApiError::new(Code::Forbidden, detail)
 }
 
-/// Whether `Host` names an address and not a name that anybody can have resolve to it.
+/// Whether `Host` is an IP address or `localhost`, and thus safe from DNS rebinding.
 fn is_address(host: &str) -> bool {
     let port = |rest: &str| rest.is_empty() || rest.starts_with(':');
     if let Some((inner, rest)) = host.strip_prefix('[').and_then(|it| it.split_once(']')) {

@@ -1,5 +1,5 @@
-//! Plugins that come in parts, because a proxy on their way takes only small bodies. They wait in memory, and have a place
-//! among the uploads meanwhile.
+//! Multipart plugin uploads, for proxies that limit the body size. Parts are buffered in memory and hold an upload
+//! slot.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep_until};
 use crate::api::ApiError;
 use crate::api::admission::{Slot, With};
 
-/// For so long parts are kept after the last request about them. A proxy gives up after a minute, and the client asks again.
+/// How long parts are kept after their last request. This allows a retry after a proxy's one-minute timeout.
 const KEPT_FOR: Duration = Duration::from_secs(90);
 
-/// The digests of the token and of the plugin: nobody adds to what another brings.
+/// The token and plugin digests. The token keeps clients from modifying each other's uploads.
 pub(super) type Key = (Digest, Digest);
 
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ struct Begun {
 }
 
 impl Parts {
-    /// Adds a part to a plugin of at most `limit` bytes, and answers how many are here. One at 0 begins anew.
+    /// Adds a part to a plugin of at most `limit` bytes, and returns the bytes received. Offset 0 restarts the upload.
     pub(super) fn add(
         self: &Arc<Self>,
         key: Key,
@@ -61,13 +61,13 @@ impl Parts {
         Ok(begun.bytes.len())
     }
 
-    /// The first `length` bytes that have come. They stay, for a client whose answer is lost.
+    /// Copies the first `length` bytes. The parts are kept in case the client retries.
     pub(super) fn whole(&self, key: Key, length: usize) -> Result<Bytes, ApiError> {
         let mut all = self.all();
         let begun = all.get_mut(&key).filter(|it| length <= it.bytes.len());
         let begun = begun.ok_or_else(|| missing(length))?;
         begun.until = Instant::now() + KEPT_FOR;
-        // Each further copy would be memory without a place.
+        // A second copy would use memory that no slot accounts for.
         if Arc::strong_count(&begun.slot) > 1 {
             return Err(ApiError::new(Code::Busy, "the plugin is being stored"));
         }

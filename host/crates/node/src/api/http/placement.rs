@@ -210,7 +210,7 @@ async fn create_many(
     time.act(created).await.map(Json)
 }
 
-/// Each name once, with its tenant. The caller's right was checked for that, so no name may bring another.
+/// Deduplicates names and qualifies them with `tenant`. Only that tenant was authorized, so names may not specify one.
 fn full_names(tenant: &str, names: Vec<String>) -> Result<Vec<String>, ApiError> {
     if !(1..=MAX_CREATED_FSMS).contains(&names.len()) {
         let words = format!(

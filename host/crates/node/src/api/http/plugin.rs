@@ -23,7 +23,7 @@ use super::{Api, request};
 use crate::api::admission::With;
 use crate::api::{ApiError, Caller};
 
-/// Time for an upload that names none: it is replicated, and may be compiled.
+/// The default upload timeout, which allows for replication and compilation.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -101,7 +101,7 @@ struct Sent {
     tenant: Option<String>,
 }
 
-/// The caller, with no more than a token of this tenant would have.
+/// Restricts the caller's scope to `tenant`.
 async fn as_tenant(
     api: &Api,
     mut caller: Caller,
@@ -138,7 +138,7 @@ async fn upload(
         None => caller,
     };
     let key = (caller.token, Digest(wanted.0));
-    // The plugin may be compiled for long after its client has gone, and keeps its place.
+    // Compilation can outlast the request, so the body holds the slot.
     let body = match sent.in_parts {
         Some(length) => api.parts.whole(key, length)?,
         None => Bytes::from_owner(With(body, api.admission.upload_slot(&caller)?)),

@@ -91,9 +91,9 @@ fn calls_in(body: &[u8]) -> Result<(Vec<u64>, Vec<Bytes>), ApiError> {
     Ok((numbers, calls))
 }
 
-/// Returns what the machine gets for the calls before the first bad one, and what is wrong with that.
+/// Encodes the calls up to the first invalid one, and returns them with that call's error.
 ///
-/// The calls behind it are left, because each bad one costs a question to the leader.
+/// Later calls are skipped, because each invalid call costs a request to the leader.
 async fn check(
     api: &Api,
     permit: &Permit,

@@ -1,4 +1,4 @@
-//! Answers.
+//! Converts results and errors to HTTP responses.
 
 use axum::Json;
 use axum::http::header::{ACCEPT_ENCODING, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -19,7 +19,7 @@ const PROBLEM: HeaderValue = HeaderValue::from_static(header::PROBLEM_MEDIA_TYPE
 const BEARER: HeaderValue = HeaderValue::from_static("Bearer");
 const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
-/// Seconds until a retryable request should come again, where nothing better is known.
+/// The default `Retry-After` value.
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
 /// The header that tells a client where to send its next request for an fsm.

@@ -22,17 +22,17 @@ use crate::text::{self, TextError};
 
 pub(super) use crate::api::error::bad_request;
 
-/// How long a client may be silent while it sends a body.
+/// The idle timeout while receiving a body.
 pub(super) const SILENCE: Duration = Duration::from_secs(20);
-/// A body that is too large is read up to here before the answer: a client that is still sending
-/// would see a reset connection instead of the answer.
+/// The maximum bytes drained from a rejected body. Without draining, a client that is still sending gets a connection
+/// reset instead of the response.
 const DRAIN_BYTES: usize = 64 << 20;
-/// How long such a body is read at most.
+/// The maximum time spent draining a rejected body.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
-/// Characters of a bad value repeated in an error.
+/// The maximum number of characters of an invalid value quoted in an error.
 const SHOWN: usize = 80;
 
-/// The error for a body that is no text.
+/// Converts a text decoding error to an API error.
 pub(super) fn unreadable(error: TextError) -> ApiError {
     match error {
         TextError::TooLong(..) => ApiError::new(Code::TooLarge, error.to_string()),
@@ -40,20 +40,20 @@ pub(super) fn unreadable(error: TextError) -> ApiError {
     }
 }
 
-/// The name in the path.
+/// Extracts and validates the fsm name in the path.
 pub(super) fn fsm_name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
     let Path(name) = path.map_err(|e| bad_request(format!("name of the fsm: {e}")))?;
     check_fsm_name(&name).map_err(|e| bad_request(e.to_string()))?;
     Ok(name)
 }
 
-/// What stands behind the question mark.
+/// Extracts the parsed query string.
 pub(super) fn query_string<T>(given: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
     let Query(query) = given.map_err(|error| bad_request(format!("the query: {error}")))?;
     Ok(query)
 }
 
-/// A header's value, which may be given once.
+/// Returns a header's value. Fails if the header is repeated.
 pub(super) fn once<'a>(
     headers: &'a HeaderMap,
     name: &str,
@@ -67,7 +67,7 @@ pub(super) fn once<'a>(
     }
 }
 
-/// A header's value as text, which may be given once.
+/// Returns a header's value as text. Fails if the header is repeated.
 pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, ApiError> {
     let Some(value) = once(headers, name)? else {
         return Ok(None);
@@ -83,12 +83,12 @@ fn bad_header(name: &str, value: &str, want: &str) -> ApiError {
     bad_request(format!("header {name}: {value:?}: want {want}"))
 }
 
-/// `Idempotency-Key`.
+/// Parses `Idempotency-Key`.
 pub(super) fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     let Some(key) = single(headers, header::IDEMPOTENCY_KEY)? else {
         return Ok(None);
     };
-    // The IETF's draft writes it in quotes.
+    // The IETF draft specifies a quoted string.
     let quoted = key.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
     let key = quoted.filter(|it| !it.is_empty()).unwrap_or(key);
     let visible = key.bytes().all(|b| b.is_ascii_graphic());
@@ -99,7 +99,7 @@ pub(super) fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     Ok(Some(key.to_owned()))
 }
 
-/// `Coracle-Consistency`.
+/// Parses `Coracle-Consistency`.
 pub(super) fn consistency(headers: &HeaderMap) -> Result<Consistency, ApiError> {
     let Some(word) = single(headers, header::CONSISTENCY)? else {
         return Ok(Consistency::default());
@@ -109,7 +109,7 @@ pub(super) fn consistency(headers: &HeaderMap) -> Result<Consistency, ApiError> 
     found.ok_or_else(|| bad_header(header::CONSISTENCY, word, want))
 }
 
-/// `Coracle-Max-Staleness`.
+/// Parses `Coracle-Max-Staleness`.
 pub(super) fn max_staleness(headers: &HeaderMap) -> Result<Option<Duration>, ApiError> {
     let Some(text) = single(headers, header::MAX_STALENESS)? else {
         return Ok(None);
@@ -120,7 +120,7 @@ pub(super) fn max_staleness(headers: &HeaderMap) -> Result<Option<Duration>, Api
         .map_err(|e| bad_request(format!("header {}: {e}", header::MAX_STALENESS)))
 }
 
-/// A header's value, if it is given.
+/// Parses an optional header. `want` describes the expected value in errors.
 pub(super) fn parsed<T: std::str::FromStr>(
     headers: &HeaderMap,
     name: &str,
@@ -130,7 +130,7 @@ pub(super) fn parsed<T: std::str::FromStr>(
     single(headers, name)?.map(parse).transpose()
 }
 
-/// `Coracle-Min-Index`.
+/// Parses `Coracle-Min-Index`.
 pub(super) fn min_index(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     let Some(text) = single(headers, header::MIN_INDEX)? else {
         return Ok(None);
@@ -142,12 +142,12 @@ pub(super) fn min_index(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     }
 }
 
-/// `Last-Event-ID`.
+/// Parses `Last-Event-ID`.
 pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     parsed(headers, header::LAST_EVENT_ID, "the id of an event")
 }
 
-/// `Coracle-Timeout`, or `default`.
+/// Parses `Coracle-Timeout`, or returns `default`.
 pub(super) fn time_limit(
     headers: &HeaderMap,
     limits: &HttpLimits,
@@ -165,7 +165,7 @@ pub(super) fn time_limit(
     Ok(limit)
 }
 
-/// `Coracle-Wait`; no time if it is missing.
+/// Parses `Coracle-Wait`, which defaults to zero.
 pub(super) fn wait(headers: &HeaderMap, limits: &HttpLimits) -> Result<Duration, ApiError> {
     let Some(text) = single(headers, header::WAIT)? else {
         return Ok(Duration::ZERO);
@@ -177,7 +177,7 @@ pub(super) fn wait(headers: &HeaderMap, limits: &HttpLimits) -> Result<Duration,
     wait.ok_or_else(|| bad_header(header::WAIT, text, &want()))
 }
 
-/// The headers that say how fresh the answer to a query must be.
+/// Parses a query's consistency headers.
 pub(super) fn query_options(headers: &HeaderMap) -> Result<QueryOptions, ApiError> {
     let options = QueryOptions {
         consistency: consistency(headers)?,
@@ -187,12 +187,12 @@ pub(super) fn query_options(headers: &HeaderMap) -> Result<QueryOptions, ApiErro
     exchange::check_options(options).map(|()| options)
 }
 
-/// Refuses a body that is compressed: nothing here unpacks it, and an fsm would take it for a command.
+/// Rejects a compressed body, which would otherwise reach the fsm still compressed.
 pub(super) fn check_encoding(headers: &HeaderMap, body: &Body) -> Result<(), ApiError> {
     if hyper::body::Body::is_end_stream(body) {
         return Ok(());
     }
-    // Of all transfer codings, hyper undoes only the chunks.
+    // hyper decodes only the `chunked` transfer coding.
     for (name, known) in [
         (CONTENT_ENCODING, "identity"),
         (TRANSFER_ENCODING, "chunked"),
@@ -213,7 +213,7 @@ pub(super) fn check_encoding(headers: &HeaderMap, body: &Body) -> Result<(), Api
     Ok(())
 }
 
-/// A body of at most `limit` bytes.
+/// Reads a body of at most `limit` bytes.
 pub(super) async fn bytes(
     headers: &HeaderMap,
     mut body: Body,
@@ -246,7 +246,7 @@ pub(super) async fn bytes(
     Ok(parts.join())
 }
 
-/// What has come of a body. One that comes in one piece, as most commands do, is not copied.
+/// Accumulates a body. The common case of a single frame needs no copy.
 #[derive(Default)]
 struct Parts {
     first: Bytes,
@@ -282,14 +282,14 @@ fn too_large(bytes: &str, limit: usize) -> ApiError {
     )
 }
 
-/// Reads a body that nobody wants, unless the client waits to be asked for it.
+/// Drains an unwanted body, unless the client is waiting for `100 Continue`.
 pub(super) async fn discard(headers: &HeaderMap, body: Body) {
     if !headers.contains_key(EXPECT) {
         drain(body).await;
     }
 }
 
-/// Throws the body away first: a client that is still sending would see a reset connection instead of the error.
+/// Drains the body and returns `error`. A client that is still sending would otherwise get a connection reset.
 pub(super) async fn refuse(request: Request, error: ApiError) -> ApiError {
     let (parts, body) = request.into_parts();
     discard(&parts.headers, body).await;
@@ -307,7 +307,7 @@ async fn drain(mut body: Body) {
     }
 }
 
-/// A JSON body, which is an object: serde would also fill the fields from a list, and take `[]` for the defaults.
+/// Parses a JSON object. Rejects arrays, from which serde would otherwise fill fields by position or with defaults.
 pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     let body = text::decode(body).map_err(unreadable)?;
     if !body.trim_ascii_start().starts_with('{') {
@@ -316,7 +316,7 @@ pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_str(&body).map_err(|e| bad_request(format!("the body: {e}")))
 }
 
-/// A JSON body, or the default where there is none.
+/// Parses a JSON body, or returns the default if the body is empty.
 pub(super) fn json_or_default<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, ApiError> {
     match body {
         [] => Ok(T::default()),
@@ -324,7 +324,7 @@ pub(super) fn json_or_default<T: DeserializeOwned + Default>(body: &[u8]) -> Res
     }
 }
 
-/// `Authorization: Bearer TOKEN`. No error shows the value.
+/// Parses `Authorization: Bearer TOKEN`. Errors never include the token.
 pub(super) fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     const SCHEME: &[u8] = b"bearer ";
     let Some(value) = once(headers, AUTHORIZATION.as_str())? else {

@@ -37,7 +37,7 @@ use crate::api::admission::clients::{Client, Clients, HEAD_TIMEOUT, PIECE_BYTES,
 use crate::api::admission::{Came, Way};
 use crate::api::native;
 
-/// Bytes of the head of a request.
+/// The maximum size of a request head.
 const HEAD_BYTES: usize = 64 << 10;
 /// First byte of what a TLS client sends.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -131,7 +131,7 @@ enum Entered {
     Encrypted(Box<Encrypted<TcpStream>>),
 }
 
-/// Shakes hands with a client that speaks TLS.
+/// Detects the protocol, and performs the TLS handshake if needed.
 async fn enter(stream: TcpStream, from: SocketAddr, https: &Https) -> io::Result<Entered> {
     let mut first = [0];
     stream.peek(&mut first).await?;
@@ -147,7 +147,8 @@ async fn enter(stream: TcpStream, from: SocketAddr, https: &Https) -> io::Result
 
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    // Little waits in the kernel for a client that takes nothing. A small buffer would also limit what is on its way.
+    // Limit the unsent bytes queued for a client that does not read. A small send buffer would also limit bytes in
+    // flight.
     coracle_os::limit_unsent(stream, PIECE_BYTES as u32)
 }
 
@@ -162,7 +163,7 @@ async fn pause_after(error: &io::Error) {
     }
 }
 
-/// A connection, without its bytes.
+/// The context of a connection, without its stream.
 pub(super) struct Connection {
     pub(super) router: Routes,
     pub(super) came: Came,
@@ -190,7 +191,7 @@ impl Connection {
         closing: watch::Receiver<bool>,
     ) {
         let mut builder = http1::Builder::new();
-        // `must_leave` watches the time for a head, without a timer for each request.
+        // `must_leave` enforces the header timeout, without a timer per request.
         builder
             .header_read_timeout(None)
             .writev(false)
@@ -255,8 +256,7 @@ impl Connection {
     }
 }
 
-/// Serves one connection until it ends, has to make room for another one, or until `closing` and then
-/// what is in progress.
+/// Drives a connection until it ends or is evicted. After `closing`, only in-flight requests are completed.
 async fn finish<C: GracefulConnection>(
     connection: C,
     client: &Client,
@@ -271,7 +271,7 @@ async fn finish<C: GracefulConnection>(
             () = closed(&mut closing) => false,
         }
     };
-    // In a set it is polled only when it has woken the task, and not with every request.
+    // `FuturesUnordered` polls this future only on its own wakeups, rather than on every request.
     let mut must_leave = FuturesUnordered::from_iter([must_leave]);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,

@@ -28,10 +28,10 @@ use crate::api::admission::Slot;
 use crate::api::admission::clients::PIECE_BYTES;
 use crate::api::{ApiError, Caller, OpenSnapshot};
 
-/// Time for what verifies or copies a whole snapshot.
+/// The default timeout for verifying or copying a snapshot.
 pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Time for work that grows with a file, unless the client names a time.
+/// The default timeout for work that scales with a file's size.
 const FILE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 type Given<T> = Result<Path<T>, PathRejection>;
@@ -145,7 +145,7 @@ async fn entries(
     time.read(entries).await
 }
 
-/// The fsm, and the index of its snapshot; none for the newest.
+/// Parses the fsm name and snapshot index. `None` selects the newest snapshot.
 fn snapshot_of(path: Given<(String, String)>) -> Result<(String, Option<u64>), ApiError> {
     let Path((name, index)) = path.map_err(|e| bad_request(e.to_string()))?;
     let name = request::fsm_name(Ok(Path(name)))?;
@@ -241,17 +241,17 @@ async fn fetch(
     Ok(response)
 }
 
-/// A snapshot on its way to a client, for as long as his token is good.
+/// A snapshot download, which continues only while its token is valid.
 struct Download {
     file: Box<dyn OpenSnapshot>,
-    /// What he has not got yet.
+    /// The byte range that remains to be sent.
     part: Range<u64>,
     _slot: Slot,
     api: Api,
     token: Digest,
 }
 
-/// Reads a piece when the client has taken the last one, and holds no thread in between.
+/// Reads the next chunk on demand, without occupying a thread between chunks.
 async fn next_piece(mut download: Download) -> Result<Option<(Bytes, Download)>, String> {
     if download.part.is_empty() {
         return Ok(None);
@@ -268,7 +268,7 @@ async fn next_piece(mut download: Download) -> Result<Option<(Bytes, Download)>,
     Ok(Some((bytes, Download { file, ..download })))
 }
 
-/// An error cuts the connection.
+/// Reads one chunk. An error aborts the connection.
 fn read(
     mut file: Box<dyn OpenSnapshot>,
     piece: Range<u64>,

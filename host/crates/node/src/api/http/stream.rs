@@ -1,7 +1,7 @@
-//! A connection that carries several requests at a time.
+//! Tracks backpressure on a multiplexed connection.
 //!
-//! Answers that a client does not take pile up in the connection, where no single request can see them. So the
-//! connection counts as silent, and as holding all that may wait there, for as long as the client takes nothing.
+//! Unread responses accumulate in the connection, where no single request can account for them. While writes are
+//! blocked, the connection therefore counts as idle and is charged its maximum buffer size.
 
 use std::io;
 use std::pin::Pin;
@@ -12,22 +12,22 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::api::admission::clients::Client;
 
-/// Requests that one connection may carry at a time. Whoever has more waits, or opens another one.
+/// The maximum number of concurrent requests per connection.
 pub(super) const MAX_REQUESTS: u32 = 128;
 
-/// Bytes of each answer that may wait for the client.
+/// The send buffer size per response.
 pub(super) const SEND_BYTES: usize = 16 << 10;
 
-/// Bytes that a client may send on one connection before they are looked at.
+/// The receive window of a connection.
 pub(super) const RECEIVE_BYTES: u32 = 256 << 10;
 
-/// All that may wait for the client.
+/// The maximum response bytes buffered per connection.
 const WAITING_BYTES: usize = MAX_REQUESTS as usize * SEND_BYTES;
 
 pub(super) struct Shared<S> {
     stream: S,
     client: Arc<Client>,
-    /// Whether the client takes nothing.
+    /// Whether writes are blocked.
     stuck: bool,
 }
 

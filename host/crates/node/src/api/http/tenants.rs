@@ -1,4 +1,4 @@
-//! `/v1/tenants`: who owns fsms, and how much each may have.
+//! `/v1/tenants`: tenants and their quotas.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};

@@ -1,4 +1,4 @@
-//! `/v1/time`: the ways back from clocks that were wrong.
+//! `/v1/time`: recovery from incorrect clocks.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use coracle_client::{ClocksAccepted, Rewound};
 use super::operation::{CLUSTER_ADMIN, Operation, post};
 use super::{Api, ApiError};
 
-/// Time for an entry in every group, if the request names none.
+/// The default timeout for a rewind, which may write an entry in every group.
 const REWIND: Duration = Duration::from_secs(60);
 
 pub(super) fn operations() -> Vec<Operation> {

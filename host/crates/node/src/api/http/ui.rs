@@ -1,7 +1,7 @@
-//! How a browser gets into the console: a link that is good once begins a session.
+//! Console authentication: a single-use link starts a session.
 //!
-//! A request counts only with both halves of its session. A script cannot read the cookie, but the browser sends it to every
-//! port of the host. The secret in the header stays with the page, whose origin includes the port.
+//! A request needs both the session's cookie and its secret header. Scripts cannot read the cookie, but the browser
+//! sends it to every port of the host. The secret is confined to the page's origin, which includes the port.
 
 pub mod demo;
 pub(super) mod files;
@@ -123,7 +123,7 @@ pub(super) fn operations() -> Vec<Operation> {
     all.map(Operation::open).into()
 }
 
-/// The layer that has a request in a session pass for one with the session's token.
+/// Middleware that authenticates a console request with its session's token.
 pub(super) async fn recognize(
     State(sessions): State<Arc<Sessions>>,
     mut request: Request,
@@ -149,14 +149,14 @@ pub(super) async fn recognize(
         .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response.map(|body| match body.size_hint().exact() {
         Some(_) => body,
-        // A stream would go on for as long as the token.
+        // End the stream with the session, or it would last as long as the token.
         None => Body::from_stream(body.into_data_stream().take_until(session.ended())),
     }))
 }
 
 fn session_of(sessions: &Sessions, request: &Request) -> Result<Session, ApiError> {
     let headers = request.headers();
-    // Other programs of the host may have set cookies that are no text.
+    // Other programs on the host may have set cookies that are not UTF-8.
     let cookies = headers.get_all(COOKIE).into_iter();
     let cookies = cookies.flat_map(|it| it.as_bytes().split(|byte| *byte == b';'));
     let cookies = cookies.filter_map(|it| str::from_utf8(it.trim_ascii()).ok());
@@ -197,7 +197,7 @@ fn sign_in(sessions: &Sessions, head: &Parts, body: &[u8]) -> Result<Response, A
         cookie,
         ttl,
     } = sessions.open(&link)?;
-    // None if it has come to the demo.
+    // Requests to the demo console have no connection information.
     let way = head.extensions.get::<Came>().map(|it| it.way);
     // A proxy may add TLS or take it away, so the page knows better than the connection.
     let is_encrypted = match head.headers.get(OWN_ORIGIN) {

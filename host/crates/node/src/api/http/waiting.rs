@@ -1,4 +1,4 @@
-//! Commands and queries that are told "not yet": the node wakes a client that tries again itself, or tries again for it.
+//! Handles calls that return "not yet". The node either tells the client when to retry, or retries on its behalf.
 
 use std::future::ready;
 use std::time::Duration;
@@ -59,10 +59,10 @@ pub(super) async fn wait(
     Ok(Json(woken))
 }
 
-/// Applies a command that was admitted, and tries it again for as long as `Coracle-Wait` says.
+/// Applies an admitted command, retrying until `Coracle-Wait` expires.
 ///
-/// Only the last try can use the key up with "not yet". After that no try with this key succeeds, also none of another
-/// node that the client has asked before and that still waits.
+/// Only the last attempt can consume the key with "not yet". After that, no attempt with this key succeeds, including
+/// one that is still waiting on another node.
 pub(super) async fn apply(
     api: &Api,
     (came, headers): (&Came, &HeaderMap),
@@ -90,7 +90,7 @@ pub(super) async fn apply(
         };
         let tried = tokio::select! {
             biased;
-            // The router would go on with it, through an election too.
+            // The router would otherwise keep retrying, even across an election.
             () = came.client.hung_up(), if copy.is_some() => {
                 let detail = "the connection was closed while the command was tried again";
                 return Err(ApiError::new(Code::OutcomeUnknown, detail));
@@ -104,13 +104,13 @@ pub(super) async fn apply(
         let Some(awaited) = awaited(&error).filter(|_| !is_last && !error.replayed()) else {
             return Err(error);
         };
-        // The command keeps its slot among the requests, and a copy does not.
+        // Copy the command, because the original holds the request slot.
         let copy = copy
             .get_or_insert_with(|| Bytes::copy_from_slice(&command))
             .clone();
         drop(command);
         let (caller, time) = permit.leave();
-        // A node that cannot wait for it says so, and its client goes to another.
+        // If this node cannot wait, the error sends the client to another node.
         let waited = wait_for(
             api,
             (came, &caller, time),
@@ -120,7 +120,7 @@ pub(super) async fn apply(
         );
         let woken = tokio::select! {
             biased;
-            // The client may be gone, and nobody would get what the next try takes.
+            // The client may have disconnected, so the result of another attempt would be lost.
             () = came.client.hung_up() => return Err(error),
             woken = waited => woken?,
         };
@@ -132,7 +132,7 @@ pub(super) async fn apply(
     }
 }
 
-/// Answers a query that was admitted at this entrance, and asks it again for as long as `Coracle-Wait` says.
+/// Runs an admitted query, retrying until `Coracle-Wait` expires.
 pub(super) async fn query(
     api: &Api,
     (came, headers): (&Came, &HeaderMap),
@@ -155,7 +155,7 @@ pub(super) async fn query(
         let Some(awaited) = awaited(&error).filter(|_| Instant::now() < until) else {
             return Err(error);
         };
-        // The query keeps its slot among the requests, and a copy does not.
+        // Copy the query, because the original holds the request slot.
         let copy = Bytes::copy_from_slice(&query);
         drop(query);
         let (caller, time) = permit.leave();
@@ -168,7 +168,7 @@ pub(super) async fn query(
         );
         let woken = tokio::select! {
             biased;
-            // The client may be gone, and would keep its place among the watchers.
+            // A disconnected client must not keep its watcher slot.
             () = came.client.hung_up() => false,
             woken = Box::pin(waited) => woken?,
         };
@@ -187,7 +187,7 @@ fn awaited(error: &ApiError) -> Option<(String, u64)> {
     problem.reply.clone().zip(problem.index)
 }
 
-/// Whether a waiter that keeps so many bytes is woken in time.
+/// Waits for a topic while holding a watcher slot for `bytes`. Returns whether it was woken before `until`.
 async fn wait_for(
     api: &Api,
     (came, caller, time): (&Came, &Caller, Time),

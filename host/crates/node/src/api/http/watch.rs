@@ -29,10 +29,10 @@ use super::{Api, UNBUFFERED};
 use crate::api::admission::{Came, SOON, Time, WatcherPlace};
 use crate::api::{ApiError, Caller, Wanted};
 
-/// Without an event for so long, a heartbeat says where the stream is.
+/// The idle time after which a heartbeat reports the stream's position.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// Topics that one stream may name.
+/// The maximum number of topics per stream.
 const MAX_TOPICS: usize = 32;
 
 /// What may stand behind the question mark.
@@ -83,7 +83,7 @@ impl Watched {
     }
 }
 
-/// A client that watches, for as long as its token is good.
+/// A watch stream, which lasts as long as its token is valid.
 struct Watcher {
     api: Api,
     fsm: String,
@@ -91,7 +91,7 @@ struct Watcher {
     next: Cursor,
     time: Time,
     token: Digest,
-    /// When the token was last found good.
+    /// When the token was last validated.
     checked: Instant,
     _place: WatcherPlace,
 }
@@ -137,7 +137,7 @@ pub(super) async fn watch(
     Ok((kind, [UNBUFFERED], body).into_response())
 }
 
-/// Whatever there is now, to find out where a stream begins.
+/// Builds a non-waiting read that resolves the stream's start position.
 fn wanted(start: Start) -> Wanted {
     Wanted {
         start,
@@ -146,7 +146,7 @@ fn wanted(start: Start) -> Wanted {
     }
 }
 
-/// What is to be said next; nothing after a problem.
+/// Produces the next chunk. The stream ends after an error.
 async fn more(watcher: Option<Watcher>) -> Option<(Result<String, Infallible>, Option<Watcher>)> {
     let mut watcher = watcher?;
     Some(match watcher.page().await {
@@ -194,7 +194,7 @@ fn frames(page: &Page) -> String {
     for (cursor, event) in &page.events {
         let (topic, cursor) = (json!(event.topic), cursor.to_string());
         let (index, time, data) = (event.index, event.time / 1_000_000, data(event));
-        // A string takes all that is written to it.
+        // Writing to a `String` cannot fail.
         let _ = write!(
             text,
             "id: {cursor}\ndata: {{\"topic\":{topic},{data},\"index\":{index},\"time_ms\":{time},\"cursor\":\"{cursor}\"}}\n\n"
@@ -203,7 +203,7 @@ fn frames(page: &Page) -> String {
     text
 }
 
-/// What the guest has given, as a member of an object on one line. In JSON a line break is only ever a blank.
+/// Formats the event's data as a single-line JSON member. Raw line breaks in JSON are always whitespace.
 fn data(event: &Event) -> String {
     let text = str::from_utf8(&event.data).ok();
     match text.filter(|it| serde_json::from_str::<IgnoredAny>(it).is_ok()) {

@@ -1,5 +1,4 @@
-//! The two directions of a native connection. What waits in either counts as held by its client. A wait for either may be
-//! given up without a loss.
+//! The read and write halves of a native connection. Both are cancel safe, and charge their buffers to the client.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,13 +12,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use crate::api::ApiError;
 use crate::api::admission::clients::{Client, Held, PIECE_BYTES};
 
-/// Room for one read, at least.
+/// The minimum buffer space reserved for a read.
 const READ_BYTES: usize = 8 << 10;
 
 pub(super) struct Incoming<R> {
     from: R,
     buffer: BytesMut,
-    /// What is still to come of a frame that was too large.
+    /// The remaining bytes of an oversized frame, which are discarded.
     unwanted: usize,
     client: Arc<Client>,
     held: Held,
@@ -48,7 +47,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         !self.buffer.is_empty()
     }
 
-    /// The id of the next frame, and its bytes if they are at most `limit`.
+    /// Reads the next frame. Returns its id, and its bytes or an error if it exceeds `limit`.
     pub(super) async fn next(
         &mut self,
         limit: usize,
@@ -70,7 +69,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                     self.let_go(head.length);
                     return Ok((head.id, Ok(frame)));
                 }
-                // No more than a piece for what is only announced.
+                // The announced length is untrusted, so reserve at most one chunk.
                 Some(head) => self
                     .buffer
                     .reserve((Head::BYTES + head.length - self.buffer.len()).min(PIECE_BYTES)),
@@ -83,7 +82,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         }
     }
 
-    /// The connection does not stay as large as its largest frame.
+    /// Updates the client's charge, and shrinks the buffer after a large frame.
     fn let_go(&mut self, frame: usize) {
         if frame > PIECE_BYTES {
             self.buffer = BytesMut::from(&self.buffer[..]);
@@ -95,7 +94,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
 
 pub(super) struct Outgoing<W> {
     to: W,
-    /// Small responses share a piece.
+    /// The queued chunks. Small responses are coalesced.
     pieces: VecDeque<(Vec<u8>, Held)>,
     /// How much of the first piece is written.
     written: usize,
@@ -138,7 +137,7 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
         self.is_flushed = false;
     }
 
-    /// Gets one step on.
+    /// Performs one write, or flushes if the queue is empty.
     pub(super) async fn write(&mut self) -> io::Result<()> {
         let Some((piece, _)) = self.pieces.front() else {
             self.to.flush().await?;

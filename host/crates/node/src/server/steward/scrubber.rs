@@ -18,7 +18,7 @@ use crate::server::library::Library;
 use crate::server::library::transfers::{TransferError, on_disk};
 use crate::server::parts::Parts;
 
-/// The first pass starts this soon, so that a node that restarts often is scrubbed too.
+/// The maximum delay before the first pass, so that a node that restarts often is still scrubbed.
 const MAX_FIRST_DELAY: Duration = Duration::from_secs(3600);
 
 /// The pause after each snapshot, as a multiple of the time spent reading it.
@@ -87,7 +87,7 @@ impl Scrubber {
         self.request_checkpoint(group).await;
     }
 
-    /// Only the leader starts checkpoints, so an idle follower would otherwise keep its damaged snapshot.
+    /// Asks the leader for a checkpoint. An idle follower would otherwise keep its damaged snapshot.
     async fn request_checkpoint(&self, group: GroupId) {
         let Some(name) = self
             .known

@@ -1,4 +1,4 @@
-//! Carries the steward's wishes out.
+//! Executes the steward's actions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,16 +35,16 @@ use crate::server::router::Router;
 use crate::server::rpc::{Failure, request};
 use crate::server::security::certificates::Certificates;
 
-/// Time for a step that needs a group's agreement.
+/// The timeout for a step that requires consensus.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for a new leader to commit its first entry, before a change that it has refused goes back to the steward.
+/// How long to wait for a new leader's first commit before returning a rejected change to the steward.
 const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Time for a peer to take note of an address.
+/// The timeout for announcing a new address to peers.
 const MOVED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Does those of the steward's wishes that take time.
+/// Runs the steward's asynchronous tasks.
 #[derive(Debug)]
 pub(crate) struct Executor {
     known: Arc<Known>,
@@ -91,7 +91,7 @@ impl Executor {
         })
     }
 
-    /// Does an errand.
+    /// Runs one task to completion.
     pub(crate) async fn carry_out(self: Arc<Self>, errand: Errand) -> Result<(), Failure> {
         debug!(?errand, "begins");
         let deadline = Instant::now() + STEP_TIMEOUT;
@@ -108,7 +108,7 @@ impl Executor {
                 self.rollback_guard.check(group, &change.changes).await?;
                 let copies = &self.own_copies;
                 if copies.verify_before(group, &change.changes).await? {
-                    // That may have taken long, so the steward decides again whether the change is still right.
+                    // Verification can be slow, so let the steward check that the change is still needed.
                     return Ok(());
                 }
                 info!(%group, %change, "changing the members");
@@ -134,7 +134,7 @@ impl Executor {
             }
             Errand::Epoch { group, epoch } => {
                 info!(%group, epoch, "an fsm moves to a newer engine epoch");
-                // It serves while the plugin is compiled here, but not once the entry waits for that.
+                // Compile first: the fsm keeps serving now, but would stall if the entry had to wait for the compiler.
                 if let Some(spec) = self.known.worker(group).and_then(|it| it.spec.clone()) {
                     self.library.stage_here(spec.plugin, &[]).await?;
                 }
@@ -162,9 +162,9 @@ impl Executor {
         }
     }
 
-    /// The steward's choice of the next leader, or another voter that stays if that one's replica stands still.
+    /// Returns the next leader: `chosen`, or another remaining voter if the replica on `chosen` is stalled.
     ///
-    /// Such a replica would serve nobody and remove nobody, so leadership would go to and fro.
+    /// A stalled leader can neither serve clients nor remove members, so leadership would oscillate.
     async fn successor(&self, group: GroupId, chosen: NodeId) -> Result<NodeId, Failure> {
         let directory = self.known.directory();
         let Some((name, fsm)) = directory.fsm_of(group) else {
@@ -184,7 +184,7 @@ impl Executor {
         Err(Failure::not_applied(Code::Conflict, words))
     }
 
-    /// Whether a node's replica stands still; none if the node does not say.
+    /// Returns whether a peer's replica is stalled, or `None` if that is unknown.
     async fn stands_still(&self, group: GroupId, node: NodeId) -> Option<bool> {
         let named = self.peers.introduction(node)?.features;
         if node == self.known.node || !named.contains(Feature::Placement.name()) {
@@ -194,9 +194,9 @@ impl Executor {
         Some(report.stuck.contains(&group))
     }
 
-    /// Asks twice if need be, because a new leader refuses until it has committed an entry.
+    /// Proposes a membership change, retrying once because a new leader rejects it until its first commit.
     ///
-    /// Every move that begins with a hand-over meets that, and would hold its nodes for the steward's pause.
+    /// Otherwise, every move that starts with a leadership transfer would wait for the steward's retry delay.
     async fn change_members(
         &self,
         group: GroupId,
@@ -204,7 +204,7 @@ impl Executor {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let refusal = match self.propose_change(group, change.clone(), deadline).await {
-            // It names the members that it was decided for, so it cannot hit others.
+            // The change names its expected configuration, so a retry is safe.
             Err(failure) if failure.code() == Code::Conflict && change.expect.is_some() => failure,
             ended => return ended,
         };
@@ -248,7 +248,7 @@ impl Executor {
                 for peer in from {
                     match self.certificates.fetch_authority(*peer).await {
                         Ok(()) if !self.certificates.lacks_authority() => return Ok(()),
-                        // While an authority is replaced, only some have the new key.
+                        // During a CA rotation, only some nodes have the new key.
                         Ok(()) => {}
                         Err(failure) => last = failure,
                     }
@@ -258,7 +258,7 @@ impl Executor {
         }
     }
 
-    /// Fetches a snapshot from the first peer that has one; the file is durable here then.
+    /// Fetches a snapshot from the first peer that has one, and stores it durably.
     async fn snapshot(
         &self,
         group: GroupId,
@@ -281,7 +281,7 @@ impl Executor {
         Err(last)
     }
 
-    /// Has a group's worker try again. One that was removed meanwhile needs nothing more.
+    /// Tells a group's worker to retry. Does nothing if the worker was removed.
     pub(crate) fn retry(&self, group: GroupId) {
         let _ = self.fsms.tell(group, Task::Retry);
     }
@@ -291,7 +291,7 @@ fn nobody() -> Failure {
     Failure::not_applied(Code::Unavailable, "no other node is known")
 }
 
-/// What a node that is no member any more says when it stops.
+/// Returns the exit message of a node that was removed from the cluster.
 pub(crate) fn removed_message(node: NodeId, stop: Stop) -> String {
     let said = match stop {
         Stop::Removed => String::new(),

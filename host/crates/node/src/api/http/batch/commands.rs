@@ -1,4 +1,4 @@
-//! The commands in the body of a batch, as it comes.
+//! Parses commands from the streaming body of a batch.
 
 use std::sync::Arc;
 
@@ -17,17 +17,17 @@ use crate::api::http::batch::packed::Packed;
 use crate::api::http::request::{self, SILENCE, bad_request};
 use crate::text::Lines;
 
-/// Bytes of a body that are read before anything is applied, for a client that cannot send and receive at once.
+/// The maximum read-ahead for a client that cannot send and receive at the same time.
 const READ_AHEAD_BYTES: usize = 64 << 20;
 
-/// Commands for one run, and the line of the body in which each stood.
+/// The commands of one run, and their line numbers.
 #[derive(Debug, Default)]
 pub(in crate::api::http) struct Part {
     pub(in crate::api::http) bodies: Vec<Bytes>,
     pub(super) lines: Vec<u64>,
 }
 
-/// What has come of the body.
+/// The received but unparsed input.
 enum Buffer {
     Lines(Lines),
     Packed(Packed),
@@ -37,15 +37,15 @@ pub(in crate::api::http) struct Commands {
     body: Body,
     client: Arc<Client>,
     buffer: Buffer,
-    /// Bytes of the body that still count for the client.
+    /// The body bytes still charged to the client.
     held: usize,
     has_ended: bool,
-    /// A command for which the last run had no room, with its line.
+    /// A command that did not fit in the previous run, with its line number.
     spare: Option<(u64, Bytes)>,
 }
 
 impl Commands {
-    /// For commands of at most `limit` bytes.
+    /// Creates a parser for commands of at most `limit` bytes.
     pub(in crate::api::http) fn new(
         body: Body,
         format: Format,
@@ -65,7 +65,7 @@ impl Commands {
         }
     }
 
-    /// The commands that have come, as many as a run may have; none at the end. Nothing is lost if the wait is given up.
+    /// Returns the next run of received commands, or `None` at the end of the body. Cancel safe.
     pub(in crate::api::http) async fn next(&mut self) -> Result<Option<Part>, ApiError> {
         loop {
             let part = self.take();
@@ -95,7 +95,7 @@ impl Commands {
         Ok(())
     }
 
-    /// Waits for all of the body, unless that is very long.
+    /// Buffers the body up to `READ_AHEAD_BYTES`.
     pub(super) async fn read_ahead(&mut self) -> Result<(), ApiError> {
         while !self.has_ended && self.held < READ_AHEAD_BYTES {
             self.receive().await?;
@@ -103,12 +103,12 @@ impl Commands {
         Ok(())
     }
 
-    /// A client that is still sending would see a reset connection instead of the last answers.
+    /// Drains the body. A client that is still sending would otherwise get a connection reset instead of its answers.
     pub(super) async fn discard(self) {
         request::discard(&HeaderMap::new(), self.body).await;
     }
 
-    /// Has only what waits here count for the client.
+    /// Releases the client's charge for bytes that are no longer buffered.
     fn release(&mut self) {
         let spare = self.spare.as_ref().map_or(0, |(_, command)| command.len());
         let waiting = match &self.buffer {
@@ -126,7 +126,7 @@ impl Commands {
             let (line, command) = match self.take_one() {
                 Ok(Some(next)) => next,
                 Err(error) if part.bodies.is_empty() => return Err(error),
-                // The error comes again when the commands before it are on their way.
+                // The next call returns the error again, after the preceding commands were submitted.
                 Ok(None) | Err(_) => break,
             };
             bytes += command.len();

@@ -1,4 +1,4 @@
-//! The commands in packed frames, as they come.
+//! An incremental parser for commands in packed frames.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use coracle_client::Code;
@@ -8,10 +8,10 @@ use crate::api::http::request::bad_request;
 
 #[derive(Debug, Default)]
 pub(super) struct Packed {
-    /// Bytes of one command.
+    /// The maximum size of a command.
     limit: usize,
     buffer: BytesMut,
-    /// Commands that are left of the frame.
+    /// The number of commands remaining in the current frame.
     left: u32,
     taken: u64,
 }
@@ -28,12 +28,12 @@ impl Packed {
         self.buffer.extend_from_slice(piece);
     }
 
-    /// Bytes that wait here.
+    /// Returns the number of buffered bytes.
     pub(super) fn waiting(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next command with its number, if all of it has come.
+    /// Returns the next complete command and its number.
     pub(super) fn take(&mut self, has_ended: bool) -> Result<Option<(u64, Bytes)>, ApiError> {
         const START: usize = size_of::<u32>();
         while self.left == 0

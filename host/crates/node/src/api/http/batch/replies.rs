@@ -1,4 +1,4 @@
-//! The answers of a batch on their way to the client.
+//! Streams a batch's answers to the client.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::api::admission::With;
 use crate::api::admission::clients::{Client, Held};
 use crate::api::http::batch::Format;
 
-/// Bytes of answers that the client has not taken; beyond, the batch waits. Many clients read nothing before they have
-/// sent all of their body, so this is generous.
+/// The unread response bytes at which a batch pauses. The limit is high, because many clients read nothing until they
+/// have sent the whole body.
 const UNTAKEN_BYTES: usize = 16 << 20;
-/// What a piece of the answer counts beside its bytes.
+/// The memory overhead charged for each response chunk.
 const PIECE_OVERHEAD: usize = 256;
 
 pub(super) struct Replies {
@@ -50,7 +50,7 @@ struct Line<'a> {
 }
 
 impl Replies {
-    /// For a session in which so many commands have their answers.
+    /// Creates the writer and response body for a session with `answered` completed commands.
     pub(super) fn new(format: Format, client: &Arc<Client>, answered: u64) -> (Self, Body) {
         let (pieces, mut taken) = mpsc::unbounded_channel();
         let body = futures_util::stream::poll_fn(move |context| {
@@ -93,7 +93,7 @@ impl Replies {
         self.send(piece).await;
     }
 
-    /// Says that this was all, or why the batch ends early.
+    /// Sends the final frame, which reports completion or an error.
     pub(super) async fn end(self, ended: Result<(), ApiError>) {
         let (mut piece, answered) = (Vec::new(), self.answered);
         match (self.format, ended.map_err(ApiError::into_problem)) {
@@ -114,7 +114,7 @@ impl Replies {
         piece.shrink_to_fit();
         let bytes = piece.len() + PIECE_OVERHEAD;
         if self.room.available_permits() < UNTAKEN_BYTES / 2 {
-            // A client that goes on sending is silent all the same if it takes nothing.
+            // A client that does not read counts as idle, even if it keeps sending.
             self.client.is_waited_for();
         }
         let held = Held::new(&self.client, bytes);
@@ -128,7 +128,7 @@ impl Replies {
     }
 }
 
-/// Returns the whole answer to the queries in the lines with these numbers, of which the first have answers.
+/// Encodes the response to the queries on the lines `numbers`. `answers` may cover only a prefix of them.
 pub(in crate::api::http) fn of_queries(numbers: &[u64], answers: &[Answer]) -> Vec<u8> {
     let mut body = Vec::new();
     for (number, answer) in numbers.iter().zip(answers) {

@@ -1,5 +1,5 @@
-//! The console of `coracle demo`. It has a port of its own, so that it outlives the nodes and can kill and restart them.
-//! Whatever else it is asked goes to a node that runs. No node serves any of this.
+//! The console of `coracle demo`. It has its own port, so that it outlives the nodes and can kill and restart them. All
+//! other requests are proxied to a running node. Nodes never serve these routes.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -36,7 +36,7 @@ use crate::api::{ApiError, Caller};
 /// The header that chooses the node to ask.
 const NODE: &str = "coracle-demo-node";
 
-/// Orders that wait while one is carried out.
+/// The maximum number of queued kill and restart requests.
 const MAX_ORDERS: usize = 16;
 
 /// A node of the demo.
@@ -47,7 +47,7 @@ pub struct DemoNode {
     pub running: Arc<AtomicBool>,
 }
 
-/// The page wants a node killed, or started again.
+/// A request to kill or restart a node.
 #[derive(Debug)]
 pub struct Order {
     pub node: u64,
@@ -60,7 +60,7 @@ pub struct DemoConsole {
     address: SocketAddr,
     token: String,
     nodes: Vec<DemoNode>,
-    /// The node that was last asked. One that has just come back knows less, and counts from zero.
+    /// The last node used. It stays preferred, because a restarted node lags and has reset its counters.
     current: AtomicU64,
     sessions: Arc<Sessions>,
     orders: mpsc::Sender<Order>,
@@ -71,7 +71,7 @@ type Demo = State<Arc<DemoConsole>>;
 type InSession = Option<Extension<Session>>;
 
 impl DemoConsole {
-    /// Serves on a free port of this machine, for as long as somebody takes its orders.
+    /// Serves on a free loopback port until the returned receiver is dropped.
     pub async fn start(
         nodes: Vec<DemoNode>,
         token: &str,
@@ -85,7 +85,7 @@ impl DemoConsole {
             current: AtomicU64::new(0),
             sessions: Arc::default(),
             orders: orders.clone(),
-            // A kept connection may be one to a node that was killed since.
+            // A pooled connection might lead to a node that has since been killed.
             client: Client::builder(TokioExecutor::new())
                 .pool_max_idle_per_host(0)
                 .build_http(),
@@ -112,7 +112,7 @@ impl DemoConsole {
         Ok((demo, taken))
     }
 
-    /// A link that is good once. It waits longer than a node's, for people who try the shell first.
+    /// Creates a single-use sign-in link. It expires later than a node's, for users who try the shell first.
     pub fn link(&self) -> Result<String, ApiError> {
         let admin = Caller {
             token: access::digest(&self.token),
@@ -192,7 +192,7 @@ async fn order(
     show(demo, session).await
 }
 
-/// A request without a session goes on as it is, so that the page's lines for `curl` work.
+/// Proxies a request to a node. Without a session it keeps its credentials, so that the page's `curl` examples work.
 async fn pass_on(demo: Demo, session: InSession, mut asked: Request) -> Result<Response, ApiError> {
     let node = match demo.node_for(asked.headers()) {
         Ok(node) => node,
@@ -207,7 +207,7 @@ async fn pass_on(demo: Demo, session: InSession, mut asked: Request) -> Result<R
         && let Ok(bearer) = format!("Bearer {}", demo.token).parse()
     {
         asked.headers_mut().insert(AUTHORIZATION, bearer);
-        // They were judged here, and behind a proxy the node would find them at odds.
+        // These headers were checked here, and the node would find them inconsistent behind a proxy.
         asked.headers_mut().remove(ORIGIN);
         asked.headers_mut().remove(HOST);
     }

@@ -10,7 +10,7 @@ use coracle_client::Code;
 use crate::api::ApiError;
 use crate::build::Build;
 
-/// Nothing comes from another host, nothing is inline, and no string can become markup.
+/// The content security policy: no external resources, no inline code and no markup from strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -55,7 +55,7 @@ fn media_type(path: &str) -> Option<&'static str> {
 }
 
 fn content(path: &str) -> Option<Bytes> {
-    // Whoever works on the pages sees a change without a build.
+    // Lets developers edit the pages without rebuilding.
     #[cfg(debug_assertions)]
     if let Ok(folder) = std::env::var("CORACLE_UI_DIR") {
         let name = path.strip_prefix("/ui/").filter(|it| !it.contains(".."))?;

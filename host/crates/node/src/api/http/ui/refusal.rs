@@ -1,10 +1,10 @@
-//! A refusal as a web page, for somebody who has opened the console at an address that the node does not serve.
+//! The HTML error page shown when the console is opened at a disallowed address.
 
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
 use coracle_client::Problem;
 
-/// The console's own files are refused too, so its style is in the page.
+/// The content security policy. It allows inline style, because the console's stylesheets are refused too.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
 
 const STYLE: &str = ":root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif } \
@@ -23,7 +23,7 @@ pub(in crate::api::http) fn page(problem: &Problem) -> Response {
     (StatusCode::FORBIDDEN, headers, Html(page)).into_response()
 }
 
-/// Text stays text, and what stands between backticks is set as code.
+/// Escapes `text` for HTML, and renders backtick spans as code.
 fn markup(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
     let mut page = String::new();

@@ -1,7 +1,7 @@
-//! The links and sessions of one node's console. They are in memory only, so they need no quorum.
+//! The console's sign-in links and sessions. They are kept in one node's memory, so they need no quorum.
 //!
-//! A session stands for the digest of a token, which admission judges anew for each request. Of its own secrets, too, only
-//! digests are kept.
+//! A session maps to a token digest, which admission checks on every request. Session secrets are also stored only as
+//! digests.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,17 +15,17 @@ use tokio::time::{Instant, timeout_at};
 use crate::access::{self, digest};
 use crate::api::{ApiError, Caller};
 
-/// Links and sessions together.
+/// The maximum total number of links and sessions.
 const MAX_CONSOLE_SESSIONS: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(in crate::api::http) struct Sessions(Mutex<BTreeMap<Digest, Kept>>);
 
-/// Kept under the digest of a link's code, or of a session's secret.
+/// A link or session, keyed by the digest of its code or secret.
 #[derive(Debug)]
 struct Kept {
     token: Digest,
-    /// For whom it counts. Making more tokens gains nobody more room.
+    /// The token charged for this entry. Child tokens share their parent's allowance.
     owner: Digest,
     ends: Instant,
     stage: Stage,
@@ -42,15 +42,15 @@ enum Stage {
     },
 }
 
-/// What a browser gets for a link.
+/// The session credentials issued for a link.
 pub(super) struct Opened {
     pub(super) secret: String,
-    /// As `NAME=VALUE`.
+    /// The cookie, as `NAME=VALUE`.
     pub(super) cookie: String,
     pub(super) ttl: Duration,
 }
 
-/// The session in which a request has come.
+/// The session of an authenticated request.
 #[derive(Debug, Clone)]
 pub(super) struct Session {
     key: Digest,
@@ -66,7 +66,7 @@ impl Session {
 }
 
 impl Sessions {
-    /// A link that has to be opened `within` some time, for a session that lasts for `ttl`.
+    /// Creates a link that expires after `within`, for a session that lasts for `ttl`.
     pub(super) fn link(
         &self,
         caller: &Caller,
@@ -87,13 +87,13 @@ impl Sessions {
         }
         all.insert(digest(&code), kept);
         let mut link = ConsoleLink::default();
-        // A fragment reaches no proxy's log, and a preview of the link does not use it up.
+        // A fragment stays out of proxy logs, and link previews do not consume it.
         link.path = format!("/ui/#link={code}");
         (link.link_seconds, link.ttl_seconds) = (within.as_secs(), ttl.as_secs());
         Ok(link)
     }
 
-    /// Uses a link up.
+    /// Consumes a link and opens its session.
     pub(super) fn open(&self, code: &str) -> Result<Opened, ApiError> {
         let (secret, now) = (draw()?, Instant::now());
         let (link, key) = (digest(code), digest(&secret));
@@ -157,7 +157,7 @@ impl Sessions {
         }
     }
 
-    /// Ends a session, and answers the name of its cookie.
+    /// Ends a session and returns its cookie name.
     pub(super) fn close(&self, session: &Session) -> String {
         self.all().remove(&session.key);
         cookie_name(&session.key)
@@ -168,7 +168,7 @@ impl Sessions {
     }
 }
 
-/// Whoever has the most loses the one that would end first.
+/// Evicts the earliest-expiring entry of the owner with the most entries.
 fn make_room(all: &mut BTreeMap<Digest, Kept>) {
     let mut counts: BTreeMap<Digest, usize> = BTreeMap::new();
     for kept in all.values() {
@@ -181,7 +181,7 @@ fn make_room(all: &mut BTreeMap<Digest, Kept>) {
     }
 }
 
-/// Each session has its own, because all nodes of a host, and all tabs, share their cookies.
+/// Returns a per-session cookie name, because all tabs and all nodes on a host share their cookies.
 fn cookie_name(key: &Digest) -> String {
     format!("coracle-{}", access::id(key))
 }
