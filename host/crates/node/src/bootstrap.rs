@@ -1,7 +1,7 @@
-//! Nodes that have only each other's names and one secret become a cluster (docs/design.md, "A cluster from one secret").
+//! Forms a cluster from a list of names and a shared secret (docs/design.md, "A cluster from one secret").
 //!
-//! Each node answers the others on a port of its own for as long as it runs. One with an empty folder asks them. It joins
-//! with the ticket of whoever is a member; and if all are empty, the first of the list founds a cluster.
+//! Every running node answers bootstrap requests on a dedicated port. A node with an empty directory queries its peers,
+//! and joins with a ticket from any member. If all nodes are empty, the first in the list founds the cluster.
 
 mod answer;
 mod ask;
@@ -23,13 +23,13 @@ use crate::config::ConfigError;
 use crate::init::InitError;
 use crate::join::JoinFailure;
 
-/// The port for other nodes, unless one is given. Clients have the next one.
+/// The default peer port. The client port is one higher.
 pub const DEFAULT_PORT: u16 = 7400;
 
-/// How far the port for questions is above that.
+/// The offset of the bootstrap port from the peer port.
 pub const PORT_DISTANCE: u16 = 2;
 
-/// What no waiting mends.
+/// A permanent bootstrap failure.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     #[error("cannot listen on {address}, where nodes with an empty folder ask: {source}")]
@@ -50,7 +50,7 @@ pub enum BootstrapError {
     Join(#[from] JoinFailure),
 }
 
-/// Where the node that announces this takes questions, over TCP.
+/// Returns the TCP bootstrap address of the node that announces `quic`.
 fn asked_at(quic: &Address) -> Address {
     quic.with_port(quic.port().saturating_add(PORT_DISTANCE))
 }

@@ -1,7 +1,7 @@
-//! What differs from one build of the program to the next: the commit, and the files of the console.
+//! Build-specific data: the commit id and the console's files.
 //!
-//! The crate `coracle` supplies both when it is linked, so that neither a commit nor an edit of a page compiles the node
-//! again. No call hands them over, because a program may start a node without `coracle::main`.
+//! The crate `coracle` registers both at link time, so that a commit or page edit does not recompile this crate. They
+//! are not passed as arguments, because a program can start a node without `coracle::main`.
 
 /// The parts of a program that the crate `coracle` supplies.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! The files of a saved history, and the report that makes one the bundle of a replica that has diverged.
+//! The files of a saved history, and the report added to them in the bundle (diagnostic dump) of a diverged replica.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ pub const REPORT: &str = "divergence.json";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub node: u64,
-    /// Its release of Coracle.
+    /// The node's release of Coracle.
     pub(crate) release: String,
-    /// Where the chains were compared.
+    /// The index at which the outcome chains were compared.
     pub index: Index,
-    /// The head of the majority there, if there was one.
+    /// The majority's chain head at `index`, if there was a majority.
     pub majority: Option<DigestHex>,
     /// The heads of this node's chain.
     pub heads: BTreeMap<Index, DigestHex>,

@@ -1,5 +1,4 @@
-//! The configuration of one node: a TOML file. What is the cluster's (fsms, plugins) is in the
-//! replicated directory, not here.
+//! A node's TOML configuration. Cluster-wide state, such as fsms and plugins, is in the replicated directory.
 
 mod ceilings;
 mod check;
@@ -34,37 +33,37 @@ pub use settings::{HOT, SettingError, parse_value};
 pub struct Config {
     /// The cluster's name, as in the certificates.
     pub cluster: String,
-    /// This node.
+    /// This node's id.
     pub node: u64,
-    /// What this node may fail together with: a rack, a building, a provider's zone.
+    /// This node's failure domain, such as a rack, a building or an availability zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// Where everything is stored; relative to the file.
+    /// The data directory, relative to the configuration file.
     pub data_dir: PathBuf,
-    /// Where compiled plugins are kept. Nodes of one machine that share it compile each plugin once. Without it, or if this
-    /// node may not use it, they are with the data.
+    /// The cache of compiled plugins. Nodes on one machine can share it to compile each plugin only once. If unset or
+    /// unusable, the cache is in the data directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compiled_dir: Option<PathBuf>,
-    /// Where this node listens.
+    /// The listen addresses.
     pub listen: Listen,
-    /// Who this node is; paths relative to the file.
+    /// The node's certificates and keys. Paths are relative to the configuration file.
     pub tls: Tls,
-    /// Who may ask this node for anything before the cluster knows its access tokens.
+    /// The initial admin credential.
     #[serde(default)]
     pub access: Access,
-    /// Web pages that may use this node, each as `https://HOST` or `https://HOST:PORT`.
+    /// The web origins that may use this node, each as `https://HOST` or `https://HOST:PORT`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_origins: Vec<String>,
-    /// Every node of the initial cluster, this one included; on a node that joined later, where
-    /// the others were then. Where they are now is in the replicated directory.
+    /// The members when this node was initialised or joined, including itself. Current addresses are in the replicated
+    /// directory.
     pub peers: Vec<Peer>,
-    /// This node came with a ticket: it waits for the cluster and never begins one of its own.
+    /// Whether this node joined with a ticket. Such a node never founds a cluster.
     #[serde(default)]
     pub joined: bool,
-    /// Timing of the consensus.
+    /// Consensus timing and flow control.
     #[serde(default)]
     pub raft: Raft,
-    /// When a clock is wrong.
+    /// The tolerance for clock errors.
     #[serde(default)]
     pub clock: Clock,
     /// The log on disk.
@@ -73,25 +72,25 @@ pub struct Config {
     /// The rows of tables on disk.
     #[serde(default)]
     pub store: Store,
-    /// When checkpoints are due, and what is kept below them.
+    /// Checkpoint thresholds and retention.
     #[serde(default)]
     pub snapshot: Snapshot,
-    /// Bounds of this node.
+    /// This node's resource limits.
     #[serde(default)]
     pub limits: NodeLimits,
-    /// Where the default limits of new fsms differ from the built-in ones.
+    /// Overrides for the default limits of new fsms.
     #[serde(default)]
     pub fsm: BTreeMap<String, u64>,
-    /// The most that anybody may ask for, where it differs from the built-in ceilings.
+    /// Overrides for the maximum limits that an fsm may request.
     #[serde(default)]
     pub ceilings: BTreeMap<String, u64>,
     /// The process that compiles plugins.
     #[serde(default)]
     pub compiler: Compiler,
-    /// What the log of this process shows.
+    /// Logging settings.
     #[serde(default)]
     pub log: Log,
-    /// What `/metrics` shows.
+    /// Settings for `/metrics`.
     #[serde(default)]
     pub metrics: Metrics,
     /// The file that this was read from.
@@ -106,30 +105,30 @@ pub struct Config {
     /// Whether the command line asks for the log file to be rewritten at startup.
     #[serde(skip)]
     pub rewrite_log: bool,
-    /// It runs for the author of its plugins, who builds them again and again.
+    /// Whether this is a development node, whose plugins are rebuilt frequently.
     #[serde(skip)]
     pub for_author: bool,
 }
 
-/// Where a node listens. What it announces is its entry among the peers.
+/// A node's listen addresses. Its announced addresses are in its entry in `peers`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
-    /// For its peers: QUIC, always with mutual TLS.
+    /// The address for peers, which use QUIC with mutual TLS.
     pub quic: Address,
-    /// For its clients: HTTPS, and plain HTTP for those on this machine.
+    /// The address for clients, which use HTTPS, or plain HTTP on this machine.
     pub http: Address,
 }
 
-/// PEM files.
+/// The paths of the node's PEM files, and additional certificate names.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
     /// This node's certificate.
     pub cert: PathBuf,
-    /// Its private key.
+    /// This node's private key.
     pub key: PathBuf,
-    /// The cluster's authority.
+    /// The cluster's CA certificate.
     pub ca: PathBuf,
     /// The authority's key, with which a voter signs the certificates of nodes that join; `ca.key`
     /// beside the certificate if not given.
@@ -140,12 +139,12 @@ pub struct Tls {
     pub names: Vec<String>,
 }
 
-/// Who may ask a node for anything before the cluster knows its access tokens.
+/// The initial admin credential, used until the cluster has access tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Access {
-    /// SHA-256 of the first admin's token. The first leader registers it; it means nothing once the
-    /// cluster has any.
+    /// The SHA-256 digest of the first admin token. The first leader registers it. Ignored once the cluster has any
+    /// token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admin: Option<DigestHex>,
 }
@@ -154,45 +153,45 @@ pub struct Access {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Peer {
-    /// Its id.
+    /// The node's id.
     pub id: u64,
-    /// Where its peers reach it.
+    /// The address announced to peers.
     pub quic: Address,
-    /// Where its clients reach it.
+    /// The address announced to clients.
     pub http: Address,
 }
 
-/// Timing of the consensus.
+/// Consensus timing and flow control.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Raft {
-    /// Without a leader for this long, a node stands for election; the real time is drawn between
-    /// this and twice this.
+    /// The minimum election timeout. The actual timeout is random, up to twice this value.
     pub election_timeout_ms: u64,
-    /// How often a leader speaks.
+    /// The leader's heartbeat interval.
     pub heartbeat_ms: u64,
-    /// How far clocks may drift apart within an election timeout: a lease is shorter by this.
+    /// The maximum clock drift within an election timeout. Leases are shortened by this amount.
     pub clock_drift_ms: u64,
-    /// Messages with entries that may be unanswered, per peer and group.
+    /// The maximum number of in-flight append messages per peer and group.
     pub max_inflight_appends: u64,
-    /// Bytes in them.
+    /// The maximum bytes in in-flight append messages per peer and group.
     pub max_inflight_bytes: u64,
-    /// Bytes of a leader's log that may be uncommitted; beyond, commands are refused as busy.
+    /// The maximum uncommitted bytes in a leader's log. Further commands are refused as busy.
     pub max_uncommitted_bytes: u64,
-    /// Heartbeats without anything to do after which the group of an fsm falls silent: no timer, no
-    /// message, until something happens. 0: never.
+    /// The number of idle heartbeats after which an fsm's group stops its timers and messages until there is work. Zero
+    /// disables quiescence.
     pub quiesce_after: u32,
-    /// So long after a node is back, it spreads the leaders of fsms over the nodes. 0: never.
+    /// The delay after which a returning node rebalances fsm leadership. Zero disables rebalancing.
     pub spread_after_ms: u64,
-    /// As a leader, this node commits only what voters of so many zones have on their disks; below 2, zones play no part.
+    /// The number of zones whose voters must store an entry before this node commits it. Values below 2 disable the
+    /// rule.
     pub commit_zones: u64,
 }
 
-/// When a clock is wrong.
+/// The tolerance for clock errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Clock {
-    /// How far the clock may be from those of a majority, and how far it may jump.
+    /// The maximum offset from the majority's clocks, and the maximum clock jump.
     pub max_offset_ms: u64,
 }
 
@@ -205,7 +204,7 @@ impl Default for Clock {
 }
 
 impl Clock {
-    /// [`Clock::max_offset_ms`].
+    /// Returns [`Clock::max_offset_ms`] as a duration.
     pub fn max_offset(&self) -> Duration {
         Duration::from_millis(self.max_offset_ms)
     }
@@ -217,11 +216,11 @@ impl Clock {
 pub struct Storage {
     /// Memory for redb's pages.
     pub cache_bytes: u64,
-    /// redb's two-phase commit: slower, and safe against a malicious guest of the disk.
+    /// Whether to use redb's two-phase commit, which is slower but guards against crafted checksum collisions.
     pub two_phase: bool,
-    /// A file that is given back to the disk when it is full, so that the node can still vote.
+    /// The size of a reserve file that is released when the disk fills, so that the node can still vote.
     pub ballast_bytes: u64,
-    /// With less free space than this, commands are refused.
+    /// The free disk space below which commands are refused.
     pub low_water_bytes: u64,
     /// Lets commands, snapshots and merges use most of `low_water_bytes`, so that data can be deleted on a full node.
     pub use_reserve: bool,
@@ -231,13 +230,13 @@ pub struct Storage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Store {
-    /// Memory for the rows that were read last, of all fsms together.
+    /// The size of the row cache shared by all fsms.
     pub cache_bytes: u64,
-    /// Memory of an fsm's recent writes at which they go to the disk.
+    /// The size at which an fsm's buffered writes are flushed to disk.
     pub flush_bytes: u64,
 }
 
-/// When checkpoints are due, and what is kept below them.
+/// Checkpoint thresholds and retention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Snapshot {
@@ -249,46 +248,46 @@ pub struct Snapshot {
     pub retained_entries: u64,
     /// Bytes of payload kept below the newest snapshot.
     pub retained_bytes: u64,
-    /// Bytes of snapshots and plugins that leave this node in a second; 0: as fast as it goes.
+    /// The outbound rate limit for snapshots and plugins, in bytes per second. Zero means unlimited.
     pub rate_bytes: u64,
     /// Snapshots kept per fsm, the newest included.
     pub keep: u64,
-    /// An fsm that is imaged gives up its memory when it has been idle for so long, for each 16 MiB of it; 0: never.
+    /// The idle time, per 16 MiB of memory, after which an imaged fsm releases its memory. Zero disables sleep.
     pub sleep_after_ms: u64,
-    /// An fsm that is imaged is frozen after so many bytes of commands, or as much other work. From 1 GiB of memory on, that
-    /// counts once for each 512 MiB.
+    /// The command bytes, or equivalent work, after which an imaged fsm is frozen. From 1 GiB of memory, the threshold
+    /// applies per 512 MiB.
     pub freeze_bytes: u64,
-    /// Whether the state of an fsm can still be exported is checked at most so often; 0: never.
+    /// The minimum interval between checks that an fsm's state can be exported. Zero disables the checks.
     pub check_interval_ms: u64,
     /// The pause between two passes that read all snapshots and table files to find damage; 0: never.
     pub scrub_interval_ms: u64,
-    /// For so long an upgrade can be rolled back; 0: never.
+    /// How long an upgrade can be rolled back. Zero disables rollbacks.
     pub rollback_ms: u64,
-    /// Bytes of the state from before an upgrade and of the commands since, which are kept per fsm for a rollback.
+    /// The maximum rollback data per fsm: the state before an upgrade and the commands since.
     pub rollback_bytes: u64,
 }
 
-/// Bounds of this node.
+/// A node's resource limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodeLimits {
-    /// Bytes of one command or query.
+    /// The maximum size of a command or query.
     pub command_bytes: u64,
-    /// Bytes of one plugin.
+    /// The maximum size of a plugin.
     pub plugin_bytes: u64,
-    /// HTTP requests in progress.
+    /// The maximum number of in-flight HTTP requests.
     pub http_requests: u64,
-    /// Open HTTP connections.
+    /// The maximum number of open HTTP connections.
     pub http_connections: u64,
-    /// Streams of events and commands that wait.
+    /// The maximum number of event streams and waiting commands.
     pub watchers: u64,
-    /// Time for a request that names none.
+    /// The default request timeout.
     pub request_timeout_ms: u64,
-    /// Commands that wait to be proposed, per fsm.
+    /// The maximum number of commands queued for proposal, per fsm.
     pub queued_commands: u64,
-    /// Bytes of commands that wait to be proposed, per fsm.
+    /// The maximum bytes of commands queued for proposal, per fsm.
     pub queued_bytes: u64,
-    /// Memory for all guests together, with their code; 0: half of what the machine or the cgroup has.
+    /// The memory limit for all guests and their code. Zero means half of the machine's or cgroup's memory.
     pub guest_memory_bytes: u64,
 }
 
@@ -296,25 +295,25 @@ pub struct NodeLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Compiler {
-    /// Where there is no seccomp, it runs with all system calls. Otherwise the node does not start there.
+    /// Whether to run the compiler unsandboxed if seccomp is unavailable. If false, the node then refuses to start.
     pub allow_without_seccomp: bool,
 }
 
-/// What the log of this process shows.
+/// Logging settings.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
-    /// `error`, `warn`, `info`, `debug`, `trace`, or directives; `CORACLE_LOG` goes before it.
+    /// `error`, `warn`, `info`, `debug`, `trace`, or filter directives. `CORACLE_LOG` takes precedence.
     pub level: String,
 }
 
-/// What `/metrics` shows.
+/// Settings for `/metrics`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Metrics {
-    /// Fsms with series of their own, the first by name; 0: none but group 0.
+    /// The maximum number of fsms with their own series, chosen in name order. Group 0 always has its own.
     pub max_fsms: u64,
-    /// A command that takes so long leaves a record; 0: none does.
+    /// The threshold of the slow command log. Zero disables it.
     pub slow_command_ms: u64,
 }
 
@@ -408,7 +407,7 @@ impl Default for Log {
 }
 
 impl Config {
-    /// Where the key of the cluster's authority is, or would be.
+    /// Returns the path of the CA key, which may not exist.
     pub fn authority_key(&self) -> PathBuf {
         match &self.tls.ca_key {
             Some(path) => path.clone(),
@@ -426,7 +425,7 @@ impl Config {
         }
     }
 
-    /// What this node announces.
+    /// Returns this node's entry in `peers`.
     #[doc(hidden)]
     pub fn own_peer(&self) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.id == self.node)
@@ -446,12 +445,12 @@ impl Config {
 }
 
 impl Raft {
-    /// [`Raft::election_timeout_ms`].
+    /// Returns [`Raft::election_timeout_ms`] as a duration.
     pub fn election_timeout(&self) -> Duration {
         Duration::from_millis(self.election_timeout_ms)
     }
 
-    /// [`Raft::heartbeat_ms`].
+    /// Returns [`Raft::heartbeat_ms`] as a duration.
     pub fn heartbeat_interval(&self) -> Duration {
         Duration::from_millis(self.heartbeat_ms)
     }

@@ -1,4 +1,4 @@
-//! Entries of a log in words, for the command line and the console.
+//! Describes log entries for the command line and the console.
 
 use coracle_contract::{Digest, Limits, MessageOutcome, printable};
 use coracle_driver::links::{LinkEntry, Resumption, Sender};
@@ -12,11 +12,11 @@ use coracle_proto::{Configuration, Entry, EntryKind};
 pub enum Content {
     /// Commands of clients.
     Commands(Batch),
-    /// Something else, in words.
+    /// A human-readable description of any other entry.
     Other(String),
 }
 
-/// Decodes an entry. Answers with the time of it as well, in nanoseconds since 1970, if it has one.
+/// Decodes an entry. Also returns its timestamp, if any, in nanoseconds since the Unix epoch.
 pub fn content(entry: &Entry) -> (Option<u64>, Content) {
     let payload = match entry.kind {
         EntryKind::Noop => {

@@ -1,5 +1,4 @@
-//! The events of a node, for clients that follow them. A node never waits for a client: one that is
-//! too slow misses events, and is told how many.
+//! Publishes a node's events. The node never waits for a subscriber: a slow one misses events and is told how many.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,36 +11,36 @@ use tokio::sync::broadcast;
 
 use crate::metrics::Metrics;
 
-/// Number of events that are kept for clients that come back.
+/// The number of events retained for reconnecting clients.
 const KEPT: usize = 4096;
 
-/// Most events that wait for one client.
+/// The maximum number of events queued for one subscriber.
 const WAITING: usize = 1024;
 
-/// Most clients at once.
+/// The maximum number of subscribers.
 pub const MAX_SUBSCRIBERS: i64 = 256;
 
-/// Shift of the start time in an id, so that the ids of a restarted node are higher.
+/// Scales the start time into the first event id, so that ids increase across restarts.
 const IDS_PER_MILLISECOND: u64 = 1024;
 
-/// From one id to the next. What is left of a division by it is the node's own, so no id of another node passes for one of these.
+/// The increment between event ids. The remainder modulo this value distinguishes the ids of different nodes.
 const STEP: u64 = 32;
 
-/// What has happened to an fsm, and is newer than [`Happening`]. Programs match that enum exhaustively, and older ones
-/// fail on a type that they do not know. So to them it is an event that they have missed.
+/// Fsm events added after [`Happening`] was released. Programs match that enum exhaustively and older ones reject
+/// unknown types, so they see these as missed events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "exact_type", rename_all = "snake_case")]
 pub(crate) enum Newer {
     /// An export would be refused.
     FsmUnexportable { index: u64, reason: String },
-    /// That is no longer so.
+    /// An export is possible again.
     FsmExportable { index: u64 },
 }
 
 /// An event as it is sent.
 #[derive(Debug, Clone, Serialize)]
 pub struct Told {
-    /// What every client can read.
+    /// The part of the event that all client versions can parse.
     #[serde(flatten)]
     pub event: Event,
     #[serde(flatten)]
@@ -49,16 +48,16 @@ pub struct Told {
 }
 
 impl Told {
-    /// Its group; none if everybody receives it.
+    /// Returns the event's kind, or `None` if all subscribers receive it.
     pub fn kind(&self) -> Option<EventKind> {
         let newer = self.newer.as_ref().map(|_| EventKind::Fsm);
         newer.or(self.event.what.kind())
     }
 
-    /// As it is sent.
+    /// Serializes the event as JSON.
     pub(crate) fn json(&self) -> String {
         let json = match self.event.what {
-            // A deed has a `time_ms` too, and no name may come twice.
+            // An audit record has its own `time_ms`. Going through a map removes the duplicate key.
             Happening::Administered(_) => serde_json::to_value(self).map(|it| it.to_string()),
             _ => serde_json::to_string(self),
         };
@@ -84,7 +83,7 @@ pub struct Events {
 struct Ring {
     next: u64,
     kept: VecDeque<Arc<Told>>,
-    /// Gone once the node stops.
+    /// The channel to live subscribers, or `None` once the node stops.
     live: Option<broadcast::Sender<Arc<Told>>>,
 }
 
@@ -95,13 +94,13 @@ pub struct Subscriber {
     /// The last event that was seen or passed over.
     last: u64,
     backlog: VecDeque<Arc<Told>>,
-    /// Events that are returned before all others.
+    /// A gap to report before any event, with its size if known.
     missed: Option<Option<u64>>,
     live: broadcast::Receiver<Arc<Told>>,
     metrics: Arc<Metrics>,
 }
 
-/// Error for a client that cannot follow: there are too many, or the node stops.
+/// A subscription failed because there are too many subscribers or the node is stopping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{MAX_SUBSCRIBERS} clients follow the events already, or the node is stopping")]
 pub struct TooMany;
@@ -124,7 +123,7 @@ impl Events {
         self.publish(group, fsm, what, None);
     }
 
-    /// Tells an event of a kind that [`Happening`] lacks.
+    /// Publishes an event of a kind that [`Happening`] lacks.
     pub(crate) fn tell_newer(&self, group: u64, fsm: Option<String>, newer: Newer) {
         let missed = Happening::Lagged { missed: Some(1) };
         self.publish(Some(group), fsm, missed, Some(newer));
@@ -155,7 +154,7 @@ impl Events {
         }
         ring.kept.push_back(Arc::clone(&event));
         if let Some(live) = &ring.live {
-            // Nobody may be following.
+            // There may be no subscribers.
             let _ = live.send(event);
         }
     }
@@ -183,7 +182,7 @@ impl Events {
         if let Some(from) = from {
             let oldest = ring.kept.front().map_or(ring.next, |told| told.event.id);
             let is_own = (oldest - STEP..ring.next).contains(&from) && from % STEP == oldest % STEP;
-            // One of another node, of an earlier run, or of too long ago says nothing about what was missed.
+            // An id that is too old, or from another node or run, implies a gap of unknown size.
             subscriber.missed = (!is_own).then_some(None);
             let after = ring.kept.iter().filter(|told| told.event.id > from);
             subscriber.backlog = after.cloned().collect();
@@ -203,12 +202,12 @@ impl Events {
 }
 
 impl Subscriber {
-    /// The id after which it goes on; none while it has a gap to tell.
+    /// Returns the id after which the stream continues, or `None` while a gap is unreported.
     pub fn position(&self) -> Option<u64> {
         self.missed.is_none().then_some(self.last)
     }
 
-    /// Leaves out the events of earlier fsms with the name of this group's, unless its client has followed those.
+    /// Drops buffered events of earlier fsms with the same name, unless the client resumes without a gap.
     pub(crate) fn begin_with(&mut self, group: u64) {
         if self.missed.is_some() {
             let is_earlier = |told: &Told| told.event.group.is_some_and(|it| it < group);

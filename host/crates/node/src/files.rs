@@ -1,4 +1,4 @@
-//! Files and folders that are for their owner only, and small files that are replaced as a whole.
+//! Helpers for owner-only files and directories, and for atomic file replacement.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tempfile::TempDir;
 
-/// For its owner only.
+/// The mode of an owner-only directory.
 pub(crate) const PRIVATE_FOLDER: u32 = 0o700;
 pub const PRIVATE_FILE: u32 = 0o600;
 pub(crate) const PUBLIC_FILE: u32 = 0o644;
-/// The bits of a mode for the group and for all.
+/// The permission bits for group and others.
 const OTHERS: u32 = 0o077;
 
-/// What file systems put into the root of a volume.
+/// The entries that file systems create in the root of a volume.
 const OF_FILE_SYSTEMS: [&str; 5] = ["lost+found", ".snap", ".snapshot", ".snapshots", ".zfs"];
 
-/// Whether the file system has put it there.
+/// Whether the file system created `entry`.
 pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
     OF_FILE_SYSTEMS
         .iter()
@@ -44,10 +44,10 @@ pub(crate) fn empty_folder(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// In the folder of a node that is not a member yet: the address of a member of the cluster that it belonged to.
+/// The file in which a bootstrapping node records the address of a member of its former cluster.
 pub(crate) const HEARD_MEMBER: &str = "heard-member";
 
-/// Whether a folder is missing or holds nobody's files. It may be a fresh volume, or have one mounted in it.
+/// Whether a directory is missing or has no user files. It may be, or contain, a freshly mounted volume.
 pub(crate) fn is_unused(folder: &Path) -> bool {
     /// Down to `n1/data/snapshots/rows`.
     const DEPTH: u32 = 4;
@@ -58,7 +58,7 @@ fn has_no_files(folder: &Path, depth: u32) -> bool {
     let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.all(|entry| {
         let path = entry.path();
-        // A node that was killed while it wrote its first file.
+        // A temporary key file remains if the node was killed during its first write.
         let name = entry.file_name().to_string_lossy().into_owned();
         is_of_the_file_system(&entry)
             || name == HEARD_MEMBER
@@ -99,7 +99,7 @@ pub fn write_private(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
         .write_all(bytes.as_ref())
 }
 
-/// Takes from everybody else what they may do with a file or folder that was there before. Whether there was anything to take.
+/// Removes the group and other permissions from a file or directory. Returns whether it had any.
 pub fn make_private(file: &File) -> io::Result<bool> {
     let mode = file.metadata()?.permissions().mode();
     let is_open = mode & OTHERS != 0;
@@ -109,10 +109,10 @@ pub fn make_private(file: &File) -> io::Result<bool> {
     Ok(is_open)
 }
 
-/// Writes a file completely or not at all. Durable when it returns.
+/// Replaces a file atomically and durably.
 pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     static LAST: AtomicU64 = AtomicU64::new(0);
-    // Nobody else writes this one, neither another process nor another thread.
+    // The temporary name is unique across processes and threads.
     let number = LAST.fetch_add(1, Ordering::Relaxed);
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}-{number}.tmp", std::process::id()));
@@ -122,7 +122,7 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     {
         return Err(error);
     }
-    // What is left of a process that crashed may be open to others: the mode counts for new files only.
+    // Always create a new file: `mode` would not apply to a leftover from a crash, which may be world-readable.
     let mut options = OpenOptions::new();
     let mut file = options
         .write(true)

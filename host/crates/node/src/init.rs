@@ -1,5 +1,4 @@
-//! The layout of a new cluster: an authority, and for each node a folder with certificate, key and
-//! configuration.
+//! Initialises a new cluster: a CA, and for each node a directory with its certificate, key and configuration.
 
 use std::fmt;
 use std::fs;
@@ -18,7 +17,7 @@ use crate::address::{listener_for, url};
 use crate::files::{PRIVATE_FILE, PRIVATE_FOLDER, PUBLIC_FILE, replace};
 use crate::server::FIRST_START;
 
-/// The most nodes that a new cluster is laid out with.
+/// The maximum number of nodes in a new cluster.
 pub const MAX_NODES: u64 = 9;
 
 /// The name of the configuration file in a node's folder.
@@ -33,7 +32,7 @@ This node was laid out and has never started. The file goes away when it does; w
 empty data folder means that the node has lost its memory, and it will not start.
 ";
 
-/// What a node announces.
+/// A node's announced addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
     /// Address for other nodes.
@@ -42,7 +41,7 @@ pub struct Addresses {
     pub http: Address,
 }
 
-/// A node that was laid out.
+/// A newly initialised node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Node {
     pub id: u64,
@@ -50,25 +49,25 @@ pub struct Node {
     pub http: String,
     /// Address for other nodes.
     pub quic: Address,
-    /// Its configuration file.
+    /// The node's configuration file.
     pub config: PathBuf,
 }
 
-/// A cluster that was laid out.
+/// A newly initialised cluster.
 pub struct LaidOut {
-    /// Its name.
+    /// The cluster's name.
     pub cluster: String,
     pub nodes: Vec<Node>,
-    /// The access token of its admin.
+    /// The first admin's access token.
     pub token: String,
     /// The file with the token.
     pub token_file: PathBuf,
-    /// The certificate of its authority, in PEM.
+    /// The CA certificate, in PEM.
     pub authority: String,
 }
 
 impl LaidOut {
-    /// Its folder has got another name.
+    /// Updates the paths after the cluster's directory was renamed.
     #[doc(hidden)]
     pub fn move_to(&mut self, from: &Path, to: &Path) {
         let configs = self.nodes.iter_mut().map(|node| &mut node.config);
@@ -78,7 +77,7 @@ impl LaidOut {
     }
 }
 
-// The token is a secret.
+// Omits the token, which is secret.
 impl fmt::Debug for LaidOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LaidOut")
@@ -153,7 +152,7 @@ pub fn local_addresses(nodes: u64, base: u16) -> Result<Vec<Addresses>, InitErro
 ///
 /// If there are too many, or they could not reach each other.
 pub fn host_addresses(hosts: &[String], base: u16) -> Result<Vec<Addresses>, InitError> {
-    // For its checks: all may be on one machine.
+    // This also validates the node count and port range, assuming that all nodes share one machine.
     let pairs = local_addresses(hosts.len() as u64, base)?;
     let mut all: Vec<Addresses> = Vec::new();
     for host in hosts {
@@ -193,8 +192,8 @@ fn check_reachable(new: &Addresses, others: &[Addresses]) -> Result<(), InitErro
     Err(InitError::Unreachable { address, reason })
 }
 
-/// Lays out a cluster of nodes with these addresses in `dir`, which must be empty or not exist.
-/// `extra` is appended to each configuration. The admin's token is drawn.
+/// Initialises a cluster in `dir`, which must be empty or missing, and generates its admin token. `extra` is appended
+/// to each configuration.
 ///
 /// # Errors
 ///
@@ -209,7 +208,7 @@ pub fn init(
     init_for(token, dir, cluster, addresses, extra)
 }
 
-/// Lays a cluster out with a token that somebody has drawn already.
+/// Initialises a cluster with an existing admin token.
 ///
 /// # Errors
 ///
@@ -230,14 +229,14 @@ pub fn init_for(
     lay_out(token, dir, &(new_authority(cluster)?, 1), addresses, extra)
 }
 
-/// The authority of a new cluster with this name, or with a random one.
+/// Generates the CA of a new cluster. The name defaults to a random one.
 #[doc(hidden)]
 pub fn new_authority(cluster: Option<&str>) -> Result<Authority, InitError> {
     let cluster = cluster.map_or_else(draw_name, |name| Ok(name.to_owned()))?;
     Ok(Authority::generate(&cluster)?)
 }
 
-/// Lays out nodes of this authority, with ids from `first` on.
+/// Writes the directories of nodes certified by `authority`, with ids starting at `first`.
 #[doc(hidden)]
 pub fn lay_out(
     token: String,
@@ -282,7 +281,7 @@ pub fn lay_out(
     })
 }
 
-/// Lays out the only node of a new cluster in `folder`, over what an interrupted attempt has left. Answers its id.
+/// Initialises a single-node cluster in `folder`, overwriting an interrupted attempt. Returns the node's id.
 pub(crate) fn found_alone(folder: &Path, own: Addresses, token: &str) -> Result<u64, InitError> {
     let (cluster, id) = (draw_name()?, 1);
     let text = configuration(&cluster, (id, id), &[own], false, &first_admin(token));
@@ -294,7 +293,7 @@ fn draw_name() -> Result<String, InitError> {
     Ok(format!("c-{}", &drawn[..8]))
 }
 
-/// Answers the configuration file. It comes last, because with it the node exists.
+/// Writes a node's files and returns its configuration's path. That file is written last, because it marks completion.
 fn lay_out_node(
     folder: &Path,
     authority: &Authority,
@@ -307,7 +306,7 @@ fn lay_out_node(
         ("node.key", credentials.key_pem(), PRIVATE_FILE),
         ("node.crt", credentials.cert_pem(), PUBLIC_FILE),
         ("ca.crt", authority.cert_pem(), PUBLIC_FILE),
-        // Whoever leads signs the certificates of nodes that join.
+        // Any node may become the leader, which signs the certificates of joining nodes.
         ("ca.key", authority.key_pem(), PRIVATE_FILE),
         (FIRST_START, FIRST_START_TEXT, PUBLIC_FILE),
         (CONFIGURATION, configuration, PUBLIC_FILE),

@@ -1,8 +1,7 @@
-//! What a node counts and measures, in OpenMetrics text. One [`Metrics`] per node: several nodes in
-//! one process share nothing.
+//! A node's metrics, exported as OpenMetrics text. Each node has its own [`Metrics`], even within one process.
 //!
-//! Counters and times are kept as things happen; what is a state (terms, indexes, sizes) is read
-//! when somebody asks, from a [`Scene`].
+//! Counters and histograms are updated as events occur. State such as terms, indexes and sizes is read from a [`Scene`]
+//! at scrape time.
 
 mod api;
 mod backups;
@@ -49,13 +48,13 @@ pub(crate) use timeline::{Cost, Timeline};
 /// Media type of the text.
 pub(crate) const MEDIA_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Begins every name.
+/// The prefix of every metric name.
 const PREFIX: &str = "coracle";
 
 /// A node's metrics.
 pub(crate) struct Metrics {
     registry: Registry,
-    /// States are cleared and read again at each scrape, by one scrape at a time.
+    /// Serializes scrapes, each of which clears and refills the state gauges.
     scraping: Mutex<()>,
     /// Consensus.
     pub(crate) raft: Raft,
@@ -67,13 +66,13 @@ pub(crate) struct Metrics {
     pub(crate) methods: Methods,
     links: Links,
     cluster: Cluster,
-    /// Where the time of the latest entries went.
+    /// The latency breakdown of recent entries.
     pub(crate) timeline: Timeline,
     /// Connections to peers.
     pub(crate) net: Net,
     /// HTTP and forwarding.
     pub(crate) api: Api,
-    /// Events and who follows them.
+    /// Events and subscribers.
     pub(crate) events: Events,
     /// The schedule of backups.
     pub(crate) backups: Backups,
@@ -84,7 +83,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Everything at zero.
+    /// Creates all metrics with zero values.
     pub(crate) fn new() -> Self {
         let mut catalogue = Catalogue::new(PREFIX);
         Self {
@@ -106,7 +105,7 @@ impl Metrics {
         }
     }
 
-    /// All of it as text, with the states of `scene`.
+    /// Encodes all metrics, taking the current state from `scene`.
     pub(crate) fn encode(&self, scene: &Scene) -> String {
         let _turn = self.scraping.lock().unwrap_or_else(PoisonError::into_inner);
         self.raft.show(scene);

@@ -1,12 +1,12 @@
-//! What the release 461fb13 has stored, brought into the present formats.
+//! Migrates data written by release 461fb13 to the current formats.
 //!
-//! That release wrote log format 2, and other encodings of limits, remembered commands and the directory under numbers that
-//! are in use again. Nothing outside this module reads any of them. A data folder is rewritten once, by `open`; a saved
-//! snapshot whenever it is read, see `saved.rs`.
+//! That release used log format 2, and encoded limits, idempotency records and the directory differently, under version
+//! numbers that have since been reused. Only this module reads those encodings. `open` rewrites a data directory once,
+//! and `saved.rs` converts a saved snapshot on every read.
 //!
-//! Nodes migrate without asking each other, and their snapshots stand at different indexes. So an entry becomes the same
-//! bytes on every node, and applying it gives what it gave then. For fsms the engine epoch 1 sees to the latter, for the
-//! directory `directory.rs`.
+//! Nodes migrate independently, with snapshots at different indexes. Each entry must therefore convert to the same
+//! bytes on every node and keep its original effect. Engine epoch 1 ensures the latter for fsms, and `directory.rs` for
+//! the cluster directory.
 
 mod directory;
 mod encoding;
@@ -32,13 +32,13 @@ use tracing::{info, warn};
 
 use crate::server::SNAPSHOTS;
 
-/// The release, by its commit.
+/// The commit id of the old release.
 const RELEASE: &str = "461fb13";
 
-/// The format of its log.
+/// The log format of the old release.
 const OLD_LOG_FORMAT: u32 = 2;
 
-/// Why a data folder cannot be brought into the present formats.
+/// An error from migrating a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
     #[error(
@@ -75,15 +75,15 @@ pub enum MigrationError {
     Io(#[from] io::Error),
 }
 
-/// What a migration has found.
+/// The result of a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Migrated {
     /// What the old log had lost, if [`Options::accept_loss`] is set.
     pub(crate) loss: Option<String>,
 }
 
-/// Makes a locked data folder one that [`coracle_log::Store`] opens with these options: migrates one of 461fb13, finishes a
-/// migration that was interrupted, and refuses a newer one without changing it.
+/// Prepares a locked data directory for [`coracle_log::Store`]: migrates it from 461fb13 or finishes an interrupted
+/// migration. Rejects a directory from a newer release without changing it.
 pub(crate) fn open(
     disk: &Arc<dyn Disk>,
     path: &Path,
@@ -111,7 +111,7 @@ pub(crate) fn open(
     migrated
 }
 
-/// Migrates on an [`Overlay`](coracle_log::Overlay), to look at a folder. No copy is made.
+/// Migrates on an [`Overlay`](coracle_log::Overlay) for read-only inspection, without a backup copy.
 pub(crate) fn look(
     overlay: &Arc<dyn Disk>,
     options: &Options,
@@ -119,7 +119,7 @@ pub(crate) fn look(
     migrate(overlay, options, false)
 }
 
-/// The formats of the log, unless something in the folder is newer than this build.
+/// Returns the log's format versions. Fails if the log or a snapshot is newer than this build.
 pub(crate) fn check(disk: &Arc<dyn Disk>) -> Result<LogFormats, MigrationError> {
     let formats = LogFormats::of(disk)?;
     for (file, found) in [
@@ -130,10 +130,10 @@ pub(crate) fn check(disk: &Arc<dyn Disk>) -> Result<LogFormats, MigrationError> 
             return Err(MigrationError::NewerLog { file, found });
         }
     }
-    // Not the images: any client may bring one.
+    // Skip images, because any client can upload one.
     let files = disk.list(Path::new(SNAPSHOTS))?.into_iter();
     for file in files.filter(|file| folder::ends_in(file, "snapshot")) {
-        // One that cannot be read is the affair of its group.
+        // An unreadable snapshot is handled by its group.
         let opened = disk.open(&file, false).ok();
         if let Some(newer) = opened.and_then(|it| NewerSnapshot::of(&*it)) {
             return Err(MigrationError::NewerSnapshot { file, newer });
@@ -148,7 +148,7 @@ fn migrate(
     with_copy: bool,
 ) -> Result<Option<Migrated>, MigrationError> {
     let formats = check(disk)?;
-    // An old log that is damaged is not told apart from a new one by its table.
+    // A corrupt table does not reveal its format, so fall back to the anchor's.
     if formats.table.or(formats.anchor) == Some(OLD_LOG_FORMAT) {
         info!("the data folder is of {RELEASE}; migrating it");
         let migrated = folder::prepare(disk, options, with_copy)?;
@@ -161,7 +161,7 @@ fn migrate(
         return Ok(Some(Migrated::default()));
     }
     if formats.table.is_some() {
-        // A kill may have come between the last rename and its sync.
+        // The process may have been killed between the last rename and its sync.
         disk.sync_dir(Path::new("log"))?;
     }
     Ok(None)

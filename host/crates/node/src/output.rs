@@ -1,4 +1,5 @@
-//! What a node writes to stderr. If that is closed, full or unread, it costs lines, which are counted, and nothing else.
+//! A node's stderr output. If stderr is closed, full or unread, lines are dropped and counted without blocking the
+//! node.
 
 mod json;
 mod lines;
@@ -16,7 +17,7 @@ pub use targets::{Text, filter_of};
 /// How long the last lines may take to be written when the process ends.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// None in a process that is no node: whoever runs a command wants every line, and may take his time.
+/// The node's non-blocking stderr. Unset in other commands, which block rather than drop lines.
 static STDERR: OnceLock<Arc<Lines>> = OnceLock::new();
 
 /// How a line of the log looks.
@@ -28,10 +29,10 @@ pub enum LogFormat {
     Json,
 }
 
-/// From now on, nobody in this process waits for stderr.
+/// Makes this process's stderr output non-blocking.
 pub fn detach(format: LogFormat) -> io::Result<()> {
     let file = std::fs::File::from(io::stderr().as_fd().try_clone_to_owned()?);
-    // A file has no reader to wait for, and so keeps the last lines before a crash.
+    // A file cannot block on a reader, so write directly, which preserves the last lines before a crash.
     let lines = match file.metadata()?.is_file() {
         true => Lines::direct(file, format),
         false => Lines::queued(file, format)?,
@@ -40,12 +41,12 @@ pub fn detach(format: LogFormat) -> io::Result<()> {
     Ok(())
 }
 
-/// The stderr of a node.
+/// Returns the non-blocking stderr, if `detach` was called.
 pub fn detached() -> Option<&'static Arc<Lines>> {
     STDERR.get()
 }
 
-/// Gives what waits a moment to be written.
+/// Waits briefly for queued lines to be written.
 pub fn finish() {
     STDERR
         .get()

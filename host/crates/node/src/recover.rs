@@ -39,19 +39,18 @@ use plan::Plan;
 pub struct Request {
     /// Data folders of different nodes of one cluster.
     pub folders: Vec<PathBuf>,
-    /// The nodes that continue; none for the one with the best log.
+    /// The nodes that continue. Defaults to the node with the best log.
     pub survivors: Option<BTreeSet<NodeId>>,
-    /// Folder for the copies; none for a copy beside each folder.
+    /// The directory for backup copies. By default, each copy is next to its original.
     pub copies: Option<PathBuf>,
     /// Whether to write. Otherwise the report says what would be done.
     pub write: bool,
 }
 
-/// Looks at the folders, and recovers them if asked to. `said` is called with messages about
-/// progress.
+/// Inspects the data directories, and recovers them if `request.write` is set. `said` receives progress messages.
 ///
 /// # Errors
-/// See [`RecoverError`]. If it fails while it writes, the copies are complete.
+/// See [`RecoverError`]. If a write fails, the backup copies are already complete.
 pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, RecoverError> {
     let locked: Vec<Locked> = request
         .folders
@@ -68,7 +67,7 @@ pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, Recover
     let plan = Plan::make(&folders, request.survivors.as_ref(), directory.as_ref())?;
     let mut report = report::report(&folders, &plan, directory.as_ref());
     if request.write {
-        // What was repaired while looking is in memory; from here on it is the disk.
+        // The inspection's repairs exist only in memory. The following steps use the real disk.
         drop(folders);
         report.copies = copy::copy_survivors(&locked, &plan, request.copies.as_deref(), said)?;
         let written = write::write(&locked, &plan, &report, said);
@@ -76,7 +75,7 @@ pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, Recover
             let mut folders = report.folders.iter();
             folders.any(|folder| folder.survives && folder.path == it.path)
         });
-        // Also after a failure, since the node may be started as it was.
+        // Restore ownership even after a failure, because the node may be started unrecovered.
         let given = survivors.try_for_each(Locked::give_to_owner);
         written.and(given)?;
         report.written = true;
@@ -96,15 +95,14 @@ pub fn marker(data_dir: &Path) -> Option<Marker> {
     decode_marker(&bytes)
 }
 
-/// The entry of group 0 from which on the directory is without the nodes that a recovery of this
-/// folder has removed; 0 if there was none. Whoever acts on an earlier directory makes them voters
-/// again, and the groups lose their majority once more.
+/// Returns the index of group 0 from which the directory excludes the nodes that a recovery removed, or 0 without a
+/// recovery. Acting on an earlier directory would make them voters again, so the groups would lose their majority.
 pub(crate) fn forced_until(data_dir: &Path) -> Index {
     marker(data_dir).map_or(0, |marker| last_forced(&marker))
 }
 
 fn last_forced(marker: &Marker) -> Index {
-    /// The configuration, and the first removals: all that a marker without the index tells.
+    /// A marker without the index implies at least two entries: the configuration and the first removals.
     const AT_LEAST: Index = 2;
     let system = marker
         .groups

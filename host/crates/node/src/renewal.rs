@@ -1,4 +1,4 @@
-//! Renews the certificate of a node without the cluster: one that is not valid keeps the node from asking for another.
+//! Renews a node's certificate offline, because a node with an invalid certificate cannot request a new one.
 
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use coracle_transport::identity::{Authority, IdentityError, authorities, is_sign
 use crate::config::Config;
 use crate::files::{PUBLIC_FILE, replace};
 
-/// The files that it takes. The node's own key is none of them.
+/// The files needed for a renewal. The node's private key is not required.
 #[derive(Debug)]
 pub struct Renewal {
     pub certificate: PathBuf,
@@ -64,7 +64,8 @@ impl Renewal {
         let new = signer.extend(&old).map_err(content(&self.certificate))?;
         let before = std::fs::metadata(&self.certificate).map_err(file(&self.certificate))?;
         replace(&self.certificate, &new, PUBLIC_FILE).map_err(file(&self.certificate))?;
-        // Root's umask may close the file to the node's user. Nobody else may give it away.
+        // Restore the owner, because root's umask may lock out the node's user. Only root can do this, so ignore
+        // errors.
         let _as_it_is = lchown(&self.certificate, Some(before.uid()), Some(before.gid()));
         Ok(new)
     }

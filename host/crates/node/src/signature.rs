@@ -1,4 +1,4 @@
-//! Signatures of plugins: ed25519 over the digest of the file, in a file of their own beside it.
+//! Plugin signatures: ed25519 over the plugin's digest, stored in a separate file next to it.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -9,14 +9,14 @@ use data_encoding::{BASE64, HEXLOWER};
 use ring::rand::SystemRandom;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 
-/// Stands before the digest, so that a signature for something else is none for a plugin.
+/// The domain separator that prevents other signatures from being valid for a plugin.
 const CONTEXT: &[u8] = b"coracle plugin v1\0";
 
-/// Lines around a private key (PKCS #8).
+/// The PEM delimiters of a PKCS #8 private key.
 const BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
 const END: &str = "-----END PRIVATE KEY-----";
 
-/// One signature. As text, its signer and the signature itself in hex: a line of a signature file.
+/// A plugin signature. Its text form is one line with the public key and the signature in hex.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Signature {
     /// The public key.
@@ -24,16 +24,16 @@ pub struct Signature {
     signature: [u8; 64],
 }
 
-/// What is wrong with a key or a signature.
+/// An error in a key or signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
-    /// Not as [`Signature`] is written.
+    /// The text is not a valid [`Signature`].
     #[error("want a line with a public key and a signature, 64 and 128 hex digits")]
     Malformed,
-    /// It is for another file, or by somebody else.
+    /// The signature does not match the plugin and signer.
     #[error("the signature is not that of this signer for this plugin")]
     Wrong,
-    /// No private ed25519 key.
+    /// The input is not a private ed25519 key.
     #[error("want a private ed25519 key in PEM, as `coracle plugin key` makes it")]
     BadKey,
     /// The operating system has no random bytes.
@@ -49,7 +49,7 @@ impl Signature {
     /// Signs a plugin with a private key in PEM.
     ///
     /// # Errors
-    /// If it is no such key.
+    /// Fails if `key` is not a private ed25519 key.
     pub fn make(key: &str, plugin: &Digest) -> Result<Self, SignatureError> {
         let body = key
             .split_once(BEGIN)
@@ -72,10 +72,10 @@ impl Signature {
         })
     }
 
-    /// Whether it is what it says, for this plugin.
+    /// Verifies the signature for `plugin`.
     ///
     /// # Errors
-    /// If it is not.
+    /// Fails if the signature does not match the plugin and signer.
     pub fn verify(&self, plugin: &Digest) -> Result<(), SignatureError> {
         let signer = UnparsedPublicKey::new(&ED25519, self.signer);
         let verified = signer.verify(&message(plugin), &self.signature);
@@ -93,7 +93,7 @@ pub fn new_key() -> Result<String, SignatureError> {
     Ok(format!("{BEGIN}\n{}\n{END}\n", BASE64.encode(key.as_ref())))
 }
 
-/// Where the signatures of a plugin's file are.
+/// Returns the path of a plugin's signature file.
 pub fn beside(plugin: &Path) -> PathBuf {
     let mut name = plugin.as_os_str().to_owned();
     name.push(".sig");

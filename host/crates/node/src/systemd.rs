@@ -1,4 +1,4 @@
-//! Tells systemd how the node is. Without it, nothing here has an effect.
+//! Reports the node's status to systemd. Does nothing if the node does not run under systemd.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use sd_notify::NotifyState;
 
 use crate::api::Service;
 
-/// Signs of life within the watchdog's time: one may be late.
+/// The number of pings per watchdog timeout, which tolerates a late ping.
 const SIGNS: u32 = 3;
 
-/// What `systemctl status` shows: one line.
+/// Sets the line that `systemctl status` shows.
 pub fn status(line: &str) {
     tell(&[NotifyState::Status(&line.replace('\n', " "))]);
 }
@@ -18,15 +18,15 @@ pub(crate) fn stopping() {
     tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
-/// Says that the node serves, and keeps the watchdog quiet while it does. Neither needs a leader, or an outage of the
-/// cluster would get every node restarted. Never ends.
+/// Reports readiness, then pings the watchdog while the node is live. Neither depends on a leader, so that a cluster
+/// outage does not restart every node. Never returns.
 pub(crate) async fn attend(service: Arc<dyn Service>) {
     tell(&[NotifyState::Ready, NotifyState::Status("serving")]);
     let Some(timeout) = sd_notify::watchdog_enabled() else {
         return std::future::pending().await;
     };
     loop {
-        // The list comes from the thread of consensus, so that is alive too.
+        // Listing the members also shows that the consensus thread responds.
         if Arc::clone(&service).members().await.is_ok() && service.live().iter().all(|it| it.ok) {
             tell(&[NotifyState::Watchdog]);
         }

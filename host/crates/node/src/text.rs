@@ -1,7 +1,7 @@
-//! Text as people save it: with a byte order mark, in UTF-16 or UTF-32, with any end of lines, with blanks behind them.
+//! Decodes user-edited text, tolerating byte order marks, UTF-16, UTF-32, any line ending and trailing whitespace.
 //!
-//! Files, variables and bodies that a person may have made are all read here. No error shows any of the text, which may be
-//! a secret.
+//! All files, variables and bodies that a person may have written are read here. Errors never quote the text, which may
+//! be secret.
 
 mod encoding;
 mod lines;
@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 
 pub use lines::Lines;
 
-/// Bytes of a line that a person gives; more is certainly no command.
+/// The maximum length of an input line, which exceeds that of any valid command.
 pub const MAX_LINE_BYTES: usize = 64 << 20;
 
-/// Bytes of a file that is read as a whole.
+/// The maximum size of a file that is read whole.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
-/// Why bytes are no text that can be used. The numbers are those of lines, from 1.
+/// An error from decoding text. Line numbers start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
     #[error("it is compressed ({0}): unpack it first")]
@@ -49,15 +49,15 @@ impl From<TextError> for io::Error {
     }
 }
 
-/// The text of a file, as `decode` gives it.
+/// Reads a file and normalises it with `decode`.
 pub fn read(path: &Path) -> io::Result<String> {
     Ok(decode(&read_bytes(path, MAX_FILE_BYTES)?)?)
 }
 
-/// The bytes of a file that may have so many.
+/// Reads a file of at most `limit` bytes.
 pub(crate) fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    // Not by the size the file claims: a device claims none and never ends.
+    // Do not trust the reported size: a device reports zero and may never end.
     if File::open(path)?.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
         let reason = format!("it has more than {limit} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
@@ -65,7 +65,7 @@ pub(crate) fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A whole text in UTF-8, without marks, whose lines end in LF and not in blanks.
+/// Normalises text to UTF-8 with LF line endings, without byte order marks or trailing whitespace.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, TextError> {
     let mut text = String::with_capacity(bytes.len());
     let mut lines = Lines::of(bytes);
@@ -79,7 +79,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, TextError> {
     Ok(text)
 }
 
-/// The value of a variable, an argument or a header, without what came along from the file that it was in.
+/// Strips byte order marks and surrounding whitespace from a variable, argument or header copied from a file.
 pub fn value(bytes: &[u8]) -> Result<&str, TextError> {
     let bytes = match bytes {
         // A shell leaves out the zero bytes of UTF-16. Other programs end the value at the first one.
@@ -93,7 +93,7 @@ pub fn value(bytes: &[u8]) -> Result<&str, TextError> {
     Ok(text.trim_matches(is_unseen))
 }
 
-/// Tidies the name of a file as [`value`] does. It need not be text.
+/// Trims a file name like [`value`]. A name that is not valid text is returned unchanged.
 pub fn path(name: OsString) -> PathBuf {
     let tidy = value(name.as_bytes()).map(PathBuf::from);
     tidy.unwrap_or_else(|_| name.into())

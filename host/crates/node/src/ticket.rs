@@ -1,7 +1,7 @@
-//! Tickets: everything that a new node needs to find its cluster and join it, in one word.
+//! Tickets (join tokens): one string with everything that a new node needs to find and join its cluster.
 //!
 //! A ticket is `crc1`, followed by its fields (postcard) and the first four bytes of their SHA-256, in lower-case
-//! base32. Addresses with names come last and only if there are any, where earlier releases do not look.
+//! base32. Any host names are encoded last, where earlier releases ignore them.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -14,10 +14,10 @@ use data_encoding::BASE32_NOPAD;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// Beginning of every ticket.
+/// The prefix of every ticket.
 const PREFIX: &str = "crc1";
 
-/// Most addresses in a ticket.
+/// The maximum number of addresses in a ticket.
 pub const MAX_ADDRESSES: usize = 4;
 
 /// Length of the checksum in bytes.
@@ -79,7 +79,7 @@ impl Ticket {
     ///
     /// [`TicketError::Expired`].
     pub fn check(&self, now: SystemTime) -> Result<(), TicketError> {
-        // What lies beyond the end of time does not expire.
+        // An expiry time that overflows is never reached.
         let Some(expires) = UNIX_EPOCH.checked_add(Duration::from_secs(self.expires)) else {
             return Ok(());
         };
@@ -133,8 +133,7 @@ impl Ticket {
 }
 
 impl Secret {
-    /// The verifier: the part of the secret that the cluster keeps. It is the key with which proofs
-    /// are made and checked.
+    /// Derives the verifier, which the cluster stores. It is the key for creating and checking proofs.
     pub fn verifier(self) -> [u8; 32] {
         let mut hash = Sha256::new();
         hash.update(b"coracle join verifier 1");

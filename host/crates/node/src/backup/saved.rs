@@ -1,4 +1,4 @@
-//! A backup that is read. Anybody may have written it.
+//! Reads a stored backup, which is treated as untrusted input.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -26,24 +26,24 @@ use super::links::Ends;
 /// How far this machine's clock may be behind that of the cluster, in microseconds.
 const CLOCK_SLACK: u64 = 60_000_000;
 
-/// Bytes of a plugin that are put together. No node takes a larger one.
+/// The maximum size of a reassembled plugin. No node accepts a larger one.
 const MAX_PLUGIN_BYTES: usize = 1 << 30;
 
-/// Bytes of the headers of all states, which are held in memory. One has a few kilobytes.
+/// The maximum total size of the snapshot headers, which are held in memory. Each takes a few kilobytes.
 const MAX_HEADERS_BYTES: usize = 256 << 20;
 
-/// A backup whose manifest and headers are sound.
+/// A backup with a validated manifest and headers.
 #[derive(Debug)]
 pub struct Saved {
     pub id: String,
     pub inventory: Inventory,
-    /// The part of the backup that is wanted.
+    /// The requested part of the backup.
     pub scope: Scope,
-    /// The wanted fsms, by name.
+    /// The requested fsms, by name.
     pub fsms: BTreeMap<String, SavedFsm>,
-    /// The wanted fsms that the backup lacks, and why.
+    /// The requested fsms that the backup lacks, with the reasons.
     pub missing: BTreeMap<String, String>,
-    /// The wanted fsms that are linked and form no cut, and why.
+    /// The requested linked fsms that lack a consistent cut, with the reasons.
     pub uncut: BTreeMap<String, String>,
     /// The ancestors of a cluster that is made from this backup now.
     pub(super) ancestors: Vec<Parting>,
@@ -65,8 +65,7 @@ impl SavedFsm {
 }
 
 impl Saved {
-    /// The backup with this id, or the newest that holds what is `wanted`. If nothing is named, those of the whole
-    /// cluster come first.
+    /// Opens a backup by id, or else the newest that contains `wanted`. Without either, prefers whole-cluster backups.
     #[deprecated(note = "use `among`")]
     pub async fn open(
         repository: Repository,
@@ -82,7 +81,7 @@ impl Saved {
         Self::among(&Contents::of(&repository).await?, &wanted).await
     }
 
-    /// See [`Contents::choose`].
+    /// Opens and validates the backup that [`Contents::choose`] selects.
     pub async fn among(contents: &Contents, wanted: &Wanted) -> Result<Self, BackupError> {
         let (chosen, is_named) = (contents.choose(wanted)?, wanted.id.is_some());
         let (id, repository) = (chosen.listing.id.clone(), contents.repository.clone());
@@ -142,7 +141,8 @@ impl Saved {
         Ok(saved)
     }
 
-    /// Checks names, which go into paths of requests and onto terminals, and that features and plugins are there.
+    /// Validates names, which end up in request paths and terminals, and checks for unknown features and missing
+    /// plugins.
     fn check(&self) -> Result<(), BackupError> {
         let inventory = &self.inventory;
         let owners = inventory.plugins.values().flat_map(|it| &it.owners);
@@ -172,7 +172,7 @@ impl Saved {
         }
     }
 
-    /// Finds numbers that no cluster takes, before a restore has changed anything.
+    /// Rejects invalid replica counts before a restore changes anything.
     fn check_replicas(&self) -> Result<(), BackupError> {
         let rules = self.inventory.placement.iter();
         for rule in rules.flat_map(|it| it.tenants.values().chain([&it.cluster])) {
@@ -194,13 +194,13 @@ impl Saved {
         }
     }
 
-    /// Bytes of the states that are wanted.
+    /// Returns the total size of the requested states.
     pub fn bytes(&self) -> u64 {
         let each = self.fsms.values().map(|it| it.chunks.bytes);
         each.fold(0, u64::saturating_add)
     }
 
-    /// The file of a plugin; none if whoever took the backup could only run it.
+    /// Returns a plugin's file, or `None` if the backup's creator could run the plugin but not read it.
     pub async fn plugin(&self, digest: Hash) -> Result<Option<Bytes>, BackupError> {
         let Some(chunks) = self.plugins.get(&digest) else {
             return Ok(None);
@@ -233,7 +233,7 @@ impl Saved {
         futures_util::stream::iter(streams).flatten().boxed()
     }
 
-    /// Has `work` read a state as if it were a file. It blocks, so call it beside the `runtime`.
+    /// Passes `work` a snapshot reader for a state. Blocks, so call it outside `runtime`.
     pub fn read<T, E: Display>(
         &self,
         (name, fsm): (&str, &SavedFsm),
@@ -279,7 +279,7 @@ impl Saved {
         chosen.collect()
     }
 
-    /// What the state of an fsm says of its links, if it has ever had one. It blocks, so call it beside the `runtime`.
+    /// Reads an fsm's link endpoints, if it has ever had a link. Blocks, so call it outside `runtime`.
     pub fn ends(&self, name: &str, runtime: &Handle) -> Result<Option<Ends>, BackupError> {
         match self.fsms.get(name) {
             Some(fsm) => self.read((name, fsm), runtime, &drop, Ends::read),
@@ -287,7 +287,7 @@ impl Saved {
         }
     }
 
-    /// The fsms whose states may have links. A copy has some that the directory does not know.
+    /// Returns the fsms whose states may have links. A copied fsm can have links that the directory does not list.
     pub fn possibly_linked(&self) -> impl Iterator<Item = &String> {
         let Inventory {
             scope, features, ..
@@ -296,8 +296,8 @@ impl Saved {
         self.fsms.keys().filter(move |_| may)
     }
 
-    /// An index that no log can have reached which had this one in the backup, nor one that was restored from it earlier.
-    /// It goes by the microsecond, and no log takes a million entries a second.
+    /// Returns an index above any that the original log, or an earlier restore of it, can have reached. The result
+    /// grows by one per microsecond, and no log appends a million entries per second.
     pub fn index_above(&self, index: Index) -> Result<Index, BackupError> {
         let (now, then) = (now_in_micros(), self.inventory.time);
         let since = (now + CLOCK_SLACK).checked_sub(then);
@@ -310,7 +310,7 @@ impl Saved {
         }
     }
 
-    /// Where an fsm is to run among these nodes: on the same ones, or else on those of the same rank. None: on all.
+    /// Maps an fsm's placement onto `nodes`, by id if possible and otherwise by rank. `None` means all nodes.
     pub fn placement(&self, fsm: &str, nodes: &[u64]) -> Option<Vec<u64>> {
         let before = self.placed(fsm)?;
         if before.iter().all(|node| nodes.contains(node)) {
@@ -348,7 +348,7 @@ pub(super) fn now_in_micros() -> u64 {
     now.unwrap_or_default().as_micros() as u64
 }
 
-/// The file that these chunks make, if it has the digest.
+/// Reassembles a plugin from its chunks. Returns `None` on a digest mismatch.
 pub(super) async fn plugin_file(
     repository: &Repository,
     digest: Hash,
@@ -368,7 +368,7 @@ struct Reader<'a> {
     sections: Sections,
     /// What is left of the last chunk.
     held: (Section, Bytes),
-    /// The repository's error, which says more than what the reader's user makes of it.
+    /// The repository's original error, which is more specific than the consumer's.
     failed: Option<Error>,
     runtime: &'a Handle,
     progress: &'a (dyn Fn(u64) + Sync),
@@ -400,7 +400,7 @@ impl SnapshotReader for Reader<'_> {
         Ok(bytes.split_to(length).to_vec())
     }
 
-    /// A saved state has sections, and no file to send.
+    /// Returns zero, because a backed-up state has no raw file.
     fn file_len(&self) -> u64 {
         0
     }

@@ -1,4 +1,4 @@
-//! The sets of fsms that a backup still has to cut, while links and fsms come and go.
+//! Tracks the sets of linked fsms that a backup must still save, while links and fsms change concurrently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use coracle_driver::directory::tenant_of;
 
 use super::links::linked_sets;
 
-/// Fsms with their [`Inventory::last_joined`], so that a set is another one after a removal or a new link.
+/// Fsms with their [`Inventory::last_joined`], so that a removal or a new link yields a different set.
 pub(super) type Set = BTreeMap<String, Option<u64>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Sets {
-    /// All fsms of the last look.
+    /// All fsms in the latest inventory.
     fsms: Option<Set>,
-    /// The pairs that may have been linked at some time since the first.
+    /// The pairs that may have been linked at any time since the first inventory.
     joined: BTreeSet<[String; 2]>,
     saved: BTreeSet<Set>,
 }
@@ -25,7 +25,8 @@ impl Sets {
         let within = ends.filter(|ends| ends.iter().all(|it| inventory.fsms.contains_key(*it)));
         self.joined.extend(within.map(|it| it.map(str::to_owned)));
         if let Some(before) = &self.fsms {
-            // The link may be gone again, so its other end is any of the tenant's that has a new number too.
+            // The link may already be gone, so assume that it joined any of the tenant's fsms whose number also
+            // changed.
             let mut firsts = BTreeMap::new();
             for (name, number) in &inventory.last_joined {
                 if before.get(name) != Some(&Some(*number)) {

@@ -19,17 +19,17 @@ use super::pieces::{self, Kind};
 use super::saved::plugin_file;
 use super::sets::{Set, Sets};
 
-/// Tries for one fsm, for one cut, and for the whole backup if a prune comes between. Each goes on from the chunks that are there.
+/// The maximum attempts for an fsm, a cut, or a backup interrupted by pruning. Retries reuse the stored chunks.
 const MAX_TRIES: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often cuts are taken, because new links join them or their fsms are removed.
+/// The maximum number of rounds of cuts. New links and removed fsms require another round.
 const MAX_ROUNDS: u32 = 3;
 
-/// Bytes of a plugin in one chunk.
+/// The chunk size for plugins.
 const PLUGIN_CHUNK_BYTES: usize = 1 << 20;
 
-/// A cluster, as a client or one of its nodes sees it.
+/// The cluster to back up, accessed through a client or from a node.
 pub trait Source: Sync {
     type Error: Display + Send;
 
@@ -37,7 +37,7 @@ pub trait Source: Sync {
 
     fn plugin(&self, digest: Hash) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
 
-    /// The pieces of a snapshot with all that was acknowledged by now.
+    /// Streams the pieces of a snapshot that includes all acknowledged commands.
     fn state(
         &self,
         fsm: &str,
@@ -50,17 +50,17 @@ pub trait Source: Sync {
         linked: &[String],
     ) -> impl Future<Output = Result<BoxStream<'static, Bytes>, Self::Error>> + Send;
 
-    /// Whether an error of [`plugin`](Self::plugin) says that no node has a sound file.
+    /// Whether an error from [`plugin`](Self::plugin) means that no node has an intact file.
     fn is_lost(_error: &Self::Error) -> bool {
         false
     }
 
-    /// An earlier backup has the file of a plugin that no node has.
+    /// Called when a plugin that the cluster could not provide is found in an earlier backup.
     fn found_plugin(&self, _digest: Hash, _file: Bytes) -> impl Future<Output = ()> + Send {
         async {}
     }
 
-    /// So many more bytes of states were read.
+    /// Reports additional bytes of state that were read.
     fn progress(&self, _bytes: u64) {}
 }
 
@@ -72,18 +72,18 @@ pub enum TakeError<E> {
     Repository(#[from] Error),
 }
 
-/// A backup that exists. It may lack fsms: one that stands still must not keep all others from being saved.
+/// A committed backup. It may lack fsms, because one stalled fsm must not prevent saving the others.
 #[derive(Debug)]
 pub struct Taken {
     pub id: String,
     pub manifest: Manifest,
     pub written_bytes: u64,
-    /// Plugins of which neither a node nor an earlier backup has a sound file.
+    /// Plugins for which neither a node nor an earlier backup has an intact file.
     pub lost_plugins: BTreeSet<Hash>,
 }
 
 impl Taken {
-    /// What the backup lacks, for people.
+    /// Describes what the backup lacks, if anything.
     pub fn lacks(&self) -> Option<String> {
         let (id, missing) = (&self.id, &self.manifest.missing);
         let Some((name, why)) = missing.first_key_value() else {
@@ -112,7 +112,7 @@ pub async fn take<S: Source>(
     take_after(source, repository, is_scheduled, how).await
 }
 
-/// Takes a backup, after reading so much of the repository back.
+/// Takes a backup, after verifying as much of the repository as `how` specifies.
 pub async fn take_after<S: Source>(
     source: &S,
     repository: &Repository,
@@ -185,7 +185,7 @@ impl<S: Source> Taking<'_, S> {
             let is_cut = link.from.as_ref().is_some_and(|it| !uncut.contains_key(it));
             link.is_open = is_cut && open.contains(&(&link.from, &link.name, &link.to));
         }
-        // The backup has all that was acknowledged by then, and perhaps nothing later.
+        // The backup is only guaranteed to include what was acknowledged before it began.
         inventory.time = began;
         let id = id_of(inventory);
         let written_bytes = self.writer.commit(&id, &self.manifest).await?;
@@ -197,7 +197,7 @@ impl<S: Source> Taking<'_, S> {
         })
     }
 
-    /// Takes the directory as it is now, with the files of new plugins. Earlier plugins stay, since a state may need them.
+    /// Refreshes the inventory and saves new plugins. Earlier plugins are kept, because a saved state may need them.
     async fn look(&mut self) -> Result<(), TakeError<S::Error>> {
         let mut inventory = self.source.inventory().await.map_err(TakeError::Source)?;
         self.forget_removed_tenants(&inventory);
@@ -222,7 +222,7 @@ impl<S: Source> Taking<'_, S> {
             inventory.plugins.entry(digest).or_insert(plugin);
         }
         self.sets.look(&inventory);
-        // A restore has no use for it.
+        // A restore does not need this.
         inventory.last_joined.clear();
         self.manifest.inventory = inventory;
         Ok(())
@@ -251,7 +251,7 @@ impl<S: Source> Taking<'_, S> {
     async fn plugin(&self, digest: Hash) -> Result<Option<Bytes>, TakeError<S::Error>> {
         let passing = match self.source.plugin(digest).await {
             Ok(file) if Hash::of(&file) == digest => return Ok(Some(file)),
-            // A node of 0.2.0 gives its file unchecked.
+            // Release 0.2.0 serves the file without verifying it.
             given => given.err().filter(|error| !S::is_lost(error)),
         };
         let earlier = self.earlier.backups.iter();
@@ -266,14 +266,15 @@ impl<S: Source> Taking<'_, S> {
         passing.map_or(Ok(None), |error| Err(TakeError::Source(error)))
     }
 
-    /// Saves the linked fsms, also those that were saved apart before a link joined them. Ends with a look.
+    /// Saves the linked fsms, including those saved separately before they were linked. Finally refreshes the
+    /// inventory.
     async fn save_sets(&mut self) -> Result<(), TakeError<S::Error>> {
         for _ in 0..MAX_ROUNDS {
             for set in self.sets.unsaved() {
                 self.save_set(&set).await?;
                 self.sets.mark_saved(set);
             }
-            // A token that was revoked meanwhile stays out, and so does an fsm that was removed.
+            // Refresh, to exclude tokens revoked and fsms removed in the meantime.
             self.look().await?;
             if self.sets.unsaved().is_empty() {
                 break;
@@ -300,7 +301,7 @@ impl<S: Source> Taking<'_, S> {
             tokio::time::sleep(RETRY_PAUSE).await;
             self.look().await?;
         }
-        // One that stands still must not leave all that are linked with it without a backup.
+        // Fall back to separate states, so that one stalled fsm does not leave its linked fsms without a backup.
         for name in set.keys() {
             self.manifest.states.remove(name);
             self.manifest.uncut.insert(name.clone(), why.clone());
@@ -345,7 +346,7 @@ impl<S: Source> Taking<'_, S> {
                 Err(TakeError::Repository(error)) => return Err(error.into()),
             };
             tokio::time::sleep(RETRY_PAUSE).await;
-            // This also ends the backup if it is the whole cluster that does not answer.
+            // This also aborts the backup if the whole cluster is unreachable.
             self.look().await?;
         }
         Ok(())

@@ -1,6 +1,6 @@
-//! Restores a backup on trial, one fsm after the other, and notes in its repository what came of that.
+//! Verifies a backup by test-restoring one fsm at a time, and records the result in the repository.
 //!
-//! No entry is applied, so no timer fires and nothing leaves the instance.
+//! No entry is applied, so no timer fires and there are no external effects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use super::founding::Founding;
 use super::links::{continues, linked_sets};
 use super::saved::{Saved, SavedFsm};
 
-/// Where plugins are started.
+/// Provides the runtime for test restores.
 pub trait Scratch {
-    /// What runs this fsm, whose plugin has this file; none if there is no memory or disk for it now.
+    /// Returns a runtime for the fsm and its plugin `file`, or `None` if memory or disk space is insufficient.
     fn machines(
         &mut self,
         fsm: (&str, &SavedFsm),
@@ -32,15 +32,15 @@ pub trait Scratch {
     ) -> Result<Option<Arc<dyn Machines>>, String>;
 }
 
-/// What was found of one fsm.
+/// The verification result of one fsm.
 #[derive(Debug, Clone, Serialize)]
 pub struct Found {
     pub index: u64,
-    /// Why it was not compared.
+    /// The reason why the state was not compared, if any.
     pub unverified: Option<String>,
 }
 
-/// One backup on trial. All of this blocks, and needs the stack of machines.
+/// Test-restores backups. All methods block, and need a stack large enough to run guests.
 pub struct Verifier<'a> {
     pub contents: &'a Contents,
     pub scratch: &'a mut dyn Scratch,
@@ -48,26 +48,26 @@ pub struct Verifier<'a> {
     pub progress: &'a (dyn Fn(u64) + Sync),
 }
 
-/// What came of a trial.
+/// The result of a test restore.
 #[derive(Debug)]
 pub struct Verdict {
     pub fsms: Result<BTreeMap<String, Found>, BackupError>,
-    /// If it has failed, whether that says anything of the backup, rather than of this machine.
+    /// Whether a failure is due to the backup rather than to this machine.
     pub is_conclusive: bool,
-    /// Why the repository does not know of it.
+    /// The error, if the result could not be recorded in the repository.
     pub unnoted: Option<Error>,
 }
 
-/// What keeps a trial from saying that the backup restores, or that it does not.
+/// Conditions that make a test restore inconclusive.
 #[derive(Debug, Default)]
 struct Doubts {
     lacks_memory: bool,
-    /// The failure is one of this machine.
+    /// Whether the failure is due to this machine.
     is_local: bool,
 }
 
 impl Verifier<'_> {
-    /// The part that is wanted of the backup with this id.
+    /// Verifies the backup `id`, or only its part in `scope`.
     pub fn verify(&mut self, id: &str, scope: Option<Scope>) -> Verdict {
         let (contents, mut doubts) = (self.contents, Doubts::default());
         let backup = contents.survey.get(id);
@@ -90,7 +90,7 @@ impl Verifier<'_> {
                 unnoted: None,
             };
         };
-        // A newer release may well restore it.
+        // A newer release may be able to restore a backup with unknown features.
         doubts.is_local |= !backup
             .manifest
             .inventory
@@ -105,7 +105,8 @@ impl Verifier<'_> {
             }
             Err(_) => None,
         };
-        // The first damaged file ends a restore. The next backup has to know all, and which have become sound again.
+        // A restore stops at the first corrupt file. The next backup needs to know all of them, and which were
+        // repaired.
         let has_damage = matches!(&fsms, Err(BackupError::Repository(it)) if it.is_of_a_file());
         let repository = &contents.repository;
         let noted = self.runtime.block_on(async {
@@ -149,7 +150,7 @@ impl Verifier<'_> {
                 http,
             }];
             match Founding::of(saved, &sizes, "verify".into(), founders) {
-                // That is about the machine and the moment of a real restore.
+                // A clock error concerns the restoring machine, not the backup.
                 Ok(_) | Err(BackupError::Clock { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -159,7 +160,7 @@ impl Verifier<'_> {
 
     /// Repeats the check of each cut, from the states themselves.
     fn check_links(&self, saved: &Saved) -> Result<(), BackupError> {
-        // An earlier command line lists no links, so the receivers are asked too. Only their links come with a generation.
+        // Backups by an earlier CLI list no links, so also read them from the receivers. Only those have a generation.
         let mut links = Vec::from_iter(saved.open_links().map(|it| (it.clone(), None::<u64>)));
         let is_cut = |it: &str| saved.fsms.contains_key(it) && !saved.uncut.contains_key(it);
         for name in saved.possibly_linked().filter(|it| is_cut(it)) {
@@ -193,7 +194,7 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Restores one fsm, and answers why it was not compared, if so.
+    /// Restores one fsm. Returns the reason if its state could not be compared.
     fn restore_fsm(
         &mut self,
         saved: &Saved,

@@ -10,29 +10,29 @@ use coracle_driver::fsm::{Extents, SnapshotHeader, read_rows};
 use coracle_driver::{Section, SnapshotReader};
 use coracle_log::SnapshotStream;
 
-/// Bytes of a plain row beside its key and its value.
+/// The framing overhead of a plain row.
 const ROW_FRAME_BYTES: u64 = 13;
 
-/// The layers of a snapshot: the lowest first, and nothing of them read yet.
+/// Unread readers for a snapshot's layers, lowest first.
 pub(crate) type Layers = Vec<Box<dyn SnapshotReader>>;
 
 /// A snapshot that is read once, in bounded memory. The same snapshot always gives the same bytes.
 #[derive(Debug)]
 pub(crate) struct Whole {
     pub(crate) header: SnapshotHeader,
-    /// About so many bytes its file has.
+    /// The approximate size of the output file.
     pub(crate) bytes: u64,
     layers: Layers,
     store: Option<Arc<dyn Store>>,
 }
 
 impl Whole {
-    /// `store` opens linked rows.
+    /// Prepares to flatten `layers`. `store` opens linked table files.
     pub(crate) fn of(layers: Layers, store: Option<Arc<dyn Store>>) -> anyhow::Result<Self> {
         let top = layers.last().context("the snapshot has no layer")?;
         let mut header = SnapshotHeader::decode(top.header())?;
         if let Some(image) = &mut header.image {
-            // The count of pages stays an upper bound, which only has the next whole file written sooner.
+            // The page count stays an upper bound, which only makes the next full snapshot happen sooner.
             image.layers = 1;
         }
         let linked = header.rows.iter().filter(|_| !top.files().is_empty());
@@ -48,7 +48,7 @@ impl Whole {
         })
     }
 
-    /// Gives the bytes of the sections that its header names, in their order. Pages come in whole extents. Blocks.
+    /// Passes the snapshot's sections to `give` in order, with pages in whole extents. Blocks.
     pub(crate) fn sections(
         mut self,
         give: &mut dyn FnMut(Section, &[u8]) -> anyhow::Result<()>,
@@ -75,14 +75,14 @@ impl Whole {
                 give(Section::Pages, &extent)?;
             }
         }
-        // Only at its end does a layer check its digest.
+        // A layer verifies its digest only when read to the end.
         for layer in &mut self.layers {
             while !layer.read(Section::Pages, usize::MAX)?.is_empty() {}
         }
         Ok(())
     }
 
-    /// Writes it as a file, and answers the digest in the trailer. Blocks.
+    /// Writes the snapshot file to `out`, and returns the digest in its trailer. Blocks.
     pub(crate) fn write(self, out: &mut dyn Write) -> anyhow::Result<Digest> {
         let (header, mut made) = (&self.header, Vec::new());
         let mut file =

@@ -17,36 +17,36 @@ use super::{BootstrapError, ClusterSecret, asked_at};
 use crate::address::{listen, listener_for};
 use crate::api::{ApiError, Service};
 
-/// Questions at once, and as many that wait to be accepted.
+/// The maximum number of concurrent requests, and the listen backlog.
 const MAX_QUESTIONS: u32 = 32;
 
-/// How long a connection may take to be made, and a question to arrive on it.
+/// The timeout for connecting and for receiving a request.
 pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the cluster may take to decide.
 pub(super) const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pause after a connection could not be accepted, as for want of files.
+/// The delay after an accept error, such as running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
-/// A ticket is used at once. Short-lived ones do not fill the directory while a node tries in vain.
+/// The lifetime of a ticket. It is short, so that repeated failed joins do not fill the directory.
 const TICKET_SECONDS: u64 = 30;
 
-/// How far this node has come.
+/// This node's bootstrap state.
 #[derive(Debug, Clone)]
 pub enum Standing {
-    /// With the node that is to found the cluster.
+    /// The node has no data. Contains the address of the designated founder.
     Empty(Address),
     Starting,
     Serving(Weak<dyn Service>),
 }
 
-/// Answers until it is dropped.
+/// The bootstrap server, which runs until it is dropped.
 #[derive(Debug)]
 pub struct Answerer(watch::Sender<Standing>);
 
 impl Answerer {
-    /// Begins to answer for the node that announces `own`. It is taken to be starting until it is known to be empty.
+    /// Starts the server for the node that announces `own`. It reports `Starting` until the node is known to be empty.
     pub async fn start(own: &Address, secret: ClusterSecret) -> Result<Self, BootstrapError> {
         let address = listener_for(&asked_at(own));
         let listener = listen(&address, MAX_QUESTIONS).await;
@@ -108,7 +108,7 @@ async fn serve(
     channel.answer(&answer).await
 }
 
-/// A member at the same address has forgotten what it promised, so it goes before the new node comes.
+/// Issues a ticket. An existing member at the same address has lost its Raft state, so it is removed first.
 async fn admit(service: Arc<dyn Service>, question: &Question) -> Result<Answer, ApiError> {
     let deadline = Instant::now() + DECISION_TIMEOUT;
     let list = Arc::clone(&service).members().await?;

@@ -19,10 +19,10 @@ use crate::init::{self, Addresses};
 use crate::join::{JoinFailure, Joiner, NodeFolder, Wanted};
 use crate::ticket::Ticket;
 
-/// The pause between two rounds of questions. They go on until the node is stopped.
+/// The delay between rounds of requests. There is no retry limit.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a member of a living cluster has to call. Members dial one another at least every 1.5 s.
+/// How long to listen for a member of an existing cluster. Members dial each other at least every 1.5 s.
 const LISTENING_TIME: Duration = Duration::from_secs(3);
 
 /// A node that has no configuration yet.
@@ -30,14 +30,14 @@ const LISTENING_TIME: Duration = Duration::from_secs(3);
 pub struct Newcomer<'a> {
     pub folder: &'a Path,
     pub own: &'a Address,
-    /// The list that all nodes are given. A node that is not on it can only join.
+    /// The peer list shared by all nodes. An unlisted node can only join.
     pub peers: &'a [Address],
     pub secret: &'a ClusterSecret,
     pub answerer: &'a Answerer,
 }
 
 impl Newcomer<'_> {
-    /// Lays the folder out, and answers the node's id. `waits` is told whenever the reasons to wait change.
+    /// Joins or founds a cluster, and returns the node's id. Calls `waits` whenever the reasons for waiting change.
     pub async fn settle(&self, waits: impl Fn(&str)) -> Result<u64, BootstrapError> {
         let begun = self.folder.join("node.key").exists() && is_unused(&self.folder.join("data"));
         if !begun && !is_unused(self.folder) {
@@ -58,7 +58,7 @@ impl Newcomer<'_> {
         }
     }
 
-    /// One peer after the other: an answer that was still being made could remove this node when it has joined.
+    /// Queries the peers sequentially. A concurrent request could remove this node just after it has joined.
     async fn round(&self, reasons: &mut Vec<String>) -> Result<Option<u64>, BootstrapError> {
         let first = self.peers.first().unwrap_or(self.own);
         for peer in self.peers.iter().filter(|peer| *peer != self.own) {
@@ -66,7 +66,7 @@ impl Newcomer<'_> {
                 return Ok(Some(node));
             }
         }
-        // A peer that is silent may have the cluster's data.
+        // An unresponsive peer may have the cluster's data.
         if !reasons.is_empty() {
             return Ok(None);
         }
@@ -91,7 +91,7 @@ impl Newcomer<'_> {
         self.turn_to(&caller, first, reasons).await
     }
 
-    /// A node that dials this one's address, which no list need name: its cluster may have grown since.
+    /// Listens for a node that dials this address. It may be unlisted, because the cluster may have grown.
     async fn caller(&self) -> Result<Option<Address>, BootstrapError> {
         let address = listener_for(self.own);
         let socket = async { UdpSocket::bind(to_bind(&address).await?).await }.await;
@@ -104,7 +104,7 @@ impl Newcomer<'_> {
             .map(|it| canonical(it).into()))
     }
 
-    /// Joins with the help of one node, or adds why not. One that is empty too, and agrees on the `first`, is no reason.
+    /// Tries to join through `peer`, or adds a reason to wait. An empty peer that agrees on `first` adds none.
     async fn turn_to(
         &self,
         peer: &Address,
@@ -144,7 +144,7 @@ impl Newcomer<'_> {
         let quic = self.own.to_string();
         let asked = timeout(2 * GREETING_TIMEOUT + DECISION_TIMEOUT, async {
             let channel = Channel::open(stream, self.secret, Side::Asks).await?;
-            // The peer knows the secret. Its answer may remove this node's old id, and then nobody dials here any more.
+            // Remember this authenticated peer: it may now remove this node's old id, after which no member dials here.
             if !self.peers.contains(peer) {
                 fs::create_dir_all(self.folder)?;
                 fs::write(self.folder.join(HEARD_MEMBER), format!("{peer}\n"))?;
@@ -191,7 +191,7 @@ impl Newcomer<'_> {
     }
 }
 
-/// To the first address of the name that answers.
+/// Connects to the first resolved address that accepts.
 async fn connect(address: &Address) -> io::Result<TcpStream> {
     let mut failure = io::ErrorKind::AddrNotAvailable.into();
     for found in address.resolve().await.map_err(io::Error::other)? {

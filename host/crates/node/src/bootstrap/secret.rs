@@ -6,10 +6,10 @@ use ring::{aead, hkdf, hmac};
 
 use crate::access;
 
-/// Whoever reaches a node can try guesses offline, so a password will not do.
+/// The minimum length of a secret. Anyone who can reach a node can test guesses offline, so a password is too weak.
 const MIN_CHARACTERS: usize = 32;
 
-/// Different characters that a secret has at least, or it could be guessed. Random hex digits have fewer once in a trillion times.
+/// The minimum number of distinct characters. Random hex digits fail this check once in a trillion times.
 const MIN_DIFFERENT: usize = 6;
 
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +26,7 @@ impl ClusterSecret {
         will_do.then(|| Self(text.to_owned())).ok_or(WeakSecret)
     }
 
-    /// The token of the first admin of a cluster that is founded with it.
+    /// Derives the first admin token of a cluster founded with this secret.
     pub fn admin_token(&self) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
         let tag = hmac::sign(&key, b"coracle admin 1");
@@ -37,7 +37,7 @@ impl ClusterSecret {
         )
     }
 
-    /// The key of the connection that began with these bytes.
+    /// Derives a connection's key from both greetings.
     pub(super) fn key(&self, greetings: &[u8]) -> aead::LessSafeKey {
         let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, greetings).extract(self.0.as_bytes());
         let expanded = extracted.expand(&[b"coracle bootstrap 1"], &aead::CHACHA20_POLY1305);

@@ -1,4 +1,4 @@
-//! Settings for a configuration that the node has written itself, in a volume where nobody can edit it.
+//! Overrides for a generated configuration file that operators cannot edit, such as one in a container volume.
 
 use std::path::{Path, PathBuf};
 
@@ -11,10 +11,10 @@ use crate::{access, text};
 
 const EFFECTIVE: &str = "effective.toml";
 
-/// What the cluster has given the node.
+/// The keys that define the node's identity and cannot be overridden.
 const IDENTITY: [&str; 5] = ["cluster", "node", "joined", "peers", "data_dir"];
 
-/// A configuration with nothing but what it must have.
+/// A minimal valid configuration.
 const LEAST: &str = r#"
 cluster = "c"
 node = 1
@@ -24,12 +24,12 @@ tls = { cert = "node.crt", key = "node.key", ca = "ca.crt" }
 peers = [{ id = 1, quic = "node:7400", http = "node:7401" }]
 "#;
 
-/// A part of a configuration.
+/// A partial configuration.
 #[derive(Debug)]
 pub struct Settings(Table);
 
 impl Settings {
-    /// They are tried at once: a node that joined and then could not start would be a member all the same.
+    /// Parses and validates the overrides early, because a node that joins but cannot start is still a member.
     pub fn new(text: &str) -> Result<Self, BootstrapError> {
         let settings = Self(table(text)?);
         if let Some(key) = IDENTITY.iter().find(|key| settings.0.contains_key(**key)) {
@@ -39,7 +39,8 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Writes a copy of a configuration file with them, and answers it. The file stays, so that they can be taken back.
+    /// Writes a copy of `path` with the overrides, and returns its path. The original is kept, so that they are
+    /// reversible.
     pub fn beside(&self, path: &Path) -> Result<PathBuf, BootstrapError> {
         let failed = |source| BootstrapError::Copy {
             path: path.into(),

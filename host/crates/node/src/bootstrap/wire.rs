@@ -1,11 +1,11 @@
-//! One question and one answer over TCP, which only those can read or write who have the secret.
+//! The bootstrap protocol: one request and one response over TCP, encrypted with the cluster secret.
 //!
 //! ```text
 //! both at once:   u8 version | 32 random bytes
 //! then in turn:   u16 length, big-endian | postcard, sealed with ChaCha20-Poly1305
 //! ```
 //!
-//! The key is derived from the secret and both greetings, so nothing that was recorded counts on another connection.
+//! The key is derived from the secret and both greetings, which prevents replay on another connection.
 
 use std::io;
 
@@ -21,24 +21,24 @@ const VERSION: u8 = 1;
 
 type Greeting = [u8; 33];
 
-/// A node says that its folder is empty.
+/// The request of a node with an empty directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Question {
-    /// What it announces.
+    /// The sender's announced peer address.
     pub(crate) quic: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// So is that of the node that was asked, whose list of peers begins with this one.
+    /// The responder is also empty. Contains the first address in its peer list.
     Empty(String),
-    /// It belongs to a cluster, and does not serve yet.
+    /// The responder belongs to a cluster, but is not serving yet.
     Starting,
     /// This member has the address, and still answers.
     Taken(u64),
     /// This member had the address, and is being removed.
     Removing(u64),
-    /// The cluster cannot decide now. The reason is only shown.
+    /// The cluster is unavailable. The reason is for display only.
     Unavailable(String),
     Ticket(String),
 }
@@ -62,13 +62,13 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// Each side sends once under a key.
+    /// Returns the side's fixed nonce. This is safe because each side sends only one message per key.
     fn nonce(self) -> Nonce {
         Nonce::assume_unique_for_key([self as u8; NONCE_LEN])
     }
 }
 
-/// A connection on which both have greeted.
+/// A connection that has completed the handshake.
 pub(super) struct Channel<S> {
     stream: S,
     key: LessSafeKey,
@@ -104,7 +104,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     pub(super) async fn question(&mut self) -> Result<Question, WireError> {
         let question = self.read(Side::Asks).await;
         if matches!(question, Err(WireError::OtherSecret)) {
-            // No key opens this, so the other side finds the same.
+            // An empty message never decrypts, so the peer also detects the mismatch.
             self.write(&[]).await?;
         }
         question

@@ -1,6 +1,6 @@
-//! What no fsm may ask for, whoever creates it: a guest without end would hold a processor of every node.
-//! Operators lower or raise it (`ceilings.*`). It is checked when an fsm is created and when its limits are
-//! raised, and never otherwise: what is in a log was allowed then.
+//! Upper bounds on fsm limits, which operators can adjust with `ceilings.*`. Without them, a looping guest could occupy
+//! a processor on every node. They are checked only when an fsm is created or its limits are raised, because limits
+//! already in a log were valid when written.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,7 @@ use coracle_contract::Limits;
 use super::check::MAX_COMMAND_BYTES as MAX_MESSAGE_BYTES;
 use super::new_fsm_limits;
 
-/// The ceilings of a node that sets none. A unit of fuel is an instruction or so; a thousand million of
-/// them take a second at most.
+/// The default ceilings. A unit of fuel is about one instruction, and a billion take at most a second.
 const CEILINGS: Limits = Limits {
     memory_bytes: 4 << 30,
     table_elements: 10_000_000,
@@ -29,7 +28,7 @@ const CEILINGS: Limits = Limits {
     store_bytes: 256 << 30,
 };
 
-/// What an operator may raise them to.
+/// The highest ceilings that an operator can configure.
 const HIGHEST: Limits = Limits {
     command_fuel: MAX_FUEL,
     query_fuel: MAX_FUEL,
@@ -40,13 +39,13 @@ const HIGHEST: Limits = Limits {
 
 const MAX_FUEL: u64 = 1_000_000_000_000;
 
-/// The most that an operator may allow of a limit.
+/// Returns the highest configurable ceiling for a limit.
 pub(crate) fn highest(name: &str) -> u64 {
     let found = HIGHEST.by_name().find(|(known, _)| *known == name);
     found.map_or(0, |(_, most)| most)
 }
 
-/// These limits, as far as a node that sets no ceilings allows them.
+/// Clamps `limits` to the default ceilings.
 pub fn within_ceilings(limits: Limits) -> Limits {
     let lowered = above(&limits, &CEILINGS).map(|(name, _, most)| (name.to_owned(), most));
     limits.with(&lowered.collect()).unwrap_or(CEILINGS)
@@ -58,12 +57,12 @@ fn stored(section: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, Stri
 }
 
 impl super::Config {
-    /// The limits of an fsm whose creator asks for none.
+    /// Returns the default limits of a new fsm.
     pub(crate) fn default_limits(&self) -> Result<Limits, String> {
         self.defaults_on(new_fsm_limits())
     }
 
-    /// These limits, lowered to the ceilings that are written down, but for the defaults that are.
+    /// Clamps `built_in` to the configured ceilings, then applies the configured defaults.
     pub(crate) fn defaults_on(&self, built_in: Limits) -> Result<Limits, String> {
         let written = stored(&self.ceilings)?;
         let lowered = built_in
@@ -73,9 +72,9 @@ impl super::Config {
         built_in.with(&changes).map_err(|error| error.to_string())
     }
 
-    /// The most that may be asked for.
+    /// Returns the effective ceilings.
     pub(super) fn ceilings(&self) -> Result<Limits, String> {
-        // Who makes a limit the default allows it, unless a ceiling is written down as well.
+        // A configured default raises its ceiling, unless that ceiling is also configured.
         let defaults = self.default_limits().unwrap_or(CEILINGS);
         let raised = above(&defaults, &CEILINGS).map(|(name, value, _)| (name.to_owned(), value));
         let mut raised: BTreeMap<_, _> = raised.collect();
@@ -88,8 +87,8 @@ impl super::Config {
         }
     }
 
-    /// Says which default limit is above a ceiling that is written down. One that no fsm can have is refused when an fsm is
-    /// created: a node whose file has it has always started.
+    /// Fails if a default limit exceeds an explicitly configured ceiling. Other excessive defaults fail only at fsm
+    /// creation, because nodes with such a configuration have always been able to start.
     pub(super) fn check_defaults(&self, defaults: &Limits) -> Result<(), String> {
         let written = stored(&self.ceilings)?;
         let is_free = |(name, _): &(&str, u64)| !written.contains_key(*name);
@@ -104,15 +103,15 @@ impl super::Config {
         self.ceilings().unwrap_or(CEILINGS)
     }
 
-    /// The most bytes that a snapshot of a new fsm may have.
+    /// Returns the maximum snapshot size of a new fsm.
     pub(crate) fn max_snapshot_bytes(&self) -> u64 {
         self.most_limits().snapshot_bytes
     }
 
-    /// Says which limit is more than any fsm may have, and more than this one `had`.
+    /// Checks that no limit exceeds both its ceiling and its previous value in `had`.
     ///
     /// # Errors
-    /// Its name, its value and the most that may be asked for.
+    /// Returns a message with the limit's name, value and ceiling.
     pub fn check_limits(&self, limits: &Limits, had: Option<&Limits>) -> Result<(), String> {
         may_have(limits, had, &self.ceilings()?)
     }
@@ -140,7 +139,7 @@ fn too_much((name, value, most): (&str, u64, u64)) -> String {
     format!("{}: {value} is more than {most}", Limits::public_name(name))
 }
 
-/// The limits that are more than `most`: name, value and the most.
+/// Yields `(name, value, maximum)` for each limit that exceeds `most`.
 fn above(limits: &Limits, most: &Limits) -> impl Iterator<Item = (&'static str, u64, u64)> {
     let asked = limits.by_name().zip(most.by_name());
     let asked = asked.map(|((name, value), (_, most))| (name, value, most));

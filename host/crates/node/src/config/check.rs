@@ -1,4 +1,4 @@
-//! What the types cannot say.
+//! Validates the configuration constraints that its types cannot express.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,32 +8,32 @@ use coracle_transport::MIN_BULK_RATE;
 
 use super::{Config, Listen};
 
-/// Nodes of a cluster.
+/// The maximum number of nodes in a cluster.
 const MAX_NODES: usize = coracle_driver::directory::MAX_CLUSTER_NODES;
-/// What stands around a command in an entry, a frame of the transport or a forwarded call.
+/// The framing overhead of a command in a log entry, transport frame or forwarded call.
 const FRAMING_BYTES: u64 = 64 << 10;
-/// A larger command could be appended, but never be sent to another node: its group would stand
-/// still for good.
+/// The maximum command size. A larger command could be appended but never replicated, stalling its group permanently.
 pub(super) const MAX_COMMAND_BYTES: u64 = coracle_transport::MAX_FRAME_BYTES as u64 - FRAMING_BYTES;
 /// Longest name of a zone, as for a label of Kubernetes.
 const MAX_ZONE_BYTES: usize = 63;
 /// Largest plugin.
 const MAX_PLUGIN_BYTES: u64 = 256 << 20;
-/// The election timeout must leave room for heartbeats that are lost.
+/// The minimum heartbeats per election timeout, which allows for lost heartbeats.
 const HEARTBEATS_PER_ELECTION: u64 = 3;
-/// A cluster that waits longer for a leader is down for whoever uses it.
+/// The maximum election timeout. A longer one would amount to an outage.
 const MAX_ELECTION_TIMEOUT_MS: u64 = 600_000;
-/// Clocks are compared no finer, and beyond a day certificates are not valid yet.
+/// The valid clock offsets. Clock comparison is no more precise, and beyond a day new certificates are not yet valid.
 const CLOCK_OFFSET_MS: RangeInclusive<u64> = 100..=86_400_000;
-/// Most that may be under way to a peer, in messages or bytes.
+/// The maximum value of a flow control setting, in messages or bytes.
 const MAX_FLOW: u64 = 1 << 30;
 /// Largest ballast; it is written in full.
 const MAX_BALLAST_BYTES: u64 = 1 << 40;
 
-/// With much less, a history point by itself would be too much to repeat, and no fsm would ever sleep.
+/// The minimum freeze threshold. Far below it, a history point alone would be too much to replay, so no fsm would
+/// sleep.
 const MIN_FREEZE_BYTES: u64 = 64 << 10;
 
-/// Each flush makes a file, and its fsm waits for that.
+/// The valid flush thresholds. Each flush creates a file and blocks its fsm.
 const FLUSH_BYTES: RangeInclusive<u64> = 16 << 10..=1 << 30;
 
 /// One key and what is wrong with its value.
@@ -67,7 +67,7 @@ pub(super) fn check(config: &Config) -> Result<(), Wrong> {
     fsm_limits(config)
 }
 
-/// A browser names the scheme, the host and an unusual port, and nothing else would ever match.
+/// Checks that each origin has the form that browsers send: a scheme, a host and only a non-default port.
 fn origins(config: &Config) -> Result<(), Wrong> {
     let is_origin = |text: &str| {
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "-._:[]".contains(it);
@@ -212,7 +212,7 @@ fn zones(config: &Config) -> Result<(), Wrong> {
     }
 }
 
-/// Reads the name of a zone.
+/// Validates a zone name.
 pub fn zone_name(name: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
     if (1..=MAX_ZONE_BYTES).contains(&name.len()) && name.chars().all(is_plain) {

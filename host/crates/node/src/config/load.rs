@@ -1,4 +1,4 @@
-//! From a file to a checked configuration. Every error names file, line and key.
+//! Loads and validates a configuration file. Errors name the file, line and key.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,36 +12,36 @@ use toml::de::{DeTable, DeValue};
 use super::{Config, check};
 use crate::{access, text};
 
-/// Largest file read.
+/// The maximum size of a configuration file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Why a file is no configuration.
+/// An error from loading a configuration file.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// It is too large to be one.
+    /// The file exceeds the size limit.
     #[error("{} is larger than a configuration, which has at most {MAX_FILE_BYTES} bytes", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
     },
-    /// Something in it is wrong.
+    /// The file's contents are invalid.
     #[error("{}", Shown(path, *line, message, text))]
     Invalid {
         /// The file.
         path: PathBuf,
-        /// The line, from 1; 0 if it is about something that is not there.
+        /// The 1-based line number, or 0 if no line applies.
         line: usize,
-        /// The line itself.
+        /// The text of the line.
         text: String,
-        /// What is wrong.
+        /// A description of the problem.
         message: String,
     },
 }
@@ -76,7 +76,7 @@ impl Config {
         Self::parse(&text, path)
     }
 
-    /// Reads and checks the configuration in a text that is said to be at `path`.
+    /// Parses and validates `text` as if it had been read from `path`.
     ///
     /// # Errors
     ///
@@ -118,7 +118,7 @@ fn invalid(path: &Path, text: &str, span: Option<Range<usize>>, message: String)
     }
 }
 
-/// The settings that a file names; a list is one.
+/// Returns the names of the settings in a file. A list counts as one setting.
 fn names(text: &str) -> BTreeSet<String> {
     let Ok(table) = text.parse::<toml::Table>() else {
         return BTreeSet::new();
@@ -137,7 +137,7 @@ fn names(text: &str) -> BTreeSet<String> {
     names
 }
 
-/// Where the value of a key like `raft.heartbeat_ms` or `peers.1.quic` is, or its parent.
+/// Returns the span of a key such as `raft.heartbeat_ms` or `peers.1.quic`, or of its nearest ancestor.
 fn find(text: &str, key: &str) -> Option<Range<usize>> {
     let table = DeTable::parse(text).ok()?;
     let mut found = None;

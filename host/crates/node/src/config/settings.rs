@@ -1,5 +1,4 @@
-//! Settings by name: `raft.heartbeat_ms`. Which there are, which may change while the node runs,
-//! and what they are set to.
+//! Reads and changes settings by their dotted names, such as `raft.heartbeat_ms`.
 
 use std::collections::BTreeMap;
 
@@ -38,13 +37,13 @@ pub(crate) fn is_hot(key: &str) -> bool {
     HOT.contains(&key) || MORE_HOT.contains(&key)
 }
 
-/// A name is taken for a misspelt other one if so few letters differ.
+/// The maximum edit distance for suggesting another name.
 const MAX_TYPOS: usize = 4;
 
 /// Why a setting was not changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
-    /// There is none of this name.
+    /// No setting has this name.
     #[error("there is no setting {key}{}", suggestion(.closest.as_deref()))]
     Unknown {
         /// The name.
@@ -52,7 +51,7 @@ pub enum SettingError {
         /// The name that was probably meant.
         closest: Option<String>,
     },
-    /// It is read when the node starts.
+    /// The setting is read only at startup.
     #[error(
         "{key} cannot change while the node runs: set it in the node's configuration file and \
          restart the node"
@@ -61,14 +60,14 @@ pub enum SettingError {
         /// The name.
         key: String,
     },
-    /// The value is none for it.
+    /// The value is invalid for the setting.
     #[error("{key}: {value}: {reason}")]
     Invalid {
         /// The name.
         key: String,
         /// The value.
         value: String,
-        /// Why not.
+        /// The reason why the value is invalid.
         reason: String,
     },
 }
@@ -89,10 +88,10 @@ impl Config {
         settings
     }
 
-    /// This configuration with one setting changed, checked as a whole.
+    /// Returns a validated copy of this configuration with one setting changed.
     ///
     /// # Errors
-    /// If there is no such setting, it needs a restart, or the value is none for it.
+    /// Fails if the setting is unknown or needs a restart, or if the value is invalid.
     pub fn with_setting(&self, key: &str, value: &Value) -> Result<Self, SettingError> {
         if !is_hot(key) {
             let settings = self.settings();
@@ -121,7 +120,7 @@ impl Config {
     }
 }
 
-/// A value as it is written on a command line: a number or a word needs no quotes.
+/// Parses a command-line value as TOML, falling back to a plain string.
 pub fn parse_value(text: &str) -> Value {
     let line = format!("value = {text}");
     let parsed = line
@@ -162,14 +161,14 @@ fn put(table: &mut Table, key: &str, value: Value) {
     }
 }
 
-/// The name that differs least, if it is near enough.
+/// Returns the most similar name within `MAX_TYPOS` edits.
 fn closest<'a>(key: &str, names: impl Iterator<Item = &'a str>) -> Option<String> {
     let near = names.map(|name| (distance(key, name), name));
     let (typos, name) = near.min()?;
     (typos <= MAX_TYPOS).then(|| name.to_owned())
 }
 
-/// How many letters must be put in, taken out or changed (Levenshtein).
+/// Returns the Levenshtein distance between `a` and `b`.
 pub fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

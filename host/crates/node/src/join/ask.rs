@@ -1,4 +1,4 @@
-//! The new node's side of joining: it asks the cluster of its ticket to be let in.
+//! The client side of the join protocol.
 
 use std::net::SocketAddr;
 use std::time::SystemTime;
@@ -47,19 +47,19 @@ pub enum JoinFailure {
 #[derive(Debug, Clone)]
 pub struct Joiner {
     pub ticket: Ticket,
-    /// The folder in which it will live.
+    /// The new node's directory.
     pub folder: NodeFolder,
-    /// Its name, if it shall have one.
+    /// The node's optional name.
     pub name: Option<String>,
-    /// Its zone if it shall have one, and `raft.commit_zones`.
+    /// The node's optional zone, and its `raft.commit_zones`.
     pub zone: Option<(String, Option<u64>)>,
-    /// What was said of its addresses.
+    /// The address options from the operator.
     pub wanted: Wanted,
 }
 
 impl Joiner {
-    /// Joins: asks the addresses of the ticket one after the other, and lays out the folder. Answers the
-    /// id of the new node. `waits` is told if it has to wait for names to resolve.
+    /// Tries the ticket's addresses in turn, writes the node's directory and returns the new node id. Calls `waits` if
+    /// it has to wait for DNS.
     ///
     /// # Errors
     ///
@@ -87,7 +87,7 @@ impl Joiner {
             });
             let answer = match asked.await {
                 Ok(bytes) => decode_answer(&bytes).map_err(JoinFailure::Answer)?,
-                // The next may have been started with the new release.
+                // The next node may already run the new release.
                 Err(error @ JoinError::Outdated { .. }) => {
                     outdated = Some(error);
                     continue;
@@ -120,7 +120,7 @@ impl Joiner {
         })
     }
 
-    /// Where the cluster is. While no name of the ticket resolves this waits, and says once why.
+    /// Resolves the ticket's addresses, retrying until one resolves or the ticket expires. Reports the wait once.
     async fn find_cluster(&self, waits: impl FnOnce(&str)) -> Result<Vec<SocketAddr>, JoinFailure> {
         let mut waits = Some(waits);
         loop {

@@ -54,7 +54,7 @@ impl NodeFolder {
         let folder = Self(path.to_owned());
         if folder.has_joined() {
             let authority = crate::text::read(&path.join("ca.crt")).unwrap_or_default();
-            // A node may be started with the same ticket for ever, though the cluster has another authority by now.
+            // Compare only the name: a node may keep starting with the same ticket after a CA rotation.
             let name = certificate_name(&authority);
             if name.is_ok_and(|name| name.cluster.as_str() == ticket.cluster) {
                 return Ok(folder);
@@ -76,7 +76,7 @@ impl NodeFolder {
         self.config().exists()
     }
 
-    /// Its configuration file.
+    /// Returns the path of the configuration file.
     pub fn config(&self) -> PathBuf {
         self.0.join(CONFIGURATION)
     }
@@ -105,7 +105,7 @@ impl NodeFolder {
         Ok(request)
     }
 
-    /// Writes the node's files. The configuration comes last, because with it the node has joined.
+    /// Writes the node's files. The configuration is written last, because it marks the join as complete.
     pub(crate) fn lay_out(
         &self,
         admission: &Admission,

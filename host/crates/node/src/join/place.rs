@@ -1,4 +1,4 @@
-//! Where a new node listens and what it announces, from as little as its operator has said.
+//! Derives a new node's listen and announced addresses from the operator's options.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
@@ -11,7 +11,7 @@ use crate::config::Listen;
 const FIRST_PORT: u16 = 7400;
 const LAST_PORT: u16 = 7498;
 
-/// Why a new node cannot be where it is to be.
+/// An error in a new node's addresses.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
     #[error("cannot listen on {address}: {reason}: choose another with {option}")]
@@ -41,14 +41,14 @@ pub enum PlaceError {
     Family { listen: Address, announced: Address },
 }
 
-/// What the operator has said.
+/// The operator's address options.
 #[derive(Debug, Clone, Default)]
 pub struct Wanted {
-    /// Where it listens for other nodes. Unless given: this machine's address on the way to the cluster, and a free port.
+    /// The listen address for peers. Defaults to the local address that routes to the cluster, with a free port.
     pub quic: Option<Address>,
-    /// Where it listens for clients. Unless given: the port after that.
+    /// The listen address for clients. Defaults to the port after the peer port.
     pub http: Option<Address>,
-    /// `HOST` or `HOST:PORT` at which other nodes reach it.
+    /// The `HOST` or `HOST:PORT` to announce to peers.
     pub announce: Option<String>,
     /// The address to announce to clients.
     pub announce_http: Option<String>,
@@ -58,14 +58,14 @@ pub struct Wanted {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) listen: Listen,
-    /// Where other nodes reach it.
+    /// The address announced to peers.
     pub(crate) quic: Address,
-    /// Where clients reach it.
+    /// The address announced to clients.
     pub(crate) http: Address,
 }
 
 impl Wanted {
-    /// A place at which this node can serve the cluster that has these addresses.
+    /// Chooses free addresses at which the nodes in `cluster` can reach this node.
     pub(super) async fn place(&self, cluster: &[SocketAddr]) -> Result<Place, PlaceError> {
         let way = cluster.iter().find_map(|at| Some((*at, route_to(*at)?)));
         let own = way.map_or(Ipv4Addr::LOCALHOST.into(), |(_, own)| own);
@@ -90,7 +90,7 @@ impl Wanted {
         Err(PlaceError::Ports)
     }
 
-    /// The place on a machine with the address `own`, and with this port if none was given.
+    /// Fills in the missing options from the local address `own` and the default `port`.
     fn with(&self, own: IpAddr, port: u16) -> Result<Place, PlaceError> {
         let read = |text: &Option<String>, port| {
             let read = text.as_deref().map(|text| Address::parse_or(text, port));
@@ -114,7 +114,7 @@ impl Wanted {
             let announced = read(&self.announce_http, next).ok().flatten();
             match announced.unwrap_or_else(|| quic.clone()) {
                 host if host.is_loopback() => SocketAddr::from((Ipv4Addr::LOCALHOST, next)).into(),
-                // Loopback among them, where programs on this machine expect it.
+                // The wildcard includes loopback, where local clients expect the node.
                 host => listener_for(&host.with_port(next)),
             }
         });
@@ -157,7 +157,7 @@ fn check(listen: &Address, announced: &Address) -> Result<(), PlaceError> {
 }
 
 impl Place {
-    /// A node that is let in and cannot serve would be a member all the same.
+    /// Checks that both addresses can be bound. A node that joins but cannot serve would still be a member.
     async fn check_free(&self) -> Result<(), PlaceError> {
         let failure = |address: &Address, option, reason| PlaceError::Listen {
             address: address.clone(),
@@ -173,7 +173,7 @@ impl Place {
     }
 }
 
-/// This machine's address on the way to another. Nothing is sent.
+/// Returns the local IP address that routes to `address`, without sending anything.
 fn route_to(address: SocketAddr) -> Option<IpAddr> {
     let any = match address {
         SocketAddr::V4(_) => "0.0.0.0:0",

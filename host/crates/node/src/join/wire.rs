@@ -18,22 +18,22 @@ const LABEL: &[u8] = b"coracle join proof 1";
 /// Block size of SHA-256 in bytes.
 const BLOCK: usize = 64;
 
-/// What a new node says about itself.
+/// The fields of a join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fields {
-    /// The token of its ticket.
+    /// The id of the ticket's token.
     pub(crate) token: u64,
-    /// The name that it shall have, if any.
+    /// The node's optional name.
     pub(crate) name: Option<String>,
-    /// Its address for other nodes.
+    /// The address announced to peers.
     pub(crate) quic: String,
-    /// Its address for clients.
+    /// The address announced to clients.
     pub(crate) http: String,
-    /// Its certificate request, PKCS#10 in DER.
+    /// The certificate request, as PKCS#10 in DER.
     pub(crate) csr: Vec<u8>,
-    /// The release that it runs.
+    /// The node's release.
     pub(crate) version: String,
-    /// The features that it knows; none from a node of version 0.1.0. They follow the rest, where older nodes do not look.
+    /// The supported features, or `None` from version 0.1.0. Encoded last, where older nodes ignore them.
     #[serde(skip)]
     pub(crate) features: Option<BTreeSet<String>>,
 }
@@ -45,11 +45,11 @@ pub(crate) struct Request {
     pub(crate) fields: Vec<u8>,
 }
 
-/// The answer to a node that is let in.
+/// The response to an admitted node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Admission {
     pub(crate) node: u64,
-    /// Its certificate, in PEM.
+    /// The new node's certificate, in PEM.
     pub(crate) certificate: String,
     /// The authority's certificate, in PEM.
     pub(crate) authority: String,
@@ -62,7 +62,7 @@ pub(crate) struct Admission {
 /// The answer to a node that is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Refused {
-    /// The reason for people, with a remedy.
+    /// A human-readable reason and remedy.
     pub(crate) message: String,
     /// Whether another node, or the same one later, may accept the request.
     pub(crate) again: bool,
@@ -85,7 +85,7 @@ impl Request {
     /// Whether the new node has the ticket with this verifier.
     pub(crate) fn is_proven(&self, verifier: &[u8; 32], exporter: &[u8; 32]) -> bool {
         let own = proof(verifier, exporter, &self.fields);
-        // Hashes are compared, so that the time it takes tells nothing of the proof.
+        // Compare hashes, so that the timing reveals nothing about the proof.
         Sha256::digest(own) == Sha256::digest(self.proof)
     }
 

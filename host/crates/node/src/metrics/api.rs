@@ -19,11 +19,11 @@ pub(crate) struct Api {
     pub(crate) inflight: Gauge,
     /// Streams of events, and commands that wait.
     pub(crate) watchers: Gauge,
-    /// Calls that went to another node, the leader.
+    /// Calls forwarded to a leader.
     pub(crate) forwarded: Counter,
     /// Requests turned away because too many are in progress.
     pub(crate) turned_away: Counter,
-    /// Outcomes given again for a key that was used before.
+    /// Outcomes replayed for a repeated idempotency key.
     pub(crate) replays: Counter,
 }
 
@@ -46,7 +46,7 @@ impl Api {
         }
     }
 
-    /// A request was answered.
+    /// Records a completed request.
     pub(crate) fn answered(&self, route: impl Into<Cow<'static, str>>, code: u16, began: Instant) {
         let route = route.into();
         self.seconds

@@ -1,4 +1,4 @@
-//! How it is with the schedule of backups. Every node shows the same, and zeros without a schedule.
+//! Metrics for the backup schedule. All nodes report the same values, or zeros without a schedule.
 
 use coracle_driver::directory::{DirectoryState, Verification};
 use coracle_driver::features::Feature;
@@ -45,7 +45,7 @@ impl Backups {
         }
     }
 
-    /// `now`: seconds since 1970.
+    /// Updates the gauges. `now` is in seconds since the Unix epoch.
     pub(crate) fn show(&self, directory: &DirectoryState, now: u64) {
         self.needs_review
             .set(directory.needs_backup_review().into());

@@ -13,19 +13,19 @@ use prometheus_client::registry::{Metric, Registry};
 use super::labels::Labels;
 use super::per_group::PerGroup;
 
-/// Metrics that are also served under the name that they had in an earlier release: today's, and that one.
+/// The renamed metrics, as `(current, former)`. Both names are exported.
 const FORMER: [(&str, &str); 2] = [
     ("fsm_keys", "fsm_sessions"),
     ("fsm_keys_forgotten", "fsm_sessions_forgotten"),
 ];
 
-/// A number with a fraction.
+/// A floating-point gauge.
 pub(super) type Fraction = Gauge<f64, AtomicU64>;
 
 /// A histogram for each set of labels.
 pub(super) type Histograms<L> = Family<L, Histogram, fn() -> Histogram>;
 
-/// What is registered so far.
+/// The metric registry, with the name and type of each metric.
 #[derive(Debug)]
 pub(super) struct Catalogue {
     prefix: &'static str,
@@ -33,7 +33,7 @@ pub(super) struct Catalogue {
     names: BTreeMap<String, String>,
 }
 
-/// Times from a tenth of a millisecond to twenty seconds.
+/// Creates a histogram with buckets from 0.1 ms to about 20 s.
 pub(super) fn seconds() -> Histogram {
     Histogram::new(exponential_buckets(1e-4, 3.0, 12))
 }
@@ -147,7 +147,7 @@ pub(super) fn show<L: Labels + EncodeLabelSet>(
         .store(count, Ordering::Relaxed);
 }
 
-/// Sets a gauge; what is too large for one is shown as the largest there is.
+/// Sets a gauge, saturating at `i64::MAX`.
 pub(super) fn set<L: Labels + EncodeLabelSet>(family: &Family<L, Gauge>, labels: &L, value: u64) {
     family
         .get_or_create(labels)

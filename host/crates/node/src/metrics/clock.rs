@@ -1,17 +1,17 @@
-//! How it is with the clock of the node.
+//! Metrics for the node's clock.
 
 use coracle_driver::timekeeper::Standing;
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::catalogue::{Catalogue, Fraction};
 
-/// How it is with the clock of the node.
+/// The status and offset of the node's clock.
 #[derive(Debug)]
 pub(crate) struct Clock {
     wrong: Gauge,
     held: Gauge,
     offset: Fraction,
-    /// In seconds.
+    /// The most that any group's time is ahead of the node's, in seconds.
     pub(crate) log_ahead: Fraction,
 }
 

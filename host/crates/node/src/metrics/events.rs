@@ -1,4 +1,4 @@
-//! Events and who follows them.
+//! Metrics for the event stream.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -7,13 +7,13 @@ use prometheus_client::metrics::gauge::Gauge;
 use super::catalogue::Catalogue;
 use super::labels::Kind;
 
-/// Events and who follows them.
+/// Counts events and subscribers.
 #[derive(Debug)]
 pub(crate) struct Events {
     emitted: Family<Kind, Counter>,
-    /// Who follows them now.
+    /// The current number of subscribers.
     pub(crate) subscribers: Gauge,
-    /// Events that a subscriber was too slow for.
+    /// The events that slow subscribers missed.
     pub(crate) lagged: Counter,
 }
 
@@ -26,7 +26,7 @@ impl Events {
         }
     }
 
-    /// Something happened.
+    /// Counts a published event.
     pub(crate) fn emitted(&self, kind: &'static str) {
         self.emitted.get_or_create(&Kind { kind }).inc();
     }

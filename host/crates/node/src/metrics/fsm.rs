@@ -47,7 +47,7 @@ pub(crate) struct Fsms {
     pub(crate) query: PerGroup,
     /// Time for `snapshot` of a guest.
     pub(crate) snapshot: Histogram,
-    /// Time for which a guest stands still while its image is taken.
+    /// The time for which a guest is paused while its image is taken.
     pub(crate) freeze: Histogram,
     /// Time to write an image into a snapshot.
     pub(crate) save: Histogram,
@@ -136,7 +136,7 @@ impl Fsms {
         }
     }
 
-    /// A round trip of a state has ended.
+    /// Records the result of a save-and-restore check.
     pub(crate) fn checked(&self, finding: &Finding) {
         let kind = match finding {
             Ok(()) => "verified",
@@ -194,7 +194,7 @@ impl Fsms {
         self.query.show(shown);
     }
 
-    /// A replica has left this node.
+    /// Drops the series of a removed replica.
     pub(crate) fn forget(&self, group: GroupId) {
         self.apply.forget(group);
         self.query.forget(group);

@@ -5,7 +5,7 @@ use std::hash::Hash;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 
-/// What a family's labels can do.
+/// The trait bounds of a label set.
 pub(super) trait Labels: Clone + Hash + Eq + std::fmt::Debug {}
 
 impl<L: Clone + Hash + Eq + std::fmt::Debug> Labels for L {}
@@ -71,14 +71,14 @@ pub(super) struct PeerDir {
     pub(super) dir: Direction,
 }
 
-/// A peer, and a word of the closed set of failures.
+/// A peer and a failure reason from a fixed set.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct PeerReason {
     pub(super) peer: u64,
     pub(super) reason: &'static str,
 }
 
-/// Which certificate.
+/// The kind of certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct Cert {
     pub(super) cert: &'static str,
@@ -100,7 +100,7 @@ pub(super) struct Result {
     pub(super) result: Ended,
 }
 
-/// A word of a closed set.
+/// A label value from a fixed set.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct Kind {
     pub(super) kind: &'static str,
@@ -116,7 +116,7 @@ pub(super) struct Part {
     pub(super) part: &'static str,
 }
 
-/// A path as it was registered, never as it was asked for.
+/// A route pattern, never the actual request path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct Route {
     pub(super) route: Cow<'static, str>,
@@ -133,7 +133,7 @@ pub(super) struct Build {
     pub(super) version: &'static str,
 }
 
-/// Which way bytes go.
+/// The direction of a transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Direction {
     Sent,
@@ -153,11 +153,11 @@ impl EncodeLabelValue for Direction {
 /// How a proposal ended, as its client was told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Ended {
-    /// Applied, whatever the state machine said.
+    /// Applied, even if the state machine refused it.
     Applied,
     /// Certainly not applied.
     NotApplied,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Unknown,
 }
 
@@ -179,11 +179,11 @@ impl EncodeLabelValue for Ended {
 /// How a node's request to join ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Joined {
-    /// It is a node of the cluster.
+    /// The node is now a member.
     Admitted,
-    /// Its ticket, or what it asked for, is not good.
+    /// The ticket or the request was invalid.
     Refused,
-    /// It may ask again: no leader, or no time.
+    /// A retryable failure, such as a missing leader or a timeout.
     Failed,
 }
 

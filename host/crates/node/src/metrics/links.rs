@@ -9,13 +9,13 @@ use prometheus_client::metrics::gauge::Gauge;
 use super::catalogue::{Catalogue, set};
 use super::labels::Fsm;
 
-/// The links of one fsm that have series of their own.
+/// The maximum number of links per fsm with their own series.
 const MAX_LABELLED_LINKS: usize = 16;
 
-/// The label that the others share.
+/// The label shared by links beyond `MAX_LABELLED_LINKS`.
 const OTHER: &str = "_other";
 
-/// Makes one value of that so far and that of a further link with the same label.
+/// Folds a link into the accumulated value for its label.
 type Fold = fn(u64, &OutgoingLink) -> u64;
 
 const GAUGES: [(&str, &str, Fold); 7] = [

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::Scene;
 use super::catalogue::Catalogue;
 
-/// Methods of an fsm that are counted by themselves. The others count as [`OTHER`].
+/// The maximum number of methods counted separately per fsm. The rest count as [`OTHER`].
 const MAX_COUNTED_METHODS: usize = 32;
 const OTHER: &str = "_other";
 
@@ -40,7 +40,7 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    /// Counts calls that have taken equally long, and had this problem or none.
+    /// Records `count` calls with the same duration and outcome.
     pub(crate) fn count(&mut self, count: u64, problem: Option<Code>, took: Duration) {
         let seconds = took.as_secs_f64();
         self.count += count;
@@ -53,7 +53,7 @@ impl Calls {
         }
     }
 
-    /// The other figures may be a peer's.
+    /// Adds `other` with saturation, because its values may come from a peer.
     pub(crate) fn merge(&mut self, other: &Self) {
         self.seconds += other.seconds;
         let own = [&mut self.count, &mut self.refused, &mut self.failed]
@@ -90,7 +90,7 @@ pub(crate) struct MethodCalls {
 pub(crate) struct ByMethod(pub(crate) Vec<MethodCalls>);
 
 impl ByMethod {
-    /// Where a method counts.
+    /// Returns a method's counters, creating them if necessary.
     pub(crate) fn of(&mut self, method: &str, kind: CallKind) -> &mut Calls {
         let found = self
             .0
@@ -115,11 +115,11 @@ impl ByMethod {
 pub(crate) struct Methods {
     groups: Mutex<BTreeMap<GroupId, ByMethod>>,
     shown: Shown,
-    /// Commands above the threshold.
+    /// The number of commands above the slow command threshold.
     pub(crate) slow: Counter,
 }
 
-/// A copy for the scrape in progress, so that no command waits while text is made.
+/// A copy for the current scrape, so that encoding does not block commands.
 type Shown = Arc<Mutex<Vec<(String, ByMethod)>>>;
 
 impl Methods {

@@ -105,7 +105,7 @@ impl Net {
         }
     }
 
-    /// A node that has left leaves no series behind; the transport keeps the counts of the others.
+    /// Clears the per-peer series, so that removed nodes disappear. The transport retains the other peers' counts.
     fn forget_peers(&self) {
         self.connected.clear();
         self.rtt.clear();
@@ -142,7 +142,7 @@ impl Net {
         }
     }
 
-    /// A node asked to join.
+    /// Counts a join request.
     pub(crate) fn joined(&self, result: Joined) {
         self.joins.get_or_create(&Join { result }).inc();
     }

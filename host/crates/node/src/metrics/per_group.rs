@@ -1,5 +1,4 @@
-//! A histogram per group, whose label is the name of the group's fsm: a group is known by its id
-//! when something happens, and by its name when somebody reads.
+//! Per-group histograms, recorded by group id and labelled with the fsm's name at scrape time.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,13 +22,13 @@ struct Groups {
 }
 
 impl PerGroup {
-    /// Where a group's times go.
+    /// Returns a group's histogram, creating it if necessary.
     pub(crate) fn of(&self, group: GroupId) -> Histogram {
         let mut groups = self.groups();
         groups.all.entry(group).or_insert_with(seconds).clone()
     }
 
-    /// The groups that are shown, by name.
+    /// Sets the exported groups and their names.
     pub(super) fn show(&self, shown: BTreeMap<GroupId, String>) {
         self.groups().shown = shown;
     }

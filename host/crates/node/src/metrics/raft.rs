@@ -16,7 +16,7 @@ use super::catalogue::{Catalogue, Fraction, Histograms, set};
 use super::labels::{Dir, Direction, Ended, Fsm, FsmPeer, FsmRole, Result, Thread};
 use super::{GroupScene, Scene};
 
-/// A thread's load is taken over at least this time.
+/// The minimum window over which a thread's load is measured.
 const LOAD_WINDOW: Duration = Duration::from_secs(1);
 
 /// Threads whose load is shown.
@@ -54,9 +54,9 @@ pub(crate) struct Raft {
     pub(crate) elections_won: Counter,
     /// Committed changes of a group's configuration.
     pub(crate) config_changes: Counter,
-    /// From the proposal to its answer.
+    /// The time from a proposal to its outcome.
     pub(crate) commit_latency: Histogram,
-    /// From a read to its confirmed point, applied.
+    /// The time until a read's index is confirmed and applied.
     pub(crate) read_index: Histogram,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Raft {
 pub(crate) struct Busy(AtomicU64);
 
 impl Busy {
-    /// The thread worked since `began`.
+    /// Adds the time since `began`.
     pub(crate) fn since(&self, began: Instant) {
         let nanos = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.0.fetch_add(nanos, Ordering::Relaxed);
@@ -145,29 +145,29 @@ impl Raft {
         raft
     }
 
-    /// Where the consensus thread says how busy it is.
+    /// Returns the consensus thread's busy-time counter.
     pub(crate) fn consensus_thread(&self) -> &Busy {
         &self.busy[0]
     }
 
-    /// Where the log's thread says how busy it is.
+    /// Returns the log thread's busy-time counter.
     pub(crate) fn log_thread(&self) -> &Busy {
         &self.busy[1]
     }
 
-    /// A proposal has ended.
+    /// Counts the commands of a completed proposal.
     pub(crate) fn proposed(&self, ended: Ended, commands: usize) {
         self.proposals
             .get_or_create(&Result { result: ended })
             .inc_by(commands as u64);
     }
 
-    /// A snapshot begins to move.
+    /// Records the start of a snapshot transfer.
     pub(crate) fn snapshot_begins(&self, dir: Direction) {
         self.snapshots.get_or_create(&Dir { dir }).inc();
     }
 
-    /// It has moved, or not (`bytes` is then `None`).
+    /// Records the end of a snapshot transfer. `bytes` is `None` if it failed.
     pub(crate) fn snapshot_ends(&self, dir: Direction, began: Instant, bytes: Option<u64>) {
         self.snapshots.get_or_create(&Dir { dir }).dec();
         if let Some(bytes) = bytes {

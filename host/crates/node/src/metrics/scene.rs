@@ -1,4 +1,4 @@
-//! What is read when somebody asks for the metrics.
+//! The node state that is collected for each metrics scrape.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
@@ -21,27 +21,27 @@ pub(crate) struct Scene {
     pub(crate) groups: Vec<GroupScene>,
     /// The fsms that have series of their own, also those that run elsewhere.
     pub(crate) named: Vec<(String, GroupId)>,
-    /// The links of those of them that this node leads.
+    /// The links of the fsms in `named` that this node leads.
     pub(crate) links: Vec<FsmLinks>,
     /// The availability of all fsms in the cluster.
     pub(crate) availability: AvailabilityList,
     /// The numbers of fsms with stuck or dropped work, by kind.
     pub(crate) work_problems: Vec<(&'static str, usize)>,
-    /// What tenants have used, by name.
+    /// The usage of each tenant.
     pub(crate) tenants: Vec<(String, Totals)>,
     /// All groups hosted here, also those that are not shown.
     pub(crate) hosted: usize,
-    /// Those of them that have fallen silent.
+    /// The number of quiesced groups.
     pub(crate) quiet: usize,
     /// Other nodes.
     pub(crate) peers: Vec<PeerScene>,
     /// Counters of the transport.
     pub(crate) transport: Stats,
-    /// Certificates, and when they end, in seconds since 1970.
+    /// The expiry time of each certificate, in seconds since the Unix epoch.
     pub(crate) certificates: Vec<(&'static str, i64)>,
     /// The disk.
     pub(crate) store: StoreScene,
-    /// Memory for guests: how much is in use, and how much there is.
+    /// The used guest memory and its limit.
     pub(crate) guest_memory: (u64, u64),
     /// Whether the node has failed and stops.
     pub(crate) failed: bool,
@@ -49,24 +49,24 @@ pub(crate) struct Scene {
     pub(crate) waiting: usize,
 }
 
-/// One group.
+/// The state of one group.
 #[derive(Debug)]
 pub(crate) struct GroupScene {
-    /// The name of its fsm; `_system` for group 0.
+    /// The fsm's name, or `_system` for group 0.
     pub(crate) fsm: String,
-    /// Its consensus.
+    /// The consensus status.
     pub(crate) status: GroupStatus,
-    /// Where this node leads: how many more of its voters may fail.
+    /// The number of further voter failures that the group tolerates, if this node leads it.
     pub(crate) tolerance: u64,
-    /// Its worker.
+    /// The worker's status.
     pub(crate) worker: Option<std::sync::Arc<WorkerStatus>>,
-    /// State of the fsm here, in a word.
+    /// The name of the local replica's state.
     pub(crate) state: String,
     /// Whether this node has found that an export would be refused.
     pub(crate) is_unexportable: bool,
-    /// What its state has needed when this node last checked it.
+    /// The resources needed to save and restore the state at the last check.
     pub(crate) needs: Option<coracle_driver::fsm::Needs>,
-    /// What has come of its last probation, if that has failed.
+    /// The result of the automatic rollback, if the last probation failed.
     pub(crate) rollback: Option<AutomaticRollback>,
     /// Name, version and digest of its plugin.
     pub(crate) plugin: Option<(String, String, String)>,
@@ -77,7 +77,7 @@ pub(crate) struct GroupScene {
 pub(crate) struct PeerScene {
     pub(crate) node: u64,
     pub(crate) connected: bool,
-    /// What went over its connections.
+    /// The traffic statistics of the peer's connections.
     pub(crate) stats: PeerStats,
 }
 
@@ -92,14 +92,14 @@ pub(crate) struct StoreScene {
     pub(crate) snapshots: u64,
     /// Bytes of plugins.
     pub(crate) plugins: u64,
-    /// Free on the disk.
+    /// The free disk space, in bytes.
     pub(crate) free: u64,
     /// The disk's size.
     pub(crate) total: u64,
 }
 
 impl StoreScene {
-    /// Looks at every file of a data folder, and blocks meanwhile.
+    /// Measures a data directory by visiting every file. Blocks.
     pub(crate) fn measure(folder: &Path) -> Self {
         let volumes = coracle_log::Volumes::of_log_and_states(folder);
         let space = volumes
@@ -124,8 +124,7 @@ impl StoreScene {
     }
 }
 
-/// Bytes of the files in a folder and in those below it. Files that go away meanwhile count as
-/// nothing, and so do further links to those that are `counted`.
+/// Returns the recursive size of a directory. Ignores concurrently deleted files, and hard links to `counted` inodes.
 fn folder_bytes(folder: &Path, counted: &mut BTreeSet<(u64, u64)>) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder) else {
         return 0;

@@ -17,13 +17,13 @@ pub(crate) struct Store {
     free: Gauge,
     used: Fraction,
     alarms: Family<Kind, Gauge>,
-    /// One commit of the log, all groups that waited together, fsync included.
+    /// The duration of one batched log commit, including its fsync.
     pub(crate) append: Histogram,
-    /// One fsync, of the log or of another file.
+    /// The duration of one fsync of any file.
     pub(crate) fsync: Histogram,
     /// Commits of the log.
     pub(crate) commits: Counter,
-    /// Writes of groups in them.
+    /// The number of group writes in all log commits.
     pub(crate) writes: Counter,
     /// Bytes of entries that the log has not written yet.
     pub(crate) waiting: Gauge,

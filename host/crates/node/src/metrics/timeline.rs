@@ -1,5 +1,5 @@
-//! When the entries that clients wait for here were appended, stored, committed and applied. The work is for each entry,
-//! however many commands are in it, and only a slow command looks anything up.
+//! Records when locally proposed entries are appended, stored, committed and applied. The cost is per entry rather than
+//! per command, and only slow commands cause lookups.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,15 +9,15 @@ use coracle_driver::task::Task;
 use coracle_driver::{Write, WriteKind};
 use coracle_proto::{GroupId, Index};
 
-/// Entries of one group that are followed at once.
+/// The maximum number of in-flight entries tracked per group.
 const MAX_OPEN: usize = 4096;
 
-/// Applied entries of all groups that are remembered. They are asked for right after their answer.
+/// The maximum number of applied entries retained across all groups. Lookups happen right after the response.
 const MAX_DONE: usize = 16_384;
 
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
-    /// Ascending by index.
+    /// Each group's in-flight entries, in index order.
     open: Mutex<BTreeMap<GroupId, VecDeque<Open>>>,
     done: Mutex<VecDeque<Timed>>,
 }
@@ -30,7 +30,7 @@ struct Open {
     committed: Option<Instant>,
 }
 
-/// What applying an entry has taken.
+/// The cost of applying an entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cost {
     pub(crate) time: Duration,
@@ -38,7 +38,7 @@ pub(crate) struct Cost {
     pub(crate) fuel: u64,
 }
 
-/// An entry that was applied.
+/// The timings of an applied entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timed {
     pub(crate) at: (GroupId, Index),
@@ -48,7 +48,7 @@ pub(crate) struct Timed {
 }
 
 impl Timeline {
-    /// Reads what a turn of consensus has appended and committed. Call it before its writes go to the log.
+    /// Timestamps the appends and commits of a consensus turn. Call this before submitting its writes to the log.
     pub(crate) fn decided(&self, tasks: &[(GroupId, Task)]) {
         if tasks.is_empty() {
             return;
@@ -58,7 +58,7 @@ impl Timeline {
             match task {
                 Task::Expect { position, .. } => {
                     let (entries, index) = (open.entry(*group).or_default(), position.index);
-                    // Another leader has overwritten those.
+                    // Entries at or above this index were overwritten by another leader.
                     entries.truncate(entries.partition_point(|it| it.index < index));
                     if entries.len() < MAX_OPEN {
                         entries.push_back(Open {
@@ -77,7 +77,7 @@ impl Timeline {
         }
     }
 
-    /// These writes are durable.
+    /// Timestamps writes that have become durable.
     pub(crate) fn stored(&self, writes: &[Write]) {
         let (now, mut open) = (Instant::now(), lock(&self.open));
         for write in writes {
@@ -96,7 +96,7 @@ impl Timeline {
         lock(&self.open).contains_key(&group)
     }
 
-    /// A turn of the group's worker has ended with the entry at `index`.
+    /// Records that the worker has applied the entries up to `index`.
     pub(crate) fn applied(&self, group: GroupId, index: Index, guest: Cost) {
         let entry = self.close(group, index).filter(|it| it.index == index);
         let Some(Open {
@@ -120,19 +120,19 @@ impl Timeline {
         });
     }
 
-    /// The group has left this node.
+    /// Stops tracking a removed group.
     pub(crate) fn forget(&self, group: GroupId) {
         lock(&self.open).remove(&group);
     }
 
-    /// Those of these entries that are remembered.
+    /// Returns the retained timings of the `wanted` entries.
     pub(crate) fn find(&self, wanted: &BTreeSet<(GroupId, Index)>) -> Vec<Timed> {
         let done = lock(&self.done);
         let found = done.iter().rev().filter(|it| wanted.contains(&it.at));
         found.take(wanted.len()).copied().collect()
     }
 
-    /// Stops following entries up to an index, and answers the last of them.
+    /// Stops tracking the entries up to `through`, and returns the last one.
     fn close(&self, group: GroupId, through: Index) -> Option<Open> {
         let mut open = lock(&self.open);
         let entries = open.get_mut(&group)?;
@@ -145,7 +145,7 @@ impl Timeline {
     }
 }
 
-/// Gives the entries up to an index a time that they lack.
+/// Sets a missing timestamp on the entries up to `through`.
 fn stamp(
     entries: Option<&mut VecDeque<Open>>,
     through: Index,

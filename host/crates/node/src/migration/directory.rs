@@ -1,8 +1,8 @@
-//! The directory under the rules of 461fb13, and the commands that lead to the same state under the present ones.
+//! Applies directory commands under the rules of 461fb13, and translates them to equivalent current commands.
 //!
-//! One node has an entry in its snapshot and another in its log, and both must come to the same state. The present state has
-//! something that an old one does not tell: the order in which unused plugins are forgotten. So that order is made that of
-//! their digests, in a snapshot and after each command alike.
+//! One node may have an entry in its snapshot and another in its log, and both must reach the same state. The current
+//! state also includes the eviction order of unused plugins, which the old state lacks. That order is therefore set to
+//! digest order, both in snapshots and after each command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -16,7 +16,7 @@ use super::encoding::OldState;
 /// The directory as 461fb13 had it after some entry.
 #[derive(Debug)]
 pub(super) struct OldDirectory {
-    /// All that were ever registered: none was forgotten.
+    /// All plugins ever registered. The old release never evicted any.
     plugins: BTreeMap<Digest, Plugin>,
     state: DirectoryState,
 }
@@ -41,7 +41,7 @@ impl OldDirectory {
         &self.state
     }
 
-    /// Applies a command as 461fb13 did. Gives present commands that are to do the same; none if it was refused.
+    /// Applies a command as 461fb13 did. Returns the equivalent current commands, omitting one that was refused.
     pub(super) fn apply(&mut self, index: Index, time: u64, command: C) -> Vec<C> {
         let (named, registers) = match &command {
             C::CreateFsm(new) => (Some(new.plugin), false),
@@ -90,7 +90,7 @@ impl OldDirectory {
         commands
     }
 
-    /// The old rules are the present ones without what fsms and members now ask of each other. Whether it was accepted.
+    /// Applies a command without the newer cross-checks between fsms and members. Returns whether it was accepted.
     fn by_old_rules(&mut self, index: Index, time: u64, command: C) -> bool {
         match command {
             C::CreateFsm(_) => {
@@ -106,7 +106,7 @@ impl OldDirectory {
             C::CompleteStaging { node, .. } => {
                 let staged = self.state.members.nodes.get(&node).and_then(|it| it.staged);
                 let accepted = self.without_fsms(index, time, command);
-                // Also if the node that it replaces has got another role since.
+                // The staged role applies even if the replaced node's role has changed since.
                 if let (Some(role), Some(node)) = (staged, self.state.members.nodes.get_mut(&node))
                 {
                     node.role = role;

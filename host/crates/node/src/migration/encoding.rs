@@ -1,4 +1,4 @@
-//! The encodings of 461fb13 that differ from the present ones. Each function gives none for bytes that are malformed.
+//! Converts the encodings of 461fb13 that differ from the current ones. Malformed input yields `None`.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +12,16 @@ use coracle_driver::payload::{self, Body};
 use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 use serde::Deserialize;
 
-/// The format of a snapshot's header without an image: then and now.
+/// The format number of a snapshot header without an image, in both releases.
 const HEADER_FORMAT: [u8; 4] = 1_u32.to_le_bytes();
 
-/// The version of a payload and of a command of the directory: then and now.
+/// The version of payloads and directory commands, in both releases.
 const VERSION: u8 = 1;
 
 /// The version of the directory's state.
 const STATE_VERSION: u8 = 2;
 
-/// Limits stood one behind the other, without their count.
+/// The old encoding of limits, which has no length prefix.
 #[derive(Deserialize)]
 struct OldLimits([u64; 11]);
 
@@ -80,7 +80,7 @@ fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     }
 }
 
-/// Cause and body of a state record of the log. The snapshot of its floor had no plugin, which is zeros here.
+/// Converts the cause and body of a log state record. The floor's snapshot had no plugin digest, so it gets zeros.
 pub(super) fn state_record(cause: u8, body: &[u8]) -> Option<(u8, Vec<u8>)> {
     let cause = match cause {
         1 | 2 => cause,
@@ -89,7 +89,7 @@ pub(super) fn state_record(cause: u8, body: &[u8]) -> Option<(u8, Vec<u8>)> {
         4 | 5 => cause - 1,
         _ => return None,
     };
-    // Behind `born`, `applied` and the term: the vote, the floor's last entry, its configuration.
+    // After `born`, `applied` and the term come the vote, the floor's last entry and its configuration.
     let (has_vote, rest) = body.get(24..)?.split_first()?;
     let rest = rest.get(16 * usize::from(*has_vote) + 16..)?;
     let (len, rest) = rest.split_first_chunk()?;
@@ -98,7 +98,7 @@ pub(super) fn state_record(cause: u8, body: &[u8]) -> Option<(u8, Vec<u8>)> {
     Some((cause, [body, plugin].concat()))
 }
 
-/// The payload of an entry that creates or upgrades an fsm. All others are as they were.
+/// Converts the payload of an entry that creates or upgrades an fsm. Other payloads need no conversion.
 pub(super) fn payload_with_spec(old: &[u8]) -> Option<Bytes> {
     let ([kind, VERSION], rest) = old.split_first_chunk()? else {
         return None;
@@ -118,17 +118,17 @@ pub(super) fn payload_with_spec(old: &[u8]) -> Option<Bytes> {
     ))
 }
 
-/// The header of a snapshot.
+/// Converts a snapshot header.
 pub(super) fn header(old: &[u8]) -> Option<SnapshotHeader> {
     type Before = (GroupId, LogId, Vec<u8>, Environment);
     let old = old.strip_prefix(&HEADER_FORMAT)?;
     let ((before, spec), behind) = postcard::take_from_bytes::<(Before, OldSpec)>(old).ok()?;
     let front = postcard::to_extend(&(before, spec.present()?), HEADER_FORMAT.to_vec()).ok()?;
-    // The count of keys and the chain are as they were, and no entry was skipped.
+    // The key count and chain are unchanged. Append an empty list of skipped entries.
     SnapshotHeader::decode(&[&front, behind, &[0]].concat()).ok()
 }
 
-/// The header of a snapshot that remembers no command and begins a new outcome chain.
+/// Builds a snapshot header with no idempotency records and a new outcome chain.
 pub(super) fn bare_header(
     last: LogId,
     configuration: &Configuration,
@@ -147,13 +147,13 @@ pub(super) fn bare_header(
     SnapshotHeader::decode(&[&front[..], &[0; 1 + 32 + 1 + 1]].concat()).ok()
 }
 
-/// A remembered command. It had the index of its entry and not the term, which becomes zero.
+/// Converts an idempotency record. The old format had no term, so the term becomes zero.
 pub(super) fn remembered(old: &[u8]) -> Option<Vec<u8>> {
     let (key_and_digest, index_and_outcome) = old.split_at_checked(16 + 32)?;
     Some([key_and_digest, &[0], index_and_outcome].concat())
 }
 
-/// A command of the directory; none also for `RegisterNode`, which had no effect.
+/// Converts a directory command. Also returns `None` for `RegisterNode`, which had no effect.
 pub(super) fn command(old: &[u8]) -> Option<DirectoryCommand> {
     type Create = (
         String,
@@ -177,7 +177,7 @@ pub(super) fn command(old: &[u8]) -> Option<DirectoryCommand> {
             }));
         }
         0 | 2..=4 => (*variant, &[]),
-        // `CompleteStaging` and `DropNode` have got an `expected`, which is none.
+        // `CompleteStaging` and `DropNode` gained the field `expected`, which is set to `None`.
         10 | 14 => (variant - 1, &[0]),
         6..=18 => (variant - 1, &[]),
         _ => return None,
@@ -185,7 +185,7 @@ pub(super) fn command(old: &[u8]) -> Option<DirectoryCommand> {
     DirectoryCommand::decode(&[&[VERSION, variant], fields, more].concat()).ok()
 }
 
-/// The state of the directory.
+/// Converts the directory's state.
 pub(super) fn state(old: &[u8]) -> Option<OldState> {
     type State = (
         BTreeMap<Digest, Plugin>,

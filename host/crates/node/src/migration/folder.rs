@@ -1,12 +1,12 @@
-//! The steps by which the files of a data folder are exchanged, so that a crash may come anywhere.
+//! Replaces the files of a data directory in crash-safe steps.
 //!
 //! | step | what it does | after a crash in it |
 //! |---|---|---|
-//! | [`prepare`] | writes the new files and the copy into folders of their own | the old folder is whole; it begins anew |
-//! | [`commit`] | renames the new `log.redb` over the old one | one or the other |
-//! | [`finish`] | moves the other new files in, the anchor last | it goes on; until then table and anchor do not match, so no earlier release starts |
+//! | [`prepare`] | writes the new files and the copy into folders of their own | the old files are intact; the migration restarts |
+//! | [`commit`] | renames the new `log.redb` over the old one | either the old or the new log is in place |
+//! | [`finish`] | moves the other new files in, the anchor last | the step resumes; until then table and anchor do not match, so no earlier release starts |
 //!
-//! New files wait below the folder that they will be in, because each of those may be on a disk of its own.
+//! New files are staged below their destination directories, which may be on separate disks.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,10 +18,10 @@ use coracle_log::Options;
 use super::{Migrated, MigrationError, RELEASE, rewrite};
 use crate::server::SNAPSHOTS;
 
-/// The copy: a data folder that 461fb13 can start from.
+/// The backup copy of the data directory, from which 461fb13 can start.
 pub(super) const COPY: &str = "copy-of-461fb13";
 
-/// Says that the folder came by migration, and from which release.
+/// The marker file that records the release from which the directory was migrated.
 const MARKER: &str = "migrated-from";
 const NEW_MARKER: &str = "migrated-from.tmp";
 
@@ -29,12 +29,12 @@ pub(super) const LOG: &str = "log/log.redb";
 pub(super) const ANCHOR: &str = "log/anchor";
 const JOURNAL: &str = "log/journal";
 
-/// The new log is written as if this were a data folder.
+/// The staging root for the new log, laid out like a data directory.
 const NEW_ROOT: &str = "log/migrating";
 const NEW_LOG: &str = "log/migrating/log";
 const NEW_SNAPSHOTS: &str = "snapshots/migrating";
 
-/// What 461fb13 needs beside its snapshots and plugins. The ballast and compiled code it makes again.
+/// The files that 461fb13 needs besides snapshots and plugins. It recreates the ballast and compiled code.
 const KEPT_FILES: [&str; 6] = [
     LOG,
     ANCHOR,
@@ -45,19 +45,19 @@ const KEPT_FILES: [&str; 6] = [
 ];
 const KEPT_FOLDERS: [&str; 2] = [SNAPSHOTS, "plugins"];
 
-/// For the journal, an empty table and the snapshot of the directory.
+/// The extra disk space for the journal, an empty table and the directory's snapshot.
 const SPARE_BYTES: u64 = 16 << 20;
 
-/// Bytes that are copied at once.
+/// The chunk size for copying.
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Writes all that is new, and the copy. If that fails, what was written is removed.
+/// Writes the new files and the backup copy. Removes them on failure.
 pub(super) fn prepare(
     disk: &Arc<dyn Disk>,
     options: &Options,
     with_copy: bool,
 ) -> Result<Migrated, MigrationError> {
-    // A log that does not open must not cost a copy that an earlier migration has left.
+    // Open the log first, so that a failure does not delete the copy from an earlier migration.
     let old = rewrite::OldLog::open(disk, options)?;
     clear(&**disk)?;
     let kept = kept_files(&**disk)?;
@@ -91,7 +91,7 @@ pub(super) fn prepare(
     })
 }
 
-/// From here on there is no way back but the copy.
+/// Commits the migration. Afterwards, a downgrade requires the backup copy.
 pub(super) fn commit(disk: &dyn Disk) -> io::Result<()> {
     move_in(disk, LOG)
 }
@@ -101,12 +101,12 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
     Ok(waits(disk, ANCHOR)? && !waits(disk, LOG)?)
 }
 
-/// Can be repeated from any point, and needs no room.
+/// Moves the remaining new files into place. Can be rerun after a crash, and needs no free space.
 pub(super) fn finish(disk: &dyn Disk) -> io::Result<()> {
-    // The rename of the table may not be durable if the process was killed behind it.
+    // The table's rename may not be durable if the process was killed right after it.
     disk.sync_dir(Path::new("log"))?;
     let snapshots = Path::new(SNAPSHOTS);
-    // As long as the journal waits, no new snapshot is among the old ones. Images stay: entries name them by their digest.
+    // While the journal is staged, all snapshots here are old. Images are kept, because entries refer to their digests.
     if waits(disk, JOURNAL)? {
         for file in disk.list(snapshots)? {
             if ends_in(&file, "snapshot") || ends_in(&file, "partial") {
@@ -127,7 +127,7 @@ pub(super) fn finish(disk: &dyn Disk) -> io::Result<()> {
     move_in(disk, ANCHOR)
 }
 
-/// Removes the folders of a migration, as far as they are empty.
+/// Removes the migration's empty directories.
 pub(super) fn tidy(path: &Path) {
     let (root, copy) = (Path::new(NEW_ROOT), Path::new(COPY));
     let new = [NEW_LOG, NEW_SNAPSHOTS].map(PathBuf::from).into_iter();
@@ -135,7 +135,7 @@ pub(super) fn tidy(path: &Path) {
     let is_copied = path.join(COPY).join(LOG).exists();
     let copies = copies.filter(|_| !is_copied).map(|it| copy.join(it));
     for folder in new.chain(copies).chain([root.into(), copy.into()]) {
-        // It is not there, or still needed.
+        // A failure means that the directory is missing or not empty.
         let _ = std::fs::remove_dir(path.join(folder));
     }
 }
@@ -152,7 +152,7 @@ fn has(disk: &dyn Disk, file: &Path) -> io::Result<bool> {
     }
 }
 
-/// Whether the new one of a file of the log is not in its place yet.
+/// Whether the new version of a log file is still staged.
 fn waits(disk: &dyn Disk, file: &str) -> io::Result<bool> {
     has(disk, &Path::new(NEW_ROOT).join(file))
 }
@@ -165,7 +165,7 @@ fn move_in(disk: &dyn Disk, file: &str) -> io::Result<()> {
 
 /// Removes what an earlier attempt has left.
 fn clear(disk: &dyn Disk) -> io::Result<()> {
-    // The log of the copy goes first and comes last, so that half a copy is taken for no data folder.
+    // The copy's log is deleted first and written last, so that a partial copy never looks like a data directory.
     let copies = ["log", ""].into_iter().chain(KEPT_FOLDERS);
     let copies = copies.map(|it| Path::new(COPY).join(it));
     for folder in copies.chain([NEW_LOG, NEW_SNAPSHOTS].map(PathBuf::from)) {
@@ -194,7 +194,7 @@ fn kept_files(disk: &dyn Disk) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The copy, each snapshot once more, and the log twice, since redb doubles its file.
+/// Returns the disk space needed for the copy, the new snapshots, and twice the log, since redb doubles its file.
 fn needed_bytes(disk: &dyn Disk, kept: &[PathBuf]) -> io::Result<u64> {
     kept.iter().try_fold(SPARE_BYTES, |sum, file| {
         let times = match file {
@@ -237,7 +237,7 @@ fn is_full(error: &MigrationError) -> bool {
     }
 }
 
-/// A folder of a disk, as a disk.
+/// A `Disk` rooted at a subdirectory of another.
 #[derive(Debug)]
 struct Below(Arc<dyn Disk>, PathBuf);
 

@@ -23,10 +23,10 @@ use super::saved::{self, Translated};
 use super::{Migrated, MigrationError, OLD_LOG_FORMAT};
 use crate::server::SNAPSHOTS;
 
-/// Bytes of entries that are read, and written, at once.
+/// The batch size for reading and writing entries.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Writes in one commit, at most.
+/// The maximum number of writes per commit.
 const BATCH_WRITES: usize = 16_384;
 
 /// A folder of 461fb13, open to be read.
@@ -46,17 +46,17 @@ struct NewLog {
     bytes: usize,
 }
 
-/// Group 0, as far as its entries were gone through.
+/// The state of group 0 during replay.
 struct System {
     directory: OldDirectory,
-    /// None before it was created.
+    /// The directory's specification, or `None` before its creation entry.
     spec: Option<MachineSpec>,
     last: LogId,
     time: u64,
 }
 
 impl OldLog {
-    /// Checks every row, and the anchor.
+    /// Opens the old log, verifying every row and the anchor.
     pub(super) fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Self, MigrationError> {
         let format = OtherFormat {
             number: OLD_LOG_FORMAT,
@@ -100,7 +100,7 @@ impl OldLog {
                 _ => self.fsm(group, found, &mut new)?,
             }
         }
-        // A hint is for a replica that is durable.
+        // A replica must be durable before its applied hint is written.
         new.flush()?;
         for (&group, found) in &self.recovered.groups {
             let index = found.applied;
@@ -128,7 +128,7 @@ impl OldLog {
                     }
                 }
                 Err(error @ SnapshotError::Io { .. }) => return Err(error.into()),
-                // If the floor names it, the replica fetches another node's, as it would have before.
+                // If the floor refers to this snapshot, the replica fetches one from a peer, as it would have before.
                 Err(error) => warn!(%error, "a snapshot cannot be read, and is not migrated"),
             }
         }
@@ -165,8 +165,8 @@ impl OldLog {
         })
     }
 
-    /// What is known to be committed goes into a snapshot, by the old rules. The entries behind it get commands that do the
-    /// same by the present ones. With `settle`, all that is in the log counts as committed.
+    /// Migrates group 0. Entries known to be committed are applied under the old rules and saved as a snapshot. Later
+    /// entries are translated to equivalent current commands. `settle` treats the whole log as committed.
     fn system(
         &self,
         found: &RecoveredGroup,
@@ -204,7 +204,7 @@ impl OldLog {
             let index = entry.index;
             let (entry, commands) = system.apply(entry);
             for command in commands {
-                // Whatever it answers, only the state counts.
+                // Only the resulting state matters.
                 let _ = present.apply(index, system.time, command);
             }
             match present == *system.directory.state() {
@@ -214,7 +214,7 @@ impl OldLog {
         })
     }
 
-    /// Group 0 as of its snapshot.
+    /// Loads group 0 from its snapshot.
     fn begin(&self, found: &RecoveredGroup) -> Result<System, MigrationError> {
         let Some(snapshot) = &found.floor.snapshot else {
             return Ok(System {
@@ -262,7 +262,7 @@ impl OldLog {
 }
 
 impl System {
-    /// Applies an entry by the old rules. Gives its present form, and the commands in that.
+    /// Applies an entry under the old rules. Returns the converted entry and its commands.
     fn apply(&mut self, entry: Entry) -> (Entry, Vec<DirectoryCommand>) {
         self.last = entry.id();
         let mut entry = with_present_spec(entry);
@@ -282,7 +282,7 @@ impl System {
                     commands.extend(self.directory.apply(entry.index, self.time, command));
                 }
                 let mut bodies: Vec<_> = commands.iter().map(|it| it.encode().into()).collect();
-                // An entry has at least one command. An empty one is refused.
+                // An entry needs at least one command, so pad with an empty one, which the directory refuses.
                 bodies.resize(bodies.len().max(1), Bytes::new());
                 let command = |body| Command {
                     body,
@@ -297,7 +297,7 @@ impl System {
         (entry, commands)
     }
 
-    /// The header of a snapshot of it; none before the directory was created.
+    /// Builds a snapshot header for this state, or returns `None` before the directory's creation.
     fn header(&self, found: &RecoveredGroup) -> Option<SnapshotHeader> {
         let mut configurations = found.initial.configurations.iter();
         let configuration = configurations.rfind(|it| it.index <= self.last.index)?;
@@ -351,7 +351,7 @@ impl NewLog {
     }
 }
 
-/// What does not decode stays as it is: the fsm halts there, as it did before.
+/// Converts an entry's fsm specification. A malformed entry is kept, so the fsm halts there as it did before.
 fn with_present_spec(mut entry: Entry) -> Entry {
     if entry.kind == EntryKind::Normal
         && let Some(payload) = encoding::payload_with_spec(&entry.payload)
@@ -369,7 +369,7 @@ fn bare_floor(last: LogId, configuration: Configuration) -> Floor {
     }
 }
 
-/// The node takes its reserves when it opens the log itself.
+/// Disables the space reserves, which the node allocates when it opens the log itself.
 fn without_reserves(options: &Options) -> Options {
     Options {
         ballast_bytes: 0,

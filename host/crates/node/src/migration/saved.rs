@@ -1,4 +1,4 @@
-//! Snapshot files of 461fb13 that are read as they are: those that users have saved, and those that old entries name.
+//! Converts snapshot files of 461fb13 on read: those saved by users, and those that old entries refer to.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use coracle_proto::{GroupId, Index, LogId};
 
 use super::encoding;
 
-/// Bytes that are read at once.
+/// The chunk size for reads.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Bytes of one remembered command, at most.
+/// The maximum size of an idempotency record.
 const MAX_RECORD_BYTES: usize = 16 << 20;
 
 /// The header of a saved snapshot of any release.
@@ -25,8 +25,8 @@ pub fn header(bytes: &[u8]) -> Result<SnapshotHeader, HeaderError> {
     SnapshotHeader::decode(bytes).or_else(|error| encoding::header(bytes).ok_or(error))
 }
 
-/// The image that a new entry must name in place of this one, so that the replicas of any later release restore the same.
-/// It is written if the file is of 461fb13.
+/// Returns the digest of `image` in the current format, converting a file from 461fb13 first. New entries must use this
+/// digest, so that all later releases restore the same state.
 pub(crate) fn present_image(files: &SnapshotFiles, image: Digest) -> Result<Digest, SnapshotError> {
     match Translated::of(files.open_image(&image)?) {
         Ok(mut old) => {
@@ -37,7 +37,7 @@ pub(crate) fn present_image(files: &SnapshotFiles, image: Digest) -> Result<Dige
     }
 }
 
-/// A group's snapshot in the present format. It is written if the file is of 461fb13.
+/// Returns a group's snapshot in the current format, converting a file from 461fb13 first.
 pub fn present_snapshot(
     files: &SnapshotFiles,
     group: GroupId,
@@ -53,8 +53,8 @@ pub fn present_snapshot(
     }
 }
 
-/// The files as workers need them. An entry of 461fb13 names an image by the digest of its old bytes. That cannot change: a
-/// node that has the entry may not have the file.
+/// Wraps `files` so that workers can read old images. An entry from 461fb13 refers to the digest of the old bytes, and
+/// cannot be rewritten because a node may have the entry but not the file.
 pub(crate) fn for_workers(files: SnapshotFiles) -> Arc<dyn SnapshotStore> {
     Arc::new(WithOldImages(files))
 }
@@ -74,7 +74,7 @@ pub(super) fn copy(
     to.finish()
 }
 
-/// All of a section.
+/// Reads a whole section.
 pub(super) fn section(from: &mut Translated, section: Section) -> Result<Vec<u8>, SnapshotError> {
     let mut all = Vec::new();
     while let piece = from.read(section, PIECE_BYTES)?
@@ -85,19 +85,19 @@ pub(super) fn section(from: &mut Translated, section: Section) -> Result<Vec<u8>
     Ok(all)
 }
 
-/// An old file, with the header and the sections that it would have now.
+/// A reader that presents an old snapshot in the current format.
 #[derive(Debug)]
 pub(super) struct Translated {
     pub(super) header: SnapshotHeader,
     encoded: Vec<u8>,
     old: Box<dyn SnapshotReader>,
-    /// The remembered command that is being read, and how much of it was.
+    /// The current idempotency record, of which `taken` bytes were returned.
     record: Vec<u8>,
     taken: usize,
 }
 
 impl Translated {
-    /// Gives the file back if it is not an old one.
+    /// Wraps an old snapshot, or returns the reader as the error if it is not one.
     pub(super) fn of(old: Box<dyn SnapshotReader>) -> Result<Self, Box<dyn SnapshotReader>> {
         let is_present = SnapshotHeader::decode(old.header()).is_ok();
         match encoding::header(old.header()).filter(|_| !is_present) {
@@ -112,8 +112,8 @@ impl Translated {
         }
     }
 
-    /// The next remembered command behind its length; nothing at the end. What is malformed is passed on, for whoever
-    /// reads the section to refuse it.
+    /// Returns the next length-prefixed idempotency record, or no bytes at the end. Malformed data is passed through
+    /// for the consumer to reject.
     fn next_record(&mut self) -> Result<Vec<u8>, SnapshotError> {
         let length = self.sessions(4)?;
         let claimed = length
@@ -131,7 +131,7 @@ impl Translated {
         )
     }
 
-    /// So many bytes, unless the section ends before.
+    /// Reads `count` bytes of the sessions section, or fewer at its end.
     fn sessions(&mut self, count: usize) -> Result<Vec<u8>, SnapshotError> {
         let mut bytes = Vec::new();
         while bytes.len() < count

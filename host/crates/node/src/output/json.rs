@@ -18,7 +18,7 @@ pub struct Json;
 #[derive(Default)]
 struct Object(Map<String, Value>);
 
-/// A line that is no event.
+/// Formats a line that does not come from a tracing event.
 pub(super) fn message(level: Level, text: &str) -> String {
     let mut object = Object::default();
     object.set("message", text);
@@ -55,7 +55,7 @@ impl Object {
 
     fn line(mut self, level: Level, target: &str) -> String {
         let mut now = String::new();
-        // A string takes everything.
+        // Writing to a `String` cannot fail.
         let _ = SystemTime.format_time(&mut Writer::new(&mut now));
         self.set("timestamp", now);
         self.set("level", level.as_str());

@@ -1,4 +1,4 @@
-//! Lines on their way to a stream that may take none.
+//! A line writer for streams that may block or fail.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -10,17 +10,17 @@ use tracing::Level;
 
 use super::{LogFormat, json};
 
-/// Bytes of lines that wait for a slow reader; more are dropped.
+/// The maximum bytes queued for a slow reader. Further lines are dropped.
 const MAX_WAITING_BYTES: usize = 4 << 20;
 
-/// Before a stream that does not block is tried again.
+/// The retry delay after `WouldBlock`.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Each write to it is one whole line, and succeeds at once.
+/// A lossy line writer. Each write must be one whole line, and succeeds immediately.
 pub struct Lines {
     pub format: LogFormat,
     stream: Mutex<Stream>,
-    /// None: whoever has a line writes it.
+    /// The writer thread's queue, or `None` if callers write directly.
     waiting: Option<Mutex<Waiting>>,
     changed: Condvar,
     dropped: AtomicU64,
@@ -28,26 +28,26 @@ pub struct Lines {
 
 struct Stream {
     to: Box<dyn Write + Send>,
-    /// How many dropped lines it was told of.
+    /// The number of dropped lines already reported on the stream.
     told: u64,
-    /// It ends in the middle of a line.
+    /// Whether the last write ended in the middle of a line.
     is_torn: bool,
 }
 
 #[derive(Default)]
 struct Waiting {
     lines: Vec<Vec<u8>>,
-    /// Of these, and of those that are being written.
+    /// The bytes that are queued or being written.
     bytes: usize,
 }
 
 impl Lines {
-    /// For a stream that fails at worst, and never waits for anybody.
+    /// Creates a synchronous writer, for a stream that can fail but never blocks.
     pub(super) fn direct(to: impl Write + Send + 'static, format: LogFormat) -> Arc<Self> {
         Self::new(Box::new(to), format, None)
     }
 
-    /// With a thread that waits for the stream.
+    /// Creates a writer with a background thread, for a stream that can block.
     pub(super) fn queued(
         to: impl Write + Send + 'static,
         format: LogFormat,
@@ -74,12 +74,12 @@ impl Lines {
         })
     }
 
-    /// Lines that the stream did not get.
+    /// Returns the number of dropped lines.
     pub(crate) fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// A line that no filter of the log holds back.
+    /// Writes a line, bypassing the log filter.
     pub fn say(&self, level: Level, text: &str) {
         self.push(self.line(level, text).as_bytes());
     }
@@ -144,7 +144,7 @@ impl Lines {
 }
 
 impl Stream {
-    /// Whether all of it was written.
+    /// Writes a line, and returns whether it was written completely.
     fn put(&mut self, mut line: &[u8]) -> bool {
         if self.is_torn && self.to.write_all(b"\n").is_err() {
             return false;

@@ -15,13 +15,13 @@ use crate::server::SNAPSHOTS;
 /// Free space that must remain beside a copy, in bytes.
 const SPARE_BYTES: u64 = 16 << 20;
 
-/// Deepest folder that is copied.
+/// The maximum directory depth that is copied.
 pub(super) const MAX_DEPTH: u32 = 8;
 
-/// The folders that a recovery changes. An operator may have put one on another disk, and a link in its place.
+/// The directories that a recovery changes. Each may be a symbolic link to another disk.
 pub(super) const CHANGED: [&str; 3] = ["log", SNAPSHOTS, "plugins"];
 
-/// The device and the inode of a file. A table's file has a name in each snapshot, and is copied once.
+/// A file's device and inode. Table files are hard-linked into each snapshot, but copied only once.
 type Inode = (u64, u64);
 
 /// Copies the folders of all survivors, and returns the copies.
@@ -141,7 +141,8 @@ fn copy_tree(
     sync_folder(to)
 }
 
-/// Lets a node start from a copy that root has made. Nobody else may give a file away, and some file systems have no owners.
+/// Gives a copy its original's owner, so that a node can start from a copy made by root. Errors are ignored, because
+/// only root can do this and some file systems have no owners.
 fn own_like(copy: &Path, original: &fs::Metadata) {
     let _as_it_is = lchown(copy, Some(original.uid()), Some(original.gid()));
 }

@@ -23,8 +23,7 @@ use super::links::Remembered;
 /// Number of entries that are applied at once.
 const BUDGET: usize = 1024;
 
-/// The directory after everything in the best log of group 0; none if it cannot be restored from
-/// any folder.
+/// Replays the best log of group 0 to its end. Returns `None` if no data directory yields a cluster directory.
 pub(super) fn best(folders: &[Folder]) -> Option<DirectoryState> {
     let mut folders: Vec<&Folder> = folders.iter().collect();
     folders.sort_by_key(|folder| std::cmp::Reverse(last(folder)));
@@ -57,7 +56,7 @@ fn read(folder: &Folder) -> Option<DirectoryState> {
     runs.then(|| (*handle.state()).clone())
 }
 
-/// The nodes it names.
+/// Returns the ids of all members.
 pub(super) fn nodes(state: &DirectoryState) -> Vec<NodeId> {
     state.members.nodes.keys().copied().collect()
 }
@@ -86,10 +85,9 @@ pub(super) fn settle(
     commands
 }
 
-/// The entries after which it names the survivors only, as voters, and every fsm has somewhere to
-/// run. Those who were left are gone for ever: their ids are not given out again. An fsm whose
-/// replicas are all lost is created again, and waits for a restore: its old group may have had members that
-/// nobody remembers, so it gets another.
+/// Returns the entries that leave the survivors as the only members, all voters, and place every fsm on them. Removed
+/// node ids are never reused. An fsm with no surviving replica is recreated to await a restore. It gets a new group,
+/// because the old one may have had unrecorded members.
 pub(super) fn removals(
     state: &DirectoryState,
     survivors: &BTreeSet<NodeId>,
@@ -100,7 +98,7 @@ pub(super) fn removals(
 ) -> Vec<Vec<DirectoryCommand>> {
     let mut commands = promotions(state, survivors);
     let mut hosts = Hosts::after(state, survivors, &commands);
-    // Any log may lack what a backup has, and no folder tells. The schedule would prune the only copies of that.
+    // A backup may hold data that the recovered logs lack, and the schedule could prune its only copy.
     if state.backups.is_some() {
         commands.push(DirectoryCommand::Recovery(
             RecoveryStep::RequireBackupReview,
@@ -139,7 +137,7 @@ pub(super) fn removals(
             unused_index(known, now_micros),
         ))
     });
-    // The group of an fsm is the index of its entry, so each has one to itself.
+    // An fsm's group id is the index of its creation entry, so each needs its own entry.
     let entries = commands.chunks(MAX_GROUP_COMMANDS).map(<[_]>::to_vec);
     entries
         .chain(created.map(|created| vec![created]))
@@ -214,7 +212,7 @@ fn created_again(
         let fsm = on(survivors.iter().copied().collect());
         return DirectoryCommand::CreateFsmForRestore { fsm, base };
     };
-    // The rule may be newer than the fsm, and would refuse its number.
+    // The rule may be newer than the fsm, and would then reject its replica count.
     let (min, max) = state.placement.of(tenant_of(name)).bounds().into_inner();
     let replicas = set.count.max(min).min(max);
     DirectoryCommand::CreatePlacedFsm {
@@ -225,7 +223,7 @@ fn created_again(
     }
 }
 
-/// Group 0 runs nothing but the directory.
+/// A runtime without plugins, because group 0 runs only the directory.
 #[derive(Debug)]
 struct NoOthers;
 

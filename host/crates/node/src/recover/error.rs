@@ -74,7 +74,7 @@ pub enum RecoverError {
     CopyExists { path: PathBuf },
 }
 
-/// Makes an error of the operating system.
+/// Wraps an I/O error with its context and path.
 pub(super) fn io_error(
     context: &'static str,
     path: &Path,
@@ -87,19 +87,19 @@ pub(super) fn io_error(
     }
 }
 
-/// Makes an error of a folder's log.
+/// Wraps a log error with its path.
 pub(super) fn log_error(path: &Path) -> impl FnOnce(LogError) -> RecoverError {
     let path = path.to_owned();
     move |source| RecoverError::Log { path, source }
 }
 
-/// Makes an error of a folder that is of another release.
+/// Wraps a migration error with its path.
 pub(super) fn migration_error(path: &Path) -> impl FnOnce(MigrationError) -> RecoverError {
     let path = path.to_owned();
     move |source| RecoverError::Migration { path, source }
 }
 
-/// Makes an error of a folder's snapshots.
+/// Wraps a snapshot error with its path.
 pub(super) fn snapshot_error(path: &Path) -> impl FnOnce(SnapshotError) -> RecoverError {
     let path = path.to_owned();
     move |source| RecoverError::Snapshot { path, source }

@@ -10,7 +10,7 @@ use coracle_proto::{EntryKind, GroupId};
 use super::folder::Folder;
 use super::links::Remembered;
 
-/// Bytes of a log that are read at once.
+/// The batch size for reading a log.
 const PIECE_BYTES: usize = 4 << 20;
 
 /// What the snapshots and logs of all folders contain. The plan reports the files that cannot be read.

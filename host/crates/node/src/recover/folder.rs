@@ -36,20 +36,20 @@ pub(super) struct Folder {
     pub(super) store: Store,
     pub(super) reader: Reader,
     pub(super) recovered: Recovered,
-    /// The groups that could go on from this folder. Of the others it knows only terms and members.
+    /// The groups that can continue from this directory. For other groups, it has only terms and members.
     pub(super) with_data: BTreeSet<GroupId>,
     /// Those of `with_data` that have neither a snapshot nor the entry that created the fsm.
     uncreated: BTreeSet<GroupId>,
     pub(super) snapshots: SnapshotFiles,
-    /// What its log has lost.
+    /// A description of any data that the log has lost.
     pub(super) loss: Option<String>,
-    /// It is of an earlier release.
+    /// Whether the directory had to be migrated from an earlier release.
     pub(super) is_migrated: bool,
 }
 
 impl Locked {
     pub(super) fn open(path: &Path) -> Result<Self, RecoverError> {
-        // The disk would create what is not there.
+        // Check first, because opening the disk would create a missing directory.
         if !path.join("log").is_dir() {
             return Err(RecoverError::NoLog { path: path.into() });
         }
@@ -68,7 +68,7 @@ impl Locked {
         })
     }
 
-    /// Gives what root has written to the node's user.
+    /// Transfers the files that root has written to the node's user.
     pub(super) fn give_to_owner(&self) -> Result<(), RecoverError> {
         self.owner.map_or(Ok(()), |it| it.give_all(&self.path))
     }
@@ -147,7 +147,7 @@ impl Locked {
 }
 
 impl Folder {
-    /// The best log says nothing about whose state is right, so the operator has to know.
+    /// Warns about quarantined replicas, because the best log does not imply a correct state.
     pub(super) fn warn_of_quarantines(&self, said: &dyn Fn(&str)) {
         let groups = &self.recovered.groups;
         let quarantines = match Quarantines::open(&self.path, groups.keys().copied()) {
@@ -186,8 +186,8 @@ impl Folder {
     }
 }
 
-/// Whether a replica has anything of its fsm. A witness has not, nor has one that waits for its first snapshot. Every node
-/// runs the directory in full.
+/// Whether a replica has any fsm data. Witnesses and replicas awaiting their first snapshot have none. Every node has
+/// the full cluster directory.
 fn has_data(
     reader: &dyn LogReader,
     node: NodeId,
@@ -197,14 +197,14 @@ fn has_data(
     if group == GroupId::SYSTEM {
         return Ok(true);
     }
-    // The index tells nothing, since a log may begin above 1.
+    // Check the term rather than the index, because a log may begin above 1.
     if super::plan::last(found).term == 0 {
         return Ok(false);
     }
     Ok(match found.kind(node) {
         ReplicaKind::Full => true,
         ReplicaKind::Witness => false,
-        // Its log has not reached the entry that added it, so only the payloads tell.
+        // The log lacks the entry that added this replica, so infer its kind from the payloads.
         ReplicaKind::Unknown => {
             let (first, last) = (found.initial.floor.index + 1, found.initial.last);
             let entries = reader.entries(group, first, last, SEARCHED_BYTES)?;

@@ -1,7 +1,7 @@
-//! The survivors that take the place of lost nodes in fsms with a number of replicas.
+//! Chooses the survivors that replace lost nodes in fsms with a replica count.
 //!
-//! A recovery makes every survivor a member of every group. The stewards then remove those that are not chosen here, so no
-//! choice takes a transfer.
+//! A recovery makes every survivor a member of every group. The stewards then remove those not chosen here, so no data
+//! has to be transferred.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ impl Hosts {
         Self(loads)
     }
 
-    /// Adds those with the fewest replicas to `nodes`, until they are `count` or none is left.
+    /// Extends `nodes` to `count` with the least loaded survivors, as far as possible.
     pub(super) fn complete(&mut self, mut nodes: Vec<NodeId>, count: u8) -> Vec<NodeId> {
         while nodes.len() < usize::from(count) {
             let others = self.0.iter_mut().filter(|it| !nodes.contains(it.0));

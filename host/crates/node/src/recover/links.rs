@@ -47,7 +47,7 @@ impl Remembered {
     }
 }
 
-/// The entries that are forced on an fsm; none if it has no links. A courier runs only in a later term, so behind them.
+/// Returns the forced entries that hold an fsm's links, if any. Delivery resumes only in a later term, after them.
 pub(super) fn holds(
     remembered: &Remembered,
     directory: Option<&DirectoryState>,
@@ -59,7 +59,8 @@ pub(super) fn holds(
     link_holds(directory, group, Some(remembered.next_generation()))
 }
 
-/// The commands after which no route ends a hold. One may have seen an index that its sender's log has not reached again.
+/// Returns the commands that stop existing routes from ending a hold. A route may have seen an index that its sender's
+/// recovered log has not reached.
 pub(super) fn fences(directory: &DirectoryState, remembered: &Remembered) -> Vec<DirectoryCommand> {
     if remembered.generation == 0 {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! What root writes into a data folder goes to the node's user, who could not read it otherwise.
+//! Transfers files that root writes in a data directory to the node's user, who could not otherwise read them.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -14,7 +14,7 @@ const ROOT: u32 = 0;
 /// The file that even a preview creates if it is missing.
 const LOCK: &str = "lock";
 
-/// What a migration leaves beside the folders that it changes.
+/// The additional entries that a migration creates.
 const OF_MIGRATION: [&str; 3] = ["migrated-from", "migrated-from.tmp", "copy-of-461fb13"];
 
 /// The user of a node.
@@ -25,7 +25,8 @@ pub(super) struct Owner {
 }
 
 impl Owner {
-    /// None unless root works in the folder of somebody else. If that is root's own, as a volume may be, the log tells.
+    /// Returns the node's user if root is working in that user's directory. If root owns the top level, as with some
+    /// volumes, the log's owner is used.
     pub(super) fn of(folder: &Path) -> Option<Self> {
         let places = [folder.to_owned(), folder.join("log")];
         let mut found = places.iter().filter_map(|it| fs::metadata(it).ok());
@@ -40,7 +41,8 @@ impl Owner {
         self.give_entry(folder, LOCK)
     }
 
-    /// Gives away all that a recovery may have created, also one that was interrupted. A key that root keeps there stays root's.
+    /// Transfers everything that a recovery, even an interrupted one, may have created. Other files, such as keys, keep
+    /// their owner.
     pub(super) fn give_all(self, folder: &Path) -> Result<(), RecoverError> {
         let mut names = CHANGED.into_iter().chain(OF_MIGRATION).chain([MARKER]);
         names.try_for_each(|name| self.give_entry(folder, name))
@@ -48,7 +50,7 @@ impl Owner {
 
     fn give_entry(self, folder: &Path, name: &str) -> Result<(), RecoverError> {
         let mut path = folder.join(name);
-        // The user could have laid the link, so it is followed only to what is theirs.
+        // The user may have created a symbolic link, so follow it only to a directory that the user owns.
         if fs::metadata(&path).is_ok_and(|it| it.is_dir() && it.uid() == self.user) {
             path = fs::canonicalize(&path).map_err(io_error("cannot find", &path))?;
         }

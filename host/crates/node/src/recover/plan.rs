@@ -22,7 +22,7 @@ use super::error::{RecoverError, io_error};
 use super::evidence::Evidence;
 use super::folder::Folder;
 
-/// Most folders at once: as many as a cluster has nodes.
+/// The maximum number of data directories: one per node.
 pub(super) const MAX_FOLDERS: usize = MAX_CLUSTER_NODES;
 
 /// Why a log that is better than the source's is not used.
@@ -31,7 +31,7 @@ const WITNESSED: &str = "a witness stores no data";
 /// A source of random bytes.
 const RANDOM: &str = "/dev/urandom";
 
-/// The plan.
+/// The changes that a recovery makes.
 #[derive(Debug)]
 pub(super) struct Plan {
     /// The survivors, which become the only voters.
@@ -54,9 +54,9 @@ pub(super) struct Plan {
 pub(super) struct GroupPlan {
     /// The node whose log it continues from.
     pub(super) source: NodeId,
-    /// The last entry of that log.
+    /// The last entry of the source's log.
     pub(super) last: LogId,
-    /// Entries that are forced on top of it.
+    /// The entries appended to the source's log.
     pub(super) forced: Vec<Entry>,
     /// What the directory records about an fsm; none for group 0.
     recovery: Option<Recovery>,
@@ -146,7 +146,7 @@ impl Plan {
                 false => bare.extend(candidate),
             }
         }
-        // The best first; a survivor before others that have the same.
+        // Sort the best log first, preferring survivors on a tie.
         candidates.sort_by_key(|candidate| {
             let survives = self.survivors.contains(&candidate.node);
             (std::cmp::Reverse(last(candidate.found)), !survives)
@@ -158,13 +158,13 @@ impl Plan {
                 unusable.insert(source.node, reason);
                 continue;
             }
-            // A log that has no more than the source's is no loss.
+            // Nothing is lost with an unusable log that is not ahead of the source.
             for other in &candidates {
                 if last(other.found) <= last(source.found) {
                     unusable.remove(&other.node);
                 }
             }
-            // A witness that is ahead knows of entries that nobody has.
+            // A witness that is ahead shows that entries were lost.
             let ahead = bare.iter().filter(|it| last(it.found) > last(source.found));
             unusable.extend(ahead.map(|it| (it.node, WITNESSED.to_owned())));
             return self.going_on_from(folders, known, group, source, unusable);
@@ -234,7 +234,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Every survivor gets the best log, so any can be the source. An unfinished recovery keeps its source.
+    /// Chooses a recovery's source and index. Any survivor will do, since all get the best log, but an unfinished
+    /// recovery keeps its source.
     fn recovery(
         &self,
         folders: &[Folder],
@@ -390,9 +391,9 @@ impl GroupPlan {
         });
     }
 
-    /// The forced voters at the index of the `reported` members, if the log stays below that.
+    /// Returns the forced voters at the index of `reported`, if the log does not pass that index.
     ///
-    /// A node deletes a replica that the directory's members are without, and these may be the last.
+    /// Nodes delete replicas that the directory does not list, and these may be the last ones.
     fn members_in_place_of(&self, reported: &GroupMembers) -> Option<GroupMembers> {
         let mut forced = self.forced.iter();
         let configuration = forced.find(|it| it.kind == EntryKind::Configuration)?;
@@ -425,10 +426,10 @@ pub(super) fn last(found: &RecoveredGroup) -> LogId {
     }
 }
 
-/// The replica under whose name a survivor goes on; none if it has to be born again.
+/// Returns the replica id that a survivor keeps, or `None` if it needs a new one.
 ///
-/// A witness never changes its kind. And a node removes a replica that has left by the members that were `reported` to the
-/// directory, even if that is the last one.
+/// A witness cannot become a full replica. A node also deletes a replica that is missing from the `reported` members,
+/// even if it is the last one.
 fn lasting_replica(
     node: NodeId,
     latest: &Configuration,

@@ -16,7 +16,7 @@ use super::plan::{GroupPlan, Plan, last};
 /// Name of the marker file in a data folder that was recovered.
 pub(super) const MARKER: &str = "recovered";
 
-/// What was found, and what is done about it.
+/// The findings and actions of a recovery.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
     /// Whether anything was written.
@@ -31,7 +31,7 @@ pub struct Report {
     pub folders: Vec<FolderReport>,
     /// Groups that no folder has.
     pub lost: Vec<LostGroup>,
-    /// The fsms whose links are held, each with those on which the directory lets it send.
+    /// The fsms whose links are held, each with the names of its outgoing links.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub held_links: BTreeMap<String, Vec<String>>,
     /// The fsms whose last upgrade cannot be rolled back by a replay afterwards, because their logs are replaced.
@@ -48,7 +48,7 @@ pub struct Report {
 #[derive(Debug, Clone, Serialize)]
 pub struct ScheduleReport {
     pub schedule: BackupSchedule,
-    /// Whether the recovery ends it. Since 0.4.0 it only suspends pruning, so this is false.
+    /// Whether the recovery ends the schedule. Always false since 0.4.0, which only suspends pruning.
     pub ends: bool,
 }
 
@@ -59,7 +59,7 @@ pub struct FolderReport {
     pub node: u64,
     /// Whether its node survives.
     pub survives: bool,
-    /// What is missing from its log according to its anchor.
+    /// The data that the log has lost, according to its anchor.
     pub loss: Option<String>,
     pub groups: Vec<GroupReport>,
 }
@@ -71,32 +71,32 @@ pub struct GroupReport {
     /// The fsm; none for the directory, or if the directory does not name it.
     pub fsm: Option<String>,
     pub term: u64,
-    /// The replica that it voted for in that term.
+    /// The vote in the current term.
     pub vote: Option<String>,
-    /// Term and index of its last entry.
+    /// The term and index of the last entry.
     pub last: (u64, u64),
-    /// Last index that is not in its log any more.
+    /// The last compacted index.
     pub floor: u64,
-    /// Last index that is known to be applied. What is above may never have been committed.
+    /// The last index known to be applied. Later entries may never have been committed.
     pub applied: u64,
-    /// The snapshot that it would restart from.
+    /// The snapshot from which the replica would restart.
     pub snapshot: Option<SnapshotReport>,
-    /// Its configuration.
+    /// The replica's latest Raft configuration.
     pub configuration: String,
-    /// What is done with it.
+    /// The recovery's action for this replica.
     pub action: Action,
     /// Number of entries that the best log has and this one does not.
     pub behind: u64,
-    /// Number of entries that are lost because this log is better and cannot be used.
+    /// The reason why this log cannot be used although it is ahead of the source's.
     pub unusable: Option<String>,
 }
 
 /// A snapshot of a replica.
 #[derive(Debug, Clone, Serialize)]
 pub struct SnapshotReport {
-    /// Its last entry.
+    /// The index of the snapshot's last entry.
     pub index: u64,
-    /// What is wrong with its file.
+    /// The verification error, if the file is corrupt.
     pub damage: Option<String>,
 }
 
@@ -104,18 +104,18 @@ pub struct SnapshotReport {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Action {
-    /// It continues from its own log.
+    /// The replica continues from its own log.
     Continue,
-    /// It continues from the log of another folder.
+    /// The replica continues from another directory's log.
     Replace,
-    /// It is removed.
+    /// The replica is removed.
     Leave,
 }
 
 /// An fsm of which no data is left.
 #[derive(Debug, Clone, Serialize)]
 pub struct LostGroup {
-    /// Its group.
+    /// The fsm's group id.
     pub group: u64,
     pub fsm: String,
 }
@@ -131,10 +131,10 @@ pub struct Marker {
     pub removed: Vec<u64>,
     /// The last entry that was kept of each group.
     pub groups: Vec<MemberReport>,
-    /// The release that did it; none before 0.2.0.
+    /// The release that ran the recovery, or `None` before 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// The last entry that it forced on group 0, if the release wrote that down.
+    /// The index of the last forced entry in group 0, if that release recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forced_until: Option<u64>,
 }
@@ -145,7 +145,7 @@ pub struct MemberReport {
     pub group: u64,
     /// Term and index of the last entry that was kept.
     pub last: (u64, u64),
-    /// The node whose log it is.
+    /// The node whose log was kept.
     pub source: u64,
 }
 

@@ -14,7 +14,7 @@ use crate::server::CLUSTER;
 /// Number of entries that are compared at each end of the common range.
 const COMPARED: Index = 64;
 
-/// Most bytes that are read at once.
+/// The maximum number of bytes per read.
 const READ_BYTES: usize = 16 << 20;
 
 /// Compares every folder with the first.

@@ -17,7 +17,7 @@ use super::plan::{GroupPlan, Plan};
 use super::report::{MARKER, Marker, MemberReport, Report};
 use crate::files::{create_private_folder, write_private};
 
-/// Most bytes that are copied at once.
+/// The chunk size for copying.
 const CHUNK_BYTES: usize = 4 << 20;
 
 /// Name of the folder with plugins.
@@ -75,7 +75,7 @@ fn bring_plugins(folders: &Folders, node: NodeId) -> Result<(), RecoverError> {
             let to = target.join(&name);
             let finished = Path::new(&name).extension().is_some_and(|it| it == "wasm");
             if finished && !to.exists() {
-                // The node compares its digest before it is used.
+                // The node verifies the plugin's digest before using it.
                 let failed = || io_error("cannot copy to", &to);
                 fs::copy(file.path(), &to).map_err(failed())?;
                 let copied = fs::File::open(&to).map_err(failed())?;
@@ -118,7 +118,7 @@ fn replace_from(
     if let Some(snapshot) = &found.floor.snapshot {
         bring_snapshot(folders, target, group, snapshot)?;
     }
-    // Its log is right and only its snapshot was not.
+    // The log is already correct, and only the snapshot needed repair.
     if own && found.born == born {
         return Ok(());
     }
@@ -128,7 +128,7 @@ fn replace_from(
         hard_state,
         floor: found.floor.clone(),
     };
-    // Its own entries are gone from its log once it is replaced.
+    // Replacing a replica deletes its entries, so read them all first if it is its own source.
     let at_once = if own { usize::MAX } else { CHUNK_BYTES };
     let reader = source
         .map_or(&target.reader, |source| &source.reader)

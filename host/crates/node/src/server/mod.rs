@@ -2,28 +2,28 @@
 //!
 //! Its modules are layers. Each imports only from the rows below its own, which `xtask/tests/house/layers.rs` checks by this table.
 //!
-//! | modules | what they are |
+//! | modules | responsibility |
 //! |---|---|
-//! | `start` | how a node starts and stops |
-//! | `assemble` | how it is put together |
-//! | `service`, `responder` | which owner serves what clients ask, and what peers ask |
-//! | `owners` | all of the owners below, in one value |
-//! | `backups`, `leadership`, `steward` | what goes into backups, and their schedule; who leads; what the driver's steward wants |
-//! | `observe` | what goes on in fsms |
-//! | `health` | how this node and the cluster are |
-//! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
-//! | `clocks`, `links`, `placement`, `security` | whether time is right; who may send to whom; where replicas go; tokens, tenants, certificates and the audit trail |
-//! | `couriers`, `operations` | messages on their way; restores and removals in progress |
-//! | `data`, `features`, `hooks`, `repair`, `configurator` | commands and queries; features; requests to the world; stuck and diverged replicas; changes of settings |
-//! | `parts` | all of the parts below, in one value |
-//! | `router`, `dispatch` | here, or at the leader; where the output of consensus goes |
-//! | `replicas`, `fsms` | what is proposed to this node's replicas; their state machines, and the threads that run them |
-//! | `library`, `compiled` | plugins, uploads and snapshots, and how they travel; where compiled code is |
-//! | `storage` | the data folder |
-//! | `consensus`, `peers` | the thread that decides and the one that writes the log; the way to the other nodes |
-//! | `known` | the directory, who leads, how the fsms are, what tenants use; whoever waits for a change waits here |
-//! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; the settings in force; the time that the node goes by |
-//! | `alarm`, `clock`, `epochs`, `first_start`, `kept_file`, `queue`, `reserve`, `row_store`, `surroundings` | what needs nothing else |
+//! | `start` | startup and shutdown |
+//! | `assemble` | construction of a node |
+//! | `service`, `responder` | dispatch of client requests; dispatch of peer requests |
+//! | `owners` | all of the services below, in one value |
+//! | `backups`, `leadership`, `steward` | backup data and schedule; leadership; execution of the steward's actions |
+//! | `observe` | fsm diagnostics |
+//! | `health` | node and cluster health |
+//! | `deploy`, `membership` | plugins, fsms and snapshots; cluster membership |
+//! | `clocks`, `links`, `placement`, `security` | clock checks; links; replica placement; tokens, tenants, certificates and auditing |
+//! | `couriers`, `operations` | message delivery; restores and removals in progress |
+//! | `data`, `features`, `hooks`, `repair`, `configurator` | commands and queries; features; webhooks; stalled and diverged replicas; setting changes |
+//! | `parts` | all of the components below, in one value |
+//! | `router`, `dispatch` | forwarding to leaders; dispatch of consensus output |
+//! | `replicas`, `fsms` | proposals to local replicas; state machines and their threads |
+//! | `library`, `compiled` | storage and transfer of plugins, uploads and snapshots; compiled code |
+//! | `storage` | the data directory |
+//! | `consensus`, `peers` | the consensus and log threads; requests to peers |
+//! | `known` | the watchable view of the directory, leaders, fsm status and tenant usage |
+//! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; effective settings; the time source |
+//! | `alarm`, `clock`, `epochs`, `first_start`, `kept_file`, `queue`, `reserve`, `row_store`, `surroundings` | modules without dependencies |
 
 mod alarm;
 mod assemble;

@@ -1,15 +1,15 @@
-//! Sees from its first bytes how a text is encoded, and makes UTF-8 of it as it comes.
+//! Detects a text's encoding from its first bytes, and transcodes it incrementally to UTF-8.
 
 use bytes::BytesMut;
 
 use super::TextError;
 
-/// Bytes by which an encoding is known.
+/// The number of bytes used to detect an encoding.
 const HEAD_BYTES: usize = 8;
 
 pub(super) const UTF8_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// How compressed files begin.
+/// The magic numbers of compressed files.
 const COMPRESSED: [(&[u8], &str); 5] = [
     (b"\x1f\x8b\x08", "gzip"),
     (b"\x28\xb5\x2f\xfd", "zstd"),
@@ -22,11 +22,11 @@ const COMPRESSED: [(&[u8], &str); 5] = [
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wide {
     pub(super) name: &'static str,
-    /// Its byte order mark, which is as long as each of its units.
+    /// The byte order mark, whose length is also the code unit size.
     mark: &'static [u8],
 }
 
-/// The mark of UTF-32 may begin with that of UTF-16, so it is first.
+/// The supported wide encodings. UTF-32 comes first, because its mark can begin with that of UTF-16.
 const WIDE: [Wide; 4] = [
     Wide::new("UTF-32", b"\xff\xfe\0\0"),
     Wide::new("UTF-32", b"\0\0\xfe\xff"),
@@ -39,7 +39,7 @@ impl Wide {
         Self { name, mark }
     }
 
-    /// The one in which these bytes begin with letters, whether or not a mark is before them.
+    /// Guesses the wide encoding of `bytes`, with or without a byte order mark.
     pub(super) fn guess(bytes: &[u8]) -> Option<Self> {
         if !bytes.iter().take(HEAD_BYTES).any(|byte| *byte == 0) {
             return None;
@@ -47,7 +47,7 @@ impl Wide {
         WIDE.into_iter().find(|wide| wide.fits(bytes))
     }
 
-    /// Commands need not be text, so a zero byte or two are not enough.
+    /// Whether `bytes` begin like text in this encoding. Commands may be binary, so a few zero bytes are not enough.
     fn fits(self, bytes: &[u8]) -> bool {
         let bytes = bytes.strip_prefix(self.mark).unwrap_or(bytes);
         let head = &bytes[..bytes.len().min(HEAD_BYTES)];
@@ -67,7 +67,7 @@ impl Wide {
         })
     }
 
-    /// Appends the whole characters. Returns how many bytes they had, and whether what follows is wrong.
+    /// Appends all complete characters to `text`. Returns the bytes consumed, and whether invalid data follows.
     fn transcode(self, bytes: &[u8], text: &mut BytesMut) -> (usize, bool) {
         let (mut units, mut used) = (self.units(bytes), 0);
         while let Some(unit) = units.next() {
@@ -89,17 +89,17 @@ impl Wide {
     }
 }
 
-/// Whether it is a byte that texts do not have.
+/// Whether `byte` is a control character other than whitespace.
 pub(super) fn is_binary(byte: u8) -> bool {
     byte.is_ascii_control() && !byte.is_ascii_whitespace()
 }
 
 #[derive(Debug, Default)]
 pub(super) enum Decoder {
-    /// Too little has come to know.
+    /// Too few bytes have arrived to detect the encoding.
     #[default]
     Fresh,
-    /// UTF-8, or bytes that are no text: they pass as they are.
+    /// UTF-8 or binary data, which passes through unchanged.
     Narrow,
     Wide(Wide),
     Broken(Wide),
@@ -107,9 +107,9 @@ pub(super) enum Decoder {
 }
 
 impl Decoder {
-    /// Moves all that can be read by now from `raw` to `text`.
+    /// Moves all decodable input from `raw` to `text`.
     pub(super) fn advance(&mut self, raw: &mut BytesMut, text: &mut BytesMut, has_ended: bool) {
-        // Whoever has typed a short line waits for its answer.
+        // Do not wait for more input after a short line, because an interactive user expects a response.
         let is_typed = || raw.len() > 1 && raw.contains(&b'\n') && !raw.contains(&0);
         if matches!(self, Self::Fresh) && (raw.len() >= HEAD_BYTES || has_ended || is_typed()) {
             let mark;
@@ -133,7 +133,7 @@ impl Decoder {
         }
     }
 
-    /// That for a text which begins so, and the length of its mark.
+    /// Returns the decoder for a text that starts with `head`, and the length of its byte order mark.
     fn of(head: &[u8]) -> (Self, usize) {
         if let Some((_, name)) = COMPRESSED.iter().find(|(it, _)| head.starts_with(it)) {
             return (Self::Compressed(name), 0);
@@ -147,7 +147,7 @@ impl Decoder {
         }
     }
 
-    /// Fails if the text goes no further than it has come, which is in this line.
+    /// Fails if decoding has stopped at invalid or compressed input. `line` is reported in the error.
     pub(super) fn check(&self, line: u64) -> Result<(), TextError> {
         match self {
             Self::Broken(wide) => Err(TextError::Broken(line, wide.name)),

@@ -1,4 +1,4 @@
-//! The lines of a text that comes in pieces. They are the same however it is cut.
+//! Splits streaming text into lines. The result does not depend on chunk boundaries.
 
 use std::io::{self, Read};
 
@@ -7,16 +7,16 @@ use bytes::{Bytes, BytesMut};
 use super::TextError;
 use super::encoding::{Decoder, UTF8_MARK, Wide, is_binary};
 
-/// Bytes that are read at once.
+/// The size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
 pub struct Line {
-    /// From 1.
+    /// The 1-based line number.
     pub number: u64,
-    /// Without its end.
+    /// The content, without the line terminator.
     pub bytes: Bytes,
-    /// The last one need not have one.
+    /// Whether the line had a terminator, which the last line may lack.
     pub(crate) has_end: bool,
 }
 
@@ -33,21 +33,21 @@ impl Line {
 /// How the lines of a text end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// In LF or CRLF; a CR elsewhere is data.
+    /// LF or CRLF. Any other CR is data.
     Lf,
     Cr,
 }
 
 #[derive(Debug, Default)]
 pub struct Lines {
-    /// Bytes of one line.
+    /// The maximum line length, in bytes.
     limit: usize,
     is_verbatim: bool,
     decoder: Decoder,
-    /// What has come and is not decoded yet.
+    /// The input that is not decoded yet.
     raw: BytesMut,
     text: BytesMut,
-    /// So many bytes of the text have no end of a line.
+    /// The length of the prefix of `text` known to contain no line terminator.
     searched: usize,
     end: Option<End>,
     taken: u64,
@@ -63,7 +63,7 @@ impl Lines {
         }
     }
 
-    /// Splits bytes at LF or CRLF, and else leaves them alone.
+    /// Splits bytes at LF or CRLF, without decoding or trimming.
     pub fn verbatim(limit: usize) -> Self {
         Self {
             is_verbatim: true,
@@ -73,7 +73,7 @@ impl Lines {
         }
     }
 
-    /// Those of a whole text.
+    /// Splits a complete text.
     pub(crate) fn of(bytes: &[u8]) -> Self {
         let mut lines = Self::new(usize::MAX);
         lines.push(bytes);
@@ -87,7 +87,7 @@ impl Lines {
             .advance(&mut self.raw, &mut self.text, self.has_ended);
     }
 
-    /// Nothing more comes.
+    /// Marks the end of the input.
     pub(crate) fn finish(&mut self) {
         self.has_ended = true;
         self.push(&[]);
@@ -97,7 +97,7 @@ impl Lines {
         self.has_ended
     }
 
-    /// Waits for one piece of a source, or for its end. Returns how many bytes came.
+    /// Reads one chunk from `source`. Returns its size, or 0 at the end of the input.
     pub fn read(&mut self, source: &mut impl Read) -> io::Result<usize> {
         let mut piece = vec![0; READ_BYTES];
         let count = loop {
@@ -113,12 +113,12 @@ impl Lines {
         Ok(count)
     }
 
-    /// Bytes that wait here.
+    /// Returns the number of buffered bytes.
     pub fn waiting(&self) -> usize {
         self.raw.len() + self.text.len()
     }
 
-    /// The next line, if all of it has come. After an error, the same error comes again.
+    /// Returns the next complete line. After an error, later calls return the same error.
     pub fn take(&mut self) -> Result<Option<Line>, TextError> {
         let number = self.taken + 1;
         let Some(end) = self.end.or_else(|| self.choose_end(number)) else {
@@ -156,7 +156,7 @@ impl Lines {
         }))
     }
 
-    /// The first line may have a CR as data, too. So CR ends lines only if no LF comes while that line could still end.
+    /// Detects the line terminator. A CR may be data, so it is chosen only if no LF occurs within the line limit.
     fn choose_end(&mut self, number: u64) -> Option<End> {
         let most = self.limit.saturating_add(b"\r\n".len());
         let first = &self.text[..self.text.len().min(most)];
@@ -170,7 +170,7 @@ impl Lines {
     }
 }
 
-/// Without blanks at its end, unless it is binary. Files that were joined have marks before later lines, too.
+/// Strips trailing whitespace from a text line, and leading byte order marks, which concatenated files repeat.
 fn tidy(mut line: Bytes) -> Bytes {
     while line.starts_with(UTF8_MARK) {
         line = line.slice(UTF8_MARK.len()..);
