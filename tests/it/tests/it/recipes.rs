@@ -52,6 +52,15 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "coracle replay n3/data/diverged/g9-12",
         "tests/it/tests/it/divergence.rs",
     ),
+    (
+        "coracle config set storage.use_reserve true --all-nodes",
+        "tests/it/tests/it/disks/volumes.rs",
+    ),
+    (
+        "coracle config unset storage.use_reserve --all-nodes",
+        "tests/it/tests/it/disks/volumes.rs",
+    ),
+    ("coracle fsm unlink", "tests/it/tests/it/messages/queues.rs"),
     ("coracle fsm trust kv n2", "tests/it/tests/it/divergence.rs"),
     ("## What a plan shows", "tests/it/tests/it/rollback.rs"),
     (

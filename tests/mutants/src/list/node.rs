@@ -118,8 +118,8 @@ macro_rules! mutants_with_node {
         RetiringDeleted "retiring-deleted"
             "The replicas of an fsm are deleted before its log says that it is over."
             "host/crates/driver/src/steward/hosting.rs":
-                "directory.fsm_of(status.group)"
-                    => "directory.fsm_of(status.group).filter(|(_, fsm)| !fsm.retiring)"
+                "match directory.fsm_of(status.group)"
+                    => "match directory.fsm_of(status.group).filter(|(_, fsm)| !fsm.retiring)"
         ForgottenTooEarly "forgotten-too-early"
             "The directory forgets an fsm before its log says that it is over."
             "host/crates/driver/src/steward/members.rs":
