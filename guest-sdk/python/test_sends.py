@@ -5,9 +5,29 @@ import unittest
 from dataclasses import field
 from functools import partial
 
-from coracle import Answer, Refused, Wait, after, caller, command, machine, query, send, timer
+from coracle import (
+    Answer,
+    Refused,
+    Wait,
+    after,
+    caller,
+    command,
+    machine,
+    query,
+    send,
+    timer,
+)
 from coracle.host import running
-from coracle.testing import Harness, Network, Trap, answer, respond, sent, set_queue_full, upgraded
+from coracle.testing import (
+    Harness,
+    Network,
+    Trap,
+    answer,
+    respond,
+    sent,
+    set_queue_full,
+    upgraded,
+)
 
 # By the words of their errors.
 MISTAKES = {
