@@ -86,7 +86,7 @@ def maintainer() -> str:
 
 def changelog(version: str) -> str:
     date = last_commit("%cD") or email.utils.formatdate(localtime=True)
-    entry = f"Coracle {VERSION}. Before an upgrade, read docs/upgrading.md in this folder."
+    entry = f"Coracle {VERSION}. Before an upgrade, read docs/operators/upgrading.md in this folder."
     return f"coracle ({version}) stable; urgency=medium\n\n  * {entry}\n\n -- {maintainer()}  {date}\n"
 
 

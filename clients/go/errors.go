@@ -26,7 +26,7 @@ var (
 
 // Error is any error of this package.
 type Error struct {
-	// Code is one of docs/http.md, or of docs/clients.md.
+	// Code is one of docs/reference/http.md, or of docs/authors/clients.md.
 	Code    string
 	Message string
 	// Reason is the machine's own, with ErrRefused.

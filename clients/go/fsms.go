@@ -17,7 +17,7 @@ type FsmOptions struct {
 	Digest string
 	// Config has the plugin's settings.
 	Config map[string]string
-	// Limits has those of docs/limits.md that differ from the defaults.
+	// Limits has those of docs/reference/limits.md that differ from the defaults.
 	Limits map[string]uint64
 }
 

@@ -24,7 +24,7 @@ const (
 	packedType  = "application/x-coracle-packed"
 )
 
-// The layout is in docs/wire-format.md.
+// The layout is in docs/internals/wire-format.md.
 const (
 	lengthBytes, frameBytes, answersBytes, answerBytes                     = 4, 9, 29, 13
 	kindAnswers, kindProblem                                               = 3, 4

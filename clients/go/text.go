@@ -18,7 +18,7 @@ func trimmed(value string) string {
 
 func variable(name string) string { return trimmed(os.Getenv(name)) }
 
-// readText reads text as people save it (docs/configuration.md).
+// readText reads text as people save it (docs/reference/configuration.md).
 func readText(file string) (string, error) {
 	raw, err := os.ReadFile(file)
 	return strings.ReplaceAll(lineEnd.ReplaceAllString(narrowed(raw), "\n"), "\ufeff", ""), err

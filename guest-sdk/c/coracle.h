@@ -669,7 +669,7 @@ void coracle_apply_plain(char *frame) {
     for (char *command = frame + 4; count--;) command = coracle_apply_one(command, coracle_run_plain, &status);
 }
 
-// Methods. docs/contract.md has the formats.
+// Methods. docs/reference/contract.md has the formats.
 
 enum { CORACLE_NOT_YET = 2, CORACLE_BAD_CALL, CORACLE_UNDO = 128 };
 enum { CORACLE_EMIT, CORACLE_SET, CORACLE_CANCEL, CORACLE_SEND };

@@ -743,7 +743,7 @@ template <class M> void apply_plain(const char* frame) {
     }
 }
 
-// Methods. docs/contract.md has the formats.
+// Methods. docs/reference/contract.md has the formats.
 
 enum class Effect : char { emit, set, cancel, send };
 enum class AnswersTaken : char { none, bounced, all };

@@ -155,7 +155,7 @@ class Codecs(unittest.TestCase):
 
 
 class HostRows:
-    """The host's interface `rows`, as docs/contract-tables.md describes it."""
+    """The host's interface `rows`, as docs/reference/contract-tables.md describes it."""
 
     Index = Selection = staticmethod(lambda *fields: fields)
 

@@ -1,4 +1,4 @@
-//! A machine with named methods: its calls, events, timers and messages (docs/contract.md).
+//! A machine with named methods: its calls, events, timers and messages (docs/reference/contract.md).
 
 const std = @import("std");
 const json = @import("coracle_json.zig");

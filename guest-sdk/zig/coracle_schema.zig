@@ -1,4 +1,4 @@
-//! The methods that a machine declares, and the schema that tells the host of them (docs/contract.md).
+//! The methods that a machine declares, and the schema that tells the host of them (docs/reference/contract.md).
 
 const std = @import("std");
 const Writer = std.Io.Writer;

@@ -20,21 +20,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node of {{ $labels.job }} answers"
-          runbook_url: docs/alerts.md#nodes
+          runbook_url: docs/operators/alerts.md#nodes
       - alert: CoracleNodeDown
         expr: up == 0 and on (job, instance) instance:coracle_build_info:seen
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook_url: docs/alerts.md#nodes
+          runbook_url: docs/operators/alerts.md#nodes
       - alert: CoracleNoLeader
         expr: max by (job, fsm) (coracle_raft_has_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.fsm }} has no leader"
-          runbook_url: docs/alerts.md#nodes
+          runbook_url: docs/operators/alerts.md#nodes
       # The minimum ignores a node that is cut off. The count covers the fsms beyond metrics.max_fsms.
       - alert: CoracleFsmUnavailable
         expr: |-
@@ -44,21 +44,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ or $labels.fsm `An fsm` }} accepts no commands"
-          runbook_url: docs/alerts.md#availability
+          runbook_url: docs/operators/alerts.md#availability
       - alert: CoracleFsmUnderReplicated
         expr: max by (job) (coracle_cluster_fsms{availability="under_replicated"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Fsms with too few working replicas: {{ $value }}"
-          runbook_url: docs/alerts.md#availability
+          runbook_url: docs/operators/alerts.md#availability
       - alert: CoracleMoveStalled
         expr: max by (job) (coracle_cluster_work_problems{kind="moves"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Fsms with a replica move that makes no progress: {{ $value }}"
-          runbook_url: docs/alerts.md#stalled-moves
+          runbook_url: docs/operators/alerts.md#stalled-moves
       # An fsm on a single node has no peers, and is meant to be so.
       - alert: CoracleQuorumAtRisk
         expr: coracle_raft_quorum_tolerance == 0 and on (job, instance, fsm) coracle_raft_peer_match_index
@@ -66,112 +66,112 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.fsm }} survives no further failure"
-          runbook_url: docs/alerts.md#nodes
+          runbook_url: docs/operators/alerts.md#nodes
       - alert: CoraclePeerUnreachable
         expr: coracle_quic_connected == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach node {{ $labels.peer }}"
-          runbook_url: docs/alerts.md#network
+          runbook_url: docs/operators/alerts.md#network
       - alert: CoracleFrequentElections
         expr: delta(coracle_raft_term[15m]) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.fsm }} keeps electing leaders"
-          runbook_url: docs/alerts.md#network
+          runbook_url: docs/operators/alerts.md#network
       - alert: CoraclePacketLoss
         expr: rate(coracle_quic_lost_packets_total[5m]) > 10
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} loses packets to node {{ $labels.peer }}"
-          runbook_url: docs/alerts.md#network
+          runbook_url: docs/operators/alerts.md#network
       - alert: CoracleFollowerLags
         expr: coracle_raft_peer_lag_entries > 1000
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.peer }} is far behind in {{ $labels.fsm }}"
-          runbook_url: docs/alerts.md#network
+          runbook_url: docs/operators/alerts.md#network
       - alert: CoracleDiskSlow
         expr: histogram_quantile(0.99, rate(coracle_log_fsync_seconds_bucket[5m])) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} takes over 50 ms to sync"
-          runbook_url: docs/alerts.md#disks
+          runbook_url: docs/operators/alerts.md#disks
       - alert: CoracleDiskFilling
         expr: coracle_disk_used_ratio > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is over 80 % full"
-          runbook_url: docs/alerts.md#disks
+          runbook_url: docs/operators/alerts.md#disks
       - alert: CoracleDiskFull
         expr: coracle_store_low_space == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no room for commands"
-          runbook_url: docs/alerts.md#disks
+          runbook_url: docs/operators/alerts.md#disks
       - alert: CoracleClockWrong
         expr: coracle_clock_wrong + coracle_clock_held > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong, or has jumped"
-          runbook_url: docs/alerts.md#clocks-and-certificates
+          runbook_url: docs/operators/alerts.md#clocks-and-certificates
       - alert: CoracleTimeAhead
         expr: coracle_clock_log_ahead_seconds > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The time of a log on {{ $labels.instance }} has run ahead"
-          runbook_url: docs/alerts.md#clocks-and-certificates
+          runbook_url: docs/operators/alerts.md#clocks-and-certificates
       - alert: CoracleCertificateExpires
         expr: coracle_tls_cert_expiry_timestamp_seconds - time() < 30 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.cert }} certificate of {{ $labels.instance }} ends within 30 days"
-          runbook_url: docs/alerts.md#clocks-and-certificates
+          runbook_url: docs/operators/alerts.md#clocks-and-certificates
       - alert: CoracleFsmStopped
         expr: coracle_fsm_state{state=~"halted|waiting|awaiting_plugin|suspended|quarantined|diverged"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.fsm }} is {{ $labels.state }} on {{ $labels.instance }}"
-          runbook_url: docs/alerts.md#fsms
+          runbook_url: docs/operators/alerts.md#fsms
       - alert: CoracleReplicaDiverged
         expr: increase(coracle_fsm_quarantines_total[1h]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "A replica on {{ $labels.instance }} was quarantined"
-          runbook_url: docs/alerts.md#fsms
+          runbook_url: docs/operators/alerts.md#fsms
       - alert: CoracleFsmUnexportable
         expr: coracle_fsm_unexportable == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "An export of {{ $labels.fsm }} would be refused"
-          runbook_url: docs/alerts.md#fsms
+          runbook_url: docs/operators/alerts.md#fsms
       - alert: CoracleStateNearLimit
         expr: max by (job, fsm, limit) (coracle_fsm_upgrade_needs_ratio) >= 0.75
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The state of {{ $labels.fsm }} may soon be too large for an upgrade, by {{ $labels.limit }}"
-          runbook_url: docs/alerts.md#states-near-a-limit
+          runbook_url: docs/operators/alerts.md#states-near-a-limit
       - alert: CoracleCommandsAtLimit
         expr: max by (job, fsm) (coracle_fsm_commands_at_limit_ratio and on (job, instance, fsm) coracle_raft_is_leader == 1) > 0.5
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Most commands of {{ $labels.fsm }} end at a limit"
-          runbook_url: docs/alerts.md#failing-commands
+          runbook_url: docs/operators/alerts.md#failing-commands
       - alert: CoracleCommandsFail
         expr: |-
           sum by (job, fsm) (rate(coracle_fsm_apply_total{result="failed"}[5m]))
@@ -180,28 +180,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Over 1 % of the commands of {{ $labels.fsm }} trap or exceed a limit"
-          runbook_url: docs/alerts.md#failing-commands
+          runbook_url: docs/operators/alerts.md#failing-commands
       - alert: CoracleTimersDormant
         expr: max by (job, fsm) (coracle_fsm_dormant_timers) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Timers of {{ $labels.fsm }} have failed, and fire no more"
-          runbook_url: docs/alerts.md#dormant-timers
+          runbook_url: docs/operators/alerts.md#dormant-timers
       - alert: CoracleTimersOverdue
         expr: max by (job) (coracle_cluster_work_problems{kind="timers"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Fsms with overdue timers: {{ $value }}"
-          runbook_url: docs/alerts.md#overdue-timers
+          runbook_url: docs/operators/alerts.md#overdue-timers
       - alert: CoracleWorkDropped
         expr: max by (job) (coracle_cluster_work_problems{kind="dropped"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Fsms that have dropped messages or timers in the last hour: {{ $value }}"
-          runbook_url: docs/alerts.md#dropped-work
+          runbook_url: docs/operators/alerts.md#dropped-work
       # The count covers the fsms beyond metrics.max_fsms.
       - alert: CoracleLinkFailing
         expr: |-
@@ -212,95 +212,95 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Messages of {{ or $labels.fsm `an fsm` }} are not being delivered"
-          runbook_url: docs/alerts.md#backlogs
+          runbook_url: docs/operators/alerts.md#backlogs
       - alert: CoracleLinkHeld
         expr: max by (job, fsm, link) (coracle_link_held) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The link {{ $labels.link }} of {{ $labels.fsm }} is held until somebody links again"
-          runbook_url: docs/alerts.md#held-links
+          runbook_url: docs/operators/alerts.md#held-links
       - alert: CoracleLinkHeldByReceiver
         expr: max by (job, fsm) (coracle_link_held_incoming) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "A link to {{ $labels.fsm }} is held until somebody links again"
-          runbook_url: docs/alerts.md#held-links
+          runbook_url: docs/operators/alerts.md#held-links
       - alert: CoracleLinkBehind
         expr: max by (job, fsm, link) (coracle_link_backlog_age_seconds) >= 300
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has a message that has waited for five minutes"
-          runbook_url: docs/alerts.md#backlogs
+          runbook_url: docs/operators/alerts.md#backlogs
       - alert: CoracleLinkFull
         expr: max by (job, fsm, link) (coracle_link_full) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has a full queue, so commands that send on it have to wait"
-          runbook_url: docs/alerts.md#backlogs
+          runbook_url: docs/operators/alerts.md#backlogs
       - alert: CoracleAnswersDormant
         expr: max by (job, fsm, link) (coracle_link_dormant_answers) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has answers whose method does not succeed"
-          runbook_url: docs/alerts.md#dormant-answers
+          runbook_url: docs/operators/alerts.md#dormant-answers
       - alert: CoracleUpgradeRolledBack
         expr: max by (job, fsm) (coracle_fsm_automatic_rollback{result="done"}) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "An upgrade of {{ $labels.fsm }} has failed its probation, and was rolled back"
-          runbook_url: docs/alerts.md#failed-probations
+          runbook_url: docs/operators/alerts.md#failed-probations
       - alert: CoracleRollbackFailed
         expr: max by (job, fsm) (coracle_fsm_automatic_rollback{result="failed"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "An upgrade of {{ $labels.fsm }} has failed its probation, and still runs"
-          runbook_url: docs/alerts.md#failed-probations
+          runbook_url: docs/operators/alerts.md#failed-probations
       - alert: CoracleCommandsSlow
         expr: increase(coracle_slow_commands_total[5m]) > 10
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Commands sent to {{ $labels.instance }} are slow"
-          runbook_url: docs/alerts.md#slow-commands
+          runbook_url: docs/operators/alerts.md#slow-commands
       - alert: CoracleBackupOverdue
         expr: min by (job) (coracle_backup_age_seconds / (coracle_backup_interval_seconds > 0)) > 2
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "The last backup is older than two intervals"
-          runbook_url: docs/alerts.md#backups
+          runbook_url: docs/operators/alerts.md#backups
       - alert: CoracleBackupUnverified
         expr: min by (job) (coracle_backup_verified_age_seconds / (coracle_backup_verify_interval_seconds > 0)) > 2
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "No recent backup is known to restore"
-          runbook_url: docs/alerts.md#backups
+          runbook_url: docs/operators/alerts.md#backups
       - alert: CoracleBackupHurt
         expr: max by (job) (coracle_backups_hurt) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "A backup does not restore"
-          runbook_url: docs/alerts.md#backups
+          runbook_url: docs/operators/alerts.md#backups
       - alert: CoracleBackupScheduleNeedsReview
         expr: max by (job) (coracle_backup_schedule_needs_review) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The backup schedule has not been set again since a recovery or a restore"
-          runbook_url: docs/alerts.md#backups
+          runbook_url: docs/operators/alerts.md#backups
       - alert: CoracleBackupFails
         expr: max by (job) (coracle_backup_failures) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Scheduled backups fail"
-          runbook_url: docs/alerts.md#backups
+          runbook_url: docs/operators/alerts.md#backups

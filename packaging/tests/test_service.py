@@ -96,7 +96,7 @@ def test_the_manuals_way_to_a_folder_for_backups(server, tmp_path):
     inside = "nsenter -m -t $(systemctl show coracle --value -p MainPID)"
     assert "Read-only" in server(f"{inside} touch /srv/backups/file 2>&1 || true")
 
-    section = (ROOT / "docs/containers.md").read_text().split("### A folder for backups")[1]
+    section = (ROOT / "docs/operators/containers.md").read_text().split("### A folder for backups")[1]
     server(section.split("```")[1].removeprefix("sh"))
     server("coracle health --wait 1m; coracle backup schedule /srv/backups --every 1h --keep 2")
     eventually(lambda: server("coracle backup verify /srv/backups 2>&1"))

@@ -1,4 +1,4 @@
-// Makes docs/console.png: the overview of three real nodes under a light load. The fonts-inter package gives its type.
+// Makes docs/operators/console.png: the overview of three real nodes under a light load. The fonts-inter package gives its type.
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -25,7 +25,7 @@ try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 850 } });
   await page.goto(await cluster.link());
   await sleep(LOAD_MS);
-  await page.screenshot({ path: join(import.meta.dirname, "../../docs/console.png") });
+  await page.screenshot({ path: join(import.meta.dirname, "../../docs/operators/console.png") });
   if (process.env.CORACLE_PICTURES) {
     const ui = new Console(page, []);
     for (const address of ["overview", "fsms", "fsms/jobs"]) {

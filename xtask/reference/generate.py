@@ -11,7 +11,7 @@ import of_headers
 import of_python
 import of_typescript
 from of_rust import Crate
-from pages import FOLDER, ROOT, Part, library_page, read
+from pages import FOLDER, NOTICE, ROOT, Part, library_page, read
 
 SDKS, CLIENTS = ROOT / "guest-sdk", ROOT / "clients"
 
@@ -22,7 +22,7 @@ def sdk(title: str, guide: str, language: str, parts: list[Part]) -> tuple[str, 
 
 
 def client(title: str, guide: str, language: str, parts: list[Part]) -> tuple[str, str]:
-    lead = f"All that a program can use to call a cluster. [The guide](../{guide}.md) shows how."
+    lead = f"All that a program can use to call a cluster. [The guide](../authors/{guide}.md) shows how."
     return f"{title.lower()}-client.md", library_page(f"The client library for {title}", lead, language, parts)
 
 
@@ -69,6 +69,8 @@ def main() -> None:
     asked = parser.parse_args()
     pages = libraries() | (of_commands.pages(asked.program.resolve()) if asked.program else {})
     present = {str(it.relative_to(FOLDER)): read(it) for it in FOLDER.glob("**/*.md" if asked.program else "*.md")}
+    # The directory also contains handwritten pages, which must not be removed.
+    present = {name: text for name, text in present.items() if NOTICE in text}
     outdated = sorted(name for name in pages | present if pages.get(name) != present.get(name))
     if asked.check and outdated:
         sys.exit(f"outdated in docs/reference: {', '.join(outdated)}\nrun `cargo xtask reference`")

@@ -59,7 +59,7 @@ fn judge(series: &str, patch: u32, info: &str) -> Option<String> {
         Some((_, newest)) => (newest > patch).then(|| {
             format!(
                 "wasmtime {series}.{newest} is out, and we use {series}.{patch}. Such releases mend \
-                 security and critical bugs: see docs/dependencies.md"
+                 security and critical bugs: see docs/internals/dependencies.md"
             )
         }),
     }

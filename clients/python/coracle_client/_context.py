@@ -72,7 +72,7 @@ def _variable(name: str) -> str:
 
 
 def _read(file: Path) -> str:
-    """Text as people save it (docs/configuration.md)."""
+    """Text as people save it (docs/reference/configuration.md)."""
     raw = file.read_bytes()
     return re.sub(r"[ \t]*(\r\n?|\n)", "\n", raw.decode(json.detect_encoding(raw))).replace("\ufeff", "")
 

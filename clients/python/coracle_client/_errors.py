@@ -10,7 +10,7 @@ TAKE_A_KEY = "only a command with an idempotency key may be repeated"
 
 
 class CoracleError(Exception):
-    """Any error of this package. `code` is one of docs/http.md, or of docs/clients.md."""
+    """Any error of this package. `code` is one of docs/reference/http.md, or of docs/authors/clients.md."""
 
     def __init__(self, message: str, code: str = "", index: int | None = None) -> None:
         super().__init__(message)

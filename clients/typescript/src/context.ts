@@ -91,7 +91,7 @@ function trimmed(value = ""): string {
   return value.replace(/^[\s\u200b]+|[\s\u200b]+$/g, "");
 }
 
-/** Text as people save it (docs/configuration.md). */
+/** Text as people save it (docs/reference/configuration.md). */
 function read(file: string): string {
   const bytes = process.getBuiltinModule("node:fs").readFileSync(file);
   const isBigEndian = bytes[0] === 0 || bytes[0] === 0xfe;

@@ -1,6 +1,6 @@
 // What a call can end with, and how a node's problem document becomes that.
 
-/** Any error of this package. `code` is one of docs/http.md, or of docs/clients.md. */
+/** Any error of this package. `code` is one of docs/reference/http.md, or of docs/authors/clients.md. */
 export class CoracleError extends Error {
   override name = "CoracleError";
   readonly code: string;

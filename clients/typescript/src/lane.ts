@@ -14,7 +14,7 @@ const MAX_QUEUED = 1 << 20;
 const SESSION_IDLE = 60_000;
 const PACKED = "application/x-coracle-packed";
 
-// The layout is in docs/wire-format.md.
+// The layout is in docs/internals/wire-format.md.
 const [LENGTH_BYTES, FRAME_BYTES, ANSWERS_BYTES, ANSWER_BYTES] = [4, 9, 29, 13];
 const [KIND_ANSWERS, KIND_PROBLEM] = [3, 4];
 const [OK, REFUSED, FAILED, FORGOTTEN, REPLAYED] = [0, 1, 2, 3, 4];

@@ -1,6 +1,6 @@
 package coracle
 
-// What the sender of a message is told. docs/contract-messages.md has the format.
+// What the sender of a message is told. docs/reference/contract-messages.md has the format.
 
 import (
 	"encoding/json"

@@ -1,6 +1,6 @@
 package coracle
 
-// How the calls of a machine with methods are answered. docs/contract.md has the formats.
+// How the calls of a machine with methods are answered. docs/reference/contract.md has the formats.
 
 import (
 	"bytes"

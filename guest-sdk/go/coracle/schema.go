@@ -1,6 +1,6 @@
 package coracle
 
-// What a machine tells the host of its methods. docs/contract.md has the format.
+// What a machine tells the host of its methods. docs/reference/contract.md has the format.
 
 import (
 	"encoding/json"

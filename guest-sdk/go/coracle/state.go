@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// formVersion is that of docs/state-form.md.
+	// formVersion is that of docs/reference/state-form.md.
 	formVersion = 1
 	markPrefix  = `{"` + tagPrefix + `state":`
 	// fieldsNote stands around a state that UnmarshalJSON would not give back. That has all its fields, and is read without it.

@@ -1,6 +1,6 @@
 package coracle
 
-// How the answers of the interface `store` are read. docs/contract-tables.md has its rules.
+// How the answers of the interface `store` are read. docs/reference/contract-tables.md has its rules.
 
 import (
 	"encoding/binary"

@@ -1,6 +1,6 @@
 package coracle
 
-// Opens the tables when a plugin starts. The host has written the catalog; see docs/contract-tables.md.
+// Opens the tables when a plugin starts. The host has written the catalog; see docs/reference/contract-tables.md.
 
 import (
 	"cmp"

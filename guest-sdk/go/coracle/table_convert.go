@@ -1,6 +1,6 @@
 package coracle
 
-// Converts stored rows for the host during an upgrade. docs/contract-tables.md has the format.
+// Converts stored rows for the host during an upgrade. docs/reference/contract-tables.md has the format.
 
 import (
 	"bytes"

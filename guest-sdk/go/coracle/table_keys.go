@@ -1,6 +1,6 @@
 package coracle
 
-// The keys of tables and indexes, whose bytes sort as their values do. docs/contract-tables.md has the format.
+// The keys of tables and indexes, whose bytes sort as their values do. docs/reference/contract-tables.md has the format.
 
 import (
 	"encoding/binary"

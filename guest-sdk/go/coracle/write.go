@@ -18,7 +18,7 @@ const (
 	// chunkBytes is the size of the pieces in which a state is kept until it is whole. One list would be copied whenever it grows.
 	chunkBytes     = 64 << 10
 	fullChunkBytes = chunkBytes * 15 / 16
-	// tagPrefix begins the name of each tag, and keyPrefix each escaped key. See docs/state-form.md.
+	// tagPrefix begins the name of each tag, and keyPrefix each escaped key. See docs/reference/state-form.md.
 	tagPrefix = "~#"
 	keyPrefix = "~#:"
 )

@@ -1,4 +1,4 @@
-// What the sender of a message is told (docs/contract-messages.md).
+// What the sender of a message is told (docs/reference/contract-messages.md).
 
 import { Misfit, isPlain, parseExact } from "./bare.js";
 

@@ -1,4 +1,4 @@
-// Calls the methods that commands and queries name, and writes the reply of a machine with methods (docs/contract.md).
+// Calls the methods that commands and queries name, and writes the reply of a machine with methods (docs/reference/contract.md).
 
 import { answerWriter } from "./answers.js";
 import { Misfit } from "./bare.js";

@@ -1,4 +1,4 @@
-"""The contract with the host for a machine with methods (docs/contract.md)."""
+"""The contract with the host for a machine with methods (docs/reference/contract.md)."""
 
 import logging
 from collections.abc import Callable

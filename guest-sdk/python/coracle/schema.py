@@ -1,4 +1,4 @@
-"""The schema of a machine with methods: its forms as JSON Schema (docs/contract.md)."""
+"""The schema of a machine with methods: its forms as JSON Schema (docs/reference/contract.md)."""
 
 import inspect
 import re

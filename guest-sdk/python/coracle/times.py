@@ -19,7 +19,7 @@ UTC_LENGTHS = 25, 32
 TOO_FINE = re.compile(r"[.,][0-9]{6}0*[1-9]")
 SECONDS = re.compile(r"(-?)([0-9]+)(?:\.([0-9]+))?")
 BEYOND_MICROSECONDS = re.compile(r"(?<=[.,][0-9]{6})[0-9]+")
-# Go writes a duration as a number of nanoseconds, and marks it with a tab (docs/contract-messages.md).
+# Go writes a duration as a number of nanoseconds, and marks it with a tab (docs/reference/contract-messages.md).
 NANOSECONDS = re.compile(rb'(?<![0-9])(-?[0-9]+)"?\t')
 # A number of this size is either a second in nanoseconds, or more than 31 years in seconds.
 MIN_AMBIGUOUS = 10**9

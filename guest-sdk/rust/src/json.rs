@@ -1,4 +1,4 @@
-//! JSON that gives back what it was given, for states, commands and answers (docs/state-form.md).
+//! JSON that gives back what it was given, for states, commands and answers (docs/reference/state-form.md).
 //!
 //! `serde_json` spells texts and numbers here, but cannot do the rest: a reader has to look into an object for a tag before
 //! it tells serde what stands there, and has to see the digits of a number.

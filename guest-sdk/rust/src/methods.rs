@@ -1,4 +1,4 @@
-//! Machines with named methods, timers and events (docs/contract.md).
+//! Machines with named methods, timers and events (docs/reference/contract.md).
 //!
 //! What is public here and not at the root of the crate is for the code that [`methods!`](crate::methods!) writes.
 

@@ -110,7 +110,7 @@ fn behind_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a 
     }
 }
 
-/// With `reports`, the error is the path of an unknown field for the host (docs/state-form.md), and no sentence.
+/// With `reports`, the error is the path of an unknown field for the host (docs/reference/state-form.md), and no sentence.
 fn parse<T: DeserializeOwned>(bytes: &[u8], reports: fn() -> bool) -> Result<T, Error> {
     let text = str::from_utf8(bytes).map_err(another)?;
     let (mut reader, state) = mark::reader(text).map_err(another)?;

@@ -1,4 +1,4 @@
-//! Ordered tables of bytes, which the host keeps on disk (docs/contract-tables.md). Most machines want a
+//! Ordered tables of bytes, which the host keeps on disk (docs/reference/contract-tables.md). Most machines want a
 //! [`Table`](crate::Table) instead; one that has any refuses upgrades while other tables have rows.
 //!
 //! Only a machine with methods may use them, and a query may only read. A write beyond the limits traps.

@@ -1,4 +1,4 @@
-// The fields for a method's arguments, made from its schema (docs/contract.md).
+// The fields for a method's arguments, made from its schema (docs/reference/contract.md).
 
 /** @import { Param, Type } from "../core/model.js" */
 import { h } from "../core/dom.js";

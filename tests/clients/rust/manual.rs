@@ -1,4 +1,4 @@
-//! The blocks of `docs/rust-client.md`, with checks between them.
+//! The blocks of `docs/authors/rust-client.md`, with checks between them.
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

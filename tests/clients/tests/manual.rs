@@ -1,4 +1,4 @@
-//! The blocks of `docs/clients.md` and `docs/rust-client.md` work as they are written.
+//! The blocks of `docs/authors/clients.md` and `docs/authors/rust-client.md` work as they are written.
 //!
 //! A frame in `tests/clients/manual` has a line `BLOCK` for each block of its language, and checks between them.
 
@@ -10,8 +10,8 @@ use coracle_it::{Cluster, eventually, plugin};
 use crate::installed::{Language, package, succeed};
 use crate::nodes::{self, Process};
 
-const PAGE: &str = include_str!("../../../docs/clients.md");
-const RUST_PAGE: &str = include_str!("../../../docs/rust-client.md");
+const PAGE: &str = include_str!("../../../docs/authors/clients.md");
+const RUST_PAGE: &str = include_str!("../../../docs/authors/rust-client.md");
 
 fn blocks(page: &'static str, language: &str) -> Vec<&'static str> {
     let fence = format!("{language}\n");

@@ -4,7 +4,7 @@
 //! name, a space, and the value's bytes in hexadecimal digits. The tests fail if a value is written
 //! differently from its line, or if a line is read as another value.
 //!
-//! To replace the files on purpose, run the tests with `GOLDEN=write`; see `docs/formats.md`.
+//! To replace the files on purpose, run the tests with `GOLDEN=write`; see `docs/internals/formats.md`.
 
 use std::fmt::{Debug, Write as _};
 use std::path::Path;

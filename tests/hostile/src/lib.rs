@@ -1,7 +1,7 @@
 //! Plugins and clients that try to harm their neighbours. Each is a [`Case`] of a few lines: a component as
 //! WebAssembly text or from a generator, what is done with it on the command line, and what must come of that.
 //! `tests/hostile` runs them beside a healthy fsm on three real nodes; its README.md says how to add one, and
-//! docs/isolation.md what is promised.
+//! docs/concepts/isolation.md what is promised.
 
 mod build; // what is hard to read or to compile
 mod limits; // limits that somebody else has chosen

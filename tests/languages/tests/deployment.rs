@@ -10,7 +10,7 @@ use std::{env, fs};
 use coracle_it::{Cluster, HOOK_SECRET, HookResponse, HookServer, binary};
 use coracle_languages::{Project, succeed};
 
-const PAGE: &str = include_str!("../../../docs/deploying.md");
+const PAGE: &str = include_str!("../../../docs/operators/deploying.md");
 
 /// Returns what the script's `fsm deploy` commands print.
 fn run_script(cluster: &Cluster, folder: &Path, hook: &HookServer) -> Vec<String> {

@@ -23,7 +23,7 @@ const DESCRIBE: &str =
 
 /// The first block of a language in a section of the manual's page.
 fn example(section: &str, fence: &str) -> String {
-    let page = read("docs/generated-clients.md");
+    let page = read("docs/authors/generated-clients.md");
     let section = page.split("\n## ").find(|it| it.starts_with(section));
     let block = blocks(section.expect("a section")).find(|it| it.kind == fence);
     block.expect("an example").text.to_owned()

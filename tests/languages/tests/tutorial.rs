@@ -1,4 +1,4 @@
-//! `docs/tutorial.md` works as it stands: one shell writes its files and runs its commands, which print what it shows.
+//! `docs/getting-started/tutorial.md` works as it stands: one shell writes its files and runs its commands, which print what it shows.
 //!
 //! That shell has a network of its own, where the ports of the page are free. The program and the library of this
 //! repository stand in for the packages, whose installation `packaging/tests` tries.
@@ -13,7 +13,7 @@ use coracle_languages::Project;
 
 use crate::repository::{blocks, commands, root};
 
-const PAGE: &str = include_str!("../../../docs/tutorial.md");
+const PAGE: &str = include_str!("../../../docs/getting-started/tutorial.md");
 
 /// The time that the page shows, which stands for any.
 const TIME: &str = "19:45";

@@ -27,7 +27,7 @@ INVALID = [
     if not case.fits(machine) and (machine, case.field) in DECLARED
 ]
 
-# Patterns for the native types in Python, TypeScript and Go. See docs/generated-clients.md.
+# Patterns for the native types in Python, TypeScript and Go. See docs/authors/generated-clients.md.
 NATIVE_TYPES = {
     "text": ("str", "String", "string"),
     "flag": ("bool", "Boolean", "bool"),

@@ -1,4 +1,4 @@
-//! What is kept of each release, for the tests of the two promises (docs/upgrading.md).
+//! What is kept of each release, for the tests of the two promises (docs/operators/upgrading.md).
 
 pub mod cli;
 pub mod folder;

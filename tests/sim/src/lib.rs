@@ -11,7 +11,7 @@
 //! `coracle-sim --seed N --trace`.
 //!
 //! What it is worth is known from deliberate bugs: `cargo xtask mutants` switches them on, one
-//! after the other, and says in how many seeds each was found (`docs/testing.md`). That each
+//! after the other, and says in how many seeds each was found (`docs/internals/testing.md`). That each
 //! invariant is asked is shown by nodes that lie to the world, in its tests.
 
 mod access;

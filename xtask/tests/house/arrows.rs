@@ -1,4 +1,4 @@
-//! Which crate may use which (docs/design.md, "Crates and arrows").
+//! Which crate may use which (docs/internals/design.md, "Crates and arrows").
 
 use std::collections::BTreeMap;
 
@@ -318,13 +318,13 @@ fn core_contract_and_driver_stay_pure() {
 
 #[test]
 fn every_dependency_is_explained() {
-    let page = std::fs::read_to_string(crate::root().join("docs/dependencies.md"))
-        .expect("docs/dependencies.md is there");
+    let page = std::fs::read_to_string(crate::root().join("docs/internals/dependencies.md"))
+        .expect("docs/internals/dependencies.md is there");
     for package in packages() {
         for used in package.uses.iter().filter(|used| !used.ours) {
             assert!(
                 page.contains(&format!("`{}`", used.name)),
-                "{} uses {}, which docs/dependencies.md does not explain",
+                "{} uses {}, which docs/internals/dependencies.md does not explain",
                 package.name,
                 used.name
             );

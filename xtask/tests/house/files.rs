@@ -197,7 +197,7 @@ fn kept_types_are_not_exported_again() {
 
 #[test]
 fn headings_of_the_design_that_comments_cite_exist() {
-    let page = fs::read_to_string(crate::root().join("docs/design.md")).expect("the page");
+    let page = fs::read_to_string(crate::root().join("docs/internals/design.md")).expect("the page");
     none(lines(&files(&[".rs"]), |line| {
         let cited = line
             .split_once(concat!("design", ".md, \""))?
@@ -205,7 +205,7 @@ fn headings_of_the_design_that_comments_cite_exist() {
             .split('"')
             .next()?;
         let known = page.contains(&format!("\n### {cited}\n"));
-        (!known).then(|| format!("docs/design.md has no heading {cited:?}"))
+        (!known).then(|| format!("docs/internals/design.md has no heading {cited:?}"))
     }));
 }
 

@@ -1,4 +1,4 @@
-//! Every format is in the table of `docs/formats.md`, with its golden file.
+//! Every format is in the table of `docs/internals/formats.md`, with its golden file.
 
 use std::fs;
 
@@ -11,7 +11,7 @@ const PRODUCT: &[&str] = &["host/", "proto/src/"];
 const MARKS: &[&str] = &["postcard::", "fn decode("];
 
 fn page() -> String {
-    fs::read_to_string(crate::root().join("docs/formats.md")).expect("docs")
+    fs::read_to_string(crate::root().join("docs/internals/formats.md")).expect("docs")
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn every_encoding_is_in_the_table_of_formats() {
     });
     none(
         unlisted
-            .map(|file| format!("{}: list its format in docs/formats.md", file.path))
+            .map(|file| format!("{}: list its format in docs/internals/formats.md", file.path))
             .collect(),
     );
 }
@@ -42,7 +42,7 @@ fn every_golden_file_is_in_the_table_of_formats() {
     let unlisted = golden.filter(|file| !page.contains(&file.path));
     none(
         unlisted
-            .map(|file| format!("{}: name it in docs/formats.md", file.path))
+            .map(|file| format!("{}: name it in docs/internals/formats.md", file.path))
             .collect(),
     );
 }

@@ -1,4 +1,4 @@
-//! The numbers in the table of `docs/limits.md` are those of the code.
+//! The numbers in the table of `docs/reference/limits.md` are those of the code.
 
 use std::fs;
 
@@ -162,7 +162,7 @@ fn value(sources: &[File], place: &str, name: &str) -> Option<u64> {
 
 #[test]
 fn each_row_of_the_table_of_limits_has_the_value_of_the_code() {
-    let page = fs::read_to_string(crate::root().join("docs/limits.md")).expect("the page");
+    let page = fs::read_to_string(crate::root().join("docs/reference/limits.md")).expect("the page");
     let sources = files(&[".rs"]);
     let set = |place: &str, name: &str| value(&sources, place, name);
     let agree = |value: Option<u64>, shown: &str| value.is_some() && value == quantity(shown);
@@ -189,6 +189,6 @@ fn each_row_of_the_table_of_limits_has_the_value_of_the_code() {
     assert!(!rows.is_empty(), "the page has a table");
     let wrong = rows.iter().filter(|(what, shown)| !is_right(what, shown));
     let wrong =
-        wrong.map(|(what, shown)| format!("docs/limits.md: {what}: not {shown} in the code"));
+        wrong.map(|(what, shown)| format!("docs/reference/limits.md: {what}: not {shown} in the code"));
     none(wrong.collect());
 }

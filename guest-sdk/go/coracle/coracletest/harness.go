@@ -279,7 +279,7 @@ func (h *Harness) guarded(call string, run func()) (trap error) {
 	return trap
 }
 
-// keep takes in effects as docs/contract.md spells them.
+// keep takes in effects as docs/reference/contract.md spells them.
 func (h *Harness) keep(effects []byte, by *pending) {
 	const emit, set, send = 0, 1, 3
 	take := func(length uint32) (taken []byte) {

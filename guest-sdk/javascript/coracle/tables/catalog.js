@@ -1,4 +1,4 @@
-// Describes the tables to the host, and reads the catalog that the host writes (docs/contract-tables.md).
+// Describes the tables to the host, and reads the catalog that the host writes (docs/reference/contract-tables.md).
 
 import { toLetters, toText } from "../bytes.js";
 import { StateError } from "../places.js";

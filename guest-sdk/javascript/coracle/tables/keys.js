@@ -1,4 +1,4 @@
-// Keys as all SDKs write them (docs/contract-tables.md). They are held as letters, one for each byte, which `<` orders.
+// Keys as all SDKs write them (docs/reference/contract-tables.md). They are held as letters, one for each byte, which `<` orders.
 
 import { fromLetters, fromUtf8, toLetters } from "../bytes.js";
 import { Refusal } from "../endings.js";

@@ -19,7 +19,7 @@ import { fromLetters, number, toBytes, toLetters } from "../bytes.js";
 /** @typedef {{ table: string, version: number, index: { table: string, fields: number } | null }} Selection */
 
 /**
- * @typedef {object} Page See docs/contract-tables.md.
+ * @typedef {object} Page See docs/reference/contract-tables.md.
  * @property {string} values
  * @property {string} keys
  * @property {string} storedKeys

@@ -16,7 +16,7 @@ import { unwatchAll } from "./watches.js";
 /** @import { Rows } from "./rows.js" */
 /** @import { Imports } from "./store.js" */
 
-/** The command with which the host has a row converted (docs/contract-tables.md). */
+/** The command with which the host has a row converted (docs/reference/contract-tables.md). */
 const CONVERT = "coracle_convert";
 
 /** The flag of a conversion for a rollback. */

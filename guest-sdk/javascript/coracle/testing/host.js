@@ -61,7 +61,7 @@ function stopClock(millis) {
 }
 
 /**
- * The effects of the running command, which docs/contract.md spells.
+ * The effects of the running command, which docs/reference/contract.md spells.
  * @returns {({ topic: string, json: string } | { send: Send } | { command: string, due?: bigint })[]}
  */
 export function effectsOf() {

@@ -24,7 +24,7 @@ def convert(shape: Shape, key: bytes, value: bytes, version: int, drops_unknown:
 
 
 def answer_request(tables: dict[str, Rows], request: bytes) -> bytes:
-    """Answers the command `coracle_convert` of docs/contract-tables.md."""
+    """Answers the command `coracle_convert` of docs/reference/contract-tables.md."""
     fields, end = [], HEADER.size
     for _ in range(3):
         start = end + NUMBER.size

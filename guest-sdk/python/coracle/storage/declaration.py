@@ -1,4 +1,4 @@
-"""The member `tables` of the schema, from which the host plans an upgrade (docs/contract-tables.md)."""
+"""The member `tables` of the schema, from which the host plans an upgrade (docs/reference/contract-tables.md)."""
 
 import json
 from collections.abc import Sequence

@@ -315,7 +315,7 @@ class Harness(Generic[M]):
         return self._topics.get(prefix, catalog.any)
 
     def _keep(self, effect: bytes, by: Pending | None) -> None:
-        """Takes in an effect as docs/contract.md spells it."""
+        """Takes in an effect as docs/reference/contract.md spells it."""
         if effect[0] == EMIT:
             end = 5 + int.from_bytes(effect[1:5], "little")
             topic = effect[5:end].decode()

@@ -65,7 +65,7 @@ class Outbox:
                 raise QueueFull(link)
 
     def add(self, effect: bytes) -> None:
-        """Takes in a send as docs/contract-messages.md spells it."""
+        """Takes in a send as docs/reference/contract-messages.md spells it."""
         link, rest = split(effect[1:])
         command, rest = split(rest)
         self.count += 1

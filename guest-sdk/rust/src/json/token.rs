@@ -191,7 +191,7 @@ impl<'t> Reader<'_, 't> {
         Ok(token)
     }
 
-    /// Go marks the nanoseconds of a duration with a tab (docs/contract-messages.md).
+    /// Go marks the nanoseconds of a duration with a tab (docs/reference/contract-messages.md).
     fn is_go_duration(&self, asker: &Asker<'_>) -> bool {
         let next = self.scanner.text.as_bytes().get(self.scanner.at);
         asker.target == "core::time::Duration" && next == Some(&b'\t')

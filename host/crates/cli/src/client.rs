@@ -19,7 +19,7 @@ const MAGIC: &[u8] = b"\0asm";
 #[command(after_help = "\
 The file has a class that is named after the fsm, with a method for each command and query, and a
 watch for each declared topic. It needs the client library of its language. Write it again after an
-upgrade that changes the methods. See docs/generated-clients.md.
+upgrade that changes the methods. See docs/authors/generated-clients.md.
 
 Examples:
   coracle client jobs --lang python --exact-types --out jobs.py

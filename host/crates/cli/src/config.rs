@@ -11,7 +11,7 @@ use coracle_node::config::parse_value;
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 A change is kept over restarts and goes before the configuration file, until `unset` takes it back.
-docs/configuration.md explains every setting.
+docs/reference/configuration.md explains every setting.
 
 Examples:
   coracle config show --origin

@@ -8,11 +8,11 @@ use clap::error::ErrorKind;
 use clap::{Arg, Command};
 
 /// The page that lists the former flags and commands. No other text may recommend one.
-const UPGRADING: &str = "docs/upgrading.md";
+const UPGRADING: &str = "docs/operators/upgrading.md";
 
 /// Texts in which a flag on its own is that of another program.
 const OF_OTHER_PROGRAMS: &[&str] = &[
-    "docs/testing.md",
+    "docs/internals/testing.md",
     "guest-sdk/",
     "host/crates/plugin-build/",
     "host/crates/runtime/",
@@ -232,7 +232,7 @@ fn pages_and_hints_name_only_what_the_parser_understands() {
         "wit",
     ];
     let texts: Vec<_> = folders.into_iter().flat_map(texts).collect();
-    assert!(texts.iter().any(|(path, _)| path == "docs/operating.md"));
+    assert!(texts.iter().any(|(path, _)| path == "docs/operators/operating.md"));
     let found = texts
         .iter()
         .flat_map(|(path, text)| match path.ends_with(".rs") {

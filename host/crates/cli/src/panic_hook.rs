@@ -38,7 +38,7 @@ fn engine_failed() -> Failure {
     let message = "the log's engine panicked, and again while it unwound: the log is damaged";
     Failure::other(message).hint(
         "start the node again, which reads every row; if it refuses, check the disk and replace the node: \
-         see docs/troubleshooting.md",
+         see docs/operators/troubleshooting.md",
     )
 }
 

@@ -132,7 +132,7 @@ fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
     }
     let mode = match obstacle {
         None => "imaged: snapshots, failed commands and queries do not hold it up".to_owned(),
-        Some(obstacle) => format!("logical, because {obstacle} (see docs/images.md)"),
+        Some(obstacle) => format!("logical, because {obstacle} (see docs/concepts/images.md)"),
     };
     console::data(&format!(
         "name     {name}\nversion  {version}\ndigest   {digest}\nbytes    {}\nmode     {mode}",

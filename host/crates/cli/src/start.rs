@@ -90,7 +90,7 @@ pub(super) struct Start {
     /// Rewrite the log file first, so that no compacted entry remains readable in it
     #[arg(long)]
     rewrite_log: bool,
-    /// Append what the node does to this file, for `coracle-trace` to judge (docs/testing.md)
+    /// Append what the node does to this file, for `coracle-trace` to judge (docs/internals/testing.md)
     #[arg(long, value_name = "FILE", env = "CORACLE_TRACE_EVENTS", hide = true)]
     trace_events: Option<PathBuf>,
     /// How the lines of the log look

@@ -5,7 +5,7 @@
 //!
 //! Bodies, headers and errors of the interface are defined here only; the server uses the same
 //! types.
-//! `docs/http.md` describes the interface for other languages.
+//! `docs/reference/http.md` describes the interface for other languages.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {

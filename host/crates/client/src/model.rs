@@ -180,7 +180,7 @@ pub struct CreateFsm {
     /// The plugin's settings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, String>,
-    /// Limits that differ from the defaults, by name; `docs/limits.md` lists them.
+    /// Limits that differ from the defaults, by name; `docs/reference/limits.md` lists them.
     #[serde(default)]
     pub limits: BTreeMap<String, u64>,
 }

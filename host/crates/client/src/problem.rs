@@ -368,14 +368,14 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_code_with_its_status_outcome_and_retry() {
-        let page = include_str!("../../../../docs/http.md");
+        let page = include_str!("../../../../docs/reference/http.md");
         for code in Code::ALL {
             let word = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
             let name = word(&serde_json::to_value(code).expect("a word"));
             let outcome = word(&serde_json::to_value(code.outcome()).expect("a word"));
             let (status, retry) = (code.status(), if code.retryable() { "yes" } else { "no" });
             let row = format!("| `{name}` | {status} | {outcome} | {retry} |");
-            assert!(page.contains(&row), "docs/http.md lacks {row}");
+            assert!(page.contains(&row), "docs/reference/http.md lacks {row}");
         }
     }
 

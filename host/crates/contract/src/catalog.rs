@@ -1,4 +1,4 @@
-//! The catalog of an fsm's tables, and how it compares with what a plugin declares (docs/contract-tables.md).
+//! The catalog of an fsm's tables, and how it compares with what a plugin declares (docs/reference/contract-tables.md).
 
 mod declaration;
 pub mod key;

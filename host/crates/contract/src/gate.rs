@@ -1,4 +1,4 @@
-//! Feature gates by engine epoch (docs/determinism.md).
+//! Feature gates by engine epoch (docs/internals/determinism.md).
 //!
 //! A gated feature is one that older nodes could not read or would compute differently. Use these gates instead of
 //! comparing epoch numbers.

@@ -11,7 +11,7 @@ macro_rules! limits {
         /// command that exceeds a limit must exceed it on every replica.
         ///
         /// Limits appear in entries, snapshots, the directory and calls. They are stored as a list of numbers, so that
-        /// a new limit needs no new format version. `docs/formats.md` shows how to add one.
+        /// a new limit needs no new format version. `docs/internals/formats.md` shows how to add one.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[serde(into = "Vec<u64>", try_from = "Vec<u64>")]
         pub struct Limits {

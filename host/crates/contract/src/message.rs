@@ -1,4 +1,4 @@
-//! The messages that a machine sends on links, and their answers (docs/contract-messages.md).
+//! The messages that a machine sends on links, and their answers (docs/reference/contract-messages.md).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The origins and results of calls into a machine with methods (docs/contract.md).
+//! The origins and results of calls into a machine with methods (docs/reference/contract.md).
 //!
 //! ```text
 //! returns:  m u32 | m x (status u8 | bytes | if the status is 0: k u32 | k x effect)

@@ -1,4 +1,4 @@
-//! Schema changes: converts rows into shadow tables, and switches to them atomically (docs/design-tables.md).
+//! Schema changes: converts rows into shadow tables, and switches to them atomically (docs/internals/design-tables.md).
 //!
 //! [`Target::step`] converts a batch while the old plugin serves, and [`Target::finish`] converts the rest and switches.
 //! [`start()`] does both if nobody has, so no plugin ever starts on rows of another schema. All functions are

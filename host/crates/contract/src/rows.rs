@@ -1,4 +1,4 @@
-//! The rows of a machine's tables, as a value that is cheap to copy (docs/design-tables.md).
+//! The rows of a machine's tables, as a value that is cheap to copy (docs/internals/design-tables.md).
 //!
 //! Recent writes are in a persistent map, above a [`Tree`] that never changes. A copy is therefore all that an image, an
 //! undo or a query needs. No answer depends on which rows are in the tree.

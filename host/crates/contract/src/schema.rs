@@ -1,4 +1,4 @@
-//! The schema of a machine: its methods, with their parameters and results (docs/contract.md).
+//! The schema of a machine: its methods, with their parameters and results (docs/reference/contract.md).
 
 mod field_order;
 mod outline;

@@ -1,4 +1,4 @@
-//! Compares timers by the values of their arguments (docs/contract.md).
+//! Compares timers by the values of their arguments (docs/reference/contract.md).
 //!
 //! A timer's method must receive a time in its zone and a decimal with its trailing zeros, so an SDK cannot give equal
 //! values the same bytes. The host therefore reads the arguments with the types of the schema. Which timers are equal

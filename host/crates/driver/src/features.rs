@@ -1,4 +1,4 @@
-//! Feature negotiation: a new wire or log format is used only once all nodes support it (docs/formats.md).
+//! Feature negotiation: a new wire or log format is used only once all nodes support it (docs/internals/formats.md).
 //!
 //! Each node advertises its features in its hello. Before a feature's first use, [`Census::first_use`] finds the nodes
 //! that lack it. If there are none, the directory permanently records the feature as in use, and nodes that lack it can
@@ -78,7 +78,7 @@ features! {
     SchemaChanges = "schema-changes",
     /// The directory, logs and snapshots may have [operations](crate::operations).
     Operations = "operations",
-    /// The formats that keep work from being lost or stuck, which docs/formats.md lists.
+    /// The formats that keep work from being lost or stuck, which docs/internals/formats.md lists.
     Progress = "progress",
     /// Plugins that import the interface `rows`.
     Rows = "rows",

@@ -1,4 +1,4 @@
-//! Links, on which an fsm sends messages to another fsm or to a hook (docs/design-messages.md).
+//! Links, on which an fsm sends messages to another fsm or to a hook (docs/internals/design-messages.md).
 //!
 //! The directory holds the desired [`Routes`]. Each fsm's log determines its [`Links`]: the outgoing queues and the
 //! incoming positions. The [`Courier`] on the fsm's leader reconciles the links with the routes, and delivers the

@@ -1,4 +1,4 @@
-//! Chooses the nodes of fsms that have a number of replicas, and decides when one moves (docs/placement.md).
+//! Chooses the nodes of fsms that have a number of replicas, and decides when one moves (docs/operators/placement.md).
 //!
 //! The leader of group 0 polls a [`Placer`]. A move only changes what the directory wants. The [steward](crate::steward) of the
 //! fsm's leader carries it out safely, so a move that is late or wrong costs a transfer and nothing else.

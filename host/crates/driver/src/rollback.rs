@@ -1,4 +1,4 @@
-//! The entry that undoes an upgrade (docs/rollback.md), and the decisions that lead to it. Only with the feature `history`.
+//! The entry that undoes an upgrade (docs/operators/rollback.md), and the decisions that lead to it. Only with the feature `history`.
 
 pub mod probations;
 mod replica;

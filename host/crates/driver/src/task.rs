@@ -137,7 +137,7 @@ pub enum NotApplied {
         /// A description of the limit that was reached.
         reason: String,
     },
-    /// The disk is nearly full (docs/design.md, "Low space").
+    /// The disk is nearly full (docs/internals/design.md, "Low space").
     DiskFull,
     /// The leader has no memory for the state machine, or cannot afford to compile it now.
     Starved {

@@ -1,4 +1,4 @@
-//! Selects a node's time: its own wall clock, unless that clock is suspect (docs/clocks.md).
+//! Selects a node's time: its own wall clock, unless that clock is suspect (docs/operators/clocks.md).
 //!
 //! Every clock is stored as an *offset* from this node's monotonic clock. A jump of the local wall clock therefore
 //! shows in the first reading after it, and the peers' samples stay valid. No entry is stamped before the jump is

@@ -1,4 +1,4 @@
-//! Traces a node's actions for checking against a Raft specification. `docs/testing.md` lists the events.
+//! Traces a node's actions for checking against a Raft specification. `docs/internals/testing.md` lists the events.
 //!
 //! The trace records writes, their completion, outgoing votes and acknowledgements, commits and read indexes. The
 //! caller must write a turn's lines before anything in its [`Outbox`] leaves the node, so that the trace of a killed

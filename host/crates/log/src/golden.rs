@@ -1,4 +1,4 @@
-//! Golden bytes of everything that this crate stores; `docs/formats.md` tells how they change.
+//! Golden bytes of everything that this crate stores; `docs/internals/formats.md` tells how they change.
 
 use bytes::Bytes;
 use coracle_contract::Digest;

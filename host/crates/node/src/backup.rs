@@ -1,4 +1,4 @@
-//! Takes manual and scheduled backups, and creates clusters from them (docs/backups.md).
+//! Takes manual and scheduled backups, and creates clusters from them (docs/operators/backups.md).
 //!
 //! `coracle_backup` only stores chunks. These modules convert between chunks and snapshots.
 

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     /// The page that lists every metric.
-    const PAGE: &str = include_str!("../../../../docs/metrics.md");
+    const PAGE: &str = include_str!("../../../../docs/reference/metrics.md");
 
     /// Rows like "| `coracle_name` | counter | ... |".
     fn listed() -> BTreeMap<String, String> {

@@ -2,7 +2,7 @@
 //!
 //! All replicas must compute the same result from an entry, even when it is replayed years later. Anything that affects
 //! a guest's results or fuel is therefore never changed; a new epoch is added instead. Each fsm records its epoch, and
-//! moves to a newer one at a checkpoint once all nodes support it (docs/determinism.md).
+//! moves to a newer one at a checkpoint once all nodes support it (docs/internals/determinism.md).
 //!
 //! Everything without a field in `Epoch` is the same in all epochs: the engine's settings
 //! ([`crate::engine::deterministic_config`]), the cost of random bytes, and the contract.
@@ -30,7 +30,7 @@ pub struct Epoch {
     pub many_memories: bool,
     /// The minimum value of the monotonic clock. Go aborts if it reads zero.
     pub first_moment: u64,
-    /// Whether the host takes images of the plugins that allow it (docs/images.md).
+    /// Whether the host takes images of the plugins that allow it (docs/concepts/images.md).
     pub images: bool,
 }
 

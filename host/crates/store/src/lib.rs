@@ -1,4 +1,4 @@
-//! On-disk storage of table rows, using `lsm-tree` (docs/design-tables.md).
+//! On-disk storage of table rows, using `lsm-tree` (docs/internals/design-tables.md).
 //!
 //! All directories are temporary and are never reopened after a crash. Snapshots keep hard links to the files.
 

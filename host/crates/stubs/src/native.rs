@@ -1,4 +1,4 @@
-//! The values for which languages have types of their own, and how a schema shows them (docs/contract.md).
+//! The values for which languages have types of their own, and how a schema shows them (docs/reference/contract.md).
 
 use std::collections::BTreeSet;
 

@@ -67,7 +67,7 @@ pub(crate) struct Order {
     pub(crate) cheque: Option<String>,
 }
 
-/// How a call has ended, in the words of `docs/clients.md`.
+/// How a call has ended, in the words of `docs/authors/clients.md`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Answer<T> {

@@ -30,7 +30,7 @@ fn rules() -> Vec<(String, String)> {
 /// A test of the host keeps that page equal to what a node registers.
 #[test]
 fn each_metric_of_a_rule_exists() {
-    let (page, rules) = (read("docs/metrics.md"), rules());
+    let (page, rules) = (read("docs/reference/metrics.md"), rules());
     let words = rules
         .iter()
         .flat_map(|(_, rule)| rule.split(|it: char| !it.is_alphanumeric() && it != '_'));
@@ -43,16 +43,16 @@ fn each_metric_of_a_rule_exists() {
             .any(|end| page.contains(&format!("| `{name}{end}")))
     };
     let unknown: Vec<_> = names.filter(|it| !is_listed(it)).collect();
-    assert!(unknown.is_empty(), "docs/metrics.md lacks {unknown:?}");
+    assert!(unknown.is_empty(), "docs/reference/metrics.md lacks {unknown:?}");
 }
 
 #[test]
 fn each_rule_has_a_remedy_and_a_test() {
-    let page = read("docs/alerts.md").to_lowercase();
+    let page = read("docs/operators/alerts.md").to_lowercase();
     let tests = read("packaging/prometheus/alerts.test.yml");
     for (name, rule) in rules() {
         let (_, link) = rule
-            .split_once("runbook_url: docs/alerts.md#")
+            .split_once("runbook_url: docs/operators/alerts.md#")
             .expect(&name);
         let heading = link.lines().next().unwrap().replace('-', " ");
         assert!(page.contains(&format!("\n## {heading}\n")), "{name}");

@@ -7,7 +7,7 @@ use coracle_it::{Cluster, eventually, plugin};
 
 const MIB: u64 = 1 << 20;
 
-/// Bytes of plugins that no fsm uses, at most (docs/limits.md).
+/// Bytes of plugins that no fsm uses, at most (docs/reference/limits.md).
 const MOST_UNUSED: u64 = 128 * MIB;
 
 /// A plugin of this repository with so many bytes that nobody reads: another plugin that does the same.

@@ -2,7 +2,7 @@
 //! from it and goes on.
 //!
 //! The folder is kept in `golden/folder.v1.tar.gz`, plugins included, and what it must answer here.
-//! A release has it, so it is never made anew (`docs/formats.md`).
+//! A release has it, so it is never made anew (`docs/internals/formats.md`).
 
 use std::fmt::Write as _;
 use std::fs;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coracle_client::QueryOptions;
 use coracle_it::Cluster;
 
-const PAGE: &str = include_str!("../../../../docs/metrics.md");
+const PAGE: &str = include_str!("../../../../docs/reference/metrics.md");
 
 fn documented() -> BTreeMap<&'static str, &'static str> {
     let rows = PAGE.lines().filter(|line| line.starts_with("| `coracle_"));

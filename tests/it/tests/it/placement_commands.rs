@@ -41,7 +41,7 @@ fn the_commands_of_the_page_work_and_a_rule_changes_only_by_the_numbers_given() 
     }
     ok(&cluster, "fsm create kv kv.wasm");
     ok(&cluster, "tenant create trial");
-    let page = include_str!("../../../../docs/placement.md");
+    let page = include_str!("../../../../docs/operators/placement.md");
     for line in page.lines().filter_map(|it| it.strip_prefix("$ ")) {
         if let Some(line) = line.strip_prefix("coracle ") {
             ok(&cluster, line);

@@ -26,7 +26,7 @@ fn block(heading: &str, language: &str) -> Vec<String> {
 
 #[test]
 fn the_first_steps_need_no_checkout() {
-    let (first, operating) = (block("# Coracle", "console"), page("docs/operating.md"));
+    let (first, operating) = (block("# Coracle", "console"), page("docs/operators/operating.md"));
     assert!(first.iter().any(|it| it.starts_with("$ coracle demo")));
     for text in [first.concat(), operating, page("docs/authors/README.md")] {
         let found = ["xtask", "target/"]

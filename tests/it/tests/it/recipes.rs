@@ -12,14 +12,14 @@ use std::process::{Command, Stdio};
 use coracle_it::{binary, plugin, skip};
 
 const PAGES: [&str; 8] = [
-    "docs/operating.md",
-    "docs/troubleshooting.md",
-    "docs/security.md",
-    "docs/access.md",
-    "docs/backups.md",
-    "docs/http.md",
-    "docs/rollback.md",
-    "docs/s3.md",
+    "docs/operators/operating.md",
+    "docs/operators/troubleshooting.md",
+    "docs/operators/security.md",
+    "docs/operators/access.md",
+    "docs/operators/backups.md",
+    "docs/reference/http.md",
+    "docs/operators/rollback.md",
+    "docs/operators/s3.md",
 ];
 
 /// What a reader fills in, and what a script has in its place.

@@ -1,6 +1,6 @@
 //! The table of errors, read from the manual itself.
 
-const PAGE: &str = include_str!("../../../../docs/http.md");
+const PAGE: &str = include_str!("../../../../docs/reference/http.md");
 
 /// What the manual says of a code.
 #[derive(Debug, PartialEq, Eq)]

@@ -23,13 +23,13 @@ use state::{State, Timer};
 /// How the commands begin that are judged here. All others use only keys that these leave alone, and have no effects.
 pub(crate) const PREFIX: &str = "note ";
 
-/// An entry fires no more timers once so many were undone (`docs/limits.md`).
+/// An entry fires no more timers once so many were undone (`docs/reference/limits.md`).
 const MAX_UNDONE: usize = 16;
 
 /// The most timers that one entry fires.
 const MAX_FIRED: usize = 2048;
 
-/// What an event counts beside its bytes (`docs/limits.md`).
+/// What an event counts beside its bytes (`docs/reference/limits.md`).
 const EVENT_OVERHEAD: usize = 96;
 
 /// The meanings of all groups of a run.

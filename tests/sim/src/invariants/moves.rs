@@ -1,4 +1,4 @@
-//! What no move of a replica may do (docs/placement.md). These rules use no code of the placer or the steward.
+//! What no move of a replica may do (docs/operators/placement.md). These rules use no code of the placer or the steward.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

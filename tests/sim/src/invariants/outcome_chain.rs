@@ -1,5 +1,5 @@
 //! The outcome chain covers every outcome: each head is worked out from one before it and from what
-//! the committed commands mean, by other code than the product's (`docs/determinism.md` has the
+//! the committed commands mean, by other code than the product's (`docs/internals/determinism.md` has the
 //! formula).
 //!
 //! Entries that end in the digest of a state, and host entries, are passed over: the next head that a

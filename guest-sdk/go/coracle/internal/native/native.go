@@ -14,7 +14,7 @@ type World struct {
 // A Status tells how a call has ended.
 type Status byte
 
-// The statuses of docs/contract.md.
+// The statuses of docs/reference/contract.md.
 const (
 	OK Status = iota
 	Refused
@@ -29,7 +29,7 @@ type Outcome struct {
 	Text string
 	// Undo is set if a node would put the memory back.
 	Undo bool
-	// Effects are spelled as in docs/contract.md.
+	// Effects are spelled as in docs/reference/contract.md.
 	Effects []byte
 }
 

@@ -1,6 +1,6 @@
 package native
 
-// The interface `store` in memory, with the rules of docs/contract-tables.md.
+// The interface `store` in memory, with the rules of docs/reference/contract-tables.md.
 
 import (
 	"encoding/binary"

@@ -100,7 +100,7 @@ fn describe(name: &str, recovery: &FsmRecovery) -> Vec<String> {
     if !recovery.fsms_without_survivor.is_empty() {
         let fsms = recovery.fsms_without_survivor.join(", ");
         lines.push(format!("ONLY ON THE LOST NODES: {fsms}"));
-        lines.push("  keep the data folders of those nodes, and see \"Salvage an fsm\" in docs/placement.md".into());
+        lines.push("  keep the data folders of those nodes, and see \"Salvage an fsm\" in docs/operators/placement.md".into());
     }
     for (sender, link) in &recovery.held_links {
         lines.push(format!(

@@ -121,7 +121,7 @@ pub(super) const HINTS: Table = &[
     ),
     (
         &["plugin remove", "plugin prune"],
-        "a cluster removes unused plugins by itself when they take too much room: see docs/limits.md",
+        "a cluster removes unused plugins by itself when they take too much room: see docs/reference/limits.md",
     ),
     (
         &["snapshot remove", "snapshot prune"],

@@ -142,7 +142,7 @@ impl Fsm {
         is_bad.then_some(error)
     }
 
-    /// Its methods and topics, as `docs/contract.md` describes them.
+    /// Its methods and topics, as `docs/reference/contract.md` describes them.
     ///
     /// # Errors
     /// [`exact_code::NO_METHODS`] if it has none.

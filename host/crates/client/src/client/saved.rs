@@ -1,4 +1,4 @@
-//! Files and variables as people save them (docs/configuration.md).
+//! Files and variables as people save them (docs/reference/configuration.md).
 
 use std::path::Path;
 use std::{env, fs, io};

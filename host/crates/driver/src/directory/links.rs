@@ -1,4 +1,4 @@
-//! Linking and unlinking: which fsm may send to which, or to which hook (docs/design-messages.md).
+//! Linking and unlinking: which fsm may send to which, or to which hook (docs/internals/design-messages.md).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Fsms with a number of replicas, and the rules for that number (docs/placement.md).
+//! Fsms with a number of replicas, and the rules for that number (docs/operators/placement.md).
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! Runs a batch in one call, and retries each command alone on failure (docs/design.md, "Batches and traps").
+//! Runs a batch in one call, and retries each command alone on failure (docs/internals/design.md, "Batches and traps").
 
 use coracle_contract::Environment;
 

@@ -1,4 +1,4 @@
-//! Runs a batch of commands on a machine with methods (docs/design.md, "A refusal is undone").
+//! Runs a batch of commands on a machine with methods (docs/internals/design.md, "A refusal is undone").
 //!
 //! All commands first run in one call. If a command must be undone, the whole call is undone. The earlier commands then
 //! run again, and the later ones run in calls of 1, 2, 4, ... commands, because refusals tend to cluster. The sequence

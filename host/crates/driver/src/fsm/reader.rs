@@ -1,4 +1,4 @@
-//! Answers queries on *query instances*, so that queries never touch the live instance (docs/images.md).
+//! Answers queries on *query instances*, so that queries never touch the live instance (docs/concepts/images.md).
 //!
 //! A query instance is a fork of the newest image or, without an image, a second instance from the same base. It
 //! replays later entries with the live instance's verdicts, under relaxed limits. If it fails where the live instance

@@ -1,6 +1,6 @@
 //! Checks a state by a round trip: a fork saves it, a new instance restores and saves it, and the two are compared.
 //!
-//! This verifies exports, dry-runs upgrades, and detects fsms that can no longer be exported (docs/images.md). It runs
+//! This verifies exports, dry-runs upgrades, and detects fsms that can no longer be exported (docs/concepts/images.md). It runs
 //! on one node alongside the worker, and writes no log. The thread's stack must be large enough for guest calls.
 
 mod buffer;

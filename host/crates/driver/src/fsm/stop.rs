@@ -1,4 +1,4 @@
-//! Separates guest failures from faults that stop this replica (docs/design.md, "Three kinds of failure").
+//! Separates guest failures from faults that stop this replica (docs/internals/design.md, "Three kinds of failure").
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! A connection of the native protocol (`docs/wire-format.md`). One task reads its frames, waits for all of them, and
+//! A connection of the native protocol (`docs/internals/wire-format.md`). One task reads its frames, waits for all of them, and
 //! writes their responses.
 
 mod frames;

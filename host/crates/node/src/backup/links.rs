@@ -1,4 +1,4 @@
-//! Which fsms a backup has to take together, and whether their states form a consistent cut (docs/backups-links.md).
+//! Which fsms a backup has to take together, and whether their states form a consistent cut (docs/operators/backups-links.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 

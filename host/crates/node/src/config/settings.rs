@@ -212,7 +212,7 @@ heartbeat_ms = 50
 
     #[test]
     fn the_table_of_the_manual_has_every_setting_with_its_default() {
-        let page = include_str!("../../../../../docs/configuration.md");
+        let page = include_str!("../../../../../docs/reference/configuration.md");
         let rows = page.lines().filter(|line| line.starts_with("| `"));
         let rows: BTreeMap<&str, (&str, bool)> = rows
             .filter_map(|row| {

@@ -1,4 +1,4 @@
-//! Compares this node's clock with the voters' clocks, and reports the result (docs/clocks.md).
+//! Compares this node's clock with the voters' clocks, and reports the result (docs/operators/clocks.md).
 
 pub(super) mod rewind;
 

@@ -1,4 +1,4 @@
-//! Runs a courier (outbox relay) for each linked fsm that this node leads (docs/design-messages.md).
+//! Runs a courier (outbox relay) for each linked fsm that this node leads (docs/internals/design-messages.md).
 
 mod carrier;
 pub(super) mod ends;

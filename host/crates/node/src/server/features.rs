@@ -1,4 +1,4 @@
-//! Enables features on first use, and reports the release of each node (docs/formats.md).
+//! Enables features on first use, and reports the release of each node (docs/internals/formats.md).
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,4 @@
-//! Makes one delivery attempt to a hook (docs/hooks.md). Only the courier retries, because it must know what may have
+//! Makes one delivery attempt to a hook (docs/operators/hooks.md). Only the courier retries, because it must know what may have
 //! arrived.
 
 mod connection;

@@ -1,4 +1,4 @@
-//! The client API for replica counts and placement rules (docs/placement.md).
+//! The client API for replica counts and placement rules (docs/operators/placement.md).
 
 pub(super) mod mover;
 mod remaining;

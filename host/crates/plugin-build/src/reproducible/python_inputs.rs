@@ -39,7 +39,7 @@ impl Recorder {
             let _ = writeln!(
                 io::stderr(),
                 "warning: cannot tell which files the machine reads, because {cause}. Every build will count as a \
-                 new version, so build once and deploy that file (see docs/deploying.md)"
+                 new version, so build once and deploy that file (see docs/operators/deploying.md)"
             );
             return Ok(component);
         }

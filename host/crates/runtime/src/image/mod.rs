@@ -1,4 +1,4 @@
-//! Images of instances: freeze, fork and load (docs/images.md).
+//! Images of instances: freeze, fork and load (docs/concepts/images.md).
 //!
 //! Between two calls an instance is its memories, its mutable globals and its handles. The host maps the memories itself,
 //! and reaches the rest through a module that it adds to the component.

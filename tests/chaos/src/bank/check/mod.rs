@@ -43,9 +43,9 @@ impl Promise {
     fn text(self) -> &'static str {
         match self {
             Self::Money => "money is kept (authors/README.md)",
-            Self::Once => "an acknowledged command is applied once (clients.md)",
-            Self::NotApplied => "what is called not applied never is (http.md)",
-            Self::TrueError => "an error is true (http.md)",
+            Self::Once => "an acknowledged command is applied once (authors/clients.md)",
+            Self::NotApplied => "what is called not applied never is (reference/http.md)",
+            Self::TrueError => "an error is true (reference/http.md)",
             Self::Caller => "a call sees its caller (authors/determinism.md)",
             Self::Undone => "a refusal or trap leaves nothing (authors/methods.md)",
             Self::NoTrace => "a query leaves no trace (authors/determinism.md)",
@@ -54,9 +54,9 @@ impl Promise {
             Self::DueOrder => "timers fire in the order of due times (authors/methods.md)",
             Self::Events => "a watcher gets each event once and in order (authors/methods.md)",
             Self::Woken => "a waiter is woken (authors/methods.md)",
-            Self::Fresh => "an answer is as fresh as was asked (http.md)",
+            Self::Fresh => "an answer is as fresh as was asked (reference/http.md)",
             Self::Changes => {
-                "a change happens once, at its index, and is listed (operating.md, rollback.md)"
+                "a change happens once, at its index, and is listed (operators/operating.md, operators/rollback.md)"
             }
         }
     }

@@ -85,7 +85,7 @@ fn the_values_of_the_config_need_deploy_and_its_keys_do_not() {
 
 #[test]
 fn the_token_of_a_page_can_do_what_the_manual_says() {
-    let page = include_str!("../../../../../docs/end-users.md");
+    let page = include_str!("../../../../../docs/authors/end-users.md");
     let cluster = Cluster::start(1);
     cluster.create_fsm("jobs", "queue", &[]);
     cluster.create_fsm("other", "queue", &[]);

@@ -1,4 +1,4 @@
-//! Follows the recipe of docs/deleted-data.md, and searches the node's files for the deleted data.
+//! Follows the recipe of docs/operators/deleted-data.md, and searches the node's files for the deleted data.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::backups::{files, ok};
 
-const MANUAL: &str = include_str!("../../../../../docs/deleted-data.md");
+const MANUAL: &str = include_str!("../../../../../docs/operators/deleted-data.md");
 
 /// Memory pages are compressed, so the secret has no repetition that LZ4 could replace.
 const SECRET: &str = "qZ7xK2vJ9wB4mY6pXc3T";

@@ -6,7 +6,7 @@ use coracle_contract::rows::{self, Row, RowsSummary};
 use coracle_contract::{FailureClass, MachineSpec};
 use coracle_driver::task::Outcome;
 
-/// What a row counts beside its key and its value (`docs/contract-tables.md`).
+/// What a row counts beside its key and its value (`docs/reference/contract-tables.md`).
 const ROW_OVERHEAD: usize = 32;
 
 /// The number in each row, by table and key.

@@ -7,7 +7,7 @@ use coracle_driver::task::Outcome;
 
 use super::rows::Rows;
 
-/// What a timer counts beside its command (`docs/limits.md`).
+/// What a timer counts beside its command (`docs/reference/limits.md`).
 const TIMER_OVERHEAD: usize = 128;
 
 /// Times that are closer count as the same (`docs/authors/methods.md`).

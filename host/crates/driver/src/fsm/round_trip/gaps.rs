@@ -1,6 +1,6 @@
 //! Finds all values that differ between two JSON states.
 //!
-//! Tags and references are resolved, so that paths match the plugin's view of the state (docs/state-form.md).
+//! Tags and references are resolved, so that paths match the plugin's view of the state (docs/reference/state-form.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Scans a JSON state (docs/state-form.md) without building a tree. Each value gets a fingerprint that is independent
+//! Scans a JSON state (docs/reference/state-form.md) without building a tree. Each value gets a fingerprint that is independent
 //! of its formatting.
 
 use std::ops::Range;

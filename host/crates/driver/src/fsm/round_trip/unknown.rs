@@ -1,4 +1,4 @@
-//! The path of a field that a plugin does not know, as its SDK reports it (docs/state-form.md, "Unknown fields").
+//! The path of a field that a plugin does not know, as its SDK reports it (docs/reference/state-form.md, "Unknown fields").
 
 use std::collections::BTreeSet;
 

@@ -159,7 +159,7 @@ struct NewFsm {
     /// The plugin's settings.
     #[serde(default)]
     config: BTreeMap<String, String>,
-    /// Limits that differ from the defaults, by name; `docs/limits.md` lists them. One that is `null` has its default.
+    /// Limits that differ from the defaults, by name; `docs/reference/limits.md` lists them. One that is `null` has its default.
     #[serde(default)]
     limits: BTreeMap<String, Option<u64>>,
     /// Its log begins above this index: that of the snapshot which is to be restored into it, or a higher one.

@@ -1,4 +1,4 @@
-//! Reads the rows and timers of an fsm for operators, without calling the plugin (docs/inspecting.md).
+//! Reads the rows and timers of an fsm for operators, without calling the plugin (docs/operators/inspecting.md).
 //!
 //! The worker only hands out a copy of the rows, which takes constant time. Another thread reads the disk.
 

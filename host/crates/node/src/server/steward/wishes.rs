@@ -300,7 +300,7 @@ pub(crate) fn removed_message(node: NodeId, stop: Stop) -> String {
     format!(
         "{node} was removed from the cluster{said}, for good: keep its data folder until `coracle health` \
          reports no unavailable fsm, because the folder may hold an fsm's only copy (see \"Salvage an fsm\" in \
-         docs/placement.md). To use \
+         docs/operators/placement.md). To use \
          this machine again, join as a new node: `coracle ticket create` on a member, then \
          `coracle start NEW_FOLDER --join TICKET` here"
     )

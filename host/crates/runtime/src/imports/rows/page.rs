@@ -1,4 +1,4 @@
-//! The answer of `scan-json` (docs/contract-tables.md).
+//! The answer of `scan-json` (docs/reference/contract-tables.md).
 
 use coracle_contract::catalog::key::write_plain_json;
 use wasmtime::component::{ComponentType, Lower};

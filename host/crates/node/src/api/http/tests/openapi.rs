@@ -35,7 +35,7 @@ async fn the_description_names_each_operation_once_and_what_it_refers_to_is_ther
 
 #[tokio::test]
 async fn the_page_about_http_names_each_path_of_the_description() {
-    let page = include_str!("../../../../../../../docs/http.md");
+    let page = include_str!("../../../../../../../docs/reference/http.md");
     let described = described().await;
     let paths = described["paths"].as_object().expect("paths");
     let is_former = |path: &Value| {
@@ -47,7 +47,7 @@ async fn the_page_about_http_names_each_path_of_the_description() {
         .filter(|path| !is_former(&paths[*path]))
         .filter(|path| !page.contains(path.as_str()))
         .collect();
-    assert!(missing.is_empty(), "docs/http.md lacks {missing:?}");
+    assert!(missing.is_empty(), "docs/reference/http.md lacks {missing:?}");
 }
 
 /// What they would leave out otherwise, or make wrong programs of.

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use super::error::InspectionError;
 
-/// The prefix of a value's mark (docs/state-form.md).
+/// The prefix of a value's mark (docs/reference/state-form.md).
 const MARK_PREFIX: &str = r#"{"~#state":"#;
 
 /// The kind of a table, which determines the format of its rows.
