@@ -1,6 +1,6 @@
 //! Ways in for `tests/fuzz`: a file with the addresses of nodes.
 
-use super::{Config, Entry, Kept, addresses, book, decode};
+use super::{Config, Entry, StoredAddresses, addresses, book, decode};
 
 /// A file with the addresses of two nodes.
 pub(in crate::server) fn file() -> Vec<u8> {
@@ -9,7 +9,7 @@ pub(in crate::server) fn file() -> Vec<u8> {
         quic: format!("127.0.0.1:{}", 7400 + id),
         http: format!("http://127.0.0.1:{}", 7500 + id),
     };
-    let kept = Kept {
+    let kept = StoredAddresses {
         configured: vec![entry(1)],
         nodes: vec![entry(1), entry(2)],
         index: 7,

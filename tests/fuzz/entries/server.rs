@@ -156,7 +156,7 @@ pub fn read_answer(bytes: &[u8]) -> Vec<u8> {
         let _ = serde_json::from_str::<super::observe::stats::Counted>(json);
         let _ = serde_json::from_str::<super::observe::slow::Timings>(json);
         let _ = serde_json::from_str::<Vec<coracle_client::SlowCommand>>(json);
-        let _ = serde_json::from_str::<Option<coracle_driver::rollback::trials::Tried>>(json);
+        let _ = serde_json::from_str::<Option<coracle_driver::rollback::trials::TrialResult>>(json);
         let _ = serde_json::from_str::<coracle_driver::placement::NodeReport>(json);
         let _ = serde_json::from_str::<Option<coracle_driver::recovery::Survivor>>(json);
         let _ = serde_json::from_str::<BTreeMap<u64, coracle_proto::Term>>(json);

@@ -7,7 +7,7 @@ mod repository;
 
 use std::num::NonZeroU32;
 
-use coracle_driver::backups::{Catalog, Listing, Report, Scheduler, Soundness, Step};
+use coracle_driver::backups::{Catalog, Listing, Report, Scheduler, VerificationStatus, Step};
 use coracle_driver::directory::{
     BackupOutcome, BackupSchedule, BackupStep, DirectoryCommand, DirectoryState, Lineage, Scope,
     Verification,
@@ -169,7 +169,7 @@ impl World {
             (22..24, _) => cluster.now -= 86_400,
             (24..26, _) => cluster.schedule(1 + any % 4),
             (26..32, Some(at)) => all[at].is_damaged = true,
-            (32..36, Some(at)) if all[at].is_damaged => all[at].listing.soundness = Soundness::Hurt,
+            (32..36, Some(at)) if all[at].is_damaged => all[at].listing.soundness = VerificationStatus::Hurt,
             (36..38, Some(at)) => self.repository.copy(at),
             (38..42, _) => self.repository.room = any.is_multiple_of(2).then_some(all.len()),
             (42..46, _) => drop(self.take(at, false)),
@@ -264,7 +264,7 @@ impl World {
             saved: Default::default(),
             missing: Default::default(),
             is_copy: false,
-            soundness: Soundness::Untried,
+            soundness: VerificationStatus::Untried,
         };
         let outcome = BackupOutcome {
             backup: Some(id),
@@ -284,7 +284,7 @@ impl World {
     fn check_newest(&self) -> Outcome {
         let all = self.repository.backups.iter();
         let all = Vec::from_iter(
-            all.filter(|it| !it.listing.is_copy || it.listing.soundness != Soundness::Hurt),
+            all.filter(|it| !it.listing.is_copy || it.listing.soundness != VerificationStatus::Hurt),
         );
         let last = |cluster, all: &mut dyn Iterator<Item = &Stored>| {
             all.filter(|it| it.cluster == cluster)

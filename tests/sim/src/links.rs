@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use coracle_driver::links::Drain;
 use coracle_driver::payload::Body;
-use coracle_driver::steward::Errand;
+use coracle_driver::steward::ReconcileTask;
 use coracle_driver::task::Task;
 
 use self::bank::Bank;
@@ -88,7 +88,7 @@ struct World {
     bank: Bank,
     saved: [Option<Saved>; FSMS],
     restores: Restores,
-    late_errands: Vec<Errand>,
+    late_errands: Vec<ReconcileTask>,
     trace: Trace,
     counts: BTreeMap<&'static str, u64>,
 }

@@ -18,7 +18,7 @@ use coracle_driver::fsm::{
 };
 use coracle_driver::payload::Attachment;
 use coracle_driver::steward::Address;
-use coracle_driver::timekeeper::{Standing, Timekeeper};
+use coracle_driver::timekeeper::{ClockStatus, Timekeeper};
 use coracle_driver::{
     Entropy, Event, Floor, Log, LogReader, Node, Recovered, ReplicaKind, SnapshotStore, Write,
 };
@@ -121,7 +121,7 @@ pub(crate) struct Running {
     /// Decides its time, in runs whose calendars may be far wrong.
     pub(crate) keeper: Option<Timekeeper>,
     /// What consensus was last told of that.
-    pub(crate) standing: Standing,
+    pub(crate) standing: ClockStatus,
     /// Its steward.
     pub(crate) watch: Watch,
     /// The peers that it has a connection with, and their lives.
@@ -290,7 +290,7 @@ impl Process {
             directory,
             comparisons: Comparisons::default(),
             keeper: compares.then(keeper),
-            standing: Standing::Comparing,
+            standing: ClockStatus::Comparing,
             watch: Watch::new(self.id, mark, plan.nodes, moved),
             accepted: BTreeMap::new(),
             states: BTreeMap::new(),

@@ -15,7 +15,7 @@ use coracle_driver::directory::{
     DirectoryCommand, DirectoryState, HistoryStep, NewFsm, Plugin as Registered,
 };
 use coracle_driver::features::Feature;
-use coracle_driver::rollback::{Now, Way};
+use coracle_driver::rollback::{Now, RollbackOption};
 use coracle_proto::{GroupId, NodeId, Term};
 
 pub use self::fsm::Plugin;
@@ -74,7 +74,7 @@ pub enum Request {
     /// An upgrade, with a probation of so many seconds.
     Upgrade(Plugin, Option<u64>, bool),
     Restore(bool),
-    RollBack(Way),
+    RollBack(RollbackOption),
 }
 
 /// What becomes of something that a node sends.
@@ -195,7 +195,7 @@ impl World {
                 is_refused,
             )),
             27 => Step::Ask(Request::Restore(random.chance(500))),
-            28 => Step::Ask(Request::RollBack(*random.pick(&[Way::Code, Way::Replay]))),
+            28 => Step::Ask(Request::RollBack(*random.pick(&[RollbackOption::Code, RollbackOption::Replay]))),
             29..=42 => Step::Apply(any),
             43..=48 => Step::Learn(any),
             49..=69 => Step::Work(node, luck),

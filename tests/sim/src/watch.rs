@@ -1,7 +1,7 @@
 //! The steward of a node, what it sees, and when it looks.
 
 use coracle_driver::directory::Founder;
-use coracle_driver::steward::{Address, Steward, StewardConfig, View};
+use coracle_driver::steward::{Address, Reconciler, ReconcilerConfig, View};
 use coracle_proto::{Index, NodeId};
 
 /// Name of the cluster.
@@ -11,7 +11,7 @@ const CLUSTER: &str = "simulated";
 #[derive(Debug)]
 pub(crate) struct Watch {
     /// It decides.
-    pub(crate) steward: Steward,
+    pub(crate) steward: Reconciler,
     /// What it was shown last, and what it will be shown.
     pub(crate) view: View,
     /// When it looks next.
@@ -25,7 +25,7 @@ impl Watch {
     /// nodes found. `moved`: what it announces, in a run in which that changes.
     pub(crate) fn new(node: NodeId, mark: Index, founders: u64, moved: Option<Address>) -> Self {
         let spec = crate::spec();
-        let config = StewardConfig {
+        let config = ReconcilerConfig {
             node,
             mark,
             cluster: CLUSTER.into(),
@@ -36,7 +36,7 @@ impl Watch {
             epoch: spec.epoch,
         };
         Self {
-            steward: Steward::new(config),
+            steward: Reconciler::new(config),
             view: View::default(),
             next: None,
             looks: false,

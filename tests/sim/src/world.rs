@@ -33,7 +33,7 @@ mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use coracle_driver::divergence::Ruling;
+use coracle_driver::divergence::ChainVerdict;
 use coracle_driver::task::{Answer, NotApplied, Outcome, Task, WaiterId};
 use coracle_driver::{Event, Proposal};
 use coracle_history::History;
@@ -183,7 +183,7 @@ enum Action {
     Rule {
         node: NodeId,
         group: GroupId,
-        ruling: Ruling,
+        ruling: ChainVerdict,
     },
     /// The placers have a turn.
     Place,

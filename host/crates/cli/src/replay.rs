@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, FILL_INDEXES};
-use coracle_driver::fsm::{Objection, Tally, Unverified, compare_rows};
+use coracle_driver::fsm::{RoundTripError, DifferenceSummary, Unverified, compare_rows};
 use coracle_proto::{Entry, Index};
 use serde_json::{Map, Value};
 
@@ -67,7 +67,7 @@ struct Found {
     differences: u64,
     first: Option<Difference>,
     /// The rows that differ behind the last entry.
-    rows: Tally<String, String>,
+    rows: DifferenceSummary<String, String>,
     /// Why the new build cannot take over the state of the old one.
     cannot_restore: Option<String>,
     /// Why nobody knows whether it has all of that state then.
@@ -172,7 +172,7 @@ impl Found {
             Err(reason) => self.cannot_restore = Some(reason),
             Ok(finding) => match finding? {
                 Ok(()) => {}
-                Err(Objection::Unverified(doubt))
+                Err(RoundTripError::Unverified(doubt))
                     if !matches!(doubt, Unverified::Ignored { .. }) =>
                 {
                     self.not_verified = Some(doubt.to_string());

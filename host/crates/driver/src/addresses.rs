@@ -22,7 +22,7 @@ pub struct Entry {
 
 /// The persistent part of the address book. A restarted node must reach its peers before it has a directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct StoredAddresses {
     /// The configured addresses, from which the next start detects edits.
     pub configured: Vec<Entry>,
     /// All nodes, with their addresses from the directory where available.
@@ -43,7 +43,7 @@ fn is_zero(index: &Index) -> bool {
 #[derive(Debug, Clone)]
 pub struct AddressBook {
     node: NodeId,
-    kept: Kept,
+    kept: StoredAddresses,
     /// Addresses that peers have announced, kept until the directory has them too.
     told: BTreeMap<NodeId, String>,
     /// The source addresses of incoming connections. A node listens on the socket from which it dials.
@@ -52,7 +52,7 @@ pub struct AddressBook {
 
 impl AddressBook {
     /// Creates the address book from the persisted state and the current configuration.
-    pub fn new(node: NodeId, mut kept: Kept, configured: Vec<Entry>) -> Self {
+    pub fn new(node: NodeId, mut kept: StoredAddresses, configured: Vec<Entry>) -> Self {
         for entry in &configured {
             if find(&kept.configured, entry.id) == Some(&entry.quic) {
                 continue;
@@ -73,7 +73,7 @@ impl AddressBook {
     }
 
     /// Returns the state to persist for the next start.
-    pub fn kept(&self) -> &Kept {
+    pub fn kept(&self) -> &StoredAddresses {
         &self.kept
     }
 
@@ -153,6 +153,10 @@ fn find(entries: &[Entry], id: u64) -> Option<&String> {
     Some(&entries.iter().find(|entry| entry.id == id)?.quic)
 }
 
+/// The former name of `StoredAddresses`.
+#[deprecated(note = "renamed to `StoredAddresses`")]
+pub use StoredAddresses as Kept;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -162,7 +166,7 @@ mod tests {
     const TWO: NodeId = NodeId(2);
 
     /// Node 1 starts with a configuration that has the nodes 1, 2, ... there.
-    fn start(kept: &Kept, configured: &[&str]) -> AddressBook {
+    fn start(kept: &StoredAddresses, configured: &[&str]) -> AddressBook {
         let entries = (1..).zip(configured).map(|(id, quic)| Entry {
             id,
             quic: (*quic).to_owned(),
@@ -180,7 +184,7 @@ mod tests {
     }
 
     fn founded() -> AddressBook {
-        let mut book = start(&Kept::default(), &["q1", "a"]);
+        let mut book = start(&StoredAddresses::default(), &["q1", "a"]);
         book.follow(&directory(1, "a"));
         book
     }

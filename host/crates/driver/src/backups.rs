@@ -8,6 +8,16 @@ mod scheduler;
 #[cfg(test)]
 mod tests;
 
-pub use catalog::{Catalog, Identity, Listing, Owned, Rivals, Soundness};
+pub use catalog::{Catalog, Identity, Listing, OwnedBackup, DivergedBackups, VerificationStatus};
 pub use pruning::Series;
 pub use scheduler::{Report, Scheduler, Step};
+
+/// The former name of `DivergedBackups`.
+#[deprecated(note = "renamed to `DivergedBackups`")]
+pub use DivergedBackups as Rivals;
+/// The former name of `OwnedBackup`.
+#[deprecated(note = "renamed to `OwnedBackup`")]
+pub use OwnedBackup as Owned;
+/// The former name of `VerificationStatus`.
+#[deprecated(note = "renamed to `VerificationStatus`")]
+pub use VerificationStatus as Soundness;

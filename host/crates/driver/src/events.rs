@@ -14,7 +14,7 @@ use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
 pub use self::cursor::{BadCursor, Cursor};
-pub use self::feed::{Feed, Page, Start, Unread};
+pub use self::feed::{Feed, Page, Start, FeedError};
 
 /// The bytes charged per event in addition to its topic and data. Changing this changes replicated behaviour.
 const EVENT_OVERHEAD: u64 = 96;
@@ -190,3 +190,7 @@ impl Events {
 
 #[cfg(test)]
 mod tests;
+
+/// The former name of `FeedError`.
+#[deprecated(note = "renamed to `FeedError`")]
+pub use FeedError as Unread;

@@ -1,6 +1,6 @@
 //! Feature negotiation: a new wire or log format is used only once all nodes support it (docs/internals/formats.md).
 //!
-//! Each node advertises its features in its hello. Before a feature's first use, [`Census::first_use`] finds the nodes
+//! Each node advertises its features in its hello. Before a feature's first use, [`FeatureSupport::first_use`] finds the nodes
 //! that lack it. If there are none, the directory permanently records the feature as in use, and nodes that lack it can
 //! no longer connect. Until then nothing new is written, so every node can be downgraded.
 
@@ -122,7 +122,7 @@ impl fmt::Display for Feature {
 
 /// The features that each node of the cluster currently advertises.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Census {
+pub struct FeatureSupport {
     /// The index of the last membership change before the census.
     members: Index,
     /// The features of each node, or `None` if the node is unreachable.
@@ -134,7 +134,7 @@ pub struct Census {
 /// The error returned when some nodes prevent the first use of a feature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the feature {feature} waits until all nodes have named it: {}", self.remedies())]
-pub struct Lacking {
+pub struct FeatureUnavailable {
     pub feature: Feature,
     /// Nodes whose release does not support the feature.
     pub older: Vec<NodeId>,
@@ -142,7 +142,7 @@ pub struct Lacking {
     pub silent: Vec<NodeId>,
 }
 
-impl Lacking {
+impl FeatureUnavailable {
     fn remedies(&self) -> String {
         let kinds = [
             (&self.older, "upgrade", ""),
@@ -157,7 +157,7 @@ impl Lacking {
     }
 }
 
-impl Census {
+impl FeatureSupport {
     /// Takes a census of all nodes in the directory, since every role applies the log of group 0.
     ///
     /// `system` adds the members of group 0, which may still need the vote of a node that the directory has dropped.
@@ -202,11 +202,11 @@ impl Census {
     }
 
     /// The command that records a feature as in use. The directory refuses it if a node has joined since the census.
-    pub fn first_use(&self, feature: Feature) -> Result<DirectoryCommand, Lacking> {
+    pub fn first_use(&self, feature: Feature) -> Result<DirectoryCommand, FeatureUnavailable> {
         let answers = |node: &NodeId| self.named[node].is_some();
         let (older, silent): (Vec<_>, Vec<_>) = self.lacking(feature.name()).partition(answers);
         if !older.is_empty() || !silent.is_empty() {
-            return Err(Lacking {
+            return Err(FeatureUnavailable {
                 feature,
                 older,
                 silent,
@@ -218,6 +218,13 @@ impl Census {
         })
     }
 }
+
+/// The former name of `FeatureSupport`.
+#[deprecated(note = "renamed to `FeatureSupport`")]
+pub use FeatureSupport as Census;
+/// The former name of `FeatureUnavailable`.
+#[deprecated(note = "renamed to `FeatureUnavailable`")]
+pub use FeatureUnavailable as Lacking;
 
 #[cfg(test)]
 pub(crate) mod tests {
@@ -256,7 +263,7 @@ pub(crate) mod tests {
     }
 
     fn all_name_it(state: &DirectoryState) -> C {
-        let census = Census::take(state, [], |_| Some(Feature::names()));
+        let census = FeatureSupport::take(state, [], |_| Some(Feature::names()));
         census.first_use(FEATURE).expect("nobody lacks it")
     }
 
@@ -270,7 +277,7 @@ pub(crate) mod tests {
                     Feature::names()
                 })
             };
-            let refused = Census::take(&mixed(), [], named).first_use(FEATURE);
+            let refused = FeatureSupport::take(&mixed(), [], named).first_use(FEATURE);
             assert_eq!(refused.expect_err("one lacks it").older, [old]);
         }
     }
@@ -282,7 +289,7 @@ pub(crate) mod tests {
             2 | 4 => Some(BTreeSet::new()),
             _ => None,
         };
-        let refused = Census::take(&mixed(), [], named).first_use(FEATURE);
+        let refused = FeatureSupport::take(&mixed(), [], named).first_use(FEATURE);
         assert_eq!(
             refused.expect_err("three lack it").to_string(),
             "the feature tokenless waits until all nodes have named it: upgrade n2, n4; start or remove n3 (no answer)"
@@ -293,7 +300,7 @@ pub(crate) mod tests {
     fn with_operations_in_use_a_restore_waits_for_no_silent_node() {
         let mut state = mixed();
         let may_use = |state: &DirectoryState, feature| {
-            let census = Census::take(state, [], |node| (node.0 != 2).then(Feature::names));
+            let census = FeatureSupport::take(state, [], |node| (node.0 != 2).then(Feature::names));
             census.first_use(feature).is_ok()
         };
         assert!(!may_use(&state, Feature::Restores));
@@ -307,7 +314,7 @@ pub(crate) mod tests {
     #[test]
     fn a_dropped_node_counts_as_long_as_group_0_has_it() {
         let named = |node: NodeId| (node.0 < 9).then(Feature::names);
-        let refused = Census::take(&mixed(), [NodeId(9)], named).first_use(FEATURE);
+        let refused = FeatureSupport::take(&mixed(), [NodeId(9)], named).first_use(FEATURE);
         assert_eq!(refused.expect_err("it may vote").silent, [NodeId(9)]);
     }
 
@@ -318,7 +325,7 @@ pub(crate) mod tests {
             names.extend((node.0 == 2).then(|| "unheard-of".to_owned()));
             Some(names)
         };
-        let census = Census::take(&mixed(), [], named);
+        let census = FeatureSupport::take(&mixed(), [], named);
         assert!(census.first_use(FEATURE).is_ok());
         assert!(census.features().contains("unheard-of"));
         assert!(census.lacking("unheard-of").eq([1, 3, 4].map(NodeId)));

@@ -16,7 +16,7 @@ use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
 pub use self::replica::{Now, Replica};
-pub use self::ways::{Closed, Way, overtakes_replay, undoable};
+pub use self::ways::{RollbackUnavailable, RollbackOption, overtakes_replay, undoable};
 
 /// An entry that returns an fsm to an earlier plugin. Config, limits, keys and sessions are preserved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,3 +55,10 @@ impl fmt::Display for Field {
         })
     }
 }
+
+/// The former name of `RollbackOption`.
+#[deprecated(note = "renamed to `RollbackOption`")]
+pub use RollbackOption as Way;
+/// The former name of `RollbackUnavailable`.
+#[deprecated(note = "renamed to `RollbackUnavailable`")]
+pub use RollbackUnavailable as Closed;

@@ -9,7 +9,7 @@ use coracle_proto::{ChangeRefusal, Index, LogId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotRef;
-use crate::divergence::{Quarantine, Ruling};
+use crate::divergence::{Quarantine, ChainVerdict};
 
 // Earlier releases used this name for the bodies of host entries.
 #[doc(hidden)]
@@ -78,13 +78,13 @@ pub enum Answer {
     /// The request may or may not have been applied.
     Unknown {
         /// The reason why the result is unknown.
-        reason: Doubt,
+        reason: UnknownReason,
     },
 }
 
 /// The reason why a request's result is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Doubt {
+pub enum UnknownReason {
     /// The replica that had the entry was removed.
     #[error("the fsm was removed from this node")]
     Removed,
@@ -287,7 +287,7 @@ pub enum Task {
     /// Retry a blocked step, because the missing file or resource may now be available.
     Retry,
     /// Stop or continue, according to a comparison of the replicas' outcome chains.
-    Rule(Ruling),
+    Rule(ChainVerdict),
     /// A plugin that was missing has arrived: try again.
     PluginArrived {
         /// The plugin's digest.
@@ -395,3 +395,7 @@ pub enum Progress {
     /// A [recovery](crate::recovery) has saved the state at a higher index. This snapshot is to replace the log.
     IndexRaised(SnapshotRef),
 }
+
+/// The former name of `UnknownReason`.
+#[deprecated(note = "renamed to `UnknownReason`")]
+pub use UnknownReason as Doubt;

@@ -33,7 +33,7 @@ type Offset = i128;
 
 /// The status of a node's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum ClockStatus {
     /// The node has no sample of another clock yet, and stamps no entries.
     Comparing,
     /// There is no evidence that the clock is wrong.
@@ -47,7 +47,7 @@ pub enum Standing {
 
 /// A node's reply to a time request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Told {
+pub struct TimeResponse {
     /// The node's wall clock, or `None` after a jump, so that clocks that jump together form no majority.
     pub clock: Option<u64>,
     /// The time that the node uses.
@@ -58,7 +58,7 @@ pub struct Told {
 
 /// The view of the cluster that clock comparison needs.
 #[derive(Debug, Clone, Default)]
-pub struct Company {
+pub struct ClockPeers {
     /// The voters of group 0.
     pub voters: BTreeSet<NodeId>,
     /// The nodes that are connected. They compare clocks, unless they are `older`.
@@ -85,7 +85,7 @@ pub struct Timekeeper {
     node: NodeId,
     /// The maximum difference between clocks that agree.
     max_offset: Duration,
-    company: Company,
+    company: ClockPeers,
     samples: BTreeMap<NodeId, Sample>,
     led_since: Option<Instant>,
     /// The local wall clock at the last evaluation.
@@ -95,7 +95,7 @@ pub struct Timekeeper {
     /// The time that the node uses.
     time: Offset,
     confirmed: bool,
-    standing: Standing,
+    standing: ClockStatus,
 }
 
 impl Timekeeper {
@@ -104,14 +104,14 @@ impl Timekeeper {
         Self {
             node,
             max_offset,
-            company: Company::default(),
+            company: ClockPeers::default(),
             samples: BTreeMap::new(),
             led_since: None,
             clock: 0,
             unjumped: 0,
             time: 0,
             confirmed: false,
-            standing: Standing::Comparing,
+            standing: ClockStatus::Comparing,
         }
     }
 
@@ -121,8 +121,8 @@ impl Timekeeper {
             self.judge(now);
         }
         match self.standing {
-            Standing::Comparing | Standing::Trusted => now.wall,
-            Standing::Wrong | Standing::Held => {
+            ClockStatus::Comparing | ClockStatus::Trusted => now.wall,
+            ClockStatus::Wrong | ClockStatus::Held => {
                 let time = self.time + Offset::from(now.monotonic.0);
                 u64::try_from(time.max(0)).unwrap_or(u64::MAX)
             }
@@ -130,13 +130,13 @@ impl Timekeeper {
     }
 
     /// Returns the clock's status at the last evaluation.
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> ClockStatus {
         self.standing
     }
 
     /// Returns the reply to a peer's time request.
-    pub fn tell(&mut self, now: Clocks) -> Told {
-        Told {
+    pub fn tell(&mut self, now: Clocks) -> TimeResponse {
+        TimeResponse {
             time: self.time(now),
             clock: (!self.has_jumped()).then_some(now.wall),
             confirmed: self.confirmed,
@@ -144,7 +144,7 @@ impl Timekeeper {
     }
 
     /// Updates the cluster view, and returns the nodes to ask for their time. Call at least every [`INTERVAL`].
-    pub fn poll(&mut self, now: Clocks, company: Company) -> Vec<NodeId> {
+    pub fn poll(&mut self, now: Clocks, company: ClockPeers) -> Vec<NodeId> {
         let voters = company.voters.intersection(&company.connected);
         let asked = voters.filter(|it| **it != self.node && !company.older.contains(it));
         let asked: Vec<NodeId> = asked.copied().collect();
@@ -158,7 +158,7 @@ impl Timekeeper {
     }
 
     /// Records a peer's reply to the request sent at `asked`.
-    pub fn heard(&mut self, now: Clocks, from: NodeId, asked: Instant, told: Told) {
+    pub fn heard(&mut self, now: Clocks, from: NodeId, asked: Instant, told: TimeResponse) {
         let half = now.monotonic.since(asked) / 2;
         let at = asked + half;
         // A slower reply has such a large error that it would agree with clocks that are far apart.
@@ -178,10 +178,10 @@ impl Timekeeper {
     /// Trusts a held clock at an operator's request, and returns true if it was held. Cannot override a majority.
     pub fn accept(&mut self, now: Clocks) -> bool {
         self.judge(now);
-        let was_held = self.standing == Standing::Held;
+        let was_held = self.standing == ClockStatus::Held;
         if was_held {
             self.follow_clock();
-            (self.confirmed, self.standing) = (true, Standing::Trusted);
+            (self.confirmed, self.standing) = (true, ClockStatus::Trusted);
         }
         was_held
     }
@@ -190,7 +190,7 @@ impl Timekeeper {
         self.clock = offset(now.wall, now.monotonic);
         self.samples
             .retain(|_, it| now.monotonic.since(it.at) <= SILENCE);
-        let is_first = self.standing == Standing::Comparing;
+        let is_first = self.standing == ClockStatus::Comparing;
         if is_first || self.is_near(self.clock, self.time, 0) {
             self.follow_clock();
         } else if self.is_near(self.clock, self.unjumped, 0) {
@@ -202,10 +202,10 @@ impl Timekeeper {
         self.standing = if self.is_with_majority() {
             self.follow_clock();
             self.confirmed = true;
-            Standing::Trusted
+            ClockStatus::Trusted
         } else if let Some(time) = self.time_of_majority() {
             (self.time, self.confirmed) = (time, true);
-            Standing::Wrong
+            ClockStatus::Wrong
         } else {
             self.judge_alone(now.monotonic)
         };
@@ -214,7 +214,7 @@ impl Timekeeper {
     /// Returns true if the initial comparison is over. One sample suffices to guard against one wrong clock. If no
     /// sample can arrive, the node must serve without one.
     fn has_compared(&self, now: Instant) -> bool {
-        let Company { voters, older, .. } = &self.company;
+        let ClockPeers { voters, older, .. } = &self.company;
         let mute = voters
             .iter()
             .filter(|it| **it == self.node || older.contains(it));
@@ -228,7 +228,7 @@ impl Timekeeper {
     fn is_with_majority(&self) -> bool {
         // Hysteresis: a clock at the limit must not flap between wrong and trusted.
         let limit = match self.standing {
-            Standing::Wrong => self.max_offset * 9 / 10,
+            ClockStatus::Wrong => self.max_offset * 9 / 10,
             _ => self.max_offset,
         };
         let near = |(clock, error): &(Offset, u128)| {
@@ -256,7 +256,7 @@ impl Timekeeper {
     }
 
     /// Evaluates the clock when no majority agrees on a time.
-    fn judge_alone(&mut self, now: Instant) -> Standing {
+    fn judge_alone(&mut self, now: Instant) -> ClockStatus {
         let logged = offset(self.company.logged, now);
         let is_possible = |time: &Offset| *time >= logged || self.is_near(*time, logged, 0);
         if !self.confirmed {
@@ -281,9 +281,9 @@ impl Timekeeper {
         let was_set = self.has_jumped() && self.time < hopeless && self.clock >= hopeless;
         if was_set || self.is_near(self.clock, self.time, 0) {
             self.follow_clock();
-            return Standing::Trusted;
+            return ClockStatus::Trusted;
         }
-        Standing::Held
+        ClockStatus::Held
     }
 
     fn votes(&self) -> impl Iterator<Item = (Offset, u128)> {
@@ -311,3 +311,13 @@ fn offset(time: u64, at: Instant) -> Offset {
 
 #[cfg(test)]
 mod tests;
+
+/// The former name of `ClockPeers`.
+#[deprecated(note = "renamed to `ClockPeers`")]
+pub use ClockPeers as Company;
+/// The former name of `ClockStatus`.
+#[deprecated(note = "renamed to `ClockStatus`")]
+pub use ClockStatus as Standing;
+/// The former name of `TimeResponse`.
+#[deprecated(note = "renamed to `TimeResponse`")]
+pub use TimeResponse as Told;

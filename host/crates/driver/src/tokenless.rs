@@ -16,7 +16,7 @@ use crate::features::Feature;
 
 /// The local facts that affect a node's access policy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Own {
+pub struct LocalAccess {
     /// Whether the node's configuration has an initial token.
     pub admin: bool,
     /// Whether the node was forcibly recovered, which may have lost the entry with the first token.
@@ -42,7 +42,7 @@ pub fn came_by_migration(directory: &DirectoryState, migrated: &BTreeSet<NodeId>
 }
 
 /// Returns the access policy. [`Entry::Tokenless`] is valid only if `directory` includes all committed entries.
-pub fn entry(own: Own, directory: &DirectoryState, came_by_migration: bool) -> Entry {
+pub fn entry(own: LocalAccess, directory: &DirectoryState, came_by_migration: bool) -> Entry {
     if own.admin || !directory.access.is_empty() {
         return Entry::Tokens;
     }
@@ -51,6 +51,10 @@ pub fn entry(own: Own, directory: &DirectoryState, came_by_migration: bool) -> E
         false => Entry::Nobody,
     }
 }
+
+/// The former name of `LocalAccess`.
+#[deprecated(note = "renamed to `LocalAccess`")]
+pub use LocalAccess as Own;
 
 #[cfg(test)]
 mod tests {
@@ -85,7 +89,7 @@ mod tests {
 
     #[test]
     fn the_first_token_ends_it_for_good() {
-        let (mut state, own) = (cluster(&[Voter]), Own::default());
+        let (mut state, own) = (cluster(&[Voter]), LocalAccess::default());
         assert_eq!(entry(own, &state, false), Entry::Nobody);
         assert_eq!(entry(own, &state, true), Entry::Tokenless);
         let token = Digest([1; 32]);
@@ -100,7 +104,7 @@ mod tests {
     #[test]
     fn a_configured_token_or_a_forced_recovery_closes_the_node() {
         let state = cluster(&[Voter]);
-        let own = |admin, recovered| Own { admin, recovered };
+        let own = |admin, recovered| LocalAccess { admin, recovered };
         assert_eq!(entry(own(true, false), &state, true), Entry::Tokens);
         assert_eq!(entry(own(false, true), &state, true), Entry::Nobody);
     }

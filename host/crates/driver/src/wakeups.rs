@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use coracle_proto::{Index, Instant};
 
-pub use self::room::{Read, Room};
+pub use self::room::{Read, WaitQueue};
 use crate::task::WaiterId;
 
 /// The time between two waves.
@@ -143,6 +143,10 @@ impl Wakeups {
 fn wave_of(before: usize) -> Duration {
     WAVE * (before + 1).ilog2()
 }
+
+/// The former name of `WaitQueue`.
+#[deprecated(note = "renamed to `WaitQueue`")]
+pub use WaitQueue as Room;
 
 #[cfg(test)]
 mod tests {

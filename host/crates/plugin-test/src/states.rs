@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coracle_contract::Fault;
 use coracle_contract::rows::Rows;
-use coracle_driver::fsm::{Contrast, compare_states};
+use coracle_driver::fsm::{ValueDifference, compare_states};
 
 use crate::rows;
 
@@ -12,7 +12,7 @@ use crate::rows;
 pub(crate) const MAX_DIFFERENCES: usize = 100_000;
 
 /// A path, such as `/users/ann/name`, and the beginning of what each state has there.
-pub(crate) type Difference = Contrast<String, String>;
+pub(crate) type Difference = ValueDifference<String, String>;
 
 /// What a machine is restored from.
 #[derive(Debug, Clone, Default)]

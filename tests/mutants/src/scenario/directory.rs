@@ -5,8 +5,8 @@ use coracle_driver::directory::{
     DirectoryCommand, DirectoryState, Founder, GroupMembers, JoinToken, MoveReason, NewFsm,
     NewNode, NodeRole, Placement, PlacementStep, Plugin,
 };
-use coracle_driver::features::{Census, Feature};
-use coracle_driver::tokenless::{Entry, Own, came_by_migration, entry};
+use coracle_driver::features::{FeatureSupport, Feature};
+use coracle_driver::tokenless::{Entry, LocalAccess, came_by_migration, entry};
 use coracle_proto::{GroupId, Index, NodeId, ReplicaId};
 
 use super::Outcome;
@@ -224,14 +224,14 @@ pub(super) fn open_with_tokens() -> Outcome {
     let mut directory = Directory::of(3);
     let token = Digest([1; 32]);
     directory.apply(0, DirectoryCommand::FoundAccess { token });
-    let closed = entry(Own::default(), &directory.state, true) == Entry::Tokens;
+    let closed = entry(LocalAccess::default(), &directory.state, true) == Entry::Tokens;
     rule(closed, "a cluster with a token serves without one")
 }
 
 /// A node joins between the census for a feature and its first use.
 pub(super) fn feature_after_join() -> Outcome {
     let mut directory = Directory::of(3);
-    let census = Census::take(&directory.state, [], |_| Some(Feature::names()));
+    let census = FeatureSupport::take(&directory.state, [], |_| Some(Feature::names()));
     let first_use = census.first_use(Feature::Tokenless);
     directory.apply(0, token());
     directory.apply(1, join(1));

@@ -1,6 +1,6 @@
 //! Machines with methods: undo, timers, events and waiting.
 
-use coracle_driver::events::{Start, Unread};
+use coracle_driver::events::{Start, FeedError};
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Outcome as Ended, Task, WaiterId};
 use coracle_driver::wakeups::{WAVE, Wakeups};
@@ -105,7 +105,7 @@ pub(super) fn watch() -> Outcome {
     )?;
     rig.batch(&["emit c 1"; 1000]);
     rule(
-        rig.topics(first) == Err(Unread::Compacted),
+        rig.topics(first) == Err(FeedError::Compacted),
         "watch: a gap is not told",
     )
 }

@@ -1,6 +1,6 @@
 //! Stories of upgrades that go wrong, under the rules of the simulator.
 
-use coracle_driver::rollback::Way;
+use coracle_driver::rollback::RollbackOption;
 use coracle_sim::rollbacks::Luck::{Fine, Lost};
 use coracle_sim::rollbacks::Step::{
     Apply, Ask, Calls, Elect, Fire, History, Judge, Jump, Learn, Restart, Retain, Seconds, Work,
@@ -18,7 +18,7 @@ const JUDGE: Step = Judge(0, Fine);
 pub(super) fn story(mutant: Mutant) -> Outcome {
     use Mutant as M;
     let replay = [
-        Ask(Request::RollBack(Way::Replay)),
+        Ask(Request::RollBack(RollbackOption::Replay)),
         Work(1, Fine),
         Work(1, Fine),
     ];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coracle_contract::Digest;
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::fsm::{Totals, WorkerState, WorkerStatus};
-use coracle_driver::steward::{Errand, Peer, Steward, StewardConfig, View, Wish};
+use coracle_driver::steward::{ReconcileTask, Peer, Reconciler, ReconcilerConfig, View, ReconcileAction};
 use coracle_driver::{Event, GroupStatus};
 use coracle_proto::{
     Configuration, GroupId, HardState, Index, Instant, LogId, NodeId, PeerStatus, ProgressState,
@@ -82,13 +82,13 @@ impl Rig {
     }
 
     fn keeps_members(&mut self, of: GroupId, broken: &str) -> Outcome {
-        self.expect(broken, |wish| !matches!(wish, Wish::Begin(Errand::ChangeMembers { group, .. }) if *group == of))
+        self.expect(broken, |wish| !matches!(wish, ReconcileAction::Begin(ReconcileTask::ChangeMembers { group, .. }) if *group == of))
     }
 
-    fn wishes(&mut self) -> Vec<Wish> {
+    fn wishes(&mut self) -> Vec<ReconcileAction> {
         let state = self.directory.state.clone();
         self.view.directory = (self.directory.index, Arc::new(state));
-        let config = StewardConfig {
+        let config = ReconcilerConfig {
             node: NodeId(OWN),
             mark: 0,
             cluster: "c".into(),
@@ -98,10 +98,10 @@ impl Rig {
             contract: "0.1.0".into(),
             epoch: 1,
         };
-        Steward::new(config).turn(Instant(1), &self.view)
+        Reconciler::new(config).turn(Instant(1), &self.view)
     }
 
-    fn expect(&mut self, broken: &str, holds: impl Fn(&Wish) -> bool) -> Outcome {
+    fn expect(&mut self, broken: &str, holds: impl Fn(&ReconcileAction) -> bool) -> Outcome {
         let wishes = self.wishes();
         match wishes.iter().all(holds) {
             true => Ok(()),
@@ -111,7 +111,7 @@ impl Rig {
 
     fn deletes_nothing(&mut self, broken: &str) -> Outcome {
         self.expect(broken, |wish| {
-            !matches!(wish, Wish::Tell(Event::Remove { .. }))
+            !matches!(wish, ReconcileAction::Tell(Event::Remove { .. }))
         })
     }
 }
@@ -187,7 +187,7 @@ pub(super) fn retiring_not_hosted() -> Outcome {
     let (mut rig, group) = Rig::with_fsm();
     rig.retires();
     let hosted =
-        |wish: &Wish| matches!(wish, Wish::Tell(Event::Host { group: of, .. }) if *of == group);
+        |wish: &ReconcileAction| matches!(wish, ReconcileAction::Tell(Event::Host { group: of, .. }) if *of == group);
     match rig.wishes().iter().any(hosted) {
         true => Ok(()),
         false => Err("steward: an fsm that is to be removed has no majority to say so".into()),
@@ -223,7 +223,7 @@ pub(super) fn forgotten_too_early() -> Outcome {
     rig.hosts(group, WorkerState::Running);
     rig.retires();
     rig.expect("an fsm is forgotten while its log goes on", |wish| {
-        let Wish::Begin(Errand::Command(command)) = wish else {
+        let ReconcileAction::Begin(ReconcileTask::Command(command)) = wish else {
             return true;
         };
         !matches!(command, DirectoryCommand::DropFsm { .. })
@@ -240,7 +240,7 @@ pub(super) fn reports_uncommitted() -> Outcome {
     };
     raft.configuration_committed = false;
     rig.expect("members are reported that are not committed", |wish| {
-        let Wish::Begin(Errand::Command(command)) = wish else {
+        let ReconcileAction::Begin(ReconcileTask::Command(command)) = wish else {
             return true;
         };
         !matches!(command, DirectoryCommand::ReportMembers { .. })
@@ -253,7 +253,7 @@ pub(super) fn drops_node_in_use() -> Outcome {
     rig.directory.reports(group, 6, &[1, 2, 3]);
     rig.directory.apply(0, remove(3));
     rig.expect("a node is dropped that an fsm counts on", |wish| {
-        let Wish::Begin(Errand::Command(command)) = wish else {
+        let ReconcileAction::Begin(ReconcileTask::Command(command)) = wish else {
             return true;
         };
         !matches!(command, DirectoryCommand::DropNode { .. })
@@ -268,7 +268,7 @@ pub(super) fn leaves_too_early() -> Outcome {
     let drop = DirectoryCommand::DropNode { node, expected };
     rig.directory.apply(0, drop);
     rig.expect("a node stops while it has a vote in group 0", |wish| {
-        !matches!(wish, Wish::Stop(_))
+        !matches!(wish, ReconcileAction::Stop(_))
     })
 }
 

@@ -9,7 +9,7 @@ use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
 use coracle_doubles::store::MemoryStore;
-use coracle_driver::events::{Page, Start, Unread};
+use coracle_driver::events::{Page, Start, FeedError};
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
 use coracle_driver::payload::{Body, encode_commands, encode_host, encode_proposals};
 use coracle_driver::task::{Answer, Command, Outcome, Progress, Report, Task, WaiterId};
@@ -275,12 +275,12 @@ impl Rig {
         self.run();
     }
 
-    pub(super) fn events(&self, start: Start) -> Result<Page, Unread> {
+    pub(super) fn events(&self, start: Start) -> Result<Page, FeedError> {
         self.worker.published().feed().read(start, &[])
     }
 
     /// The topics of the events behind an entry, one after the other.
-    pub(super) fn topics(&self, index: Index) -> Result<String, Unread> {
+    pub(super) fn topics(&self, index: Index) -> Result<String, FeedError> {
         let page = self.events(Start::Index(index))?;
         Ok(page.events.iter().map(|(_, it)| &*it.topic).collect())
     }

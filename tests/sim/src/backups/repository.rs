@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_driver::backups::{Catalog, Listing, Report, Soundness};
+use coracle_driver::backups::{Catalog, Listing, Report, VerificationStatus};
 use coracle_driver::directory::BackupStep;
 
 use super::Outcome;
@@ -77,11 +77,11 @@ impl Repository {
             return Report::Failed("it has gone".into());
         };
         it.listing.soundness = match (it.is_damaged, it.is_wrong) {
-            (true, _) => Soundness::Hurt,
-            (false, true) => Soundness::Failed,
-            (false, false) => Soundness::Verified,
+            (true, _) => VerificationStatus::Hurt,
+            (false, true) => VerificationStatus::Failed,
+            (false, false) => VerificationStatus::Verified,
         };
-        let has_worked = it.listing.soundness == Soundness::Verified;
+        let has_worked = it.listing.soundness == VerificationStatus::Verified;
         self.trials
             .entry(id.to_owned())
             .or_insert((it.clone(), has_worked));
@@ -106,18 +106,18 @@ impl Repository {
                 other.is_of(cluster) && other.listing.is_complete == it.listing.is_complete
             };
             let stay = Vec::from_iter(kept.iter().filter(alike));
-            let newer = |wanted: &dyn Fn(Soundness) -> bool| {
+            let newer = |wanted: &dyn Fn(VerificationStatus) -> bool| {
                 stay.iter()
                     .filter(|other| other.number > it.number && wanted(other.listing.soundness))
                     .count()
             };
             let (is_verified, has_failed) =
-                (|it| it == Soundness::Verified, |it| it == Soundness::Failed);
+                (|it| it == VerificationStatus::Verified, |it| it == VerificationStatus::Failed);
             let was = it.listing.soundness;
             let rules = [
                 (it.is_of(cluster), "it is not its own"),
                 (
-                    newer(&|it| it != Soundness::Hurt) >= keep,
+                    newer(&|it| it != VerificationStatus::Hurt) >= keep,
                     "too few newer ones stay",
                 ),
                 (
@@ -129,7 +129,7 @@ impl Repository {
                     "it is the newest that is known to restore",
                 ),
                 (
-                    was != Soundness::Untried || newer(&has_failed) == 0 || newer(&is_verified) > 0,
+                    was != VerificationStatus::Untried || newer(&has_failed) == 0 || newer(&is_verified) > 0,
                     "it may be the last sound one",
                 ),
             ];

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coracle_contract::{Digest, MachineSpec};
 use coracle_doubles::kv::DEAF_PLUGIN;
 use coracle_driver::events::Start;
-use coracle_driver::links::{Courier, LinkView};
+use coracle_driver::links::{OutboxRelay, LinkView};
 use coracle_driver::payload::{Body, encode_commands, encode_host};
 use coracle_driver::task::{Answer, Command, Outcome, Task, WaiterId};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, Term};
@@ -31,7 +31,7 @@ pub(super) struct Fsm {
 pub(super) struct Node {
     pub(super) replica: Replica,
     /// The courier of the last term in which the node has led.
-    pub(super) courier: Option<(Term, Courier)>,
+    pub(super) courier: Option<(Term, OutboxRelay)>,
     /// How many changes of the directory it has heard of.
     pub(super) learned: usize,
 }
@@ -270,7 +270,7 @@ impl World {
             }
         }
         (it.leader, it.term) = (node, it.term + 1);
-        it.nodes[node].courier = Some((it.term, Courier::new(it.term)));
+        it.nodes[node].courier = Some((it.term, OutboxRelay::new(it.term)));
         self.poll(fsm, node);
         self.count("couriers replaced");
         self.commit(fsm, Proposed::Noop)

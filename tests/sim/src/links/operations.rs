@@ -5,7 +5,7 @@ use coracle_driver::operations::{
     NewOperation, OperationId, OperationKind, OperationStep, member_step,
 };
 use coracle_driver::payload::Body;
-use coracle_driver::steward::Errand;
+use coracle_driver::steward::ReconcileTask;
 
 use super::fsm::{Proposed, fsm_of, group_of};
 use super::{CALM_ROUNDS, Luck, World};
@@ -64,14 +64,14 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, errand: Errand) {
+    fn carry_out(&mut self, errand: ReconcileTask) {
         match errand {
-            Errand::Operation { group, entry } => {
+            ReconcileTask::Operation { group, entry } => {
                 self.fsms[fsm_of(group)]
                     .proposed
                     .push(Proposed::Host(Body::Operation(entry), None));
             }
-            Errand::Command(command) => {
+            ReconcileTask::Command(command) => {
                 self.change_directory(command);
             }
             other => unreachable!("no operation needs {other:?}"),

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use coracle_driver::links::{Action, Attempt, ParcelReply};
+use coracle_driver::links::{Action, Attempt, LinkResponse};
 use coracle_driver::payload::Body;
 use coracle_driver::task::Answer;
 use coracle_proto::{Instant, Term};
@@ -179,7 +179,7 @@ impl World {
             }
             (Action::Propose { ticket, .. }, _) => courier.proposed(now, ticket, Err(lost())),
             (Action::Deliver { ticket, .. }, Flight::Answered(Some(answer))) => {
-                courier.delivered(now, ticket, ParcelReply::of(&answer).ok_or_else(lost));
+                courier.delivered(now, ticket, LinkResponse::of(&answer).ok_or_else(lost));
             }
             (Action::Deliver { ticket, .. }, _) => courier.delivered(now, ticket, Err(lost())),
             (Action::Request { ticket, .. }, Flight::Tried(attempt)) => {

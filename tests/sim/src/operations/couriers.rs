@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coracle_driver::links::{Action, Courier, ParcelReply};
+use coracle_driver::links::{Action, OutboxRelay, LinkResponse};
 use coracle_driver::payload::Body;
 use coracle_driver::task::Answer;
 use coracle_proto::{GroupId, Instant};
@@ -52,7 +52,7 @@ impl Engine {
         sent: &mut Vec<ProposalId>,
     ) -> Check {
         let routes = self.directory(cluster).routes(group);
-        let mut courier = Courier::new(TERM);
+        let mut courier = OutboxRelay::new(TERM);
         for _ in 0..MAX_POLLS {
             let view = self
                 .observe(cluster, group)
@@ -86,7 +86,7 @@ impl Engine {
                         let body = parcel
                             .into_body()
                             .expect("invariant: a courier's parcels are sound");
-                        let reply = send(to, body)?.as_ref().and_then(ParcelReply::of);
+                        let reply = send(to, body)?.as_ref().and_then(LinkResponse::of);
                         courier.delivered(NOW, &ticket, reply.ok_or_else(failure));
                     }
                     Action::Request { .. } => unreachable!("these fsms have no hooks"),

@@ -7,7 +7,7 @@ use coracle_driver::directory::DirectoryState;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::operations::{OperationAction, OperationKind, Preparation, member_step};
 use coracle_driver::payload::{Attachment, Body};
-use coracle_driver::steward::{Errand, Steward, StewardConfig, View, Wish};
+use coracle_driver::steward::{ReconcileTask, Reconciler, ReconcilerConfig, View, ReconcileAction};
 use coracle_driver::{Event, GroupStatus};
 use coracle_proto::{GroupId, HardState, Instant, LogId, NodeId, ReplicaId, Role, Status};
 
@@ -36,7 +36,7 @@ impl Engine {
         let MachineSpec {
             contract, epoch, ..
         } = crate::spec();
-        let mut steward = Steward::new(StewardConfig {
+        let mut steward = Reconciler::new(ReconcilerConfig {
             node: NODE,
             mark: 0,
             cluster: String::new(),
@@ -81,22 +81,22 @@ impl Engine {
 
     fn turn(
         &mut self,
-        steward: &mut Steward,
+        steward: &mut Reconciler,
         now: Instant,
         view: &View,
     ) -> Result<Vec<ProposalId>, Violation> {
         let mut proposals = Vec::new();
         for wish in steward.turn(now, view) {
             match wish {
-                Wish::Begin(errand) => proposals.extend(proposal_of(errand, &view.directory.1)),
-                Wish::Tell(Event::Host {
+                ReconcileAction::Begin(errand) => proposals.extend(proposal_of(errand, &view.directory.1)),
+                ReconcileAction::Tell(Event::Host {
                     group,
                     create: Some(spec),
                     ..
                 }) => {
                     proposals.push(Proposal::Entry(group, Body::Create(spec)));
                 }
-                Wish::Discard { what, .. } => {
+                ReconcileAction::Discard { what, .. } => {
                     violated("a restore keeps its uploads", what.to_string())?
                 }
                 _ => {}
@@ -140,11 +140,11 @@ impl Engine {
     }
 }
 
-fn proposal_of(errand: Errand, directory: &DirectoryState) -> Option<Proposal> {
+fn proposal_of(errand: ReconcileTask, directory: &DirectoryState) -> Option<Proposal> {
     match errand {
-        Errand::Command(command) => Some(Proposal::Directory(command)),
-        Errand::Retire(group) => Some(Proposal::Entry(group, Body::Retire)),
-        Errand::Operation { group, mut entry } => {
+        ReconcileTask::Command(command) => Some(Proposal::Directory(command)),
+        ReconcileTask::Retire(group) => Some(Proposal::Entry(group, Body::Retire)),
+        ReconcileTask::Operation { group, mut entry } => {
             if let OperationAction::Prepare(Preparation::Restore { spec, .. }) = &mut entry.action
                 && directory.is_for_restore(group)
             {

@@ -7,11 +7,11 @@ use coracle_driver::directory::{
     Author, DirectoryState, HistoryStep, Probation, Revision, RevisionKind,
 };
 use coracle_driver::payload::Attachment;
-use coracle_driver::rollback::probations::{Duty, Errand, Probations, Setback};
-use coracle_driver::rollback::retention::{Chore, KeptHere, Retention};
-use coracle_driver::rollback::revising::{Fate, Revising, settle};
-use coracle_driver::rollback::trials::{Trial, Trials, Tried};
-use coracle_driver::rollback::{Replica, Way, undoable};
+use coracle_driver::rollback::probations::{ProbationTaskKind, ProbationTask, Probations, ProbationTaskError};
+use coracle_driver::rollback::retention::{RetentionTask, LocalRevisions, Retention};
+use coracle_driver::rollback::revising::{ProposalOutcome, PendingRevision, settle};
+use coracle_driver::rollback::trials::{Trial, Trials, TrialResult};
+use coracle_driver::rollback::{Replica, RollbackOption, undoable};
 use coracle_proto::Index;
 
 use super::fsm::{ENTRY_BYTES, Plugin, STATE_BYTES, What};
@@ -44,15 +44,15 @@ pub(super) struct Node {
 pub(super) struct Change {
     request: Request,
     /// The probation's errand; none if an operator has asked for the change.
-    errand: Option<Errand>,
+    errand: Option<ProbationTask>,
     stage: Stage,
 }
 
 #[derive(Debug)]
 enum Stage {
     Asked,
-    Begun(Revising, Box<Revision>),
-    Proposed(Revising, Fate),
+    Begun(PendingRevision, Box<Revision>),
+    Proposed(PendingRevision, ProposalOutcome),
 }
 
 impl Node {
@@ -72,9 +72,9 @@ impl Node {
     }
 }
 
-fn setback(is_final: bool) -> Result<(), Setback> {
+fn setback(is_final: bool) -> Result<(), ProbationTaskError> {
     let reason = String::new();
-    Err(Setback { is_final, reason })
+    Err(ProbationTaskError { is_final, reason })
 }
 
 impl World {
@@ -152,7 +152,7 @@ impl World {
                 let fate = match self.leader == Some(node) && revising.may_propose(Some(self.term))
                 {
                     true => self.propose(request, revision, luck)?,
-                    false => Fate::Refused,
+                    false => ProposalOutcome::Refused,
                 };
                 Ok(Stage::Proposed(revising, fate))
             }
@@ -161,8 +161,8 @@ impl World {
                     self.note(node, step, luck);
                 }
                 Err(match fate {
-                    Fate::Succeeded(_) => Ok(()),
-                    Fate::Refused | Fate::Unknown => setback(false),
+                    ProposalOutcome::Succeeded(_) => Ok(()),
+                    ProposalOutcome::Refused | ProposalOutcome::Unknown => setback(false),
                 })
             }
         };
@@ -185,9 +185,9 @@ impl World {
     fn begin(
         &mut self,
         node: usize,
-        (request, errand): (Request, Option<&Errand>),
+        (request, errand): (Request, Option<&ProbationTask>),
         luck: Luck,
-    ) -> Result<Result<Stage, Result<(), Setback>>, Violation> {
+    ) -> Result<Result<Stage, Result<(), ProbationTaskError>>, Violation> {
         if !self.settle(node, luck)? {
             return Ok(Err(setback(false)));
         }
@@ -218,17 +218,17 @@ impl World {
             }
             Request::RollBack(way) => {
                 let upgrade = undoable(&self.nodes[node].directory, GROUP, way, expected).ok();
-                let works = way == Way::Replay || last.plugin != Plugin::OneWay;
+                let works = way == RollbackOption::Replay || last.plugin != Plugin::OneWay;
                 let Some(upgrade) = upgrade.filter(|_| works) else {
                     return Ok(Err(setback(true)));
                 };
                 (revision.kind, revision.to) = match way {
-                    Way::Code => (RevisionKind::RollbackCode, upgrade.from),
-                    Way::Replay => (RevisionKind::RollbackReplay, upgrade.from),
+                    RollbackOption::Code => (RevisionKind::RollbackCode, upgrade.from),
+                    RollbackOption::Replay => (RevisionKind::RollbackReplay, upgrade.from),
                 };
             }
         }
-        let (revising, step) = Revising::begin(revision.clone(), Some(self.term));
+        let (revising, step) = PendingRevision::begin(revision.clone(), Some(self.term));
         Ok(match self.note(node, step, luck) {
             true => Ok(Stage::Begun(revising, Box::new(revision))),
             false => Err(setback(false)),
@@ -240,11 +240,11 @@ impl World {
         request: Request,
         revision: Box<Revision>,
         luck: Luck,
-    ) -> Result<Fate, Violation> {
+    ) -> Result<ProposalOutcome, Violation> {
         let index = self.log.last().index + 1;
         let fails = match request {
             Request::Upgrade(.., fails) | Request::Restore(fails) => fails,
-            Request::RollBack(way) => way == Way::Replay && index != revision.index,
+            Request::RollBack(way) => way == RollbackOption::Replay && index != revision.index,
         };
         if luck != Luck::Lost && fails {
             self.append(What::Noop);
@@ -261,9 +261,9 @@ impl World {
             }
         }
         Ok(match (luck, fails) {
-            (Luck::Fine, false) => Fate::Succeeded(index),
-            (Luck::Fine, true) => Fate::Refused,
-            _ => Fate::Unknown,
+            (Luck::Fine, false) => ProposalOutcome::Succeeded(index),
+            (Luck::Fine, true) => ProposalOutcome::Refused,
+            _ => ProposalOutcome::Unknown,
         })
     }
 
@@ -292,24 +292,24 @@ impl World {
         for errand in it.probations.poll(now, &it.directory, |_| Some(replica)) {
             self.check_errand(node, &errand)?;
             let is_done = match &errand.duty {
-                Duty::Confirm if luck == Luck::Fine && self.leader == Some(node) => {
+                ProbationTaskKind::Confirm if luck == Luck::Fine && self.leader == Some(node) => {
                     self.apply(node);
                     true
                 }
-                Duty::RollBack(_) if luck == Luck::Fine && self.nodes[node].change.is_none() => {
+                ProbationTaskKind::RollBack(_) if luck == Luck::Fine && self.nodes[node].change.is_none() => {
                     self.nodes[node].change = Some(Change {
-                        request: Request::RollBack(Way::Code),
+                        request: Request::RollBack(RollbackOption::Code),
                         errand: Some(errand),
                         stage: Stage::Asked,
                     });
                     continue;
                 }
-                Duty::End(end) => self.note(
+                ProbationTaskKind::End(end) => self.note(
                     node,
                     HistoryStep::EndProbation(errand.upgrade, end.clone()),
                     luck,
                 ),
-                Duty::Confirm | Duty::RollBack(_) => false,
+                ProbationTaskKind::Confirm | ProbationTaskKind::RollBack(_) => false,
             };
             let result = if is_done { Ok(()) } else { setback(false) };
             self.nodes[node].probations.done(now, &errand, result);
@@ -323,7 +323,7 @@ impl World {
             .kept
             .iter()
             .map(|index| ((GROUP, *index), it.floor < *index));
-        let here = KeptHere::from_iter(here);
+        let here = LocalRevisions::from_iter(here);
         for chore in it
             .retention
             .poll(time, &it.directory, |_| Some(replica), &here)
@@ -331,20 +331,20 @@ impl World {
             self.check_chore(node, &chore)?;
             let it = &mut self.nodes[node];
             match chore {
-                Chore::Settle(_) if it.change.is_none() => _ = self.settle(node, luck)?,
-                Chore::Note(_, step) => _ = self.note(node, step, luck),
-                Chore::Measure(stretch) if luck == Luck::Fine => {
+                RetentionTask::Settle(_) if it.change.is_none() => _ = self.settle(node, luck)?,
+                RetentionTask::Note(_, step) => _ = self.note(node, step, luck),
+                RetentionTask::Measure(stretch) if luck == Luck::Fine => {
                     let entries = stretch.through - stretch.after.unwrap_or(stretch.upgrade);
                     let state = stretch.after.map_or(STATE_BYTES, |_| 0);
                     it.retention
                         .measured(stretch, state + entries * ENTRY_BYTES);
                 }
-                Chore::CatchUp if luck == Luck::Fine => {
+                RetentionTask::CatchUp if luck == Luck::Fine => {
                     it.retention.caught_up();
                     self.learn(node);
                 }
-                Chore::Remove(_, index) => _ = it.kept.remove(&index),
-                Chore::Settle(_) | Chore::Measure(_) | Chore::CatchUp => {}
+                RetentionTask::Remove(_, index) => _ = it.kept.remove(&index),
+                RetentionTask::Settle(_) | RetentionTask::Measure(_) | RetentionTask::CatchUp => {}
             }
         }
         Ok(())
@@ -363,14 +363,14 @@ impl World {
         };
         let trial = Trial {
             group: GROUP,
-            way: Way::Code,
+            way: RollbackOption::Code,
             upgrade: kept.upgrade,
             applied: it.applied,
         };
         // Whether the old plugin takes a state changes with every entry.
         let truth = match it.applied % 2 {
-            0 => Tried::Open,
-            _ => Tried::Closed(String::new()),
+            0 => TrialResult::Open,
+            _ => TrialResult::Closed(String::new()),
         };
         match it.trials.poll(uptime, &it.directory, trial) {
             Some(said) => Self::check_way(&said, &truth),

@@ -3,9 +3,9 @@
 use coracle_driver::directory::{
     Author, History, HistoryStep, MAX_REVISIONS, ProbationEnd, Release, Revision, RevisionKind,
 };
-use coracle_driver::rollback::probations::{Duty, Errand};
-use coracle_driver::rollback::retention::Chore;
-use coracle_driver::rollback::trials::Tried;
+use coracle_driver::rollback::probations::{ProbationTaskKind, ProbationTask};
+use coracle_driver::rollback::retention::RetentionTask;
+use coracle_driver::rollback::trials::TrialResult;
 use coracle_proto::Index;
 
 use super::fsm::{ENTRY_BYTES, Entry, Plugin, STATE_BYTES, What};
@@ -107,9 +107,9 @@ impl World {
         require(!closes, "ways back", "a refused request closes the replay")
     }
 
-    pub(super) fn check_errand(&self, node: usize, errand: &Errand) -> Check {
+    pub(super) fn check_errand(&self, node: usize, errand: &ProbationTask) -> Check {
         let history = self.history();
-        let (Some(upgrade), Some(terms), Duty::End(end)) =
+        let (Some(upgrade), Some(terms), ProbationTaskKind::End(end)) =
             (history.upgrade(), history.probation(), &errand.duty)
         else {
             return Ok(());
@@ -150,13 +150,13 @@ impl World {
         require(!has_shown_itself, "probation", "a bad plugin passes")
     }
 
-    pub(super) fn check_chore(&self, node: usize, chore: &Chore) -> Check {
+    pub(super) fn check_chore(&self, node: usize, chore: &RetentionTask) -> Check {
         let is_young = |index| {
             let revision = self.entry_of(index).and_then(Entry::revision);
             revision.is_some_and(|it| self.now().time - it.time < KEPT_SECONDS * SECOND)
         };
         match chore {
-            Chore::Note(_, HistoryStep::Expire(index)) => {
+            RetentionTask::Note(_, HistoryStep::Expire(index)) => {
                 let history = self.history();
                 let is_kept = history.kept.is_some_and(|it| it.upgrade == *index);
                 let is_needed = is_young(*index) || is_kept && history.probation().is_some();
@@ -166,11 +166,11 @@ impl World {
                     "they expire early, or during a probation",
                 )
             }
-            Chore::Note(_, HistoryStep::Release(index, Release::TooLarge)) => {
+            RetentionTask::Note(_, HistoryStep::Release(index, Release::TooLarge)) => {
                 let is_large = self.bytes_since(*index) > KEPT_BYTES;
                 require(is_large, "ways back", "a state is given up that fits")
             }
-            Chore::Remove(_, index) => {
+            RetentionTask::Remove(_, index) => {
                 let last = self.last_entry(|it| it.revision().is_some());
                 let is_last_upgrade = last.is_some_and(|it| {
                     let kind = it.revision().map(|it| it.kind);
@@ -191,8 +191,8 @@ impl World {
         }
     }
 
-    pub(super) fn check_way(said: &Tried, truth: &Tried) -> Check {
-        let is_true = said == truth || *said == Tried::Untried;
+    pub(super) fn check_way(said: &TrialResult, truth: &TrialResult) -> Check {
+        let is_true = said == truth || *said == TrialResult::Untried;
         require(
             is_true,
             "ways back",

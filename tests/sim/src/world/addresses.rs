@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_driver::Event;
-use coracle_driver::addresses::{AddressBook, Entry, Kept};
+use coracle_driver::addresses::{AddressBook, Entry, StoredAddresses};
 use coracle_driver::steward::Address;
 use coracle_proto::NodeId;
 
@@ -29,18 +29,18 @@ struct Machine {
     /// The peers of its configuration.
     configured: Vec<Entry>,
     /// Its file of addresses.
-    kept: Kept,
+    kept: StoredAddresses,
     /// Of its last process.
     book: AddressBook,
 }
 
 impl Machine {
     fn new(at: Entry, configured: Vec<Entry>) -> Self {
-        let book = AddressBook::new(NodeId(at.id), Kept::default(), configured.clone());
+        let book = AddressBook::new(NodeId(at.id), StoredAddresses::default(), configured.clone());
         Self {
             at,
             configured,
-            kept: Kept::default(),
+            kept: StoredAddresses::default(),
             book,
         }
     }

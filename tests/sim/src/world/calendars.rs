@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use coracle_driver::payload::Body;
-use coracle_driver::timekeeper::{Company, Standing, Timekeeper};
+use coracle_driver::timekeeper::{ClockPeers, ClockStatus, Timekeeper};
 use coracle_driver::{Event, Unfit};
 use coracle_proto::{GroupId, NodeId, Role};
 
@@ -68,7 +68,7 @@ impl World {
         let mut processes = self.processes.values();
         let doubted = processes.find_map(|process| {
             let standing = process.running.as_ref()?.keeper.as_ref()?.standing();
-            (standing != Standing::Trusted).then(|| format!("{} is {standing:?}", process.id))
+            (standing != ClockStatus::Trusted).then(|| format!("{} is {standing:?}", process.id))
         });
         let ahead = self.ahead().filter(|_| self.plan.faults.calendars);
         doubted.or(ahead.map(|(node, group)| format!("{group} is ahead at {node}")))
@@ -88,12 +88,12 @@ impl World {
         self.running(node)?.keeper.as_mut()
     }
 
-    fn company(&self, node: NodeId) -> Option<Company> {
+    fn company(&self, node: NodeId) -> Option<ClockPeers> {
         let running = self.processes[&node].running.as_ref()?;
         let system = running.node.status(GroupId::SYSTEM)?.raft;
         let directory = running.workers.get(&GroupId::SYSTEM);
         let nodes = self.processes.keys().copied();
-        Some(Company {
+        Some(ClockPeers {
             voters: system
                 .configuration
                 .voters
@@ -114,9 +114,9 @@ impl World {
             self.processes[&node].skew,
         );
         let keeper = self.keeper(node)?;
-        let begins_wrong = keeper.standing() == Standing::Comparing && skew != 0;
+        let begins_wrong = keeper.standing() == ClockStatus::Comparing && skew != 0;
         let asked = keeper.poll(now, company);
-        let is_alone = asked.is_empty() && keeper.standing() != Standing::Comparing;
+        let is_alone = asked.is_empty() && keeper.standing() != ClockStatus::Comparing;
         self.calendars.began_wrong |= begins_wrong;
         self.calendars.began_blind |= begins_wrong && (is_alone || skew < 0);
         for peer in asked {
@@ -128,14 +128,14 @@ impl World {
         let before = std::mem::replace(&mut self.running(node)?.standing, standing);
         if before != standing {
             self.count(match standing {
-                Standing::Wrong => "calendars outvoted",
-                Standing::Held => "calendars held",
+                ClockStatus::Wrong => "calendars outvoted",
+                ClockStatus::Held => "calendars held",
                 _ => "calendars trusted",
             });
             self.tell(node, Event::Comparing(false));
             self.tell(
                 node,
-                Event::Unfit(Unfit::Clock, standing == Standing::Wrong),
+                Event::Unfit(Unfit::Clock, standing == ClockStatus::Wrong),
             );
         }
         Some(())

@@ -8,7 +8,7 @@ use coracle_driver::Event;
 use coracle_driver::directory::{
     DirectoryCommand, JoinToken, NewFsm, NewNode, NodeRole, Placement, PlacementStep, ReplicaRule,
 };
-use coracle_driver::steward::{Led, Stop, spread};
+use coracle_driver::steward::{LedGroup, Stop, spread};
 use coracle_proto::{DEFAULT_PRIORITY, GroupId, NodeId, Role};
 
 use super::operator::Asker;
@@ -242,7 +242,7 @@ impl World {
         let directory = self.invariants.directory().clone();
         let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
         let led = fsms.filter_map(|(name, fsm)| {
-            Some(Led {
+            Some(LedGroup {
                 fsm: name.clone(),
                 group: fsm.group,
                 leader: self.leader_of(fsm.group)?,

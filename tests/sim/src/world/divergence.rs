@@ -6,7 +6,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_driver::divergence::{Finding, Ruling, Testimonies, compared_nodes, judge, trust};
+use coracle_driver::divergence::{Finding, ChainVerdict, ChainReports, compared_nodes, judge, trust};
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::payload::Body;
 use coracle_driver::task::{Command, Task};
@@ -111,7 +111,7 @@ impl World {
         group: GroupId,
         index: Index,
         configuration: &Configuration,
-    ) -> Testimonies {
+    ) -> ChainReports {
         let say = |node| {
             let running = self.processes.get(&node)?.running.as_ref();
             let running = running.filter(|_| node == at || self.reaches(at, node))?;
@@ -130,7 +130,7 @@ impl World {
         &mut self,
         node: NodeId,
         group: GroupId,
-        ruling: Ruling,
+        ruling: ChainVerdict,
         configuration: &Configuration,
     ) -> Check {
         let Divergence { flawed, spread, .. } = &mut self.divergence;

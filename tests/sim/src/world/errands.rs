@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use coracle_driver::Event;
 use coracle_driver::payload::Body;
-use coracle_driver::steward::{Ended, Errand};
+use coracle_driver::steward::{TaskOutcome, ReconcileTask};
 use coracle_driver::task::{Answer, Outcome};
 use coracle_proto::NodeId;
 
@@ -36,13 +36,13 @@ struct Duty {
     node: NodeId,
     /// Its process's life.
     life: u64,
-    errand: Errand,
+    errand: ReconcileTask,
 }
 
 impl World {
-    pub(super) fn begin_errand(&mut self, node: NodeId, errand: Errand) {
+    pub(super) fn begin_errand(&mut self, node: NodeId, errand: ReconcileTask) {
         let time = match &errand {
-            Errand::Fetch { .. } => MAX_FETCH_TIME,
+            ReconcileTask::Fetch { .. } => MAX_FETCH_TIME,
             _ => self.plan.errand_time,
         };
         let time = self.random.below(time);
@@ -71,42 +71,42 @@ impl World {
         }
         let mut waiter = |group| self.waiter(Purpose::Errand(number, group));
         let event = match errand {
-            Errand::ChangeMembers { group, change } => Event::ChangeMembers {
+            ReconcileTask::ChangeMembers { group, change } => Event::ChangeMembers {
                 group,
                 change,
                 waiter: waiter(group),
             },
-            Errand::HandOver { group, to } => Event::Transfer {
+            ReconcileTask::HandOver { group, to } => Event::Transfer {
                 group,
                 to: Some(to),
                 waiter: waiter(group),
             },
-            Errand::Retire(group) => Event::ProposeHost {
+            ReconcileTask::Retire(group) => Event::ProposeHost {
                 group,
                 entry: Body::Retire,
                 waiter: Some(waiter(group)),
             },
-            Errand::Epoch { group, epoch } => Event::ProposeHost {
+            ReconcileTask::Epoch { group, epoch } => Event::ProposeHost {
                 group,
                 entry: Body::Epoch(epoch),
                 waiter: Some(waiter(group)),
             },
-            Errand::Operation { group, entry } => Event::ProposeHost {
+            ReconcileTask::Operation { group, entry } => Event::ProposeHost {
                 group,
                 entry: Body::Operation(entry),
                 waiter: Some(waiter(group)),
             },
-            Errand::Command(command) => {
+            ReconcileTask::Command(command) => {
                 self.order([command].into(), Asker::Steward { node, number });
                 self.after(STEP_TIMEOUT, Action::GiveUp { number });
                 return;
             }
-            Errand::Fetch { what, from } => {
+            ReconcileTask::Fetch { what, from } => {
                 let done = self.fetch(node, what, &from);
                 self.end_errand(number, done);
                 return;
             }
-            Errand::TellAddress { to, quic } => {
+            ReconcileTask::TellAddress { to, quic } => {
                 self.tell_address(node, &to, &quic);
                 self.end_errand(number, true);
                 return;
@@ -155,7 +155,7 @@ impl World {
         let done = done && !doubted;
         let Duty { node, errand, .. } = duty;
         if let Some(running) = self.running(node) {
-            running.watch.view.ended.push(Ended { errand, done });
+            running.watch.view.ended.push(TaskOutcome { errand, done });
         }
         self.look_soon(node);
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use coracle_contract::Digest;
 use coracle_driver::Event;
-use coracle_driver::events::{Page, Start, Unread};
+use coracle_driver::events::{Page, Start, FeedError};
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::task::{Task, WaiterId};
 use coracle_proto::{GroupId, Index, NodeId};
@@ -56,7 +56,7 @@ pub(super) enum Step {
 }
 
 /// What a replica gives a reader of its events, and how far it has applied.
-type Read = (Result<Page, Unread>, Index);
+type Read = (Result<Page, FeedError>, Index);
 
 impl Methods {
     pub(super) fn new(plan: &Plan) -> Self {
@@ -166,7 +166,7 @@ impl World {
             return Ok(None);
         }
         meaning.read(applied, (start, topics), &read)?;
-        if read == Err(Unread::Asleep) {
+        if read == Err(FeedError::Asleep) {
             self.count("fsm woken for its events");
             self.push(node, group, Task::Wake);
         }

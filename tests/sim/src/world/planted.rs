@@ -4,7 +4,7 @@
 use std::cell::Cell;
 
 use coracle_contract::{Digest, Reply};
-use coracle_driver::steward::{Stop, View, Wish};
+use coracle_driver::steward::{Stop, View, ReconcileAction};
 use coracle_driver::task::{Answer, Outcome, Task, WaiterId};
 use coracle_driver::{Event, Outbox, WriteKind};
 use coracle_proto::{AppendOutcome, EntryKind, GroupId, Message, NodeId, ReplicaId};
@@ -122,7 +122,7 @@ pub(super) fn turned(node: NodeId, out: &mut Outbox) {
 }
 
 /// What a steward wants done, or what the liar's wants.
-pub(super) fn wished(node: NodeId, view: &View, mut wishes: Vec<Wish>) -> Vec<Wish> {
+pub(super) fn wished(node: NodeId, view: &View, mut wishes: Vec<ReconcileAction>) -> Vec<ReconcileAction> {
     if is(Lie::NoWish) {
         wishes.clear();
     }
@@ -134,14 +134,14 @@ pub(super) fn wished(node: NodeId, view: &View, mut wishes: Vec<Wish>) -> Vec<Wi
         .values()
         .filter(|it| it.group != GroupId::SYSTEM);
     if let (true, Some(status)) = (is(Lie::Delete), fsms.next()) {
-        wishes.push(Wish::Tell(Event::Remove {
+        wishes.push(ReconcileAction::Tell(Event::Remove {
             group: status.group,
             born: status.raft.id.born,
             configuration: status.raft.configuration.index,
         }));
     }
     if is(Lie::Leave) {
-        wishes.push(Wish::Stop(Stop::Removed));
+        wishes.push(ReconcileAction::Stop(Stop::Removed));
     }
     wishes
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coracle_driver::Event;
 use coracle_driver::fsm::Worker;
 use coracle_driver::payload::Attachment;
-use coracle_driver::steward::{Peer, Wish, has_left};
+use coracle_driver::steward::{Peer, ReconcileAction, has_left};
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, NodeId};
 
@@ -178,14 +178,14 @@ impl World {
         Ok(())
     }
 
-    fn fulfil(&mut self, node: NodeId, wish: Wish) -> Check {
+    fn fulfil(&mut self, node: NodeId, wish: ReconcileAction) -> Check {
         match wish {
-            Wish::Tell(event) => self.tell(node, event),
-            Wish::Retry(group) => {
+            ReconcileAction::Tell(event) => self.tell(node, event),
+            ReconcileAction::Retry(group) => {
                 self.count("workers without room");
                 self.push(node, group, Task::Retry);
             }
-            Wish::Disconnect(peer) => {
+            ReconcileAction::Disconnect(peer) => {
                 self.places.forget(node, peer);
                 if let Some(process) = self.processes.get_mut(&node) {
                     process.peers.remove(&peer);
@@ -195,13 +195,13 @@ impl World {
                 }
                 self.tell(node, Event::PeerDown(peer));
             }
-            Wish::Stop(stop) => return self.leave(node, stop),
-            Wish::Discard { what, since } => {
+            ReconcileAction::Stop(stop) => return self.leave(node, stop),
+            ReconcileAction::Discard { what, since } => {
                 if let Attachment::Plugin(plugin) = what {
                     self.discard(node, plugin, since);
                 }
             }
-            Wish::Begin(errand) => self.begin_errand(node, errand),
+            ReconcileAction::Begin(errand) => self.begin_errand(node, errand),
         }
         Ok(())
     }

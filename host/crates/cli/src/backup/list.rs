@@ -1,7 +1,7 @@
 //! `coracle backup list`.
 
 use coracle_backup::{Surveyed, Trial};
-use coracle_driver::backups::{Owned, Soundness};
+use coracle_driver::backups::{OwnedBackup, VerificationStatus};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
@@ -48,25 +48,25 @@ pub(super) fn flaw(backup: &Surveyed) -> Option<&String> {
     }
 }
 
-fn described(contents: &Contents, (owned, backup): (&Owned, &Surveyed)) -> Value {
+fn described(contents: &Contents, (owned, backup): (&OwnedBackup, &Surveyed)) -> Value {
     let mut summary = super::summary(&backup.id, &backup.manifest);
     let ancestor = contents.catalog.ancestors(&owned.owner).into_iter().next();
     summary["identity"] = Contents::label(&owned.owner).into();
     summary["ancestor"] = ancestor.map(|it| Contents::label(&it.0)).into();
     summary["copy"] = owned.listing.is_copy.into();
-    summary["verified"] = (owned.listing.soundness == Soundness::Verified).into();
+    summary["verified"] = (owned.listing.soundness == VerificationStatus::Verified).into();
     summary["hurt"] = flaw(backup).cloned().into();
     summary
 }
 
-fn row(contents: &Contents, (owned, backup): (&Owned, &Surveyed)) -> Vec<String> {
+fn row(contents: &Contents, (owned, backup): (&OwnedBackup, &Surveyed)) -> Vec<String> {
     let (listing, manifest, owner) = (&owned.listing, &backup.manifest, &owned.owner);
     let mut all = contents.catalog.backups().iter();
     let has_namesake = all.any(|it| it.owner.cluster == owner.cluster && it.owner != *owner);
     let words = [
         (listing.is_scheduled, "scheduled"),
         (listing.is_copy, "a copy"),
-        (listing.soundness == Soundness::Verified, "verified"),
+        (listing.soundness == VerificationStatus::Verified, "verified"),
         (flaw(backup).is_some(), "hurt"),
     ];
     let words = words

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use clap::{ArgGroup, Args};
 use coracle_backup::{Pruned, Pruning, Survey};
 use coracle_contract::printable;
-use coracle_driver::backups::{Catalog, Owned, Series};
+use coracle_driver::backups::{Catalog, OwnedBackup, Series};
 use indicatif::HumanBytes;
 
 use super::place::{Place, warn_of_strays};
@@ -141,7 +141,7 @@ impl Prune {
             let words = format!("several clusters are called {}", printable(cluster));
             return Err(Failure::usage(words).hint("name one as `coracle backup list` does"));
         }
-        let is_successor = |it: &&Owned| {
+        let is_successor = |it: &&OwnedBackup| {
             let ancestors = contents.catalog.ancestors(&it.owner);
             ancestors.iter().any(|it| it.0 == first.owner)
         };

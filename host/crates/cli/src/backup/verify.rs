@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::Args;
 use coracle_backup::Hash;
 use coracle_contract::{Machines, printable};
-use coracle_driver::backups::Soundness;
+use coracle_driver::backups::VerificationStatus;
 use coracle_runtime::{Engine, SolePlugin};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -144,8 +144,8 @@ async fn verify_all(
             .filter_map(|id| contents.catalog.get(id).zip(contents.survey.get(id)));
         let judged = found.map(|(owned, backup)| {
             let why = match owned.listing.soundness {
-                Soundness::Hurt => flaw(backup).cloned(),
-                Soundness::Verified => None,
+                VerificationStatus::Hurt => flaw(backup).cloned(),
+                VerificationStatus::Verified => None,
                 _ => match verifier.verify(&backup.id, None) {
                     Verdict {
                         fsms: Err(error),

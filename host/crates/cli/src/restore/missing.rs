@@ -3,7 +3,7 @@
 use coracle_backup::Scope;
 use coracle_client::{Client, Code};
 use coracle_contract::printable;
-use coracle_driver::backups::{Owned, Rivals, Soundness};
+use coracle_driver::backups::{OwnedBackup, DivergedBackups, VerificationStatus};
 use coracle_node::backup::catalog::Contents;
 
 use super::awaiting::is_awaiting;
@@ -57,12 +57,12 @@ async fn naming_backups(failure: Failure, choice: &Choice, names: &[String]) -> 
 }
 
 fn hint(contents: &Contents, cluster: Option<&str>, name: &str) -> String {
-    let has_state = |backup: &Owned| {
+    let has_state = |backup: &OwnedBackup| {
         let surveyed = contents.survey.get(&backup.listing.id);
         Contents::is_named(&backup.owner, cluster)
             && surveyed.is_some_and(|surveyed| surveyed.manifest.states.contains_key(name))
     };
-    let is_sound = |backup: &Owned| backup.listing.soundness > Soundness::Failed;
+    let is_sound = |backup: &OwnedBackup| backup.listing.soundness > VerificationStatus::Failed;
     let newest = match contents
         .catalog
         .newest(|backup| has_state(backup) && is_sound(backup))
@@ -77,7 +77,7 @@ fn hint(contents: &Contents, cluster: Option<&str>, name: &str) -> String {
             backup.listing.id
         ),
         Ok(None) => format!("no readable backup in this location has {name}"),
-        Err(Rivals(backups)) => {
+        Err(DivergedBackups(backups)) => {
             let ids = Vec::from_iter(backups.iter().map(|backup| backup.listing.id.as_str()));
             format!(
                 "backups of several clusters have {name}: {}",

@@ -12,7 +12,7 @@ const RESTORED_ABOVE: Index = 1 << 48;
 
 /// The verification status of a backup, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Soundness {
+pub enum VerificationStatus {
     /// A required file is corrupt, missing or archived.
     Hurt,
     /// The files are intact, but the restore failed.
@@ -52,7 +52,7 @@ pub struct Listing {
     pub missing: BTreeSet<String>,
     /// Whether the file was copied or renamed, which marks the backup as one to keep.
     pub is_copy: bool,
-    pub soundness: Soundness,
+    pub soundness: VerificationStatus,
 }
 
 /// Distinguishes a cluster from others with the same name.
@@ -65,19 +65,19 @@ pub struct Identity {
 
 /// A backup and the cluster that owns it. The sequence is always set, whichever release wrote the backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Owned {
+pub struct OwnedBackup {
     pub owner: Identity,
     pub listing: Listing,
 }
 
 /// The newest backups of clusters whose histories have diverged.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Rivals<'a>(pub Vec<&'a Owned>);
+pub struct DivergedBackups<'a>(pub Vec<&'a OwnedBackup>);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
     /// The backups, newest first.
-    backups: Vec<Owned>,
+    backups: Vec<OwnedBackup>,
     lineages: BTreeMap<Identity, Lineage>,
     /// The number of unreadable manifests, whose owner is unknown.
     pub unreadable: u32,
@@ -105,7 +105,7 @@ impl Catalog {
                 listing.sequence = listing.time.max(below.saturating_add(1));
             }
             *so_far = listing.sequence.max(*so_far);
-            catalog.backups.push(Owned { owner, listing });
+            catalog.backups.push(OwnedBackup { owner, listing });
         }
         let place = |it: &Listing| (it.sequence, it.index, it.time, !it.is_copy, it.id.clone());
         catalog.backups.sort_by_cached_key(|it| place(&it.listing));
@@ -114,11 +114,11 @@ impl Catalog {
     }
 
     /// Returns all backups, newest first.
-    pub fn backups(&self) -> &[Owned] {
+    pub fn backups(&self) -> &[OwnedBackup] {
         &self.backups
     }
 
-    pub fn get(&self, id: &str) -> Option<&Owned> {
+    pub fn get(&self, id: &str) -> Option<&OwnedBackup> {
         self.backups.iter().find(|it| it.listing.id == id)
     }
 
@@ -131,7 +131,7 @@ impl Catalog {
     }
 
     /// The ancestors of a cluster that is restored from this backup now, the nearest first.
-    pub fn ancestors_after(&self, restored: &Owned) -> Vec<Parting> {
+    pub fn ancestors_after(&self, restored: &OwnedBackup) -> Vec<Parting> {
         let parting = Parting {
             cluster: restored.owner.cluster.clone(),
             born: restored.owner.born,
@@ -165,29 +165,29 @@ impl Catalog {
     ///
     /// A restored cluster's backups follow its ancestor's. If the ancestor has written a backup since, the order is
     /// ambiguous and this fails.
-    pub fn newest(&self, fits: impl Fn(&Owned) -> bool) -> Result<Option<&Owned>, Rivals<'_>> {
-        let mut heads = Vec::<&Owned>::new();
+    pub fn newest(&self, fits: impl Fn(&OwnedBackup) -> bool) -> Result<Option<&OwnedBackup>, DivergedBackups<'_>> {
+        let mut heads = Vec::<&OwnedBackup>::new();
         // A copy may have come without its chunks.
-        let counts = |it: &Listing| !it.is_copy || it.soundness != Soundness::Hurt;
+        let counts = |it: &Listing| !it.is_copy || it.soundness != VerificationStatus::Hurt;
         for backup in self.backups.iter().filter(|it| counts(&it.listing)) {
             if fits(backup) && heads.iter().all(|it| it.owner != backup.owner) {
                 heads.push(backup);
             }
         }
-        let follows = |head: &Owned, other: &Identity| {
+        let follows = |head: &OwnedBackup, other: &Identity| {
             let (ancestors, last) = (self.ancestors(&head.owner), self.of(other).next());
             let last = last.map_or(0, |it| it.listing.sequence);
             head.owner == *other || ancestors.iter().any(|(it, at)| it == other && last <= *at)
         };
-        let follows_all = |head: &&Owned| heads.iter().all(|it| follows(head, &it.owner));
+        let follows_all = |head: &&OwnedBackup| heads.iter().all(|it| follows(head, &it.owner));
         match heads.iter().copied().find(follows_all) {
-            None if !heads.is_empty() => Err(Rivals(heads)),
+            None if !heads.is_empty() => Err(DivergedBackups(heads)),
             found => Ok(found),
         }
     }
 
     /// The backups of one cluster, the newest first.
-    pub fn of<'a>(&'a self, owner: &Identity) -> impl Iterator<Item = &'a Owned> + use<'a> {
+    pub fn of<'a>(&'a self, owner: &Identity) -> impl Iterator<Item = &'a OwnedBackup> + use<'a> {
         let owner = owner.clone();
         self.backups.iter().filter(move |it| it.owner == owner)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
-use super::catalog::{Catalog, Listing, Owned, Soundness};
+use super::catalog::{Catalog, Listing, OwnedBackup, VerificationStatus};
 use crate::directory::BackupSchedule;
 
 /// Up to this size, a backup is verified early so that the last verified one need not stay beyond `keep`.
@@ -14,7 +14,7 @@ const MICROS: u64 = 1_000_000;
 /// Backups that share a retention count, newest first. They have the same cluster, scope and tenant, and agree in
 /// whether they are scheduled and complete.
 #[derive(Debug)]
-pub struct Series<'a>(Vec<&'a Owned>);
+pub struct Series<'a>(Vec<&'a OwnedBackup>);
 
 impl Catalog {
     /// Groups all backups except copies into series.
@@ -30,7 +30,7 @@ impl Catalog {
     }
 }
 
-fn is_alike(newer: &Owned, older: &Owned) -> bool {
+fn is_alike(newer: &OwnedBackup, older: &OwnedBackup) -> bool {
     let kind = |it: &Listing| (it.scope.clone(), it.is_scheduled, it.is_complete);
     newer.owner == older.owner
         && kind(&newer.listing) == kind(&older.listing)
@@ -48,19 +48,19 @@ fn is_same_tenant(newer: &Listing, older: &Listing) -> bool {
 }
 
 impl<'a> Series<'a> {
-    pub fn newest(&self) -> &'a Owned {
+    pub fn newest(&self) -> &'a OwnedBackup {
         self.0[0]
     }
 
     /// Returns the newest backup whose status is at least `least`.
-    pub fn newest_with(&self, least: Soundness) -> Option<&'a Listing> {
+    pub fn newest_with(&self, least: VerificationStatus) -> Option<&'a Listing> {
         self.position(least).map(|at| &self.0[at].listing)
     }
 
     /// Returns the undamaged backups, newest first.
     pub fn whole(&self) -> impl Iterator<Item = &'a Listing> {
         let all = self.0.iter().map(|it| &it.listing);
-        all.filter(|it| it.soundness != Soundness::Hurt)
+        all.filter(|it| it.soundness != VerificationStatus::Hurt)
     }
 
     /// Returns true if the series has backups beyond the newest `keep`.
@@ -73,14 +73,14 @@ impl<'a> Series<'a> {
     /// The newest backup that is known to restore is kept. If there is none, or a later one has failed, untested
     /// candidates are kept too. So are the newest copies of every fsm that a remaining backup failed to save.
     pub fn to_prune(&self, keep: NonZeroU32) -> Vec<String> {
-        let known = self.position(Soundness::Read);
-        let spared = [known, self.position(Soundness::Verified)];
+        let known = self.position(VerificationStatus::Read);
+        let spared = [known, self.position(VerificationStatus::Verified)];
         let is_doubted = |at| self.has_failed_before(known) && Some(at) < known;
-        let may_go = |(at, it): &(usize, &&Owned)| match it.listing.soundness {
-            Soundness::Failed => true,
-            Soundness::Hurt => known.is_some(),
-            Soundness::Untried => known.is_some() && !is_doubted(*at),
-            Soundness::Read | Soundness::Verified => !spared.contains(&Some(*at)),
+        let may_go = |(at, it): &(usize, &&OwnedBackup)| match it.listing.soundness {
+            VerificationStatus::Failed => true,
+            VerificationStatus::Hurt => known.is_some(),
+            VerificationStatus::Untried => known.is_some() && !is_doubted(*at),
+            VerificationStatus::Read | VerificationStatus::Verified => !spared.contains(&Some(*at)),
         };
         let beyond = self.0.iter().enumerate().skip(self.end_of(keep));
         let expired: BTreeSet<usize> = beyond.filter(may_go).map(|(at, _)| at).collect();
@@ -102,7 +102,7 @@ impl<'a> Series<'a> {
     ///
     /// A damaged backup counts, because the damage may affect only other fsms.
     fn newest_copies(&self, fsm: &str) -> impl Iterator<Item = usize> {
-        let levels = [Soundness::Hurt, Soundness::Untried, Soundness::Read];
+        let levels = [VerificationStatus::Hurt, VerificationStatus::Untried, VerificationStatus::Read];
         levels.into_iter().filter_map(move |least| {
             let mut listings = self.0.iter().map(|backup| &backup.listing);
             listings.position(|listing| listing.soundness >= least && listing.saved.contains(fsm))
@@ -116,9 +116,9 @@ impl<'a> Series<'a> {
         every: u64,
         is_full: bool,
     ) -> Option<&'a Listing> {
-        let untried = |it: &&Listing| it.soundness == Soundness::Untried;
+        let untried = |it: &&Listing| it.soundness == VerificationStatus::Untried;
         let newest = self.whole().next().filter(untried)?;
-        let Some(at) = self.position(Soundness::Read) else {
+        let Some(at) = self.position(VerificationStatus::Read) else {
             return Some(newest);
         };
         // Start times vary slightly, so verify in the run nearest to the due time.
@@ -133,22 +133,22 @@ impl<'a> Series<'a> {
     /// Returns the backups that are damaged or failed to restore.
     pub(super) fn hurt(&self) -> impl Iterator<Item = &'a Listing> {
         let all = self.0.iter().map(|it| &it.listing);
-        all.filter(|it| it.soundness <= Soundness::Failed)
+        all.filter(|it| it.soundness <= VerificationStatus::Failed)
     }
 
-    fn position(&self, least: Soundness) -> Option<usize> {
+    fn position(&self, least: VerificationStatus) -> Option<usize> {
         self.0.iter().position(|it| it.listing.soundness >= least)
     }
 
     fn has_failed_before(&self, end: Option<usize>) -> bool {
         let mut newer = self.0.iter().take(end.unwrap_or(usize::MAX));
-        newer.any(|it| it.listing.soundness == Soundness::Failed)
+        newer.any(|it| it.listing.soundness == VerificationStatus::Failed)
     }
 
     /// Returns the position after the newest `keep` undamaged backups.
     fn end_of(&self, keep: NonZeroU32) -> usize {
         let all = self.0.iter().enumerate();
-        let mut counted = all.filter(|(_, it)| it.listing.soundness > Soundness::Hurt);
+        let mut counted = all.filter(|(_, it)| it.listing.soundness > VerificationStatus::Hurt);
         let last = counted.nth(keep.get() as usize - 1);
         last.map_or(self.0.len(), |(at, _)| at + 1)
     }

@@ -5,7 +5,7 @@
 
 use coracle_proto::{Index, NodeId};
 
-use super::catalog::{Catalog, Identity, Soundness};
+use super::catalog::{Catalog, Identity, VerificationStatus};
 use super::pruning::Series;
 use crate::directory::{
     BackupOutcome, BackupSchedule, BackupStep, Backups, DirectoryState, Verification, Verified,
@@ -251,7 +251,7 @@ impl Scheduler {
         let (catalog, own) = self.run.surveyed.as_ref()?;
         let all = Vec::from_iter(scheduled(catalog, own));
         let complete = all.iter().find(|it| it.newest().listing.is_complete);
-        let newest = complete.and_then(|it| it.newest_with(Soundness::Verified));
+        let newest = complete.and_then(|it| it.newest_with(VerificationStatus::Verified));
         let hurt = all.iter().flat_map(Series::hurt);
         let hurt = hurt.filter(|it| !self.run.removed.contains(&it.id)).count();
         let verified = Verified {

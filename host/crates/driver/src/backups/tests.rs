@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use super::Soundness::{Failed, Hurt, Read, Untried, Verified};
+use super::VerificationStatus::{Failed, Hurt, Read, Untried, Verified};
 use super::*;
 use crate::directory::{
     BackupSchedule, BackupStep, DirectoryCommand, DirectoryState, Lineage, Scope,
@@ -43,7 +43,7 @@ fn born(mut listing: Listing, index: u64, time: u64) -> Listing {
 
 fn newest(all: &[Listing]) -> Result<String, Vec<String>> {
     let catalog = Catalog::new(all.to_vec());
-    let id = |it: &Owned| it.listing.id.clone();
+    let id = |it: &OwnedBackup| it.listing.id.clone();
     let found = catalog.newest(|_| true);
     found
         .map(|it| it.map(id).unwrap())
@@ -51,7 +51,7 @@ fn newest(all: &[Listing]) -> Result<String, Vec<String>> {
 }
 
 /// The positions of those that go, of a series with the newest first.
-fn going(series: &[Soundness], keep: u32) -> String {
+fn going(series: &[VerificationStatus], keep: u32) -> String {
     let all = (0..).zip(series).map(|(at, soundness)| Listing {
         soundness: *soundness,
         ..listing(&at.to_string(), 1, 1, 100 - at)
@@ -78,7 +78,7 @@ fn the_newest_that_is_known_to_restore_stays_and_hurt_ones_do_not_count() {
 #[test]
 fn the_newest_copy_of_an_fsm_stays_while_later_backups_lack_it() {
     // Each letter is an fsm, in upper case if the backup failed to save it. The newest backup comes first.
-    let pruned = |series: &[(&str, Soundness)]| {
+    let pruned = |series: &[(&str, VerificationStatus)]| {
         let all = (0..).zip(series).map(|(at, (fsms, soundness))| Listing {
             is_complete: false,
             saved: fsms

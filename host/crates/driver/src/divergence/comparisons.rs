@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle_proto::{GroupId, Index, Instant};
 
-use super::Testimonies;
+use super::ChainReports;
 use crate::fsm::{CHAIN_INTERVAL, Mode, WorkerStatus};
 
 /// The comparison interval of an idle fsm. A replica may have restarted and reached a different result.
@@ -80,7 +80,7 @@ impl Comparisons {
         now: Instant,
         own: &WorkerStatus,
         index: Index,
-        said: &Testimonies,
+        said: &ChainReports,
     ) -> bool {
         let Some(comparison) = self.0.get_mut(&own.group) else {
             return false;

@@ -4,7 +4,7 @@ use coracle_contract::Digest;
 use coracle_proto::quorum::majority;
 use coracle_proto::{Configuration, NodeId};
 
-use super::Testimonies;
+use super::ChainReports;
 
 /// The result of comparing one replica's snapshot with the voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub fn confirm(
     source: NodeId,
     head: Option<Digest>,
     configuration: &Configuration,
-    said: &Testimonies,
+    said: &ChainReports,
 ) -> Confirmation {
     if said
         .get(&source)

@@ -4,7 +4,7 @@ use coracle_contract::Digest;
 use coracle_proto::quorum::majority;
 use coracle_proto::{Configuration, Index, NodeId};
 
-use super::{Finding, Ruling, Testimonies, Testimony};
+use super::{Finding, ChainVerdict, ChainReports, ChainReport};
 
 /// Why an operator cannot choose a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -38,10 +38,10 @@ pub fn compared_nodes(configuration: &Configuration) -> Vec<NodeId> {
 pub fn judge(
     index: Index,
     configuration: &Configuration,
-    said: &Testimonies,
-) -> Vec<(NodeId, Ruling)> {
+    said: &ChainReports,
+) -> Vec<(NodeId, ChainVerdict)> {
     let skipped = said.values().map(|it| it.skipped).max().unwrap_or(0);
-    let head = |it: &Testimony| {
+    let head = |it: &ChainReport| {
         it.head
             .filter(|_| it.skipped == skipped && !is_outvoted(it))
     };
@@ -81,8 +81,8 @@ pub fn judge(
 pub fn trust(
     chosen: NodeId,
     configuration: &Configuration,
-    said: &Testimonies,
-) -> Result<Vec<(NodeId, Ruling)>, NotTrusted> {
+    said: &ChainReports,
+) -> Result<Vec<(NodeId, ChainVerdict)>, NotTrusted> {
     let mut voters = of_voters(configuration, said);
     let (_, its) = voters
         .clone()
@@ -93,7 +93,7 @@ pub fn trust(
         .filter_map(|it| Some(it.quarantine?.ruling.index))
         .min();
     let disputed = disputed.ok_or(NotTrusted::Undisputed)?;
-    let goes_on = |it: &Testimony| it.quarantine.is_none() && it.applied >= disputed;
+    let goes_on = |it: &ChainReport| it.quarantine.is_none() && it.applied >= disputed;
     if let Some((other, _)) = voters.find(|(_, it)| !goes_on(its) && goes_on(it)) {
         return Err(NotTrusted::Overtaken(other));
     }
@@ -115,14 +115,14 @@ pub fn trust(
 
 fn rulings(
     index: Index,
-    said: &Testimonies,
-    find: impl Fn(NodeId, &Testimony) -> Option<Finding>,
-) -> Vec<(NodeId, Ruling)> {
-    let rule = |(node, it): (&NodeId, &Testimony)| {
+    said: &ChainReports,
+    find: impl Fn(NodeId, &ChainReport) -> Option<Finding>,
+) -> Vec<(NodeId, ChainVerdict)> {
+    let rule = |(node, it): (&NodeId, &ChainReport)| {
         let (own, finding) = (it.head, find(*node, it)?);
         Some((
             *node,
-            Ruling {
+            ChainVerdict {
                 index,
                 own,
                 finding,
@@ -134,12 +134,12 @@ fn rulings(
 
 fn of_voters<'a>(
     configuration: &'a Configuration,
-    said: &'a Testimonies,
-) -> impl Iterator<Item = (NodeId, &'a Testimony)> + Clone {
+    said: &'a ChainReports,
+) -> impl Iterator<Item = (NodeId, &'a ChainReport)> + Clone {
     let voters = configuration.voters.difference(&configuration.witnesses);
     voters.filter_map(|voter| Some((voter.node, said.get(&voter.node)?)))
 }
 
-pub(super) fn is_outvoted(testimony: &Testimony) -> bool {
+pub(super) fn is_outvoted(testimony: &ChainReport) -> bool {
     testimony.quarantine.is_some_and(|it| it.is_outvoted())
 }

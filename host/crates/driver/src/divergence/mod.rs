@@ -1,7 +1,7 @@
 //! Divergence: replicas have applied the same entries, and their outcome chains differ. Only a fault of a host can cause it.
 //!
 //! The leader of a group asks every replica for the head of its chain at one index ([`Comparisons`]), and makes a
-//! [`Ruling`] for each that must stop or may continue ([`judge()`]). For example, with three voters:
+//! [`ChainVerdict`] for each that must stop or may continue ([`judge()`]). For example, with three voters:
 //!
 //! ```text
 //! n1  n2  n3
@@ -32,7 +32,7 @@ pub use judge::{NotTrusted, compared_nodes, judge, trust};
 
 /// A replica's report of its outcome chain at a requested index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Testimony {
+pub struct ChainReport {
     /// The chain head at that index, if known.
     pub head: Option<Digest>,
     /// The replica's last applied entry.
@@ -46,11 +46,11 @@ pub struct Testimony {
 }
 
 /// The reports of the reachable replicas.
-pub type Testimonies = BTreeMap<NodeId, Testimony>;
+pub type ChainReports = BTreeMap<NodeId, ChainReport>;
 
 /// The result of a comparison for one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ruling {
+pub struct ChainVerdict {
     /// The index at which the chains were compared.
     pub index: Index,
     /// The head that the replica reported.
@@ -79,10 +79,10 @@ pub enum Finding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quarantine {
     /// The ruling that caused the quarantine.
-    pub ruling: Ruling,
+    pub ruling: ChainVerdict,
     /// The replica's last applied entry. A later snapshot must come from another replica, and ends the quarantine.
     pub through: Index,
-    /// The last skipped entry, as in the replica's [`Testimony`].
+    /// The last skipped entry, as in the replica's [`ChainReport`].
     pub skipped: Index,
 }
 
@@ -110,3 +110,13 @@ impl fmt::Display for Quarantine {
         }
     }
 }
+
+/// The former name of `ChainReport`.
+#[deprecated(note = "renamed to `ChainReport`")]
+pub use ChainReport as Testimony;
+/// The former name of `ChainReports`.
+#[deprecated(note = "renamed to `ChainReports`")]
+pub use ChainReports as Testimonies;
+/// The former name of `ChainVerdict`.
+#[deprecated(note = "renamed to `ChainVerdict`")]
+pub use ChainVerdict as Ruling;

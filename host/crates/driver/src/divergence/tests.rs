@@ -11,10 +11,10 @@ fn voters(count: usize) -> Configuration {
 }
 
 /// A letter is a head, and a capital one is in an undecided quarantine. `-` is silent, and `?` has not come so far.
-fn said(heads: &str) -> Testimonies {
+fn said(heads: &str) -> ChainReports {
     let testimony = |letter: u8| {
         let head = (letter != b'?').then(|| Digest([letter.to_ascii_lowercase(); 32]));
-        let ruling = Ruling {
+        let ruling = ChainVerdict {
             index: INDEX,
             own: head,
             finding: Finding::Undecided,
@@ -24,7 +24,7 @@ fn said(heads: &str) -> Testimonies {
             through: INDEX,
             skipped: 0,
         };
-        Testimony {
+        ChainReport {
             head,
             applied: head.map_or(0, |_| INDEX),
             committed: head.map_or(0, |_| INDEX),
@@ -40,8 +40,8 @@ fn said(heads: &str) -> Testimonies {
         .collect()
 }
 
-fn short(rulings: Vec<(NodeId, Ruling)>) -> String {
-    let word = |(node, ruling): (NodeId, Ruling)| match ruling.finding {
+fn short(rulings: Vec<(NodeId, ChainVerdict)>) -> String {
+    let word = |(node, ruling): (NodeId, ChainVerdict)| match ruling.finding {
         Finding::Right | Finding::Reinstated => format!("{node} right"),
         Finding::Outvoted(_) => format!("{node} out"),
         Finding::Undecided => format!("{node} stops"),

@@ -54,7 +54,7 @@ pub struct Page {
 
 /// An error from reading events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unread {
+pub enum FeedError {
     /// The reader's position belongs to another history. The reader must query the state again.
     Reset,
     /// The next events are no longer retained. The reader must query the state again.
@@ -89,10 +89,10 @@ impl Feed {
     /// Returns the next events whose topic starts with one of `topics`. An empty list matches all topics.
     ///
     /// # Errors
-    /// See [`Unread`].
-    pub fn read(&self, start: Start, topics: &[String]) -> Result<Page, Unread> {
+    /// See [`FeedError`].
+    pub fn read(&self, start: Start, topics: &[String]) -> Result<Page, FeedError> {
         let shown = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let shown = shown.as_ref().ok_or(Unread::NoMethods)?;
+        let shown = shown.as_ref().ok_or(FeedError::NoMethods)?;
         let begin = shown.cursor(start)?;
         let mut page = Page {
             events: Vec::new(),
@@ -128,16 +128,16 @@ impl Feed {
 
 impl Shown {
     /// Resolves `start` to a cursor within, or at the end of, the events in memory.
-    fn cursor(&self, start: Start) -> Result<Cursor, Unread> {
+    fn cursor(&self, start: Start) -> Result<Cursor, FeedError> {
         let (events, marks) = (&self.events, &self.events.marks);
         let (index, number) = match start {
             Start::After(cursor) => return self.check(cursor).map(|()| cursor),
             Start::Now => (self.applied, marks.next),
-            Start::Index(index) if index > self.applied => return Err(Unread::Behind(index)),
+            Start::Index(index) if index > self.applied => return Err(FeedError::Behind(index)),
             Start::Index(index) if index >= marks.last_index => (index, marks.next),
-            Start::Index(index) if index < marks.reset.1 => return Err(Unread::Reset),
-            Start::Index(index) if index < marks.dropped.1 => return Err(Unread::Compacted),
-            Start::Index(_) if events.is_shelved => return Err(Unread::Asleep),
+            Start::Index(index) if index < marks.reset.1 => return Err(FeedError::Reset),
+            Start::Index(index) if index < marks.dropped.1 => return Err(FeedError::Compacted),
+            Start::Index(_) if events.is_shelved => return Err(FeedError::Asleep),
             Start::Index(index) => {
                 let before = events.kept.partition_point(|it| it.index <= index);
                 (index, events.first() + before as u64)
@@ -147,33 +147,33 @@ impl Shown {
             group: self.group,
             index,
             number,
-            digest: events.digest_before(number).ok_or(Unread::Compacted)?,
+            digest: events.digest_before(number).ok_or(FeedError::Compacted)?,
         })
     }
 
-    fn check(&self, cursor: Cursor) -> Result<(), Unread> {
+    fn check(&self, cursor: Cursor) -> Result<(), FeedError> {
         let (events, marks) = (&self.events, &self.events.marks);
         if cursor.group != self.group {
-            return Err(Unread::Reset);
+            return Err(FeedError::Reset);
         }
         if cursor.index > self.applied {
-            return Err(Unread::Behind(cursor.index));
+            return Err(FeedError::Behind(cursor.index));
         }
         if cursor.number > marks.next || cursor.number < marks.reset.0 {
-            return Err(Unread::Reset);
+            return Err(FeedError::Reset);
         }
         let digest = events
             .digest_before(cursor.number)
             .ok_or(match events.is_shelved {
-                true => Unread::Asleep,
-                false => Unread::Compacted,
+                true => FeedError::Asleep,
+                false => FeedError::Compacted,
             })?;
         // Detect a cursor whose replica had applied the next event's entry without emitting that event.
         let next = events.kept.get((cursor.number - events.first()) as usize);
         let has_missed = next.is_some_and(|it| it.index < cursor.index);
         match digest == cursor.digest && !has_missed {
             true => Ok(()),
-            false => Err(Unread::Reset),
+            false => Err(FeedError::Reset),
         }
     }
 }

@@ -20,7 +20,7 @@ fn shown(events: &Events, applied: Index) -> Feed {
     feed
 }
 
-fn entries(feed: &Feed, start: Start, topics: &[&str]) -> Result<Vec<Index>, Unread> {
+fn entries(feed: &Feed, start: Start, topics: &[&str]) -> Result<Vec<Index>, FeedError> {
     let topics: Vec<_> = topics.iter().map(|it| (*it).to_owned()).collect();
     let page = feed.read(start, &topics)?;
     Ok(page.events.iter().map(|(_, it)| it.index).collect())
@@ -40,7 +40,7 @@ fn a_reader_goes_on_from_an_index_or_from_the_cursor_of_another_replica() {
     let behind = end_of(&emitted([3, 4, 4]), 5);
     assert_eq!(entries(&feed, behind, &[]), Ok(vec![7]));
     let ahead = end_of(&emitted([3, 4, 4, 7, 11]), 12);
-    assert_eq!(entries(&feed, ahead, &[]), Err(Unread::Behind(12)));
+    assert_eq!(entries(&feed, ahead, &[]), Err(FeedError::Behind(12)));
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn whoever_has_heard_another_history_is_told() {
     let feed = shown(&emitted([3, 4, 7]), 9);
     for (other, applied) in [(vec![3, 5], 5), (vec![3, 4, 7, 8], 8), (vec![3, 4], 8)] {
         let start = end_of(&emitted(other), applied);
-        assert_eq!(entries(&feed, start, &[]), Err(Unread::Reset));
+        assert_eq!(entries(&feed, start, &[]), Err(FeedError::Reset));
     }
 }
 
@@ -57,14 +57,14 @@ fn what_is_dropped_is_compacted_and_what_is_replaced_is_reset() {
     let (mut events, early) = (emitted([3, 4, 7]), end_of(&emitted([3]), 3));
     events.trim(EVENT_OVERHEAD + 10);
     let feed = shown(&events, 7);
-    assert_eq!(entries(&feed, early, &[]), Err(Unread::Compacted));
-    assert_eq!(entries(&feed, Start::Index(3), &[]), Err(Unread::Compacted));
+    assert_eq!(entries(&feed, early, &[]), Err(FeedError::Compacted));
+    assert_eq!(entries(&feed, Start::Index(3), &[]), Err(FeedError::Compacted));
     assert_eq!(entries(&feed, Start::Index(4), &[]), Ok(vec![7]));
     let last = end_of(&events, 7);
     events.reset(8);
     feed.publish(GROUP, 8, Some(&events));
-    assert_eq!(entries(&feed, last, &[]), Err(Unread::Reset));
-    assert_eq!(entries(&feed, Start::Index(7), &[]), Err(Unread::Reset));
+    assert_eq!(entries(&feed, last, &[]), Err(FeedError::Reset));
+    assert_eq!(entries(&feed, Start::Index(7), &[]), Err(FeedError::Reset));
     assert_eq!(entries(&feed, Start::Index(8), &[]), Ok(vec![]));
 }
 
@@ -92,7 +92,7 @@ fn shelved_events_are_needed_only_by_who_is_behind() {
     events.shelve();
     let feed = shown(&events, 4);
     assert_eq!((events.bytes(), entries(&feed, last, &[])), (0, Ok(vec![])));
-    assert_eq!(entries(&feed, Start::Index(3), &[]), Err(Unread::Asleep));
+    assert_eq!(entries(&feed, Start::Index(3), &[]), Err(FeedError::Asleep));
     events.unshelve(saved);
     feed.publish(GROUP, 4, Some(&events));
     assert_eq!(entries(&feed, Start::Index(3), &[]), Ok(vec![4]));

@@ -42,7 +42,7 @@ use crate::links::LinkEntry;
 use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
 use crate::rollback::Rollback;
-use crate::task::{Answer, Doubt, Progress};
+use crate::task::{Answer, UnknownReason, Progress};
 use crate::{Floor, SnapshotRef};
 
 /// Keeps a worker's components at the same log index. Applies entries on request, or returns a [`Stop`].
@@ -697,7 +697,7 @@ impl Applier {
 
     /// Cancels the snapshots that are not yet durable, because the fsm is being removed.
     pub(super) fn give_up_files(&mut self, outbox: &mut Outbox) {
-        self.snapshots.give_up(Doubt::Removed, false, outbox);
+        self.snapshots.give_up(UnknownReason::Removed, false, outbox);
     }
 
     /// Unloads an idle imaged guest, or requests the checkpoint that is needed first.

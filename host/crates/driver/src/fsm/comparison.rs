@@ -9,7 +9,7 @@ use coracle_proto::Index;
 use super::effects::{Change, fired};
 use super::host_state::{HostState, is_host_timer};
 use super::round_trip::is_same_answer;
-use super::tally::{MAX_EXAMPLES, Tally};
+use super::tally::{MAX_EXAMPLES, DifferenceSummary};
 use super::verdict::Verdict;
 use crate::payload::Batch;
 use crate::task::Outcome;
@@ -24,11 +24,11 @@ pub struct Comparison {
     pub differences: u64,
     pub examples: Vec<Difference>,
     /// The outcomes of the timers that have fired, by their entry and command.
-    pub timers: Tally<(Index, Bytes), Outcome>,
+    pub timers: DifferenceSummary<(Index, Bytes), Outcome>,
     /// The topic and data of differing events, by log index.
-    pub events: Tally<Index, (Bytes, Bytes)>,
+    pub events: DifferenceSummary<Index, (Bytes, Bytes)>,
     /// Differing messages, by log index. Receivers have acted on the originals, so any difference prevents a rollback.
-    pub sends: Tally<Index, Message>,
+    pub sends: DifferenceSummary<Index, Message>,
     /// The number of differing answers to incoming messages. These also prevent a rollback.
     pub deliveries: u64,
 }
@@ -136,7 +136,7 @@ impl Comparison {
 }
 
 fn add_lists<T: Clone>(
-    tally: &mut Tally<Index, T>,
+    tally: &mut DifferenceSummary<Index, T>,
     index: Index,
     [actual, other]: &[Vec<T>; 2],
     is_same: impl Fn(&T, &T) -> bool,
@@ -172,7 +172,7 @@ fn emitted(changes: &[Change]) -> Vec<(Bytes, Bytes)> {
 /// The timers that two machines have set differently, by their commands.
 pub(super) fn set_timers(
     both: [(Option<&HostState>, Option<&Schema>); 2],
-) -> Tally<Bytes, TimerState> {
+) -> DifferenceSummary<Bytes, TimerState> {
     let [mut actual, mut other] = both.map(|(host_state, _)| {
         let all = host_state.into_iter().flat_map(|it| it.timers().all());
         let own = all.filter(|(command, ..)| !is_host_timer(command));
@@ -189,7 +189,7 @@ pub(super) fn set_timers(
     for command in its.difference(&stranded) {
         other.insert(*command, TimerState::Stranded);
     }
-    let mut found = Tally::default();
+    let mut found = DifferenceSummary::default();
     while let Some(command) = actual.keys().chain(other.keys()).next().copied() {
         let states = [actual.remove(command), other.remove(command)];
         if states[0] != states[1] {

@@ -11,7 +11,7 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
 use super::effects::Output;
 use super::entries::{decode, environment, read};
-use super::needs::Needs;
+use super::needs::RequiredLimits;
 use super::options::WorkerContext;
 use super::state_file::StateSink;
 use super::stop::{GuestFailure, StepError, Stop};
@@ -369,7 +369,7 @@ impl Instance {
         &mut self,
         environment: &Environment,
         sink: &mut dyn Sink,
-    ) -> Result<Needs, StepError> {
+    ) -> Result<RequiredLimits, StepError> {
         let before = self.memory_bytes();
         let written = self.machine.snapshot(environment, sink);
         written.map_err(|fault| StepError::of(Step::Snapshot, fault))?;
@@ -382,8 +382,8 @@ impl Instance {
     }
 
     /// Returns the memory size, and the fuel of the last `restore` or `snapshot`.
-    pub(super) fn needs(&self) -> Needs {
-        Needs {
+    pub(super) fn needs(&self) -> RequiredLimits {
+        RequiredLimits {
             memory_bytes: self.memory_bytes(),
             state_fuel_per_mib: self.machine.state_fuel_needed(),
             snapshot_bytes: 0,

@@ -102,15 +102,15 @@ pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use host_state::TableStatus;
 pub use label::Label;
-pub use needs::Needs;
+pub use needs::RequiredLimits;
 pub use options::{
     MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
     WorkerOptions,
 };
 pub use reader::{Clocks, QueryError, Reader, ReaderStatus};
-pub use rerun::{Ends, Other, Rerun};
+pub use rerun::{FinalDifferences, CandidatePlugin, Rerun};
 pub use round_trip::{
-    Allowance, FailedCall, Finding, Handover, Objection, Relay, RoundTrip, Unverified,
+    MemoryApproval, FailedCall, Finding, StateChanges, RoundTripError, StateRelay, RoundTrip, Unverified,
     compare_rows, compare_states, is_same_answer,
 };
 pub use rows_file::read_rows;
@@ -120,7 +120,7 @@ pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
 pub use state_file::{read_label, read_links, read_mark, stranded_answers, stranded_timers};
 pub use status::{Mode, WorkerState, WorkerStatus};
-pub use tally::{Contrast, Tally};
+pub use tally::{ValueDifference, DifferenceSummary};
 pub use timer_list::{ListedTimer, TimerPosition};
 pub use timers::{TimerFailure, TimerStatus};
 pub use totals::{LastCommands, Totals};
@@ -130,3 +130,31 @@ pub use worker::Worker;
 mod golden;
 #[cfg(test)]
 mod tests;
+
+/// The former name of `CandidatePlugin`.
+#[deprecated(note = "renamed to `CandidatePlugin`")]
+pub use CandidatePlugin as Other;
+/// The former name of `DifferenceSummary`.
+#[deprecated(note = "renamed to `DifferenceSummary`")]
+pub use DifferenceSummary as Tally;
+/// The former name of `FinalDifferences`.
+#[deprecated(note = "renamed to `FinalDifferences`")]
+pub use FinalDifferences as Ends;
+/// The former name of `MemoryApproval`.
+#[deprecated(note = "renamed to `MemoryApproval`")]
+pub use MemoryApproval as Allowance;
+/// The former name of `RequiredLimits`.
+#[deprecated(note = "renamed to `RequiredLimits`")]
+pub use RequiredLimits as Needs;
+/// The former name of `RoundTripError`.
+#[deprecated(note = "renamed to `RoundTripError`")]
+pub use RoundTripError as Objection;
+/// The former name of `StateChanges`.
+#[deprecated(note = "renamed to `StateChanges`")]
+pub use StateChanges as Handover;
+/// The former name of `StateRelay`.
+#[deprecated(note = "renamed to `StateRelay`")]
+pub use StateRelay as Relay;
+/// The former name of `ValueDifference`.
+#[deprecated(note = "renamed to `ValueDifference`")]
+pub use ValueDifference as Contrast;

@@ -4,13 +4,13 @@ use coracle_contract::Limits;
 
 /// The minimum limits under which a state can be saved and restored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Needs {
+pub struct RequiredLimits {
     pub memory_bytes: u64,
     pub state_fuel_per_mib: u64,
     pub snapshot_bytes: u64,
 }
 
-impl Needs {
+impl RequiredLimits {
     /// Returns the maximum needs that `limits` allow.
     pub fn all_of(limits: &Limits) -> Self {
         Self {

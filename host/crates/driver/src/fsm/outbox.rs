@@ -8,7 +8,7 @@ use coracle_proto::{Index, LogId, Term};
 use super::options::{MAX_WAITING, RECENT_BYTES, RECENT_ENTRIES};
 use super::runs::EntryResult;
 use super::verdict::Verdict;
-use crate::task::{Answer, Doubt, NotApplied, Progress, Report, WaiterId};
+use crate::task::{Answer, UnknownReason, NotApplied, Progress, Report, WaiterId};
 
 /// The waiters of one group, and the reports that the host has not taken yet.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl Outbox {
     }
 
     /// Tells `waiters` that the outcome of their entry is unknown.
-    pub(super) fn unknown(&mut self, waiters: Vec<Option<WaiterId>>, reason: Doubt) {
+    pub(super) fn unknown(&mut self, waiters: Vec<Option<WaiterId>>, reason: UnknownReason) {
         self.answer_all(waiters.into_iter().flatten(), &Answer::Unknown { reason });
     }
 
@@ -105,7 +105,7 @@ impl Outbox {
     ) {
         if position.index > applied {
             if self.waiting.len() >= MAX_WAITING {
-                return self.unknown(waiters, Doubt::TooMany);
+                return self.unknown(waiters, UnknownReason::TooMany);
             }
             let slot = self.waiting.entry((position.index, position.term));
             return slot.or_default().extend(waiters);
@@ -122,7 +122,7 @@ impl Outbox {
                 waiters,
                 &mut self.reports,
             ),
-            None => self.unknown(waiters, Doubt::NotKept),
+            None => self.unknown(waiters, UnknownReason::NotKept),
         }
     }
 
@@ -179,12 +179,12 @@ impl Outbox {
                 break;
             }
             let waiters = first.remove();
-            self.unknown(waiters, Doubt::Covered);
+            self.unknown(waiters, UnknownReason::Covered);
         }
     }
 
     /// Fails all waiters because this replica has stopped. Appended commands get `why`, and reads get `refusal`.
-    pub(super) fn end(&mut self, why: Doubt, refusal: &str) {
+    pub(super) fn end(&mut self, why: UnknownReason, refusal: &str) {
         for (_, waiters) in std::mem::take(&mut self.waiting) {
             self.unknown(waiters, why);
         }
@@ -235,7 +235,7 @@ fn settle(
             _ if term != position.term => Answer::NotApplied(NotApplied::Overwritten),
             Some(answer) => answer,
             None => Answer::Unknown {
-                reason: Doubt::NoOutcome,
+                reason: UnknownReason::NoOutcome,
             },
         };
         reports.push(Report::Answer { waiter, answer });

@@ -1,6 +1,6 @@
 //! Decides how a ruling on the outcome chain changes a worker's [quarantine](crate::divergence::Quarantine).
 
-use crate::divergence::{Finding, Quarantine, Ruling, Testimony};
+use crate::divergence::{Finding, Quarantine, ChainVerdict, ChainReport};
 
 /// How a quarantine changes.
 #[derive(Debug)]
@@ -10,7 +10,7 @@ pub(super) enum Change {
 }
 
 /// Returns the change to the current quarantine `kept`. `said` is the replica's current report for the ruling's index.
-pub(super) fn change(kept: Option<Quarantine>, ruling: Ruling, said: &Testimony) -> Option<Change> {
+pub(super) fn change(kept: Option<Quarantine>, ruling: ChainVerdict, said: &ChainReport) -> Option<Change> {
     // The ruling concerns a chain that the replica no longer has.
     if said.head != ruling.own {
         return None;

@@ -16,12 +16,12 @@ use super::entries::decode;
 use super::freeze;
 use super::header::SnapshotHeader;
 use super::lockstep::{FiredTimers, Guide, Lockstep};
-use super::round_trip::{Allowance, RoundTrip};
+use super::round_trip::{MemoryApproval, RoundTrip};
 use super::solo::{Solo, SoloError};
 use super::state_file::copy_sections;
 use super::status::Mode;
 use super::stop::Stop;
-use super::tally::Tally;
+use super::tally::DifferenceSummary;
 use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
@@ -33,7 +33,7 @@ use crate::{Section, SnapshotReader, SnapshotRef, SnapshotStore};
 
 /// The plugin to compare with the original.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Other {
+pub enum CandidatePlugin {
     /// The plugin that an upgrade replaced. The rerun starts from that upgrade's snapshot.
     Predecessor(Digest),
     /// A plugin that takes over the initial state, as in an upgrade.
@@ -43,11 +43,11 @@ pub enum Other {
 /// The differences between the two replicas at the end of a rerun.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Ends {
+pub struct FinalDifferences {
     /// The timers that are set, by their commands.
-    pub timers: Tally<Bytes, TimerState>,
+    pub timers: DifferenceSummary<Bytes, TimerState>,
     /// The values of the state by their paths, or why they cannot be compared.
-    pub state: Result<Tally<String, String>, String>,
+    pub state: Result<DifferenceSummary<String, String>, String>,
 }
 
 /// Two replicas that run in lockstep. The calling thread's stack must be large enough for guest calls.
@@ -56,7 +56,7 @@ pub struct Rerun {
     group: GroupId,
     actual: Solo,
     other: Solo,
-    role: Other,
+    role: CandidatePlugin,
     found: Comparison,
     /// The other plugin's state after the last entry, if saved.
     saved: Option<SnapshotRef>,
@@ -73,22 +73,22 @@ impl Rerun {
         machines: &Arc<dyn Machines>,
         [first, second]: [Arc<dyn SnapshotStore>; 2],
         snapshot: Option<SnapshotRef>,
-        role: Other,
+        role: CandidatePlugin,
     ) -> Result<Self, SoloError> {
         let begin = |store: &Arc<_>, from| {
             Solo::begin(group, Arc::clone(machines), Arc::clone(store), from)
         };
-        let (Other::Predecessor(plugin) | Other::Successor(plugin)) = role;
+        let (CandidatePlugin::Predecessor(plugin) | CandidatePlugin::Successor(plugin)) = role;
         let logical = match (role, snapshot.clone()) {
             // Convert only images. A portable snapshot is kept, so that `restore` gets the same random numbers.
-            (Other::Successor(_), Some(file)) if is_image(&*second, group, &file)? => {
+            (CandidatePlugin::Successor(_), Some(file)) if is_image(&*second, group, &file)? => {
                 Some(begin(&second, Some(file))?.save()?)
             }
             (_, from) => from,
         };
         let its = logical.map(|it| copy_for(plugin, &*second, group, &it));
         let mut other = begin(&second, its.transpose()?)?;
-        if matches!(role, Other::Predecessor(_)) {
+        if matches!(role, CandidatePlugin::Predecessor(_)) {
             other.applier().undo_upgrade();
         }
         Ok(Self {
@@ -123,7 +123,7 @@ impl Rerun {
     }
 
     fn apply(&mut self, given: &Given<'_>) -> Result<(), SoloError> {
-        let (Other::Predecessor(plugin) | Other::Successor(plugin)) = self.role;
+        let (CandidatePlugin::Predecessor(plugin) | CandidatePlugin::Successor(plugin)) = self.role;
         let its = |spec: &MachineSpec| MachineSpec {
             plugin,
             ..spec.clone()
@@ -245,10 +245,10 @@ impl Rerun {
     }
 
     /// Compares the current timers and states of the two replicas.
-    pub fn ends(&mut self, allowance: Allowance<'_>) -> Ends {
+    pub fn ends(&mut self, allowance: MemoryApproval<'_>) -> FinalDifferences {
         let (actual, other) = (&*self.actual.applier(), &*self.other.applier());
         let schemas = [actual, other].map(|it| it.guest().schema());
-        Ends {
+        FinalDifferences {
             timers: set_timers([
                 (actual.replicated().host_state(), schemas[0].as_deref()),
                 (other.replicated().host_state(), schemas[1].as_deref()),
@@ -257,7 +257,7 @@ impl Rerun {
         }
     }
 
-    fn states(&mut self, allowance: Allowance<'_>) -> Result<Tally<String, String>, String> {
+    fn states(&mut self, allowance: MemoryApproval<'_>) -> Result<DifferenceSummary<String, String>, String> {
         let group = self.group;
         let save = |solo: &mut Solo| -> Result<_, SoloError> {
             let saved = solo.save()?;
@@ -274,7 +274,7 @@ impl Rerun {
         }
         let machines = Arc::clone(&self.actual.applier().context().machines);
         let files: [&mut dyn SnapshotReader; 2] = [actual.as_mut(), its.as_mut()];
-        let is_successor = matches!(self.role, Other::Successor(_));
+        let is_successor = matches!(self.role, CandidatePlugin::Successor(_));
         let compared = RoundTrip::new(&*machines, None, allowance).contrast(files, is_successor);
         compared.map_err(|it| it.to_string())
     }

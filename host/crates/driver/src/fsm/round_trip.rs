@@ -16,9 +16,9 @@ mod tests;
 pub(super) mod trip;
 mod unknown;
 
-pub use self::buffer::Allowance;
+pub use self::buffer::MemoryApproval;
 pub use self::contrast::{compare_rows, compare_states, is_same_answer};
 pub(super) use self::fields::Dropping;
-pub use self::finding::{FailedCall, Objection, Unverified};
-pub use self::handover::{Handover, Relay};
+pub use self::finding::{FailedCall, RoundTripError, Unverified};
+pub use self::handover::{StateChanges, StateRelay};
 pub use self::trip::{Finding, RoundTrip};

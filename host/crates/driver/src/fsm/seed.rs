@@ -8,7 +8,7 @@ use super::header::{SessionSummary, SnapshotHeader};
 use super::image_file::{PageTree, load};
 use super::instance::Frozen;
 use super::label::Label;
-use super::round_trip::{Objection, RoundTrip, Unverified};
+use super::round_trip::{RoundTripError, RoundTrip, Unverified};
 use super::rows_file::read_rows;
 use super::sessions::Sessions;
 use super::solo::SoloError;
@@ -117,8 +117,8 @@ pub fn restore_and_compare(
     let Some(summary) = &header.image else {
         return match RoundTrip::new(machines, None, &mut |_| Ok(())).of_file(saved) {
             Ok(()) => Ok(None),
-            Err(Objection::Unverified(Unverified::Host(reason))) => Err(SoloError::Host(reason)),
-            Err(Objection::Unverified(why)) => Ok(Some(why)),
+            Err(RoundTripError::Unverified(Unverified::Host(reason))) => Err(SoloError::Host(reason)),
+            Err(RoundTripError::Unverified(why)) => Ok(Some(why)),
             Err(objection) => Err(SoloError::Guest(objection.to_string())),
         };
     };

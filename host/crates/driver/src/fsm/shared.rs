@@ -14,7 +14,7 @@ use super::options::KEPT_TIMER_FAILURES;
 use super::status::WorkerState;
 use super::trail::{Trail, Unpublished};
 use super::verdict::CallRecords;
-use crate::divergence::Testimony;
+use crate::divergence::ChainReport;
 use crate::events::Feed;
 use crate::links::LinkView;
 
@@ -236,7 +236,7 @@ impl Published {
     }
 
     /// Returns the replica's report for a chain comparison at `index`, or `None` if the fsm is retired.
-    pub fn testimony(&self, index: Index) -> Option<Testimony> {
+    pub fn testimony(&self, index: Index) -> Option<ChainReport> {
         self.with(|shared| {
             let quarantine = match shared.state {
                 WorkerState::Retired => return None,
@@ -246,7 +246,7 @@ impl Published {
             let kept = quarantine
                 .filter(|it| it.ruling.index == index)
                 .and_then(|it| it.ruling.own);
-            Some(Testimony {
+            Some(ChainReport {
                 head: kept.or_else(|| shared.trail.head_at(index)),
                 applied: quarantine.map_or(shared.applied, |it| it.through),
                 // After a restart, there may be no leader that can establish the commit index.

@@ -21,7 +21,7 @@ use super::rows_file;
 use super::saver::{Save, Saved, Saver};
 use super::stop::{StepError, Stop};
 use super::verdict::Verdict;
-use crate::task::{Answer, Doubt, NotApplied, Progress, Report, Step, WaiterId};
+use crate::task::{Answer, UnknownReason, NotApplied, Progress, Report, Step, WaiterId};
 use crate::{SnapshotRef, SnapshotWriter};
 
 /// The snapshot files of one group, as far as its worker knows them.
@@ -144,7 +144,7 @@ impl Snapshots {
     ) {
         self.heads = header.head_with_image().into_iter().collect();
         self.newest = Some(snapshot);
-        self.give_up(Doubt::Covered, false, outbox);
+        self.give_up(UnknownReason::Covered, false, outbox);
         self.restart_count();
     }
 
@@ -152,7 +152,7 @@ impl Snapshots {
     pub(super) fn return_to(&mut self, snapshot: Option<SnapshotRef>, outbox: &mut Outbox) {
         // Set this first, because a cancelled save may have produced the same file.
         self.newest = snapshot;
-        self.give_up(Doubt::Covered, true, outbox);
+        self.give_up(UnknownReason::Covered, true, outbox);
     }
 
     /// Replaces a lost snapshot file with another replica's file for the same entry.
@@ -265,7 +265,7 @@ impl Snapshots {
     }
 
     /// Cancels the pending saves of an abandoned history. If `wait` is true, none of their files remains on return.
-    pub(super) fn give_up(&mut self, reason: Doubt, wait: bool, outbox: &mut Outbox) {
+    pub(super) fn give_up(&mut self, reason: UnknownReason, wait: bool, outbox: &mut Outbox) {
         self.saver.cancel(wait);
         self.release_answers(&Answer::Unknown { reason }, outbox);
         self.unsaved.clear();

@@ -5,20 +5,20 @@ pub(super) const MAX_EXAMPLES: usize = 5;
 
 /// The differences between values of one kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tally<Place, Value> {
+pub struct DifferenceSummary<Place, Value> {
     pub count: u64,
-    pub examples: Vec<Contrast<Place, Value>>,
+    pub examples: Vec<ValueDifference<Place, Value>>,
 }
 
 /// The values of two plugins at one location. Either may be absent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Contrast<Place, Value> {
+pub struct ValueDifference<Place, Value> {
     pub at: Place,
     pub was: Option<Value>,
     pub would_be: Option<Value>,
 }
 
-impl<Place, Value> Default for Tally<Place, Value> {
+impl<Place, Value> Default for DifferenceSummary<Place, Value> {
     fn default() -> Self {
         Self {
             count: 0,
@@ -27,13 +27,13 @@ impl<Place, Value> Default for Tally<Place, Value> {
     }
 }
 
-impl<Place, Value> Tally<Place, Value> {
+impl<Place, Value> DifferenceSummary<Place, Value> {
     /// Counts a difference. It is described only if it becomes an example.
     pub(super) fn add(&mut self, describe: impl FnOnce() -> (Place, [Option<Value>; 2])) {
         self.count += 1;
         if self.examples.len() < MAX_EXAMPLES {
             let (at, [was, would_be]) = describe();
-            self.examples.push(Contrast { at, was, would_be });
+            self.examples.push(ValueDifference { at, was, would_be });
         }
     }
 

@@ -17,8 +17,8 @@ use super::shared::Published;
 use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::Stop;
 use super::timer_list::{self, ListedTimer, TimerPosition};
-use crate::divergence::{Quarantine, Ruling};
-use crate::task::{Answer, Doubt, Progress, Report, Task, WaiterId};
+use crate::divergence::{Quarantine, ChainVerdict};
+use crate::task::{Answer, UnknownReason, Progress, Report, Task, WaiterId};
 use crate::{Floor, SnapshotRef};
 
 /// Applies the log of one group. It is a polled object that owns its state and starts no thread.
@@ -146,7 +146,7 @@ impl Worker {
             (Task::PluginArrived { plugin }, _) => {
                 self.waiting.take_if(|it| *it == Wait::Plugin(plugin));
             }
-            (Task::Expect { waiters, .. }, Some(_)) => self.outbox.unknown(waiters, Doubt::Halted),
+            (Task::Expect { waiters, .. }, Some(_)) => self.outbox.unknown(waiters, UnknownReason::Halted),
             (Task::Read { waiter, .. }, Some(reason)) => {
                 self.outbox.refuse_read(waiter, &halted_here(reason));
             }
@@ -207,7 +207,7 @@ impl Worker {
         self.applier
             .guest()
             .publish(self.applier.applied(), self.state());
-        self.outbox.end(Doubt::Removed, &Doubt::Removed.to_string());
+        self.outbox.end(UnknownReason::Removed, &UnknownReason::Removed.to_string());
         self.outbox.take()
     }
 
@@ -417,14 +417,14 @@ impl Worker {
     fn dismiss(&mut self, reason: &str, progress: Progress) {
         self.applier.guest_mut().unload();
         let unknown = Answer::Unknown {
-            reason: Doubt::Halted,
+            reason: UnknownReason::Halted,
         };
         self.applier.release_answers(&unknown, &mut self.outbox);
-        self.outbox.end(Doubt::Halted, &halted_here(reason));
+        self.outbox.end(UnknownReason::Halted, &halted_here(reason));
         self.outbox.progress(progress);
     }
 
-    fn rule(&mut self, ruling: Ruling) {
+    fn rule(&mut self, ruling: ChainVerdict) {
         let said = self.published().testimony(ruling.index);
         match said.and_then(|said| quarantine::change(self.quarantine, ruling, &said)) {
             Some(Change::Enter(quarantine)) => self.enter(quarantine),

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use coracle_proto::{Instant, Term};
 
 use self::action::Round;
-pub use self::action::{Action, Attempt, Drain, Ticket};
+pub use self::action::{Action, Attempt, Drain, ActionId};
 pub use self::lane::ANSWER_OVERFLOW_BYTES;
 use self::lane::Lane;
 pub use self::requests::HOOK_EXPIRY;
@@ -24,7 +24,7 @@ pub use self::slot::MAX_RETRY_DELAY;
 use self::slot::Proposer;
 pub use self::throttle::HOOK_CONCURRENCY;
 use super::entry::LinkEntry;
-use super::parcel::ParcelReply;
+use super::parcel::LinkResponse;
 use super::route::Routes;
 use super::table::LinkView;
 
@@ -34,7 +34,7 @@ use super::table::LinkView;
 /// An fsm has at most one courier per term, because only that courier knows which of the term's requests may have
 /// arrived.
 #[derive(Debug)]
-pub struct Courier {
+pub struct OutboxRelay {
     term: Term,
     lanes: BTreeMap<String, Lane>,
     /// Ends the incoming links that have lost their route.
@@ -46,7 +46,7 @@ pub struct Courier {
     deadline: Option<Instant>,
 }
 
-impl Courier {
+impl OutboxRelay {
     /// Creates the courier for the leader of `term`.
     pub fn new(term: Term) -> Self {
         Self {
@@ -119,7 +119,7 @@ impl Courier {
     }
 
     /// Reports the result of an [`Action::Propose`].
-    pub fn proposed(&mut self, now: Instant, ticket: &Ticket, result: Result<(), String>) {
+    pub fn proposed(&mut self, now: Instant, ticket: &ActionId, result: Result<(), String>) {
         match self.lanes.get_mut(ticket.link()) {
             Some(lane) => lane.proposed(now, ticket, result),
             None => self.endings.proposed(now, ticket, result),
@@ -127,14 +127,14 @@ impl Courier {
     }
 
     /// Reports the result of an [`Action::Deliver`].
-    pub fn delivered(&mut self, now: Instant, ticket: &Ticket, reply: Result<ParcelReply, String>) {
+    pub fn delivered(&mut self, now: Instant, ticket: &ActionId, reply: Result<LinkResponse, String>) {
         if let Some(lane) = self.lanes.get_mut(ticket.link()) {
             lane.delivered(now, ticket, reply);
         }
     }
 
     /// Reports the result of an [`Action::Request`].
-    pub fn tried(&mut self, now: Instant, ticket: &Ticket, attempt: Attempt) {
+    pub fn tried(&mut self, now: Instant, ticket: &ActionId, attempt: Attempt) {
         if let Some(lane) = self.lanes.get_mut(ticket.link()) {
             lane.tried(now, ticket, attempt);
         }

@@ -44,8 +44,8 @@ pub(crate) fn header() -> DeliveryHeader {
     }
 }
 
-pub(crate) fn delivery(header: DeliveryHeader, count: usize) -> Parcel {
-    Parcel::Delivery {
+pub(crate) fn delivery(header: DeliveryHeader, count: usize) -> LinkRequest {
+    LinkRequest::Delivery {
         header,
         commands: vec![ByteBuf::from("deposit {}"); count],
     }
@@ -208,19 +208,19 @@ fn entries_and_parcels_have_their_golden_bytes() {
         |entry| postcard::to_stdvec(&(1u8, entry)).unwrap(),
         |bytes| postcard::from_bytes(&bytes[1..]).unwrap(),
     );
-    let acknowledge = Parcel::Acknowledge {
+    let acknowledge = LinkRequest::Acknowledge {
         sender: sender(),
         generation: 7,
         below: 300,
     };
     check_all(
         "golden/parcels.v1.hex",
-        vec![Parcel::Accept(accept()), delivery(header(), 2), acknowledge],
+        vec![LinkRequest::Accept(accept()), delivery(header(), 2), acknowledge],
     );
     let replies = vec![
-        ParcelReply::Accepted { is_exact: true },
-        ParcelReply::Answers(answers()),
-        ParcelReply::Rejected,
+        LinkResponse::Accepted { is_exact: true },
+        LinkResponse::Answers(answers()),
+        LinkResponse::Rejected,
     ];
     check_all("golden/parcel-replies.v1.hex", replies);
 }

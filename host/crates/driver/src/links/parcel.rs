@@ -10,7 +10,7 @@ use crate::task::{Answer, NotApplied, Outcome};
 
 /// One entry for the receiver's log. New variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Parcel {
+pub enum LinkRequest {
     Accept(Accept),
     Delivery {
         header: DeliveryHeader,
@@ -25,7 +25,7 @@ pub enum Parcel {
 
 /// The receiver's reply to a parcel. New variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ParcelReply {
+pub enum LinkResponse {
     Accepted {
         is_exact: bool,
     },
@@ -35,7 +35,7 @@ pub enum ParcelReply {
     Rejected,
 }
 
-impl Parcel {
+impl LinkRequest {
     /// Converts the parcel to the host entry that the receiver's leader proposes.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl Parcel {
     }
 }
 
-impl ParcelReply {
+impl LinkResponse {
     /// Converts the answer to a parcel's proposal. Returns `None` if the proposal failed and may be retried.
     pub fn of(answer: &Answer) -> Option<Self> {
         Some(match answer {

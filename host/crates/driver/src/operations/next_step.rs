@@ -7,7 +7,7 @@ use super::{
     OperationEntry, OperationPhase, OperationStep,
 };
 use crate::directory::{DirectoryCommand, DirectoryState};
-use crate::steward::Errand;
+use crate::steward::ReconcileTask;
 
 /// What the leader of the directory does next for an operation, apart from expiring it.
 pub fn coordinator_step(operation: &Operation) -> Option<OperationStep> {
@@ -25,13 +25,13 @@ pub fn member_step(
     directory: &DirectoryState,
     group: GroupId,
     mark: Option<&Mark>,
-) -> Option<Errand> {
+) -> Option<ReconcileTask> {
     // An fsm that is being removed stays frozen or sealed until its log is retired.
     if directory.fsm_of(group)?.1.retiring {
         return None;
     }
     let propose = |id, action| {
-        Some(Errand::Operation {
+        Some(ReconcileTask::Operation {
             group,
             entry: OperationEntry { id, action },
         })
@@ -87,7 +87,7 @@ pub fn member_step(
         },
         _ => return None,
     };
-    Some(Errand::Command(DirectoryCommand::Operation(
+    Some(ReconcileTask::Command(DirectoryCommand::Operation(
         OperationStep::Report { id, group, report },
     )))
 }

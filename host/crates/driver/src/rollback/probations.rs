@@ -21,32 +21,32 @@ const FIRST_PAUSE: Duration = Duration::from_secs(3);
 
 /// A task for an upgrade's probation. The node reports the result to [`Probations::done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Errand {
+pub struct ProbationTask {
     pub group: GroupId,
     pub upgrade: Index,
-    pub duty: Duty,
+    pub duty: ProbationTaskKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Duty {
+pub enum ProbationTaskKind {
     /// Wait until the replica has applied all that is committed by now.
     Confirm,
     /// Roll back to the old code, which also ends the probation.
-    RollBack(Breach),
+    RollBack(ProbationFailure),
     /// Record the probation's result in the history.
     End(ProbationEnd),
 }
 
 /// Why an upgrade has failed its probation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Breach {
+pub enum ProbationFailure {
     Calls { failed: u64, calls: u64 },
     DormantTimer,
 }
 
 /// The error of a failed probation task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Setback {
+pub struct ProbationTaskError {
     /// Whether a retry would fail in the same way.
     pub is_final: bool,
     /// The message to record in the history.
@@ -96,7 +96,7 @@ enum Stage {
     Confirmed,
     /// The probation has failed, regardless of later successful calls.
     Broken {
-        breach: Breach,
+        breach: ProbationFailure,
         tries: u32,
         next_try: Duration,
     },
@@ -112,7 +112,7 @@ impl Probations {
         now: Now,
         directory: &DirectoryState,
         replica: impl Fn(GroupId) -> Option<Replica>,
-    ) -> Vec<Errand> {
+    ) -> Vec<ProbationTask> {
         self.cases.retain(|group, case| {
             let running = directory.histories.get(*group).and_then(running);
             case.has_errand || running.is_some_and(|(it, _)| it.index == case.upgrade)
@@ -135,7 +135,7 @@ impl Probations {
             let end = later(case.began(now, upgrade), terms.duration_ms);
             let duty = case.stage.poll(now, end, (upgrade, terms), &replica)?;
             case.has_errand = true;
-            Some(Errand {
+            Some(ProbationTask {
                 group: *group,
                 upgrade: upgrade.index,
                 duty,
@@ -145,16 +145,16 @@ impl Probations {
     }
 
     /// Records the result of a task.
-    pub fn done(&mut self, now: Now, errand: &Errand, result: Result<(), Setback>) {
+    pub fn done(&mut self, now: Now, errand: &ProbationTask, result: Result<(), ProbationTaskError>) {
         let Some(case) = self.cases.get_mut(&errand.group) else {
             return;
         };
         case.has_errand = false;
         match (&errand.duty, result, &mut case.stage) {
-            (Duty::Confirm, Ok(()), _) => case.stage = Stage::Confirmed,
-            (Duty::RollBack(_), Ok(()), _) => case.stage = Stage::RolledBack,
+            (ProbationTaskKind::Confirm, Ok(()), _) => case.stage = Stage::Confirmed,
+            (ProbationTaskKind::RollBack(_), Ok(()), _) => case.stage = Stage::RolledBack,
             (
-                Duty::RollBack(_),
+                ProbationTaskKind::RollBack(_),
                 Err(setback),
                 Stage::Broken {
                     tries, next_try, ..
@@ -190,7 +190,7 @@ impl Stage {
         end: u64,
         (upgrade, terms): (&Revision, &Probation),
         replica: &Replica,
-    ) -> Option<Duty> {
+    ) -> Option<ProbationTaskKind> {
         if matches!(self, Self::Watching | Self::Confirmed)
             && let Some(breach) = breach(upgrade, terms, replica)
         {
@@ -204,12 +204,12 @@ impl Stage {
         let is_owed = replica.next_timer.is_some_and(|due| due <= end);
         match self {
             Self::Watching | Self::Confirmed if now.time < end || is_owed => None,
-            Self::Watching => Some(Duty::Confirm),
-            Self::Confirmed => Some(Duty::End(ProbationEnd::Passed)),
+            Self::Watching => Some(ProbationTaskKind::Confirm),
+            Self::Confirmed => Some(ProbationTaskKind::End(ProbationEnd::Passed)),
             Self::Broken {
                 breach, next_try, ..
-            } => (now.uptime >= *next_try).then_some(Duty::RollBack(*breach)),
-            Self::Stuck(reason) => Some(Duty::End(ProbationEnd::Failed(reason.clone()))),
+            } => (now.uptime >= *next_try).then_some(ProbationTaskKind::RollBack(*breach)),
+            Self::Stuck(reason) => Some(ProbationTaskKind::End(ProbationEnd::Failed(reason.clone()))),
             Self::RolledBack => None,
         }
     }
@@ -219,13 +219,26 @@ fn running(history: &History) -> Option<(&Revision, &Probation)> {
     history.upgrade().zip(history.probation())
 }
 
-fn breach(upgrade: &Revision, terms: &Probation, replica: &Replica) -> Option<Breach> {
+fn breach(upgrade: &Revision, terms: &Probation, replica: &Replica) -> Option<ProbationFailure> {
     // A timer due at or after the upgrade's entry, such as `on_start`, cannot have been dormant before it. The history
     // records only the time at which the upgrade finished.
     let upgraded = replica.upgraded.unwrap_or(upgrade.time).max(1);
     if replica.made_dormant > 0 || replica.dormant_due >= upgraded {
-        return Some(Breach::DormantTimer);
+        return Some(ProbationFailure::DormantTimer);
     }
     let (failed, calls) = (replica.failed, replica.calls);
-    (terms.is_broken_by(failed, calls)).then_some(Breach::Calls { failed, calls })
+    (terms.is_broken_by(failed, calls)).then_some(ProbationFailure::Calls { failed, calls })
 }
+
+/// The former name of `ProbationFailure`.
+#[deprecated(note = "renamed to `ProbationFailure`")]
+pub use ProbationFailure as Breach;
+/// The former name of `ProbationTask`.
+#[deprecated(note = "renamed to `ProbationTask`")]
+pub use ProbationTask as Errand;
+/// The former name of `ProbationTaskError`.
+#[deprecated(note = "renamed to `ProbationTaskError`")]
+pub use ProbationTaskError as Setback;
+/// The former name of `ProbationTaskKind`.
+#[deprecated(note = "renamed to `ProbationTaskKind`")]
+pub use ProbationTaskKind as Duty;

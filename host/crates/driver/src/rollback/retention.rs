@@ -11,16 +11,16 @@ use crate::directory::{DirectoryState, History, HistoryStep, Release};
 const REPORTED_PARTS: u64 = 8;
 
 /// The revision snapshots on a node, by group and index, and whether the node has the subsequent log.
-pub type KeptHere = BTreeMap<(GroupId, Index), bool>;
+pub type LocalRevisions = BTreeMap<(GroupId, Index), bool>;
 
 /// A task to perform before the next poll, which requests it again if it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Chore {
+pub enum RetentionTask {
     /// [Resolve](super::revising::settle) the pending revision, unless a change is in progress.
     Settle(GroupId),
     Note(GroupId, HistoryStep),
     /// Measure this data, and report its size to [`Retention::measured`].
-    Measure(Stretch),
+    Measure(RetainedRange),
     /// Apply all that the directory has committed by now, and tell [`Retention::caught_up`].
     CatchUp,
     /// Remove the snapshot at this index, and release the retained log.
@@ -29,7 +29,7 @@ pub enum Chore {
 
 /// A part of an upgrade's rollback data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stretch {
+pub struct RetainedRange {
     pub group: GroupId,
     pub upgrade: Index,
     /// The index after which to measure entries, or `None` to measure the upgrade's snapshot and the entries after it.
@@ -68,8 +68,8 @@ impl Retention {
         time: u64,
         directory: &DirectoryState,
         replica: impl Fn(GroupId) -> Option<Replica>,
-        here: &KeptHere,
-    ) -> Vec<Chore> {
+        here: &LocalRevisions,
+    ) -> Vec<RetentionTask> {
         self.sizes.retain(|place, _| here.get(place) == Some(&true));
         self.unshared.retain(|place, _| here.contains_key(place));
         let mut chores = Vec::new();
@@ -89,7 +89,7 @@ impl Retention {
         chores
     }
 
-    pub fn measured(&mut self, stretch: Stretch, bytes: u64) {
+    pub fn measured(&mut self, stretch: RetainedRange, bytes: u64) {
         let size = self.sizes.entry((stretch.group, stretch.upgrade));
         let size = size.or_default();
         *size = (stretch.through, size.1.saturating_add(bytes));
@@ -104,21 +104,21 @@ impl Retention {
         self.has_caught_up = true;
     }
 
-    fn at_leader(&self, time: u64, group: GroupId, history: &History) -> Option<Chore> {
+    fn at_leader(&self, time: u64, group: GroupId, history: &History) -> Option<RetentionTask> {
         if history.pending.is_some() {
-            return Some(Chore::Settle(group));
+            return Some(RetentionTask::Settle(group));
         }
         let upgrade = history.upgrade()?;
         let is_over = time >= later(upgrade.time, self.max_ms) && history.probation().is_none();
-        is_over.then_some(Chore::Note(group, HistoryStep::Expire(upgrade.index)))
+        is_over.then_some(RetentionTask::Note(group, HistoryStep::Expire(upgrade.index)))
     }
 
     fn weigh(
         &self,
         (group, history): (GroupId, &History),
         applied: Index,
-        here: &KeptHere,
-    ) -> Vec<Chore> {
+        here: &LocalRevisions,
+    ) -> Vec<RetentionTask> {
         let kept = history.kept.filter(|it| it.released.is_none());
         let Some(kept) = kept.filter(|it| here.get(&(group, it.upgrade)) == Some(&true)) else {
             return Vec::new();
@@ -136,20 +136,20 @@ impl Retention {
             }
             _ => None,
         };
-        let stretch = Stretch {
+        let stretch = RetainedRange {
             group,
             upgrade,
             after,
             through,
         };
-        let measure = (after < Some(through)).then_some(Chore::Measure(stretch));
-        let note = step.map(|it| Chore::Note(group, it));
+        let measure = (after < Some(through)).then_some(RetentionTask::Measure(stretch));
+        let note = step.map(|it| RetentionTask::Note(group, it));
         note.into_iter().chain(measure).collect()
     }
 
     /// Removes the snapshots that are unneeded both before and after catching up with the directory. The directory
     /// records a revision before its entry is logged, but this node's copy may lag.
-    fn sweep(&mut self, directory: &DirectoryState, here: &KeptHere) -> Vec<Chore> {
+    fn sweep(&mut self, directory: &DirectoryState, here: &LocalRevisions) -> Vec<RetentionTask> {
         let is_wanted = |(group, index): (GroupId, Index)| {
             let history = directory.histories.get(group);
             history.is_some_and(|it| it.wants(index))
@@ -160,9 +160,19 @@ impl Retention {
         let (sure, doubted): (BTreeSet<_>, BTreeSet<_>) = useless
             .map(|(place, _)| *place)
             .partition(|place| self.has_caught_up && self.doubted.contains(place));
-        let catch_up = (!doubted.is_empty()).then_some(Chore::CatchUp);
+        let catch_up = (!doubted.is_empty()).then_some(RetentionTask::CatchUp);
         (self.doubted, self.has_caught_up) = (doubted, false);
-        let removals = sure.into_iter().map(|it| Chore::Remove(it.0, it.1));
+        let removals = sure.into_iter().map(|it| RetentionTask::Remove(it.0, it.1));
         removals.chain(catch_up).collect()
     }
 }
+
+/// The former name of `LocalRevisions`.
+#[deprecated(note = "renamed to `LocalRevisions`")]
+pub use LocalRevisions as KeptHere;
+/// The former name of `RetainedRange`.
+#[deprecated(note = "renamed to `RetainedRange`")]
+pub use RetainedRange as Stretch;
+/// The former name of `RetentionTask`.
+#[deprecated(note = "renamed to `RetentionTask`")]
+pub use RetentionTask as Chore;

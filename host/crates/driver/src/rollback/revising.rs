@@ -8,7 +8,7 @@ use crate::payload::Attachment;
 
 /// The result of proposing a revision's entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum ProposalOutcome {
     Succeeded(Index),
     /// The entry is not in the log, or has failed there.
     Refused,
@@ -17,12 +17,12 @@ pub enum Fate {
 
 /// An upgrade, restore or rollback that the leader is proposing.
 #[derive(Debug, Clone)]
-pub struct Revising {
+pub struct PendingRevision {
     revision: Revision,
     term: Option<Term>,
 }
 
-impl Revising {
+impl PendingRevision {
     /// Begins a revision in the group's `term`. The returned step must be recorded before the entry is proposed.
     pub fn begin(revision: Revision, term: Option<Term>) -> (Self, HistoryStep) {
         let step = HistoryStep::Begin(revision.clone());
@@ -36,15 +36,15 @@ impl Revising {
 
     /// Returns the step that records the result. Without one, the revision stays pending until it is
     /// [resolved](settle).
-    pub fn end(self, fate: Fate, time: u64) -> Option<HistoryStep> {
+    pub fn end(self, fate: ProposalOutcome, time: u64) -> Option<HistoryStep> {
         match fate {
-            Fate::Succeeded(index) => Some(HistoryStep::End(Revision {
+            ProposalOutcome::Succeeded(index) => Some(HistoryStep::End(Revision {
                 index,
                 time,
                 ..self.revision
             })),
-            Fate::Refused => Some(HistoryStep::Abandon(self.revision.index)),
-            Fate::Unknown => None,
+            ProposalOutcome::Refused => Some(HistoryStep::Abandon(self.revision.index)),
+            ProposalOutcome::Unknown => None,
         }
     }
 }
@@ -83,3 +83,10 @@ pub fn settle(
     let abandon = HistoryStep::Abandon(pending.index);
     release.into_iter().chain([abandon]).collect()
 }
+
+/// The former name of `PendingRevision`.
+#[deprecated(note = "renamed to `PendingRevision`")]
+pub use PendingRevision as Revising;
+/// The former name of `ProposalOutcome`.
+#[deprecated(note = "renamed to `ProposalOutcome`")]
+pub use ProposalOutcome as Fate;

@@ -6,11 +6,11 @@ use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
 
 use super::probations::{
-    AutomaticRollback, Breach, Duty, Errand, MAX_ERRANDS, MAX_TRIES, Probations, Setback,
+    AutomaticRollback, ProbationFailure, ProbationTaskKind, ProbationTask, MAX_ERRANDS, MAX_TRIES, Probations, ProbationTaskError,
 };
-use super::retention::{Chore, KeptHere, Retention, Stretch};
-use super::revising::{Fate, Revising, settle};
-use super::trials::{Trial, Trials, Tried};
+use super::retention::{RetentionTask, LocalRevisions, Retention, RetainedRange};
+use super::revising::{ProposalOutcome, PendingRevision, settle};
+use super::trials::{Trial, Trials, TrialResult};
 use super::*;
 use crate::directory::tests::create;
 use crate::directory::{
@@ -123,18 +123,18 @@ fn history(directory: &DirectoryState) -> &History {
     directory.histories.get(GROUP).unwrap()
 }
 
-fn errand(probations: &mut Probations, seconds: u64, replica: Replica) -> Option<Errand> {
+fn errand(probations: &mut Probations, seconds: u64, replica: Replica) -> Option<ProbationTask> {
     let errands = probations.poll(at(seconds), &upgraded(1), |_| Some(replica));
     errands.into_iter().next()
 }
 
-fn first_duty(seconds: u64, replica: Replica) -> Option<Duty> {
+fn first_duty(seconds: u64, replica: Replica) -> Option<ProbationTaskKind> {
     errand(&mut Probations::default(), seconds, replica).map(|it| it.duty)
 }
 
-fn setback(is_final: bool) -> Result<(), Setback> {
+fn setback(is_final: bool) -> Result<(), ProbationTaskError> {
     let reason = "no".into();
-    Err(Setback { is_final, reason })
+    Err(ProbationTaskError { is_final, reason })
 }
 
 #[test]
@@ -146,13 +146,13 @@ fn a_probation_fails_by_its_share_of_calls_or_by_one_dormant_timer() {
     };
     assert_eq!(first_duty(101, with(19, 19)), None);
     assert_eq!(first_duty(101, with(2, 20)), None);
-    let breach = Breach::Calls {
+    let breach = ProbationFailure::Calls {
         failed: 3,
         calls: 20,
     };
-    assert_eq!(first_duty(101, with(3, 20)), Some(Duty::RollBack(breach)));
+    assert_eq!(first_duty(101, with(3, 20)), Some(ProbationTaskKind::RollBack(breach)));
 
-    let dormant = Some(Duty::RollBack(Breach::DormantTimer));
+    let dormant = Some(ProbationTaskKind::RollBack(ProbationFailure::DormantTimer));
     assert_eq!(first_duty(101, BROKEN), dormant);
     let due = |seconds| Replica {
         dormant_due: seconds * SECOND,
@@ -204,13 +204,13 @@ fn a_probation_passes_only_when_all_that_was_due_within_it_is_applied() {
         (None, None)
     );
     for (caught_up, duty) in [
-        (LEADER, Duty::End(ProbationEnd::Passed)),
-        (BROKEN, Duty::RollBack(Breach::DormantTimer)),
+        (LEADER, ProbationTaskKind::End(ProbationEnd::Passed)),
+        (BROKEN, ProbationTaskKind::RollBack(ProbationFailure::DormantTimer)),
     ] {
         let mut probations = Probations::default();
         for result in [setback(false), Ok(())] {
             let confirm = errand(&mut probations, 160, LEADER).unwrap();
-            assert_eq!(confirm.duty, Duty::Confirm);
+            assert_eq!(confirm.duty, ProbationTaskKind::Confirm);
             assert_eq!(errand(&mut probations, 160, LEADER), None);
             probations.done(at(160), &confirm, result);
         }
@@ -227,7 +227,7 @@ fn a_probation_that_began_before_a_rewind_lasts_its_time_and_no_longer() {
         ..LEADER
     };
     let duties = [10, 69, 70].map(|it| errand(&mut probations, it, replica).map(|it| it.duty));
-    assert_eq!(duties, [None, None, Some(Duty::Confirm)]);
+    assert_eq!(duties, [None, None, Some(ProbationTaskKind::Confirm)]);
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn a_rollback_is_tried_again_ever_later_even_if_the_calls_get_better() {
     let end = (101..9999).find_map(|second| {
         let replica = if second == 101 { BROKEN } else { LEADER };
         let errand = errand(&mut probations, second, replica)?;
-        if let Duty::End(end) = errand.duty {
+        if let ProbationTaskKind::End(end) = errand.duty {
             return Some(end);
         }
         tries.push(second);
@@ -250,7 +250,7 @@ fn a_rollback_is_tried_again_ever_later_even_if_the_calls_get_better() {
 
 #[test]
 fn a_rollback_that_is_done_or_refused_is_not_tried_again() {
-    let failed = Duty::End(ProbationEnd::Failed("no".into()));
+    let failed = ProbationTaskKind::End(ProbationEnd::Failed("no".into()));
     for (result, next) in [(Ok(()), None), (setback(true), Some(failed))] {
         let mut probations = Probations::default();
         let first = errand(&mut probations, 101, BROKEN).unwrap();
@@ -299,33 +299,33 @@ fn an_automatic_rollback_shows_until_the_next_change_or_the_expiry() {
 fn each_way_is_closed_by_what_takes_its_means_away() {
     let closed = |step: HistoryStep| {
         let directory = after([step]);
-        [Way::Code, Way::Replay].map(|way| undoable(&directory, GROUP, way, Some(UPGRADE)).err())
+        [RollbackOption::Code, RollbackOption::Replay].map(|way| undoable(&directory, GROUP, way, Some(UPGRADE)).err())
     };
     let ended = |kind, plugins| closed(HistoryStep::End(revision(15, kind, plugins)));
     assert_eq!(closed(HistoryStep::Begin(restore())), [None, None]);
     assert_eq!(
         closed(HistoryStep::End(restore())),
-        [None, Some(Closed::Restored)]
+        [None, Some(RollbackUnavailable::Restored)]
     );
     assert_eq!(
         ended(RevisionKind::RollbackCode, (NEW, OLD)),
-        [Some(Closed::Undone), None]
+        [Some(RollbackUnavailable::Undone), None]
     );
     assert_eq!(ended(RevisionKind::Upgrade, (NEW, NEW)), [None, None]);
     assert_eq!(
         ended(RevisionKind::Upgrade, (NEW, OLD))[0],
-        Some(Closed::Superseded(15))
+        Some(RollbackUnavailable::Superseded(15))
     );
     assert_eq!(
         closed(HistoryStep::Expire(UPGRADE))[1],
-        Some(Closed::Expired)
+        Some(RollbackUnavailable::Expired)
     );
     assert!(overtakes_replay(Some(&Body::Rewind)) && !overtakes_replay(Some(&Body::Export)));
 }
 
 #[test]
 fn a_revision_is_proposed_in_its_own_term_and_stays_pending_while_in_doubt() {
-    let (revising, begin) = Revising::begin(restore(), Some(3));
+    let (revising, begin) = PendingRevision::begin(restore(), Some(3));
     assert_eq!(begin, HistoryStep::Begin(restore()));
     assert!(revising.may_propose(Some(3)) && !revising.may_propose(Some(5)));
     let end = |fate| revising.clone().end(fate, 7);
@@ -334,9 +334,9 @@ fn a_revision_is_proposed_in_its_own_term_and_stays_pending_while_in_doubt() {
         time: 7,
         ..restore()
     };
-    assert_eq!(end(Fate::Succeeded(17)), Some(HistoryStep::End(done)));
-    assert_eq!(end(Fate::Refused), Some(HistoryStep::Abandon(15)));
-    assert_eq!(end(Fate::Unknown), None);
+    assert_eq!(end(ProposalOutcome::Succeeded(17)), Some(HistoryStep::End(done)));
+    assert_eq!(end(ProposalOutcome::Refused), Some(HistoryStep::Abandon(15)));
+    assert_eq!(end(ProposalOutcome::Unknown), None);
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn a_restore_that_was_left_pending_closes_the_replay_only_if_it_may_have_happene
 fn the_leader_settles_first_and_lets_nothing_expire_early_or_on_probation() {
     let chores = |directory: &DirectoryState, seconds, replica| {
         let time = at(seconds).time;
-        Retention::new(60_000, 1000).poll(time, directory, |_| Some(replica), &KeptHere::new())
+        Retention::new(60_000, 1000).poll(time, directory, |_| Some(replica), &LocalRevisions::new())
     };
     let passed = HistoryStep::EndProbation(UPGRADE, ProbationEnd::Passed);
     let (over, changing) = (
@@ -384,27 +384,27 @@ fn the_leader_settles_first_and_lets_nothing_expire_early_or_on_probation() {
     assert_eq!(chores(&over, 160, FOLLOWER), []);
     assert_eq!(
         chores(&over, 160, LEADER),
-        [Chore::Note(GROUP, HistoryStep::Expire(UPGRADE))]
+        [RetentionTask::Note(GROUP, HistoryStep::Expire(UPGRADE))]
     );
-    assert_eq!(chores(&changing, 160, LEADER), [Chore::Settle(GROUP)]);
+    assert_eq!(chores(&changing, 160, LEADER), [RetentionTask::Settle(GROUP)]);
 }
 
 #[test]
 fn unshared_table_files_are_reported_but_do_not_exceed_the_setting() {
     let (directory, mut retention) = (upgraded(1), Retention::new(60_000, 1000));
     retention.measured_tables(GROUP, UPGRADE, 5000);
-    let here = KeptHere::from([((GROUP, UPGRADE), true)]);
+    let here = LocalRevisions::from([((GROUP, UPGRADE), true)]);
     let chores = retention.poll(0, &directory, |_| Some(FOLLOWER), &here);
     assert_eq!(
         chores[0],
-        Chore::Note(GROUP, HistoryStep::Measure(UPGRADE, 5000))
+        RetentionTask::Note(GROUP, HistoryStep::Measure(UPGRADE, 5000))
     );
 }
 
 #[test]
 fn each_entry_is_measured_once_and_the_directory_hears_of_large_steps() {
     let (mut directory, mut retention) = (upgraded(1), Retention::new(60_000, 1000));
-    let (here, mut last) = (KeptHere::from([((GROUP, UPGRADE), true)]), None);
+    let (here, mut last) = (LocalRevisions::from([((GROUP, UPGRADE), true)]), None);
     for (applied, more, step) in [
         (20, 800, Some(HistoryStep::Measure(UPGRADE, 800))),
         (21, 100, None),
@@ -421,7 +421,7 @@ fn each_entry_is_measured_once_and_the_directory_hears_of_large_steps() {
                 ..FOLLOWER
             })
         };
-        let stretch = Stretch {
+        let stretch = RetainedRange {
             group: GROUP,
             upgrade: UPGRADE,
             after: last.replace(applied),
@@ -429,10 +429,10 @@ fn each_entry_is_measured_once_and_the_directory_hears_of_large_steps() {
         };
         assert_eq!(
             retention.poll(0, &directory, replica, &here),
-            [Chore::Measure(stretch)]
+            [RetentionTask::Measure(stretch)]
         );
         retention.measured(stretch, more);
-        let wanted = Vec::from_iter(step.clone().map(|it| Chore::Note(GROUP, it)));
+        let wanted = Vec::from_iter(step.clone().map(|it| RetentionTask::Note(GROUP, it)));
         assert_eq!(retention.poll(0, &directory, replica, &here), wanted);
         step.into_iter()
             .for_each(|it| note(&mut directory, GROUP, it));
@@ -442,15 +442,15 @@ fn each_entry_is_measured_once_and_the_directory_hears_of_large_steps() {
 #[test]
 fn a_snapshot_goes_only_if_it_is_useless_before_and_after_catching_up() {
     let (mut retention, stale) = (Retention::new(60_000, 1000), upgraded(1));
-    let mut here = KeptHere::from([((GROUP, 5), true), ((GROUP, 15), true)]);
+    let mut here = LocalRevisions::from([((GROUP, 5), true), ((GROUP, 15), true)]);
     for _failed in 0..2 {
-        assert_eq!(retention.poll(0, &stale, |_| None, &here), [Chore::CatchUp]);
+        assert_eq!(retention.poll(0, &stale, |_| None, &here), [RetentionTask::CatchUp]);
     }
     retention.caught_up();
     here.insert((GROUP, UPGRADE), false);
     let current = after([HistoryStep::Begin(restore())]);
     let chores = retention.poll(0, &current, |_| None, &here);
-    assert_eq!(chores, [Chore::Remove(GROUP, 5), Chore::CatchUp]);
+    assert_eq!(chores, [RetentionTask::Remove(GROUP, 5), RetentionTask::CatchUp]);
 }
 
 #[test]
@@ -458,24 +458,24 @@ fn a_trial_counts_for_one_state_and_a_long_one_is_followed_by_a_rest() {
     let (directory, mut trials, seconds) = (upgraded(1), Trials::default(), Duration::from_secs);
     let of = |applied| Trial {
         group: GROUP,
-        way: Way::Code,
+        way: RollbackOption::Code,
         upgrade: UPGRADE,
         applied,
     };
     assert_eq!(trials.poll(seconds(0), &directory, of(20)), None);
-    trials.ended(seconds(1), seconds(1), of(20), Tried::Open);
+    trials.ended(seconds(1), seconds(1), of(20), TrialResult::Open);
     assert_eq!(
         trials.poll(seconds(99), &directory, of(20)),
-        Some(Tried::Open)
+        Some(TrialResult::Open)
     );
     assert_eq!(trials.poll(seconds(1), &directory, of(21)), None);
 
-    trials.ended(seconds(10), seconds(2), of(21), Tried::Open);
+    trials.ended(seconds(10), seconds(2), of(21), TrialResult::Open);
     assert_eq!(
         trials.poll(seconds(19), &directory, of(22)),
-        Some(Tried::Untried)
+        Some(TrialResult::Untried)
     );
     assert_eq!(trials.poll(seconds(20), &directory, of(22)), None);
-    trials.ended(seconds(20), seconds(0), of(22), Tried::Untried);
+    trials.ended(seconds(20), seconds(0), of(22), TrialResult::Untried);
     assert_eq!(trials.poll(seconds(20), &directory, of(22)), None);
 }

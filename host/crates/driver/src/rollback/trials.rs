@@ -6,7 +6,7 @@ use std::time::Duration;
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
-use super::ways::Way;
+use super::ways::RollbackOption;
 use crate::directory::DirectoryState;
 
 /// The trial duration above which a cooldown follows.
@@ -17,7 +17,7 @@ const REST_FACTOR: u32 = 5;
 
 /// The result of testing a rollback option.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tried {
+pub enum TrialResult {
     Open,
     /// The option is unavailable. The reason usually comes from the guest.
     Closed(String),
@@ -33,7 +33,7 @@ pub enum Tried {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trial {
     pub group: GroupId,
-    pub way: Way,
+    pub way: RollbackOption,
     pub upgrade: Index,
     pub applied: Index,
 }
@@ -41,13 +41,13 @@ pub struct Trial {
 /// The last trial of each rollback option on this node.
 #[derive(Debug, Default)]
 pub struct Trials {
-    last: BTreeMap<(GroupId, Way), Last>,
+    last: BTreeMap<(GroupId, RollbackOption), Last>,
 }
 
 #[derive(Debug)]
 struct Last {
     trial: Trial,
-    tried: Tried,
+    tried: TrialResult,
     rests_until: Duration,
 }
 
@@ -58,21 +58,21 @@ impl Trials {
         uptime: Duration,
         directory: &DirectoryState,
         trial: Trial,
-    ) -> Option<Tried> {
+    ) -> Option<TrialResult> {
         self.last.retain(|(group, _), last| {
             let kept = directory.histories.get(*group).and_then(|it| it.kept);
             kept.is_some_and(|it| it.upgrade == last.trial.upgrade)
         });
         let last = self.last.get(&(trial.group, trial.way))?;
         // A result is valid for one applied index: any command may produce a state that the old plugin cannot restore.
-        if last.trial == trial && last.tried != Tried::Untried {
+        if last.trial == trial && last.tried != TrialResult::Untried {
             return Some(last.tried.clone());
         }
-        (uptime < last.rests_until).then_some(Tried::Untried)
+        (uptime < last.rests_until).then_some(TrialResult::Untried)
     }
 
     /// Records the result of a trial that has just ended.
-    pub fn ended(&mut self, uptime: Duration, took: Duration, trial: Trial, tried: Tried) {
+    pub fn ended(&mut self, uptime: Duration, took: Duration, trial: Trial, tried: TrialResult) {
         let rests_until = match took > QUICK {
             true => uptime + took * REST_FACTOR,
             false => uptime,
@@ -85,3 +85,7 @@ impl Trials {
         self.last.insert((trial.group, trial.way), last);
     }
 }
+
+/// The former name of `TrialResult`.
+#[deprecated(note = "renamed to `TrialResult`")]
+pub use TrialResult as Tried;

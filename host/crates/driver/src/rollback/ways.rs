@@ -9,14 +9,14 @@ use crate::payload::Body;
 
 /// A rollback option for an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Way {
+pub enum RollbackOption {
     Code,
     Replay,
 }
 
 /// The reason why a rollback option is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Closed {
+pub enum RollbackUnavailable {
     #[error(
         "no upgrade is on record; records begin with the first one at which all nodes are up and know the feature history"
     )]
@@ -50,37 +50,37 @@ pub enum Closed {
 pub fn undoable(
     directory: &DirectoryState,
     group: GroupId,
-    way: Way,
+    way: RollbackOption,
     expected: Option<Index>,
-) -> Result<Revision, Closed> {
+) -> Result<Revision, RollbackUnavailable> {
     if !directory.uses(Feature::History) {
-        return Err(Closed::NoRecords);
+        return Err(RollbackUnavailable::NoRecords);
     }
     let found = directory.fsm_of(group).zip(directory.histories.get(group));
-    let ((name, _), history) = found.ok_or(Closed::NoUpgrade)?;
+    let ((name, _), history) = found.ok_or(RollbackUnavailable::NoUpgrade)?;
     let last = history
         .revisions
         .iter()
         .rfind(|it| it.from != it.to)
-        .ok_or(Closed::NoUpgrade)?;
+        .ok_or(RollbackUnavailable::NoUpgrade)?;
     let upgrade = match (history.upgrade(), last.kind, way) {
-        (Some(it), RevisionKind::Upgrade, _) | (Some(it), _, Way::Replay) => it,
-        (None, RevisionKind::Upgrade, _) => return Err(Closed::Expired),
-        _ => return Err(Closed::Undone),
+        (Some(it), RevisionKind::Upgrade, _) | (Some(it), _, RollbackOption::Replay) => it,
+        (None, RevisionKind::Upgrade, _) => return Err(RollbackUnavailable::Expired),
+        _ => return Err(RollbackUnavailable::Undone),
     };
     if expected.is_some_and(|it| it != upgrade.index) {
-        return Err(Closed::Superseded(upgrade.index));
+        return Err(RollbackUnavailable::Superseded(upgrade.index));
     }
     directory
         .check_upgrade(name, upgrade.from)
-        .map_err(Closed::Plugin)?;
+        .map_err(RollbackUnavailable::Plugin)?;
     match history.kept.and_then(|it| it.released) {
-        _ if way != Way::Replay => Ok(upgrade.clone()),
-        Some(Release::TooLarge) => Err(Closed::TooLarge),
-        Some(Release::OverQuota) => Err(Closed::OverQuota),
-        Some(Release::Restored) => Err(Closed::Restored),
+        _ if way != RollbackOption::Replay => Ok(upgrade.clone()),
+        Some(Release::TooLarge) => Err(RollbackUnavailable::TooLarge),
+        Some(Release::OverQuota) => Err(RollbackUnavailable::OverQuota),
+        Some(Release::Restored) => Err(RollbackUnavailable::Restored),
         None if directory.wants_plugin(&upgrade.to) => Ok(upgrade.clone()),
-        None => Err(Closed::Plugin(Refusal::UnknownPlugin {
+        None => Err(RollbackUnavailable::Plugin(Refusal::UnknownPlugin {
             plugin: upgrade.to,
         })),
     }

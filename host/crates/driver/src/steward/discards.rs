@@ -15,14 +15,14 @@ use coracle_proto::Instant;
 
 use crate::payload::Attachment;
 
-use super::{View, Wish};
+use super::{View, ReconcileAction};
 
 /// How long an unused upload is kept. Even the slowest restore logs its entry within this time, including a second
 /// restore from the same image while slow nodes still fetch it.
 const UPLOAD_REST: Duration = Duration::from_secs(20 * 60);
 
 /// Returns the actions that discard unneeded plugins and images.
-pub(super) fn unneeded(now: Instant, view: &View) -> Vec<Wish> {
+pub(super) fn unneeded(now: Instant, view: &View) -> Vec<ReconcileAction> {
     // Only a view of all groups shows which files the logs reference.
     if view.only.is_some() {
         return Vec::new();
@@ -37,6 +37,6 @@ pub(super) fn unneeded(now: Instant, view: &View) -> Vec<Wish> {
     };
     let stored = view.stored.iter();
     let gone = stored.filter(|(what, since)| goes(what, **since));
-    gone.map(|(&what, &since)| Wish::Discard { what, since })
+    gone.map(|(&what, &since)| ReconcileAction::Discard { what, since })
         .collect()
 }

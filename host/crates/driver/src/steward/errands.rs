@@ -11,7 +11,7 @@ use crate::directory::DirectoryCommand;
 use crate::operations::{MAX_MEMBERS, OperationId, OperationStep};
 use crate::recovery::RecoveryStep;
 
-use super::{Ended, Errand, Fetch, Wish};
+use super::{TaskOutcome, ReconcileTask, Fetch, ReconcileAction};
 
 /// The maximum number of concurrent membership changes. Each new member needs a full state transfer.
 const MAX_CHANGES: usize = 4;
@@ -70,35 +70,35 @@ enum Subject {
 }
 
 impl Subject {
-    fn of(errand: &Errand) -> Self {
+    fn of(errand: &ReconcileTask) -> Self {
         match errand {
-            Errand::ChangeMembers { group, .. } | Errand::HandOver { group, .. } => {
+            ReconcileTask::ChangeMembers { group, .. } | ReconcileTask::HandOver { group, .. } => {
                 Self::Members(*group)
             }
-            Errand::Epoch { group, .. } => Self::Epoch(*group),
-            Errand::Retire(group) | Errand::Command(DirectoryCommand::DropFsm { group }) => {
+            ReconcileTask::Epoch { group, .. } => Self::Epoch(*group),
+            ReconcileTask::Retire(group) | ReconcileTask::Command(DirectoryCommand::DropFsm { group }) => {
                 Self::Retirement(*group)
             }
-            Errand::Command(
+            ReconcileTask::Command(
                 DirectoryCommand::ReportMembers { group, .. }
                 | DirectoryCommand::Recovery(RecoveryStep::Finish { group, .. })
                 | DirectoryCommand::SetFsmPlugin { group, .. },
             ) => Self::Report(*group),
-            Errand::Operation { group, .. }
-            | Errand::Command(DirectoryCommand::Operation(
+            ReconcileTask::Operation { group, .. }
+            | ReconcileTask::Command(DirectoryCommand::Operation(
                 OperationStep::Report { group, .. } | OperationStep::Retire { group },
             )) => Self::Participant(*group),
-            Errand::Command(DirectoryCommand::Operation(
+            ReconcileTask::Command(DirectoryCommand::Operation(
                 OperationStep::Create { id, .. } | OperationStep::Expire { id, .. },
             )) => Self::Coordinator(*id),
-            Errand::Command(_) => Self::Nodes,
-            Errand::Fetch { what, .. } => match what {
+            ReconcileTask::Command(_) => Self::Nodes,
+            ReconcileTask::Fetch { what, .. } => match what {
                 Fetch::Plugin { group, .. } => Self::Plugin(*group),
                 Fetch::Image { group, .. } => Self::Image(*group),
                 Fetch::Snapshot { group, .. } => Self::Snapshot(*group),
                 Fetch::AuthorityKey => Self::AuthorityKey,
             },
-            Errand::TellAddress { .. } => Self::Address,
+            ReconcileTask::TellAddress { .. } => Self::Address,
         }
     }
 
@@ -132,7 +132,7 @@ impl Subject {
 }
 
 /// Returns the group that a task concerns, if any.
-pub(super) fn group_of(errand: &Errand) -> Option<GroupId> {
+pub(super) fn group_of(errand: &ReconcileTask) -> Option<GroupId> {
     match Subject::of(errand) {
         Subject::Members(group)
         | Subject::Retirement(group)
@@ -157,8 +157,8 @@ pub(super) struct Errands {
 
 impl Errands {
     /// Records finished tasks, and clears expired delays.
-    pub(super) fn note(&mut self, now: Instant, ended: &[Ended]) {
-        for Ended { errand, done } in ended {
+    pub(super) fn note(&mut self, now: Instant, ended: &[TaskOutcome]) {
+        for TaskOutcome { errand, done } in ended {
             let subject = Subject::of(errand);
             if self.under_way.remove(&subject) {
                 self.resting.insert(subject, now + subject.pause(*done));
@@ -168,19 +168,19 @@ impl Errands {
     }
 
     /// Returns true if the action may start now, and if so records it as started.
-    pub(super) fn admit(&mut self, now: Instant, wish: &Wish) -> bool {
+    pub(super) fn admit(&mut self, now: Instant, wish: &ReconcileAction) -> bool {
         match wish {
-            Wish::Begin(errand) => {
+            ReconcileAction::Begin(errand) => {
                 let subject = Subject::of(errand);
                 !self.resting.contains_key(&subject)
                     && self.has_room(subject)
                     && self.under_way.insert(subject)
             }
-            Wish::Retry(group) => self.admit_after_pause(now, Subject::Room(*group)),
-            Wish::Tell(Event::InquireMembership { group, .. }) => {
+            ReconcileAction::Retry(group) => self.admit_after_pause(now, Subject::Room(*group)),
+            ReconcileAction::Tell(Event::InquireMembership { group, .. }) => {
                 self.admit_after_pause(now, Subject::Inquiry(*group))
             }
-            Wish::Tell(_) | Wish::Disconnect(_) | Wish::Stop(_) | Wish::Discard { .. } => true,
+            ReconcileAction::Tell(_) | ReconcileAction::Disconnect(_) | ReconcileAction::Stop(_) | ReconcileAction::Discard { .. } => true,
         }
     }
 

@@ -13,7 +13,7 @@ use crate::Event;
 use crate::directory::DirectoryState;
 use crate::operations::Operation;
 
-use super::{View, Wish, errands};
+use super::{View, ReconcileAction, errands};
 
 /// The interval between scans when nothing changes.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -43,7 +43,7 @@ pub(super) struct Focus {
 }
 
 impl Focus {
-    /// See [`Steward::focus`](super::Steward::focus).
+    /// See [`Reconciler::focus`](super::Reconciler::focus).
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -69,7 +69,7 @@ impl Focus {
     }
 
     /// Records the groups of all of a turn's actions, including deferred ones.
-    pub(super) fn wanted(&mut self, wishes: &[Wish]) {
+    pub(super) fn wanted(&mut self, wishes: &[ReconcileAction]) {
         self.groups = wishes.iter().filter_map(group_of).collect();
     }
 
@@ -106,13 +106,13 @@ impl Focus {
     }
 }
 
-fn group_of(wish: &Wish) -> Option<GroupId> {
+fn group_of(wish: &ReconcileAction) -> Option<GroupId> {
     match wish {
-        Wish::Tell(
+        ReconcileAction::Tell(
             Event::Host { group, .. } | Event::Remove { group, .. } | Event::Recover { group, .. },
         )
-        | Wish::Retry(group) => Some(*group),
-        Wish::Begin(errand) => errands::group_of(errand),
-        Wish::Tell(_) | Wish::Disconnect(_) | Wish::Stop(_) | Wish::Discard { .. } => None,
+        | ReconcileAction::Retry(group) => Some(*group),
+        ReconcileAction::Begin(errand) => errands::group_of(errand),
+        ReconcileAction::Tell(_) | ReconcileAction::Disconnect(_) | ReconcileAction::Stop(_) | ReconcileAction::Discard { .. } => None,
     }
 }

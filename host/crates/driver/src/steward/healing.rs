@@ -11,7 +11,7 @@ use coracle_proto::{GroupId, Index, Instant, NodeId};
 use crate::directory::NodeRole;
 use crate::fsm::{WorkerState, WorkerStatus};
 
-use super::{Ended, Errand, Fetch, Peer, View, Wish};
+use super::{TaskOutcome, ReconcileTask, Fetch, Peer, View, ReconcileAction};
 
 /// The initial backoff between attempts to repair a halted worker. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ struct Hopeless {
 
 impl Healing {
     /// Returns the actions that repair stalled workers.
-    pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
+    pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<ReconcileAction> {
         self.note(now, view);
         let workers = view.workers.values();
         let (before, behind): (Vec<_>, Vec<_>) =
@@ -56,8 +56,8 @@ impl Healing {
 
     /// Records finished fetches, and forgets the groups that have recovered.
     fn note(&mut self, now: Instant, view: &View) {
-        for Ended { errand, done } in &view.ended {
-            let Errand::Fetch { what, .. } = errand else {
+        for TaskOutcome { errand, done } in &view.ended {
+            let ReconcileTask::Fetch { what, .. } = errand else {
                 continue;
             };
             match what {
@@ -123,10 +123,10 @@ impl Healing {
         hopeless.is_some_and(|it| it.until > now && it.commit == commit(view, group))
     }
 
-    fn heal(&self, now: Instant, view: &View, worker: &WorkerStatus) -> Vec<Wish> {
+    fn heal(&self, now: Instant, view: &View, worker: &WorkerStatus) -> Vec<ReconcileAction> {
         let group = worker.group;
         let needed: Vec<_> = match &worker.state {
-            WorkerState::WaitingForRoom { .. } => return vec![Wish::Retry(group)],
+            WorkerState::WaitingForRoom { .. } => return vec![ReconcileAction::Retry(group)],
             // If no node has the plugin any more, they all have snapshots after the entry that references it.
             WorkerState::WaitingForPlugin { plugin } => {
                 let (plugin, at_least) = (*plugin, worker.applied + 1);
@@ -160,7 +160,7 @@ impl Healing {
         let from = sources(view, group);
         let fetch = |what| {
             let from = from.clone();
-            Wish::Begin(Errand::Fetch { what, from })
+            ReconcileAction::Begin(ReconcileTask::Fetch { what, from })
         };
         needed.into_iter().map(fetch).collect()
     }

@@ -8,11 +8,11 @@ use crate::fsm::WorkerState;
 use crate::{Event, GroupStatus, Stranger};
 
 use super::members::first_epoch;
-use super::{Steward, StewardConfig, View, Wish};
+use super::{Reconciler, ReconcilerConfig, View, ReconcileAction};
 
-impl Steward {
+impl Reconciler {
     /// Returns the actions that host new fsms, or resupply a first entry that a leader lost in a restart.
-    pub(super) fn begun(&self, view: &View) -> Vec<Wish> {
+    pub(super) fn begun(&self, view: &View) -> Vec<ReconcileAction> {
         let epoch = first_epoch(view, self.config.epoch);
         let fsms = view.fsms().into_iter();
         let wanted = fsms.filter(|fsm| match view.groups.get(&fsm.group) {
@@ -27,13 +27,13 @@ impl Steward {
 
     /// Returns the actions that host replicas which a leader has added and contacted. An unhosted replica is reported
     /// again while its leader keeps sending messages.
-    pub(super) fn welcomed(&self, view: &View) -> Vec<Wish> {
+    pub(super) fn welcomed(&self, view: &View) -> Vec<ReconcileAction> {
         let strangers = view.strangers.iter();
         let welcome = |stranger| self.welcome(&view.directory.1, stranger);
         strangers.filter_map(welcome).collect()
     }
 
-    fn welcome(&self, directory: &DirectoryState, stranger: &Stranger) -> Option<Wish> {
+    fn welcome(&self, directory: &DirectoryState, stranger: &Stranger) -> Option<ReconcileAction> {
         let Stranger { group, replica, .. } = *stranger;
         if replica.node != self.config.node {
             return None;
@@ -49,7 +49,7 @@ impl Steward {
             .then(|| self.host(directory, fsm, replica.born, self.config.epoch))
     }
 
-    fn host(&self, directory: &DirectoryState, fsm: &Fsm, born: Index, epoch: u32) -> Wish {
+    fn host(&self, directory: &DirectoryState, fsm: &Fsm, born: Index, epoch: u32) -> ReconcileAction {
         let founders = if born == 0 { &fsm.nodes[..] } else { &[] };
         host(
             fsm.group,
@@ -63,7 +63,7 @@ impl Steward {
 }
 
 /// Returns the actions that permanently remove replicas.
-pub(super) fn ended(view: &View) -> Vec<Wish> {
+pub(super) fn ended(view: &View) -> Vec<ReconcileAction> {
     let (index, directory) = &view.directory;
     let groups = view.groups.values();
     let gone = groups.filter(|status| match directory.fsm_of(status.group) {
@@ -75,13 +75,13 @@ pub(super) fn ended(view: &View) -> Vec<Wish> {
 }
 
 /// Inquiries for replicas that are not wanted, and whose addition is not known to be committed.
-pub(super) fn inquiries(view: &View) -> impl Iterator<Item = Wish> {
+pub(super) fn inquiries(view: &View) -> impl Iterator<Item = ReconcileAction> {
     view.groups
         .values()
         .filter_map(|status| inquiry(&view.directory.1, status))
 }
 
-fn inquiry(directory: &DirectoryState, status: &GroupStatus) -> Option<Wish> {
+fn inquiry(directory: &DirectoryState, status: &GroupStatus) -> Option<ReconcileAction> {
     let (group, own) = (status.group, status.raft.id);
     let (_, fsm) = directory.fsm_of(status.group)?;
     let reported = fsm.members.as_ref();
@@ -102,11 +102,11 @@ fn inquiry(directory: &DirectoryState, status: &GroupStatus) -> Option<Wish> {
         None => Vec::from_iter(fsm.nodes.iter().map(|&node| ReplicaId { node, born: 0 })),
     };
     voters.retain(|voter| voter.node != own.node);
-    Some(Wish::Tell(Event::InquireMembership { group, voters }))
+    Some(ReconcileAction::Tell(Event::InquireMembership { group, voters }))
 }
 
-fn remove(status: &GroupStatus) -> Wish {
-    Wish::Tell(Event::Remove {
+fn remove(status: &GroupStatus) -> ReconcileAction {
+    ReconcileAction::Tell(Event::Remove {
         group: status.group,
         born: status.raft.id.born,
         configuration: status.raft.configuration.index,
@@ -119,8 +119,8 @@ fn host(
     founders: &[NodeId],
     base: Index,
     create: Option<MachineSpec>,
-) -> Wish {
-    Wish::Tell(Event::Host {
+) -> ReconcileAction {
+    ReconcileAction::Tell(Event::Host {
         group,
         born,
         configuration: Configuration::initial(founders.iter().copied()),
@@ -130,7 +130,7 @@ fn host(
 }
 
 /// Returns the machine for the first entry of the fsm's log.
-fn spec(config: &StewardConfig, directory: &DirectoryState, fsm: &Fsm, epoch: u32) -> MachineSpec {
+fn spec(config: &ReconcilerConfig, directory: &DirectoryState, fsm: &Fsm, epoch: u32) -> MachineSpec {
     MachineSpec {
         plugin: fsm.plugin,
         config: fsm.config.clone(),

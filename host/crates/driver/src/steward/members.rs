@@ -7,13 +7,13 @@ use crate::directory::{DirectoryCommand, Fsm, GroupMembers, Wanted};
 use crate::fsm::WorkerState;
 
 use super::plan::{Step, next_step};
-use super::{Errand, Peer, View, Wish, command, moves};
+use super::{ReconcileTask, Peer, View, ReconcileAction, command, moves};
 
 /// The number of full voters that can repair each other, so that a removal needs no prior verification.
 const AMPLE_COPIES: usize = 3;
 
 /// Returns the actions for the fsms that this node leads. Of competing actions for a group, only the first runs.
-pub(super) fn led(view: &View) -> Vec<Wish> {
+pub(super) fn led(view: &View) -> Vec<ReconcileAction> {
     let mut wishes = Vec::new();
     let epoch = common_epoch(view);
     for fsm in view.fsms() {
@@ -59,7 +59,7 @@ pub(super) fn led(view: &View) -> Vec<Wish> {
 }
 
 /// Returns the next step towards the `wanted` members, if this node leads the group.
-pub(super) fn changed(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
+pub(super) fn changed(status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
     let group = status.group;
     if status.raft.role != Role::Leader || status.raft.commit == 0 {
         return None;
@@ -67,14 +67,14 @@ pub(super) fn changed(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
     match next_step(&status.raft, wanted) {
         // This replica may be new, and the others the only ones that have the state and the plugin.
         Step::Change(change) if removes(&change) && !has_applied_configuration(status) => None,
-        Step::Change(change) => Some(Wish::Begin(Errand::ChangeMembers { group, change })),
-        Step::HandOver(to) => Some(Wish::Begin(Errand::HandOver { group, to })),
+        Step::Change(change) => Some(ReconcileAction::Begin(ReconcileTask::ChangeMembers { group, change })),
+        Step::HandOver(to) => Some(ReconcileAction::Begin(ReconcileTask::HandOver { group, to })),
         Step::Done | Step::Wait => None,
     }
 }
 
-fn promotes(wish: &Wish) -> bool {
-    let Wish::Begin(Errand::ChangeMembers { change, .. }) = wish else {
+fn promotes(wish: &ReconcileAction) -> bool {
+    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = wish else {
         return false;
     };
     let mut changes = change.changes.iter();
@@ -111,8 +111,8 @@ fn grown(status: &GroupStatus, wanted: &Wanted) -> Option<Wanted> {
 /// Returns true if an action removes a replica that may be the only intact one.
 ///
 /// A witness has no state, and an operator who removes an unreachable node has given up that node's state.
-fn deletes(view: &View, status: &GroupStatus, wish: &Wish) -> bool {
-    let Wish::Begin(Errand::ChangeMembers { change, .. }) = wish else {
+fn deletes(view: &View, status: &GroupStatus, wish: &ReconcileAction) -> bool {
+    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = wish else {
         return false;
     };
     let witnesses = &status.raft.configuration.witnesses;
@@ -153,17 +153,17 @@ fn has_applied_configuration(status: &GroupStatus) -> bool {
 }
 
 /// Returns the next step of a removal: first retire the fsm in its own log, then drop it from the directory.
-fn retire(view: &View, group: GroupId) -> Wish {
+fn retire(view: &View, group: GroupId) -> ReconcileAction {
     let worker = view.workers.get(&group);
     match worker.is_some_and(|worker| worker.state == WorkerState::Retired) {
         true => command(DirectoryCommand::DropFsm { group }),
-        false => Wish::Begin(Errand::Retire(group)),
+        false => ReconcileAction::Begin(ReconcileTask::Retire(group)),
     }
 }
 
 /// Returns the command that updates the directory's copy of the members, which listings and node removals use. The
 /// directory already knows the initial members.
-fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<Wish> {
+fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<ReconcileAction> {
     let raft = &status.raft;
     let configuration = &raft.configuration;
     let known = fsm.members.as_ref().map_or(0, |members| members.index);
@@ -178,7 +178,7 @@ fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<Wish> {
 }
 
 /// Returns the command that updates the directory if the group's log has changed the plugin.
-fn upgraded(view: &View, fsm: &Fsm) -> Option<Wish> {
+fn upgraded(view: &View, fsm: &Fsm) -> Option<ReconcileAction> {
     let spec = view.workers.get(&fsm.group)?.spec.as_ref()?;
     let report = DirectoryCommand::SetFsmPlugin {
         group: fsm.group,
@@ -215,9 +215,9 @@ fn common_epoch_with(view: &View, assumed: u32) -> u32 {
 }
 
 /// Returns the action that moves a running fsm to `epoch`, if it uses an older one.
-fn aged(view: &View, group: GroupId, epoch: u32) -> Option<Wish> {
+fn aged(view: &View, group: GroupId, epoch: u32) -> Option<ReconcileAction> {
     let worker = view.workers.get(&group)?;
     let older = worker.spec.as_ref()?.epoch < epoch;
     let runs = worker.state == WorkerState::Running;
-    (older && runs).then_some(Wish::Begin(Errand::Epoch { group, epoch }))
+    (older && runs).then_some(ReconcileAction::Begin(ReconcileTask::Epoch { group, epoch }))
 }

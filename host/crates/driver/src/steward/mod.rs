@@ -1,15 +1,15 @@
 //! The reconciler of a node: decides which groups the node hosts, their members, and what to fetch from peers.
 //!
 //! The directory (group 0) holds the desired state. The steward on each node compares that with the observed state, and
-//! returns the next actions as [`Wish`]es. It has no thread, clock or randomness, so the host and the simulator make
+//! returns the next actions as [`ReconcileAction`]es. It has no thread, clock or randomness, so the host and the simulator make
 //! the same decisions.
 //!
 //! The caller runs this loop:
 //!
-//! 1. Capture a [`View`], in the order of its fields, and call [`Steward::turn`]. The view may be limited to the
-//!    groups that [`Steward::focus`] returns.
-//! 2. Perform the actions in order. Run each [`Errand`] in the background, and report its result in [`View::ended`].
-//! 3. Wait until [`Steward::deadline`], or until a task finishes, a leader contacts an unhosted replica, group 0
+//! 1. Capture a [`View`], in the order of its fields, and call [`Reconciler::turn`]. The view may be limited to the
+//!    groups that [`Reconciler::focus`] returns.
+//! 2. Perform the actions in order. Run each [`ReconcileTask`] in the background, and report its result in [`View::ended`].
+//! 3. Wait until [`Reconciler::deadline`], or until a task finishes, a leader contacts an unhosted replica, group 0
 //!    applies an entry, or a group changes its leader or configuration.
 //!
 //! For example, node 4 has joined a cluster of three, and an fsm runs in group 9, which node 1 leads:
@@ -59,13 +59,13 @@ use operations::Coordinator;
 pub use members::leaves_few_copies;
 pub use nodes::has_left;
 pub use plan::is_active;
-pub use spread::{Led, Move, spread};
-pub use view::{Ended, Peer, View};
-pub use wish::{Errand, Fetch, Stop, Wish};
+pub use spread::{LedGroup, Move, spread};
+pub use view::{TaskOutcome, Peer, View};
+pub use wish::{ReconcileTask, Fetch, Stop, ReconcileAction};
 
 /// The settings of a steward, fixed at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StewardConfig {
+pub struct ReconcilerConfig {
     pub node: NodeId,
     /// Group 0's applied index before the restart, or 0 on the first start. The directory is not trusted until it
     /// reaches this index again, because the node has already acted on newer states.
@@ -93,8 +93,8 @@ pub struct Address {
 
 /// Reconciles one node with the directory. See the [module](self).
 #[derive(Debug)]
-pub struct Steward {
-    config: StewardConfig,
+pub struct Reconciler {
+    config: ReconcilerConfig,
     errands: Errands,
     focus: Focus,
     healing: Healing,
@@ -103,9 +103,9 @@ pub struct Steward {
     deadline: Instant,
 }
 
-impl Steward {
+impl Reconciler {
     /// Creates the steward of a starting node.
-    pub fn new(config: StewardConfig) -> Self {
+    pub fn new(config: ReconcilerConfig) -> Self {
         Self {
             nodes: Nodes::new(config.moved.clone()),
             config,
@@ -126,7 +126,7 @@ impl Steward {
         now: Instant,
         directory: Arc<DirectoryState>,
         changed: impl IntoIterator<Item = GroupId>,
-        ended: &[Ended],
+        ended: &[TaskOutcome],
     ) -> Option<BTreeSet<GroupId>> {
         let ended = ended.iter().filter_map(|it| errands::group_of(&it.errand));
         self.focus
@@ -134,7 +134,7 @@ impl Steward {
     }
 
     /// Returns the actions that `view` calls for, in the order in which to perform them.
-    pub fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
+    pub fn turn(&mut self, now: Instant, view: &View) -> Vec<ReconcileAction> {
         self.errands.note(now, &view.ended);
         let mut wishes = Vec::new();
         wishes.extend(nodes::refused(view));
@@ -189,6 +189,25 @@ impl Steward {
     }
 }
 
-fn command(command: DirectoryCommand) -> Wish {
-    Wish::Begin(Errand::Command(command))
+fn command(command: DirectoryCommand) -> ReconcileAction {
+    ReconcileAction::Begin(ReconcileTask::Command(command))
 }
+
+/// The former name of `LedGroup`.
+#[deprecated(note = "renamed to `LedGroup`")]
+pub use LedGroup as Led;
+/// The former name of `ReconcileAction`.
+#[deprecated(note = "renamed to `ReconcileAction`")]
+pub use ReconcileAction as Wish;
+/// The former name of `ReconcileTask`.
+#[deprecated(note = "renamed to `ReconcileTask`")]
+pub use ReconcileTask as Errand;
+/// The former name of `Reconciler`.
+#[deprecated(note = "renamed to `Reconciler`")]
+pub use Reconciler as Steward;
+/// The former name of `ReconcilerConfig`.
+#[deprecated(note = "renamed to `ReconcilerConfig`")]
+pub use ReconcilerConfig as StewardConfig;
+/// The former name of `TaskOutcome`.
+#[deprecated(note = "renamed to `TaskOutcome`")]
+pub use TaskOutcome as Ended;

@@ -9,14 +9,14 @@ use coracle_proto::{Change, GroupId, NodeId, Role, Status};
 
 use super::members::changed;
 use super::plan::has_caught_up;
-use super::{Errand, Peer, View, Wish};
+use super::{ReconcileTask, Peer, View, ReconcileAction};
 use crate::GroupStatus;
 use crate::directory::{GroupMembers, Wanted};
 
 /// Like [`changed`], for an fsm with a number of replicas.
-pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
+pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
     let wish = hand_over(status, wanted).or_else(|| changed(status, wanted))?;
-    let Wish::Begin(Errand::ChangeMembers { change, .. }) = &wish else {
+    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = &wish else {
         return Some(wish);
     };
     let is_safe = is_reported(view, status.group, &status.raft)
@@ -53,13 +53,13 @@ pub(super) fn under_way(view: &View) -> Vec<GroupId> {
 }
 
 /// Transfers leadership from a departing leader to a remaining voter, so that one change can swap in the successor.
-fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
+fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
     if wanted.voters.contains(&status.raft.id.node) {
         return None;
     }
     let mut staying = GroupMembers::of(&status.raft.configuration).nodes();
     staying.voters.retain(|it| wanted.voters.contains(it));
-    changed(status, &staying).filter(|it| matches!(it, Wish::Begin(Errand::HandOver { .. })))
+    changed(status, &staying).filter(|it| matches!(it, ReconcileAction::Begin(ReconcileTask::HandOver { .. })))
 }
 
 /// Returns true if `changes` promote only up-to-date replicas, and remove no vote before its successor has one.

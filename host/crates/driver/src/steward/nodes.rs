@@ -14,7 +14,7 @@ use crate::{Event, GroupStatus};
 use super::orphans::Orphans;
 use super::plan::has_caught_up;
 use super::since::Since;
-use super::{Address, Errand, Fetch, Peer, StewardConfig, Stop, View, Wish, command, members};
+use super::{Address, ReconcileTask, Fetch, Peer, ReconcilerConfig, Stop, View, ReconcileAction, command, members};
 
 /// How long a learner must keep up before it is promoted.
 const STABLE_FOR: Duration = Duration::from_secs(2);
@@ -55,14 +55,14 @@ impl Nodes {
 
     /// Returns the task that announces this node's new address. It must not depend on the directory, which peers cannot
     /// replicate to this node until they know the address.
-    pub(super) fn tell_address(&self, view: &View) -> Option<Wish> {
+    pub(super) fn tell_address(&self, view: &View) -> Option<ReconcileAction> {
         let to = view.peers.keys().copied().collect();
         let quic = self.moved.as_ref()?.quic.clone();
-        Some(Wish::Begin(Errand::TellAddress { to, quic }))
+        Some(ReconcileAction::Begin(ReconcileTask::TellAddress { to, quic }))
     }
 
     /// Returns the actions of a member of group 0. The directory must be trusted.
-    pub(super) fn turn(&mut self, now: Instant, config: &StewardConfig, view: &View) -> Vec<Wish> {
+    pub(super) fn turn(&mut self, now: Instant, config: &ReconcilerConfig, view: &View) -> Vec<ReconcileAction> {
         let directory = &*view.directory.1;
         let Some(system) = view.groups.get(&GroupId::SYSTEM) else {
             return Vec::new();
@@ -84,10 +84,10 @@ impl Nodes {
     fn duty(
         &mut self,
         now: Instant,
-        config: &StewardConfig,
+        config: &ReconcilerConfig,
         view: &View,
         system: &GroupStatus,
-    ) -> Option<Wish> {
+    ) -> Option<ReconcileAction> {
         let directory = &*view.directory.1;
         if directory.members.nodes.is_empty() {
             return Some(command(DirectoryCommand::FoundCluster {
@@ -160,11 +160,11 @@ impl Nodes {
     }
 
     /// Returns the action that applies this node's election priority, if the directory has changed it.
-    fn own_priority(&mut self, node: NodeId, directory: &DirectoryState) -> Option<Wish> {
+    fn own_priority(&mut self, node: NodeId, directory: &DirectoryState) -> Option<ReconcileAction> {
         let priority = directory.members.nodes.get(&node)?.priority;
         let changed = priority != self.priority;
         self.priority = priority;
-        changed.then_some(Wish::Tell(Event::SetPriority(priority)))
+        changed.then_some(ReconcileAction::Tell(Event::SetPriority(priority)))
     }
 
     /// Returns the command that updates this node's address in the directory.
@@ -173,7 +173,7 @@ impl Nodes {
         node: NodeId,
         directory: &DirectoryState,
         system: &GroupStatus,
-    ) -> Option<Wish> {
+    ) -> Option<ReconcileAction> {
         let nodes = &directory.members.nodes;
         let known = nodes.get(&node)?;
         let Address { mut quic, http } = self.moved.clone()?;
@@ -220,10 +220,10 @@ pub fn has_left(
 
 /// Stops this node if a peer refuses it as removed. A node that was removed while down cannot learn this from the
 /// directory, which it no longer receives.
-pub(super) fn refused(view: &View) -> Option<Wish> {
+pub(super) fn refused(view: &View) -> Option<ReconcileAction> {
     let mut peers = view.peers.iter();
     let refusing = peers.find(|(_, peer)| **peer == Peer::RefusesRemoved);
-    refusing.map(|(by, _)| Wish::Stop(Stop::RefusedBy(*by)))
+    refusing.map(|(by, _)| ReconcileAction::Stop(Stop::RefusedBy(*by)))
 }
 
 /// Returns a leaving node on which no fsm's group depends any more.
@@ -242,7 +242,7 @@ fn departed(directory: &DirectoryState) -> Option<NodeId> {
 /// Returns the task that fetches the certificate authority's key, which any potential leader of group 0 needs to admit
 /// nodes. This includes witnesses, which run group 0 in full. Voters are asked first, but a former voter may have the
 /// only copy.
-fn lacks_authority(node: NodeId, view: &View) -> Option<Wish> {
+fn lacks_authority(node: NodeId, view: &View) -> Option<ReconcileAction> {
     let nodes = &view.directory.1.members.nodes;
     let votes = |node: &NodeId| {
         nodes
@@ -253,18 +253,18 @@ fn lacks_authority(node: NodeId, view: &View) -> Option<Wish> {
     from.sort_by_key(|it| !votes(it));
     let what = Fetch::AuthorityKey;
     let wanted = view.lacks_authority && votes(&node);
-    wanted.then_some(Wish::Begin(Errand::Fetch { what, from }))
+    wanted.then_some(ReconcileAction::Begin(ReconcileTask::Fetch { what, from }))
 }
 
 /// Stops this node if it has left. Otherwise disconnects the peers that have left, which notifies them.
-fn parted(own: NodeId, view: &View) -> Vec<Wish> {
+fn parted(own: NodeId, view: &View) -> Vec<ReconcileAction> {
     let Some(system) = view.workers.get(&GroupId::SYSTEM) else {
         return Vec::new();
     };
     let left = |node: &NodeId| has_left(*node, &view.directory, system);
     if left(&own) {
-        return vec![Wish::Stop(Stop::Removed)];
+        return vec![ReconcileAction::Stop(Stop::Removed)];
     }
     let gone = view.peers.keys().copied().filter(left);
-    gone.map(Wish::Disconnect).collect()
+    gone.map(ReconcileAction::Disconnect).collect()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle_proto::{GroupId, Instant, Role};
 
-use super::{View, Wish, command};
+use super::{View, ReconcileAction, command};
 use crate::directory::DirectoryCommand;
 use crate::features::Feature;
 use crate::fsm::WorkerState;
@@ -21,7 +21,7 @@ pub(super) struct Coordinator {
 }
 
 impl Coordinator {
-    pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
+    pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<ReconcileAction> {
         let (before, mut wishes) = (std::mem::take(&mut self.since), Vec::new());
         let active = view.directory.1.active_operations();
         for operation in active.filter(|operation| operation.phase == OperationPhase::Preparing) {
@@ -44,7 +44,7 @@ impl Coordinator {
 }
 
 /// The next step of each fsm that this node leads.
-pub(super) fn led(view: &View) -> impl Iterator<Item = Wish> {
+pub(super) fn led(view: &View) -> impl Iterator<Item = ReconcileAction> {
     let directory = &view.directory.1;
     let workers = view
         .workers
@@ -52,7 +52,7 @@ pub(super) fn led(view: &View) -> impl Iterator<Item = Wish> {
         .filter(|(group, _)| leads(view, **group));
     workers.filter_map(move |(&group, worker)| match worker.state {
         WorkerState::Starting | WorkerState::Running | WorkerState::Failed { .. } => {
-            member_step(directory, group, worker.operation.as_ref()).map(Wish::Begin)
+            member_step(directory, group, worker.operation.as_ref()).map(ReconcileAction::Begin)
         }
         // A removal may be the only way to free space.
         WorkerState::WaitingForRoom { .. }
@@ -61,7 +61,7 @@ pub(super) fn led(view: &View) -> impl Iterator<Item = Wish> {
                 OperationKind::Remove { .. } | OperationKind::Unlink { .. }
             ) =>
         {
-            member_step(directory, group, worker.operation.as_ref()).map(Wish::Begin)
+            member_step(directory, group, worker.operation.as_ref()).map(ReconcileAction::Begin)
         }
         // A cancellation of an earlier release retired the log first, and may have been interrupted.
         WorkerState::Retired
@@ -80,6 +80,6 @@ fn leads(view: &View, group: GroupId) -> bool {
         .is_some_and(|status| status.raft.role == Role::Leader)
 }
 
-fn submit(step: OperationStep) -> Wish {
+fn submit(step: OperationStep) -> ReconcileAction {
     command(DirectoryCommand::Operation(step))
 }

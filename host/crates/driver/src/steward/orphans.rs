@@ -8,7 +8,7 @@ use std::time::Duration;
 use coracle_proto::Instant;
 
 use super::since::Since;
-use super::{Peer, View, Wish, command};
+use super::{Peer, View, ReconcileAction, command};
 use crate::directory::DirectoryCommand;
 
 /// How long a leaving node must be unreachable before it counts as lost.
@@ -22,7 +22,7 @@ pub(super) struct Orphans {
 
 impl Orphans {
     /// Returns the commands with which the leader of group 0 drops such fsms.
-    pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
+    pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<ReconcileAction> {
         let leaving = view
             .directory
             .1

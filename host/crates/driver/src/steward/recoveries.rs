@@ -2,19 +2,19 @@
 
 use coracle_proto::{GroupId, Role};
 
-use super::{View, Wish, command};
+use super::{View, ReconcileAction, command};
 use crate::directory::{DirectoryCommand, GroupMembers};
 use crate::recovery::{ForcedEntries, OperationEvidence, Recovery, RecoveryStep, link_holds};
 use crate::{Event, GroupStatus};
 
-pub(super) fn next_steps(view: &View) -> Vec<Wish> {
+pub(super) fn next_steps(view: &View) -> Vec<ReconcileAction> {
     view.groups
         .values()
         .filter_map(|status| next_step(view, status))
         .collect()
 }
 
-fn next_step(view: &View, status: &GroupStatus) -> Option<Wish> {
+fn next_step(view: &View, status: &GroupStatus) -> Option<ReconcileAction> {
     let (group, raft) = (status.group, &status.raft);
     let recovery = view.directory.1.recovery_of(group)?;
     if recovery.source != raft.id.node {
@@ -50,7 +50,7 @@ fn removed_nodes_have_left(view: &View) -> bool {
     })
 }
 
-fn force(view: &View, status: &GroupStatus, recovery: &Recovery) -> Wish {
+fn force(view: &View, status: &GroupStatus, recovery: &Recovery) -> ReconcileAction {
     let (group, directory) = (status.group, &*view.directory.1);
     let configuration = &status.raft.configuration;
     let mut settlement = OperationEvidence::default().settlement(directory, group);
@@ -59,7 +59,7 @@ fn force(view: &View, status: &GroupStatus, recovery: &Recovery) -> Wish {
     }
     let mut learners = &configuration.members() - &configuration.witnesses;
     learners.retain(|replica| recovery.learners.contains(&replica.node));
-    Wish::Tell(Event::Recover {
+    ReconcileAction::Tell(Event::Recover {
         group,
         configuration: configuration.index,
         entries: Box::new(ForcedEntries {

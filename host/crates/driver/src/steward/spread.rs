@@ -9,7 +9,7 @@ use crate::directory::DirectoryState;
 
 /// A group that has a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Led {
+pub struct LedGroup {
     pub fsm: String,
     pub group: GroupId,
     pub leader: NodeId,
@@ -37,7 +37,7 @@ struct Placed {
 
 /// Returns the transfers after which no node leads two more groups than another that could lead one of them. Nodes in
 /// `drained` should lead nothing.
-pub fn spread(directory: &DirectoryState, drained: &BTreeSet<NodeId>, led: &[Led]) -> Vec<Move> {
+pub fn spread(directory: &DirectoryState, drained: &BTreeSet<NodeId>, led: &[LedGroup]) -> Vec<Move> {
     let placed = led.iter().map(|led| {
         let voters = led
             .configuration

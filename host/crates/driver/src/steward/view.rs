@@ -10,17 +10,17 @@ use crate::fsm::WorkerStatus;
 use crate::payload::Attachment;
 use crate::{GroupStatus, Stranger};
 
-use super::Errand;
+use super::ReconcileTask;
 
 /// The input of one steward turn. The fields are not captured atomically: capture them in declaration order, so that no
 /// group appears unwanted merely because the directory is older than the group.
 #[derive(Debug, Clone, Default)]
 pub struct View {
-    /// The groups that `workers` and `groups` cover ([`Steward::focus`](super::Steward::focus)), or `None` for all. If
+    /// The groups that `workers` and `groups` cover ([`Reconciler::focus`](super::Reconciler::focus)), or `None` for all. If
     /// set, `stored` and `named` are ignored.
     pub only: Option<BTreeSet<GroupId>>,
     /// The local plugins and images, each with the time when it was last stored or requested, by the clock of
-    /// [`Steward::turn`](super::Steward::turn).
+    /// [`Reconciler::turn`](super::Reconciler::turn).
     pub stored: BTreeMap<Attachment, Instant>,
     /// The files that local logs reference, and whether a restart would need each.
     pub named: BTreeMap<Attachment, bool>,
@@ -39,7 +39,7 @@ pub struct View {
     /// Each appears in one view.
     pub strangers: Vec<Stranger>,
     /// The finished tasks. Each appears in one view.
-    pub ended: Vec<Ended>,
+    pub ended: Vec<TaskOutcome>,
     /// Whether this node lacks the certificate authority's key, which is needed to admit nodes.
     pub lacks_authority: bool,
 }
@@ -74,8 +74,8 @@ pub enum Peer {
 
 /// The result of a steward's task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ended {
-    pub errand: Errand,
+pub struct TaskOutcome {
+    pub errand: ReconcileTask,
     /// Whether the task succeeded. A failed task may still have taken effect.
     pub done: bool,
 }

@@ -14,7 +14,7 @@ use crate::payload::Attachment;
 /// longer holds. A removal names the replica and its configuration ([`Event::Remove`]), a membership change the current
 /// configuration, a node command the membership index, and a discard the time of last use.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wish {
+pub enum ReconcileAction {
     /// Give this event to the node.
     Tell(Event),
     /// Have the group's worker try again ([`Task::Retry`](crate::task::Task::Retry)).
@@ -30,13 +30,13 @@ pub enum Wish {
         since: Instant,
     },
     /// Start a background task.
-    Begin(Errand),
+    Begin(ReconcileTask),
 }
 
 /// A background task. Its result is reported once in [`View::ended`](super::View::ended). Until then, the steward
 /// starts no other task on the same subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Errand {
+pub enum ReconcileTask {
     /// Change the members of a group that this node leads ([`Event::ChangeMembers`]).
     ChangeMembers {
         group: GroupId,

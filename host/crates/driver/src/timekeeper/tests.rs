@@ -1,4 +1,4 @@
-use super::Standing::{Comparing, Held, Trusted, Wrong};
+use super::ClockStatus::{Comparing, Held, Trusted, Wrong};
 use super::*;
 
 const SECOND: i64 = 1_000_000_000;
@@ -10,7 +10,7 @@ struct Rig {
     keepers: Vec<Timekeeper>,
     wrong_by: Vec<i64>,
     elapsed: i64,
-    company: Company,
+    company: ClockPeers,
 }
 
 fn id(node: usize) -> NodeId {
@@ -27,9 +27,9 @@ impl Rig {
             keepers: (0..wrong_by.len()).map(keeper).collect(),
             wrong_by: wrong_by.to_vec(),
             elapsed: 0,
-            company: Company {
+            company: ClockPeers {
                 voters: (0..wrong_by.len()).map(id).collect(),
-                ..Company::default()
+                ..ClockPeers::default()
             },
         }
     }
@@ -77,7 +77,7 @@ impl Rig {
     }
 
     /// How each stands, and by how many seconds the time is wrong that it goes by.
-    fn seen(&mut self) -> Vec<(Standing, i64)> {
+    fn seen(&mut self) -> Vec<(ClockStatus, i64)> {
         let nodes = 0..self.wrong_by.len();
         let seen = |node| {
             let now = self.clocks(node);
@@ -89,7 +89,7 @@ impl Rig {
     }
 }
 
-const RIGHT: (Standing, i64) = (Trusted, 0);
+const RIGHT: (ClockStatus, i64) = (Trusted, 0);
 
 #[test]
 fn a_jump_of_one_clock_is_judged_in_the_reading_that_has_it() {

@@ -14,7 +14,7 @@ use crate::task::WaiterId;
 
 /// The commands that wait at one node for one fsm.
 #[derive(Debug, Default)]
-pub struct Room {
+pub struct WaitQueue {
     wakeups: Wakeups,
     /// The head's position. `None` before the first review has ended, and after a gap.
     head: Option<Cursor>,
@@ -45,7 +45,7 @@ pub struct Read {
     is_review: bool,
 }
 
-impl Room {
+impl WaitQueue {
     pub fn is_empty(&self) -> bool {
         self.wakeups.is_empty()
     }
@@ -201,11 +201,11 @@ mod tests {
     use coracle_proto::GroupId;
 
     use super::*;
-    use crate::events::{Events, Feed, Unread};
+    use crate::events::{Events, Feed, FeedError};
 
     /// A room at a node whose replica has applied a part of these events, each in an entry of its own.
     struct Rig {
-        room: Room,
+        room: WaitQueue,
         feed: Feed,
         events: Events,
     }
@@ -213,7 +213,7 @@ mod tests {
     impl Rig {
         fn new() -> Self {
             let rig = Self {
-                room: Room::default(),
+                room: WaitQueue::default(),
                 feed: Feed::default(),
                 events: Events::default(),
             };
@@ -239,7 +239,7 @@ mod tests {
                 };
                 match self.feed.read(read.start, &[]) {
                     Ok(page) => self.room.take(now, read, &page),
-                    Err(Unread::Behind(_)) if !is_current => {}
+                    Err(FeedError::Behind(_)) if !is_current => {}
                     Err(_) => self.room.take_gap(now, read),
                 }
             }

@@ -7,7 +7,7 @@ use coracle_backup::{
     Surveyed, Trial,
 };
 use coracle_contract::printable;
-use coracle_driver::backups::{Catalog, Identity, Listing, Owned, Rivals, Soundness};
+use coracle_driver::backups::{Catalog, Identity, Listing, OwnedBackup, DivergedBackups, VerificationStatus};
 use coracle_driver::directory::{self, Lineage, Parting};
 
 use super::{BackupError, place_of};
@@ -54,7 +54,7 @@ impl Contents {
     }
 
     /// Selects a backup by id, or else the newest match. Without a scope, whole-cluster backups take precedence.
-    pub fn choose(&self, wanted: &Wanted) -> Result<&Owned, BackupError> {
+    pub fn choose(&self, wanted: &Wanted) -> Result<&OwnedBackup, BackupError> {
         let unread = self.survey.unread.iter();
         let found = match &wanted.id {
             Some(id) => self
@@ -86,7 +86,7 @@ impl Contents {
     }
 
     /// Whether this backup is of a restored cluster, and was chosen without a flag.
-    pub fn is_a_successors(&self, chosen: &Owned, wanted: &Wanted) -> bool {
+    pub fn is_a_successors(&self, chosen: &OwnedBackup, wanted: &Wanted) -> bool {
         wanted.id.is_none()
             && wanted.cluster.is_none()
             && !self.catalog.ancestors(&chosen.owner).is_empty()
@@ -94,7 +94,7 @@ impl Contents {
 
     /// Refuses to restore a successor's backup into its ancestor. The ancestor still runs, so the successor was a
     /// drill.
-    pub fn check_target(&self, chosen: &Owned, target: &Inventory) -> Result<(), BackupError> {
+    pub fn check_target(&self, chosen: &OwnedBackup, target: &Inventory) -> Result<(), BackupError> {
         let lineage = target.lineage.as_ref().map(lineage_of);
         let its = Catalog::identity_of(&target.cluster, lineage.as_ref(), target.index);
         // The target may have got its lineage since its last backup.
@@ -104,7 +104,7 @@ impl Contents {
         match ancestors.find(|(it, _)| *it == its || (was_first && *it == before)) {
             Some((ancestor, _)) => {
                 let both = self.catalog.of(&ancestor).take(1).chain([chosen]);
-                Err(self.refuse(&Rivals(both.collect())))
+                Err(self.refuse(&DivergedBackups(both.collect())))
             }
             None => Ok(()),
         }
@@ -112,7 +112,7 @@ impl Contents {
 
     /// Returns a hint that suggests an alternative to an unusable backup.
     pub fn instead(&self, wanted: &Wanted) -> String {
-        let is_sound = |it: &Listing| it.soundness > Soundness::Failed && it.is_complete;
+        let is_sound = |it: &Listing| it.soundness > VerificationStatus::Failed && it.is_complete;
         match self.newest(wanted, is_sound) {
             Ok(Some(it)) => format!(
                 "the newest that is complete and not known to be hurt is --id {}",
@@ -126,7 +126,7 @@ impl Contents {
         &self,
         wanted: &Wanted,
         counts: impl Fn(&Listing) -> bool,
-    ) -> Result<Option<&Owned>, BackupError> {
+    ) -> Result<Option<&OwnedBackup>, BackupError> {
         let newest = |scope| {
             let found = self
                 .catalog
@@ -140,7 +140,7 @@ impl Contents {
         }
     }
 
-    fn fits(&self, backup: &Owned, wanted: &Wanted, scope: Option<&Scope>) -> bool {
+    fn fits(&self, backup: &OwnedBackup, wanted: &Wanted, scope: Option<&Scope>) -> bool {
         let holds_it = |scope| {
             self.survey
                 .get(&backup.listing.id)
@@ -149,7 +149,7 @@ impl Contents {
         Self::is_named(&backup.owner, wanted.cluster.as_deref()) && scope.is_none_or(holds_it)
     }
 
-    fn refuse(&self, Rivals(newest): &Rivals<'_>) -> BackupError {
+    fn refuse(&self, DivergedBackups(newest): &DivergedBackups<'_>) -> BackupError {
         let lines = newest.iter().map(|it| {
             let ancestor = self.catalog.ancestors(&it.owner).into_iter().next();
             let ancestor = ancestor.map(|it| format!(", restored from {}", Self::label(&it.0)));
@@ -207,11 +207,11 @@ fn listing(backup: &Surveyed) -> Listing {
         missing: manifest.missing.keys().cloned().collect(),
         is_copy: backup.id != id_of(inventory),
         soundness: match &backup.trial {
-            _ if backup.hurt.is_some() => Soundness::Hurt,
-            None => Soundness::Untried,
-            Some(Trial::Failed(_)) => Soundness::Failed,
-            Some(Trial::Read) => Soundness::Read,
-            Some(Trial::Verified) => Soundness::Verified,
+            _ if backup.hurt.is_some() => VerificationStatus::Hurt,
+            None => VerificationStatus::Untried,
+            Some(Trial::Failed(_)) => VerificationStatus::Failed,
+            Some(Trial::Read) => VerificationStatus::Read,
+            Some(Trial::Verified) => VerificationStatus::Verified,
         },
     }
 }

@@ -1,6 +1,6 @@
 //! Metrics for the node's clock.
 
-use coracle_driver::timekeeper::Standing;
+use coracle_driver::timekeeper::ClockStatus;
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::catalogue::{Catalogue, Fraction};
@@ -37,9 +37,9 @@ impl Clock {
         }
     }
 
-    pub(crate) fn show(&self, standing: Standing, offset_seconds: f64) {
-        self.wrong.set((standing == Standing::Wrong).into());
-        self.held.set((standing == Standing::Held).into());
+    pub(crate) fn show(&self, standing: ClockStatus, offset_seconds: f64) {
+        self.wrong.set((standing == ClockStatus::Wrong).into());
+        self.held.set((standing == ClockStatus::Held).into());
         self.offset.set(offset_seconds);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_driver::fsm::{Finding, LastCommands, Needs, WorkerStatus};
+use coracle_driver::fsm::{Finding, LastCommands, RequiredLimits, WorkerStatus};
 use coracle_driver::rollback::probations::AutomaticRollback;
 use coracle_proto::GroupId;
 use prometheus_client::metrics::counter::Counter;
@@ -209,7 +209,7 @@ impl Fsms {
         };
         let needs = group.needs.unwrap_or_default().by_name();
         for ((limit, needed), (_, value)) in
-            needs.into_iter().zip(Needs::all_of(&spec.limits).by_name())
+            needs.into_iter().zip(RequiredLimits::all_of(&spec.limits).by_name())
         {
             let labels = FsmLimit {
                 fsm: group.fsm.clone(),

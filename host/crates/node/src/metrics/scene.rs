@@ -65,7 +65,7 @@ pub(crate) struct GroupScene {
     /// Whether this node has found that an export would be refused.
     pub(crate) is_unexportable: bool,
     /// The resources needed to save and restore the state at the last check.
-    pub(crate) needs: Option<coracle_driver::fsm::Needs>,
+    pub(crate) needs: Option<coracle_driver::fsm::RequiredLimits>,
     /// The result of the automatic rollback, if the last probation failed.
     pub(crate) rollback: Option<AutomaticRollback>,
     /// Name, version and digest of its plugin.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle_client::{Check, ClockInfo, TimeAhead};
 use coracle_driver::features::Feature;
-use coracle_driver::timekeeper::{Company, INTERVAL, Standing};
+use coracle_driver::timekeeper::{ClockPeers, INTERVAL, ClockStatus};
 use coracle_driver::{Event, Unfit};
 use coracle_proto::{GroupId, NodeId};
 use tokio::task::JoinSet;
@@ -34,7 +34,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
 /// The most recently reported clock state.
 #[derive(Debug)]
 struct Said {
-    standing: Standing,
+    standing: ClockStatus,
     is_log_ahead: bool,
 }
 
@@ -65,7 +65,7 @@ impl Clocks {
     pub(crate) async fn compare_clocks(self: Arc<Self>) {
         let time = &self.known.time;
         let mut said = Said {
-            standing: Standing::Comparing,
+            standing: ClockStatus::Comparing,
             is_log_ahead: false,
         };
         loop {
@@ -75,7 +75,7 @@ impl Clocks {
                 self.say_standing(&mut said);
             }
             sleep(SHORTEST_PAUSE).await;
-            if said.standing != Standing::Comparing {
+            if said.standing != ClockStatus::Comparing {
                 self.say_ahead(&mut said);
                 let _or_due = timeout(INTERVAL - SHORTEST_PAUSE, time.changed.notified()).await;
             }
@@ -101,7 +101,7 @@ impl Clocks {
         answers
     }
 
-    async fn company(&self) -> Option<Company> {
+    async fn company(&self) -> Option<ClockPeers> {
         // Ask consensus, because the worker's membership is stale while it replays the log.
         let system = self.inbox.system_status().await??;
         let voters = system.raft.configuration.voters.iter();
@@ -111,7 +111,7 @@ impl Clocks {
             voters.filter(|it| is(self.compares(*it))).collect()
         };
         let directory = self.known.worker(GroupId::SYSTEM);
-        Some(Company {
+        Some(ClockPeers {
             connected: those(|compares| compares.is_some()),
             older: those(|compares| compares == Some(false)),
             has_leader: system.raft.leader.is_some(),
@@ -128,15 +128,15 @@ impl Clocks {
 
     fn say_standing(&self, said: &mut Said) {
         let reading = self.known.time.read();
-        let is_wrong = reading.standing == Standing::Wrong;
+        let is_wrong = reading.standing == ClockStatus::Wrong;
         let detail = is_wrong.then(|| reading.to_string());
         self.fitness.set(Unfit::Clock, detail);
         let metrics = &self.metrics.clock;
         metrics.show(reading.standing, reading.offset_seconds());
         match (said.standing, reading.standing) {
             (before, now) if before == now => return,
-            (_, Standing::Held) => warn!("this node holds its time back: {reading}"),
-            (Standing::Held, Standing::Trusted) => info!("this node goes by its clock again"),
+            (_, ClockStatus::Held) => warn!("this node holds its time back: {reading}"),
+            (ClockStatus::Held, ClockStatus::Trusted) => info!("this node goes by its clock again"),
             _ => {}
         }
         said.standing = reading.standing;
@@ -186,25 +186,25 @@ impl Clocks {
         let reading = self.known.time.read();
         let mut info = ClockInfo::default();
         let standing = match reading.standing {
-            Standing::Comparing => "comparing",
-            Standing::Trusted => "trusted",
-            Standing::Wrong => "wrong",
-            Standing::Held => "held",
+            ClockStatus::Comparing => "comparing",
+            ClockStatus::Trusted => "trusted",
+            ClockStatus::Wrong => "wrong",
+            ClockStatus::Held => "held",
         };
         (info.standing, info.detail) = (standing.to_owned(), reading.to_string());
         info.clock_ms = reading.clock / NANOS_PER_MILLI;
         info.time_ms = reading.time / NANOS_PER_MILLI;
-        if reading.standing != Standing::Comparing {
+        if reading.standing != ClockStatus::Comparing {
             info.ahead = self.ahead_of(reading.time);
         }
-        (reading.standing != Standing::Trusted || !info.ahead.is_empty()).then_some(info)
+        (reading.standing != ClockStatus::Trusted || !info.ahead.is_empty()).then_some(info)
     }
 
     /// Returns a failing `/readyz` check while the first comparison runs. A wrong clock fails the fitness check
     /// instead.
     pub(crate) fn clock_check(&self) -> Option<Check> {
         let reading = self.known.time.read();
-        (reading.standing == Standing::Comparing).then(|| Check {
+        (reading.standing == ClockStatus::Comparing).then(|| Check {
             name: Unfit::Clock.name().to_owned(),
             ok: false,
             detail: Some(reading.to_string()),

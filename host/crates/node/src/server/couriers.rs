@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use coracle_client::{Code, FsmLinks};
 use coracle_driver::features::Feature;
-use coracle_driver::links::{Courier, LinkEntry, LinkView};
+use coracle_driver::links::{OutboxRelay, LinkEntry, LinkView};
 use coracle_proto::{GroupId, Index};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
@@ -159,7 +159,7 @@ impl Couriers {
         {
             guard.abandon_requests();
         }
-        let logged = guard.until(Courier::is_drained);
+        let logged = guard.until(OutboxRelay::is_drained);
         if timeout_at(within(DRAIN_COMMIT_TIMEOUT), logged)
             .await
             .is_err()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle_client::Happening;
 use coracle_driver::fsm::{self, ReaderOptions, Worker, WorkerContext};
-use coracle_driver::task::{Answer, Doubt, NotApplied, Task};
+use coracle_driver::task::{Answer, UnknownReason, NotApplied, Task};
 use coracle_driver::{Event, Floor, LeaderChange, Outbox, SnapshotRef, Stranger};
 use coracle_log::Reader;
 use coracle_proto::{Configuration, GroupId, Index, NodeId, ReplicaId};
@@ -235,7 +235,7 @@ impl Dispatch {
             Task::Read { waiter, .. } | Task::Recall { waiter, .. } => inbox.answer(waiter, gone()),
             Task::Expect { waiters, .. } => {
                 for waiter in waiters.into_iter().flatten() {
-                    let reason = Doubt::Removed;
+                    let reason = UnknownReason::Removed;
                     inbox.answer(waiter, Answer::Unknown { reason });
                 }
             }

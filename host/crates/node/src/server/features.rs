@@ -9,7 +9,7 @@ use std::time::Duration;
 use coracle_client::{Code, FeatureInfo, NodeRelease, Releases};
 use coracle_driver::Disk;
 use coracle_driver::directory::{DirectoryState, Refusal};
-use coracle_driver::features::{Census, Feature};
+use coracle_driver::features::{FeatureSupport, Feature};
 use coracle_proto::{GroupId, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -234,7 +234,7 @@ impl Features {
         releases
     }
 
-    fn census(&self, directory: &DirectoryState, silent: &[NodeId]) -> Census {
+    fn census(&self, directory: &DirectoryState, silent: &[NodeId]) -> FeatureSupport {
         let system = self.known.worker(GroupId::SYSTEM);
         let system = system.iter().flat_map(|it| it.configuration.members());
         let named = |node| {
@@ -243,7 +243,7 @@ impl Features {
                 .filter(|_| !silent.contains(&node))
                 .map(|it| it.features)
         };
-        Census::take(
+        FeatureSupport::take(
             directory,
             system.map(|it| it.node).chain([self.node]),
             named,
@@ -251,7 +251,7 @@ impl Features {
     }
 
     /// Returns the nodes that fail a probe. A connection alone proves nothing, because it briefly outlives its process.
-    async fn silent(&self, census: &Census, deadline: Instant) -> Vec<NodeId> {
+    async fn silent(&self, census: &FeatureSupport, deadline: Instant) -> Vec<NodeId> {
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
         let mut asked = JoinSet::new();
         for node in census.nodes().filter(|node| *node != self.node) {

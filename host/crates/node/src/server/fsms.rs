@@ -13,9 +13,9 @@ use std::time::Instant as StdInstant;
 use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Reply;
-use coracle_driver::divergence::Testimony;
+use coracle_driver::divergence::ChainReport;
 use coracle_driver::events::Feed;
-use coracle_driver::fsm::{Needs, Published, QueryError, Trap, Worker, WorkerStatus};
+use coracle_driver::fsm::{RequiredLimits, Published, QueryError, Trap, Worker, WorkerStatus};
 use coracle_driver::links::LinkView;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
@@ -189,7 +189,7 @@ impl Fsms {
     }
 
     /// Returns the local replica's report on its outcome chain at `index`.
-    pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<Testimony> {
+    pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<ChainReport> {
         self.hosted().get(&group)?.published.testimony(index)
     }
 
@@ -222,12 +222,12 @@ impl Fsms {
     }
 
     /// Returns the resources that a group's state needed in its last local check.
-    pub(super) fn needs(&self, group: GroupId) -> Option<Needs> {
+    pub(super) fn needs(&self, group: GroupId) -> Option<RequiredLimits> {
         self.hosted().get(&group)?.record.growth.needs()
     }
 
     /// Like [`needs`](Self::needs), but extrapolated if the state has grown towards a limit since the check.
-    pub(super) fn expected_needs(&self, status: &WorkerStatus) -> Option<Needs> {
+    pub(super) fn expected_needs(&self, status: &WorkerStatus) -> Option<RequiredLimits> {
         self.hosted()
             .get(&status.group)?
             .record

@@ -25,7 +25,7 @@ use coracle_driver::Unfit;
 use coracle_driver::directory::{DEFAULT_TENANT, DirectoryState, Fsm, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
-use coracle_driver::timekeeper::Standing;
+use coracle_driver::timekeeper::ClockStatus;
 use coracle_proto::{GroupId, NodeId};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -477,7 +477,7 @@ impl Monitor {
             zone: self.settings.file.zone.clone(),
             commit_zones: self.settings.get().raft.commit_zones as usize,
             time: match self.known.time.read().standing {
-                Standing::Held => Some(TimeTrouble::Held),
+                ClockStatus::Held => Some(TimeTrouble::Held),
                 _ => self
                     .clocks
                     .clock_info()

@@ -8,7 +8,7 @@ use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
 use coracle_driver::operations::FROZEN;
 use coracle_driver::payload::Body;
-use coracle_driver::task::{Command, Doubt};
+use coracle_driver::task::{Command, UnknownReason};
 use coracle_driver::{Event, Proposal};
 use coracle_proto::{GroupId, Index, LogId, NodeId, ReadMode};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -488,7 +488,7 @@ impl Replicas {
 /// Makes the permanent failure of a removed worker retryable, because the fsm may still run on other nodes.
 fn retry_if_removed(failure: Failure) -> Failure {
     match &failure.why {
-        Why::Ended { cause } if *cause == Doubt::Removed.to_string() => Why::NotHosted.into(),
+        Why::Ended { cause } if *cause == UnknownReason::Removed.to_string() => Why::NotHosted.into(),
         _ => failure,
     }
 }

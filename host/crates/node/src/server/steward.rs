@@ -16,7 +16,7 @@ use std::time::Duration;
 use coracle_contract::Digest;
 use coracle_driver::directory::Founder;
 use coracle_driver::features::Feature;
-use coracle_driver::steward::{Address, Ended, Errand, Peer, Steward, StewardConfig, View, Wish};
+use coracle_driver::steward::{Address, TaskOutcome, ReconcileTask, Peer, Reconciler, ReconcilerConfig, View, ReconcileAction};
 use coracle_driver::{Event, Node, Stranger};
 use coracle_proto::{Index, NodeId};
 use coracle_runtime::CONTRACTS;
@@ -93,7 +93,7 @@ impl Poller {
         mut required: RequiredFeatures,
         mut strangers: mpsc::Receiver<Stranger>,
     ) {
-        let mut steward = Steward::new(self.config(mark));
+        let mut steward = Reconciler::new(self.config(mark));
         let clock = self.library.uses.clock;
         let mut changes = self.known.changes();
         let mut errands = Errands::default();
@@ -144,14 +144,14 @@ impl Poller {
         }
     }
 
-    fn config(&self, mark: Index) -> StewardConfig {
+    fn config(&self, mark: Index) -> ReconcilerConfig {
         let file = &self.settings.file;
         let founders = file.peers.iter().map(entry).map(|peer| Founder {
             node: NodeId(peer.id),
             quic: peer.quic,
             http: peer.http,
         });
-        StewardConfig {
+        ReconcilerConfig {
             node: self.node,
             mark,
             cluster: file.cluster.clone(),
@@ -206,29 +206,29 @@ impl Poller {
         true
     }
 
-    fn fulfil(&self, errands: &mut Errands, book: &mut BookKeeper, wish: Wish) {
+    fn fulfil(&self, errands: &mut Errands, book: &mut BookKeeper, wish: ReconcileAction) {
         match wish {
             // A drained node declines leadership. Its priority is reloaded when the drain ends.
-            Wish::Tell(Event::SetPriority(_)) if self.fitness.is_draining() => {}
-            Wish::Tell(event) => {
+            ReconcileAction::Tell(Event::SetPriority(_)) if self.fitness.is_draining() => {}
+            ReconcileAction::Tell(event) => {
                 match &event {
                     Event::Remove { group, .. } => info!(%group, "its replica here is removed"),
                     event => debug!(?event, "for the node"),
                 }
                 self.inbox.push(event);
             }
-            Wish::Retry(group) => self.executor.retry(group),
-            Wish::Disconnect(node) => {
+            ReconcileAction::Retry(group) => self.executor.retry(group),
+            ReconcileAction::Disconnect(node) => {
                 info!(%node, "a removed node is disconnected");
                 book.forget(node);
                 self.peers.transport.drop_peer(node);
             }
-            Wish::Discard { what, since } => {
+            ReconcileAction::Discard { what, since } => {
                 let library = Arc::clone(&self.library);
                 tokio::spawn(async move { library.discard(what, since).await });
             }
-            Wish::Stop(stop) => self.alarm.raise(removed_message(self.node, stop)),
-            Wish::Begin(errand) => errands.begin(&self.executor, errand),
+            ReconcileAction::Stop(stop) => self.alarm.raise(removed_message(self.node, stop)),
+            ReconcileAction::Begin(errand) => errands.begin(&self.executor, errand),
         }
     }
 }
@@ -245,20 +245,20 @@ fn stands(state: &PeerState) -> Peer {
 #[derive(Debug, Default)]
 struct Errands {
     tasks: JoinSet<Result<(), Failure>>,
-    errands: HashMap<Id, Errand>,
+    errands: HashMap<Id, ReconcileTask>,
     /// Recently failed tasks and their errors.
-    failed: VecDeque<(Errand, String)>,
+    failed: VecDeque<(ReconcileTask, String)>,
 }
 
 impl Errands {
-    fn begin(&mut self, executor: &Arc<Executor>, errand: Errand) {
+    fn begin(&mut self, executor: &Arc<Executor>, errand: ReconcileTask) {
         let task = Arc::clone(executor).carry_out(errand.clone());
         let id = self.tasks.spawn(task).id();
         self.errands.insert(id, errand);
     }
 
     /// Waits for the next task to finish.
-    async fn next(&mut self) -> Option<Ended> {
+    async fn next(&mut self) -> Option<TaskOutcome> {
         let (id, result) = match self.tasks.join_next_with_id().await? {
             Ok(ended) => ended,
             // A panic was reported when it happened.
@@ -267,11 +267,11 @@ impl Errands {
         let errand = self.errands.remove(&id)?;
         let done = result.is_ok();
         self.report(&errand, result.err());
-        Some(Ended { errand, done })
+        Some(TaskOutcome { errand, done })
     }
 
     /// Logs a failure. Repeated failures are logged at debug level, because some tasks retry forever.
-    fn report(&mut self, errand: &Errand, failure: Option<Failure>) {
+    fn report(&mut self, errand: &ReconcileTask, failure: Option<Failure>) {
         let reason = failure.map(|failure| failure.to_string());
         let before = self.failed.iter().position(|(it, _)| it == errand);
         let before = before.and_then(|at| self.failed.remove(at));

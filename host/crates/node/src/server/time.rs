@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_driver::fsm::Clocks;
-use coracle_driver::timekeeper::{Standing, Timekeeper};
+use coracle_driver::timekeeper::{ClockStatus, Timekeeper};
 use coracle_proto::NodeId;
 use coracle_transport::Calendar;
 use tokio::sync::Notify;
@@ -27,7 +27,7 @@ pub(super) struct Time {
 /// The system clock and the node's effective time, in nanoseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading {
-    pub(super) standing: Standing,
+    pub(super) standing: ClockStatus,
     pub(super) clock: u64,
     pub(super) time: u64,
 }
@@ -59,7 +59,7 @@ impl Time {
     pub(super) fn calendar(self: &Arc<Self>) -> Calendar {
         let (time, judged) = (Arc::clone(self), Arc::clone(self));
         Calendar::new(move || time.date())
-            .disputed_while(move || judged.read().standing != Standing::Trusted)
+            .disputed_while(move || judged.read().standing != ClockStatus::Trusted)
     }
 
     pub(super) fn read(&self) -> Reading {
@@ -98,16 +98,16 @@ impl fmt::Display for Reading {
             false => "behind",
         };
         match self.standing {
-            Standing::Comparing => f.write_str(
+            ClockStatus::Comparing => f.write_str(
                 "its clock is not compared yet: no other voter answers. If they run, check the clock: \
                  one that is days wrong finds their certificates invalid",
             ),
-            Standing::Trusted => f.write_str("nothing speaks against its clock"),
-            Standing::Wrong => write!(
+            ClockStatus::Trusted => f.write_str("nothing speaks against its clock"),
+            ClockStatus::Wrong => write!(
                 f,
                 "its clock is {seconds:.0} s {way} those of a majority, whose time it goes by; set the clock"
             ),
-            Standing::Held => write!(
+            ClockStatus::Held => write!(
                 f,
                 "its clock is {seconds:.0} s {way} the time that it keeps to, and no majority can tell which \
                  is right; set the clock, or if it is right, run `coracle time accept`"

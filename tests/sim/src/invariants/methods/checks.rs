@@ -1,6 +1,6 @@
 //! What replicas show, clients are told and watchers hear, against what the history means.
 
-use coracle_driver::events::{Page, Start, Unread};
+use coracle_driver::events::{Page, Start, FeedError};
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::task::Outcome;
 use coracle_proto::{Index, NodeId};
@@ -69,7 +69,7 @@ impl Meaning {
         &self,
         applied: Index,
         (start, topics): (Start, &[String]),
-        read: &Result<Page, Unread>,
+        read: &Result<Page, FeedError>,
     ) -> Check {
         let behind = |index| self.events.partition_point(|it| it.index <= index);
         let (index, first) = match start {
@@ -87,11 +87,11 @@ impl Meaning {
                 let is_kept = oldest.is_some_and(|it| it <= first);
                 index <= applied && is_kept && has_all && self.is_page(first..end, topics, page)
             }
-            Err(Unread::Reset) => there.iter().any(|it| it.said.is_none()),
-            Err(Unread::Compacted) => Some(first) < oldest,
-            Err(Unread::Behind(wanted)) => *wanted == index && index > applied,
-            Err(Unread::Asleep) => !there.is_empty(),
-            Err(Unread::NoMethods) => oldest.is_none(),
+            Err(FeedError::Reset) => there.iter().any(|it| it.said.is_none()),
+            Err(FeedError::Compacted) => Some(first) < oldest,
+            Err(FeedError::Behind(wanted)) => *wanted == index && index > applied,
+            Err(FeedError::Asleep) => !there.is_empty(),
+            Err(FeedError::NoMethods) => oldest.is_none(),
         };
         match holds {
             true => Ok(()),

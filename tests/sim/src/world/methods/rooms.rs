@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_driver::events::{Start, Unread};
+use coracle_driver::events::{Start, FeedError};
 use coracle_driver::task::WaiterId;
 use coracle_driver::wakeups::{self, WAVE};
 use coracle_proto::{GroupId, Index, Instant, NodeId};
@@ -115,7 +115,7 @@ impl World {
                         return Ok(Reads::Served(applied));
                     }
                 }
-                Some((Err(Unread::Reset | Unread::Compacted), _)) => {
+                Some((Err(FeedError::Reset | FeedError::Compacted), _)) => {
                     let lost = match read.start {
                         Start::Index(index) => index + 1,
                         Start::Now | Start::After(_) => Index::MAX,
@@ -126,9 +126,9 @@ impl World {
                     room.real.take_gap(now, read);
                 }
                 // The head and the review each get their turn.
-                Some((Err(Unread::Behind(_) | Unread::Asleep), _)) if holds == 0 => holds += 1,
-                Some((Err(Unread::Behind(_) | Unread::Asleep), _)) => return Ok(Reads::Held),
-                Some((Err(Unread::NoMethods), _)) | None => return Ok(Reads::Failed),
+                Some((Err(FeedError::Behind(_) | FeedError::Asleep), _)) if holds == 0 => holds += 1,
+                Some((Err(FeedError::Behind(_) | FeedError::Asleep), _)) => return Ok(Reads::Held),
+                Some((Err(FeedError::NoMethods), _)) | None => return Ok(Reads::Failed),
             }
         }
         violated(NAME, format!("the room at {place:?} reads without end"))?;

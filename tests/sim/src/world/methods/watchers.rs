@@ -1,6 +1,6 @@
 //! Watchers. Each goes on from where it was, at any node, and some stay away for so long that their events are gone.
 
-use coracle_driver::events::{Start, Unread};
+use coracle_driver::events::{Start, FeedError};
 use coracle_proto::{GroupId, NodeId};
 
 use crate::invariants::Check;
@@ -74,9 +74,9 @@ impl World {
                 };
                 ("pages of events", next)
             }
-            Some((Err(Unread::Reset), _)) => ("watcher reset", Start::Now),
-            Some((Err(Unread::Compacted), _)) => ("watcher behind the oldest event", Start::Now),
-            Some((Err(Unread::Behind(_)), _)) => ("watcher ahead of a replica", start),
+            Some((Err(FeedError::Reset), _)) => ("watcher reset", Start::Now),
+            Some((Err(FeedError::Compacted), _)) => ("watcher behind the oldest event", Start::Now),
+            Some((Err(FeedError::Behind(_)), _)) => ("watcher ahead of a replica", start),
             _ => ("watcher without a replica", start),
         };
         self.count(what);

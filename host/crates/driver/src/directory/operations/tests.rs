@@ -11,7 +11,7 @@ use crate::directory::{
 use crate::features::tests::cluster;
 use crate::links::MIN_QUEUE_BYTES;
 use crate::operations::*;
-use crate::steward::Errand;
+use crate::steward::ReconcileTask;
 
 const A: GroupId = GroupId(2);
 const B: GroupId = GroupId(3);
@@ -249,7 +249,7 @@ fn a_member_aborts_only_an_operation_that_the_directory_knows_to_have_ended() {
     };
     assert_eq!(
         member_step(&rig.state, A, Some(&mark)),
-        Some(Errand::Operation { group: A, entry })
+        Some(ReconcileTask::Operation { group: A, entry })
     );
 }
 
@@ -384,6 +384,6 @@ fn a_member_that_halts_after_the_decision_can_be_replaced_and_still_commits_if_i
     };
     assert_eq!(
         member_step(&rig.state, A, Some(&mark)),
-        Some(Errand::Operation { group: A, entry })
+        Some(ReconcileTask::Operation { group: A, entry })
     );
 }

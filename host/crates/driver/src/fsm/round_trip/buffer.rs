@@ -7,14 +7,14 @@ use coracle_contract::{Sink, Source};
 use super::super::options::CHUNK_BYTES;
 
 /// Approves a round trip's memory use, in bytes of state, before each step. An error aborts the round trip.
-pub type Allowance<'a> = &'a mut dyn FnMut(u64) -> Result<(), String>;
+pub type MemoryApproval<'a> = &'a mut dyn FnMut(u64) -> Result<(), String>;
 
 /// A state that is being written.
 pub(super) struct Buffer<'a> {
     pub(super) bytes: Vec<u8>,
     /// The size of the other states that are in memory at the same time.
     pub(super) beside: u64,
-    pub(super) allowance: Allowance<'a>,
+    pub(super) allowance: MemoryApproval<'a>,
 }
 
 impl Sink for Buffer<'_> {

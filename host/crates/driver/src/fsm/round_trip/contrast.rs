@@ -7,8 +7,8 @@ use coracle_contract::rows::{Rows, StoreError};
 
 use super::super::header::SnapshotHeader;
 use super::super::stop::Stop;
-use super::super::tally::{Contrast, Tally};
-use super::finding::{Objection, Unverified};
+use super::super::tally::{ValueDifference, DifferenceSummary};
+use super::finding::{RoundTripError, Unverified};
 use super::gaps::{self, Kind};
 use super::json::Json;
 use super::trip::RoundTrip;
@@ -16,14 +16,14 @@ use crate::SnapshotReader;
 
 /// Calls `take` with the path and truncated values of each difference between two states, as an upgrade plan reports
 /// it. Ignores the order of items, and states that are not JSON.
-pub fn compare_states(first: &[u8], second: &[u8], take: &mut dyn FnMut(Contrast<String, String>)) {
+pub fn compare_states(first: &[u8], second: &[u8], take: &mut dyn FnMut(ValueDifference<String, String>)) {
     let Some((first, second)) = Json::read(first).zip(Json::read(second)) else {
         return;
     };
     gaps::walk(&first, &second, &mut |gap| {
         if gap.kind != Kind::Order {
             let (at, [was, would_be]) = gap.described();
-            take(Contrast { at, was, would_be });
+            take(ValueDifference { at, was, would_be });
         }
     });
 }
@@ -46,8 +46,8 @@ pub fn is_same_answer(first: &[u8], second: &[u8]) -> bool {
 ///
 /// # Errors
 /// Fails if the table files cannot be read.
-pub fn compare_rows(both: [Rows; 2]) -> Result<Tally<String, String>, StoreError> {
-    let mut found = Tally::default();
+pub fn compare_rows(both: [Rows; 2]) -> Result<DifferenceSummary<String, String>, StoreError> {
+    let mut found = DifferenceSummary::default();
     rows::compare(both, rows::MAX_COMPARED_BYTES, &mut found)?;
     Ok(found)
 }
@@ -62,7 +62,7 @@ impl RoundTrip<'_> {
         mut self,
         files: [&mut dyn SnapshotReader; 2],
         is_successor: bool,
-    ) -> Result<Tally<String, String>, Objection> {
+    ) -> Result<DifferenceSummary<String, String>, RoundTripError> {
         let (newer, older) = (usize::from(is_successor), usize::from(!is_successor));
         let header = SnapshotHeader::decode(files[newer].header());
         let header = header.map_err(|error| Unverified::Host(error.to_string()))?;
@@ -84,7 +84,7 @@ impl RoundTrip<'_> {
             rows[older] = restored.rows().cloned();
             states[older] = self.write(restored, &setting.environment)?;
         }
-        let mut found = Tally::default();
+        let mut found = DifferenceSummary::default();
         match Json::read(&states[0]).zip(Json::read(&states[1])) {
             Some((first, second)) => {
                 gaps::walk(&first, &second, &mut |gap| gap.count_in(&mut found));

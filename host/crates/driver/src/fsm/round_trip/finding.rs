@@ -10,7 +10,7 @@ const NO_SNAPSHOT: &[u8] = b"the plugin has no `snapshot`";
 
 /// Why a state is not verified.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Objection {
+pub enum RoundTripError {
     /// The state cannot be saved or restored. A log entry would fail in the same way.
     #[error("{0}")]
     Failed(FailedCall),
@@ -74,7 +74,7 @@ pub enum Unverified {
     Host(String),
 }
 
-impl Objection {
+impl RoundTripError {
     /// Returns true if this objection blocks an export or upgrade that is not forced.
     pub fn refuses(&self) -> bool {
         !matches!(self, Self::Unverified(_))
@@ -96,13 +96,13 @@ impl Objection {
     }
 }
 
-impl From<Unverified> for Objection {
+impl From<Unverified> for RoundTripError {
     fn from(unverified: Unverified) -> Self {
         Self::Unverified(unverified)
     }
 }
 
-impl From<StepError> for Objection {
+impl From<StepError> for RoundTripError {
     fn from(error: StepError) -> Self {
         match error {
             StepError::Guest(GuestFailure {
@@ -121,7 +121,7 @@ impl From<StepError> for Objection {
     }
 }
 
-impl From<Stop> for Objection {
+impl From<Stop> for RoundTripError {
     fn from(stop: Stop) -> Self {
         Unverified::Host(stop.to_string()).into()
     }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use coracle_contract::printable;
 
-use super::super::tally::Tally;
+use super::super::tally::DifferenceSummary;
 use super::json::{Json, Value};
 
 /// The maximum depth below the root or a shared object. Each level rescans its contents. Deeper data is one value.
@@ -68,7 +68,7 @@ impl Gap<'_> {
     }
 
     /// Adds this difference to `tally`.
-    pub(super) fn count_in(&self, tally: &mut Tally<String, String>) {
+    pub(super) fn count_in(&self, tally: &mut DifferenceSummary<String, String>) {
         match self.kind {
             Kind::Uncompared => tally.add_shown(self.described()),
             _ => tally.add(|| self.described()),

@@ -15,9 +15,9 @@ use coracle_proto::GroupId;
 use super::super::options::WorkerContext;
 use super::super::shared::Published;
 use super::super::stop::Stop;
-use super::super::tally::Tally;
+use super::super::tally::DifferenceSummary;
 use super::fields;
-use super::finding::{Objection, Unverified};
+use super::finding::{RoundTripError, Unverified};
 use super::gaps::{self, Kind};
 use super::json::Json;
 use super::trip::{RoundTrip, Setting, fork};
@@ -32,7 +32,7 @@ const VALUES: [&[u8]; 5] = [b"0", b"\"\"", b"true", b"[]", b"{}"];
 
 /// The changes that another plugin makes to a state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Handover {
+pub struct StateChanges {
     /// The fields that had to be dropped for the plugin to accept the state.
     pub dropped: Vec<Field>,
     /// The paths of other fields that the plugin does not write back.
@@ -40,7 +40,7 @@ pub struct Handover {
     /// The paths of the fields that the plugin adds.
     pub added: Vec<String>,
     /// The values that the plugin changes, by path.
-    pub changed: Tally<String, String>,
+    pub changed: DifferenceSummary<String, String>,
     /// The size of the state. Each of the three sizes is `[before, after]`.
     pub state_bytes: [u64; 2],
     pub memory_bytes: [u64; 2],
@@ -51,7 +51,7 @@ pub struct Handover {
     pub catalog: Catalog,
 }
 
-impl Handover {
+impl StateChanges {
     /// Records the differences. A field of a collection's items is listed once, under the first item. Fields beyond
     /// `MAX_FIELDS` count as changed values.
     fn compare(&mut self, given: &Json<'_>, written: &Json<'_>) {
@@ -83,14 +83,14 @@ impl Handover {
 
 /// Passes a copy of an fsm's state from one plugin to the next.
 #[derive(Debug)]
-pub struct Relay<'a> {
+pub struct StateRelay<'a> {
     trip: RoundTrip<'a>,
     setting: Setting,
     state: Vec<u8>,
     memory_bytes: u64,
 }
 
-impl<'a> Relay<'a> {
+impl<'a> StateRelay<'a> {
     /// Starts from an fsm's current state. See [`RoundTrip::of_running`] for the arguments.
     ///
     /// # Errors
@@ -100,7 +100,7 @@ impl<'a> Relay<'a> {
         context: &WorkerContext,
         (group, published): (GroupId, &Published),
         now: u64,
-    ) -> Result<Self, Objection> {
+    ) -> Result<Self, RoundTripError> {
         let mut target = published.target_for_fork();
         let base = target.base.clone().ok_or(Unverified::NotRunning)?;
         let forked = fork(context, group, &base, &mut target);
@@ -130,7 +130,7 @@ impl<'a> Relay<'a> {
     ///
     /// # Errors
     /// Fails if the plugin cannot restore the state or save it again.
-    pub fn forward(&mut self, plugin: Digest) -> Result<Handover, Objection> {
+    pub fn forward(&mut self, plugin: Digest) -> Result<StateChanges, RoundTripError> {
         self.setting.spec.plugin = plugin;
         let restored = self.trip.restore(vec![&self.state], &self.setting)?;
         let memory_bytes = [self.memory_bytes, restored.memory_bytes()];
@@ -143,13 +143,13 @@ impl<'a> Relay<'a> {
         let catalog = Catalog::read(&mut rows.clone().unwrap_or_default()).map_err(Stop::from)?;
         let status = rows.as_ref().and_then(MigrationStatus::of);
         self.trip.rows = rows;
-        let mut handover = Handover {
+        let mut handover = StateChanges {
             state_bytes: [self.state.len() as u64, written.len() as u64],
             memory_bytes,
             store_bytes,
             unconverted_rows: status.map_or(0, |status| status.remaining()),
             catalog,
-            ..Handover::default()
+            ..StateChanges::default()
         };
         if let Some((given, written)) = Json::read(&self.state).zip(Json::read(&written)) {
             handover.compare(&given, &written);
@@ -163,7 +163,7 @@ impl<'a> Relay<'a> {
     ///
     /// # Errors
     /// Fails like `forward` if dropping fields does not resolve the error.
-    pub fn back(mut self, plugin: Digest) -> Result<Handover, Objection> {
+    pub fn back(mut self, plugin: Digest) -> Result<StateChanges, RoundTripError> {
         if let Conversion::Sample { is_rollback, .. } = &mut self.trip.conversion {
             *is_rollback = true;
         }
@@ -174,9 +174,9 @@ impl<'a> Relay<'a> {
             let has_room =
                 merged.len() < MAX_FIELDS && dropped.len() < MAX_FIELDS * unknown::KEYS_OF_A_MAP;
             let call = match self.forward(plugin) {
-                Err(Objection::Failed(call)) if has_room => call,
+                Err(RoundTripError::Failed(call)) if has_room => call,
                 other => {
-                    return other.map(|it| Handover {
+                    return other.map(|it| StateChanges {
                         dropped: merged,
                         ..it
                     });
@@ -185,7 +185,7 @@ impl<'a> Relay<'a> {
             let field = self.unknown_field(&call.message)?;
             unknown::add(
                 &mut dropped,
-                field.ok_or(Objection::Failed(call))?,
+                field.ok_or(RoundTripError::Failed(call))?,
                 &self.state,
             );
             self.state = fields::without(&self.state, &dropped);
@@ -193,7 +193,7 @@ impl<'a> Relay<'a> {
         }
     }
 
-    fn unknown_field(&mut self, refusal: &[u8]) -> Result<Option<Field>, Objection> {
+    fn unknown_field(&mut self, refusal: &[u8]) -> Result<Option<Field>, RoundTripError> {
         let asked = self.ask()?;
         let Some(report) = Report::read(&asked) else {
             return self.try_fields(refusal, &|name| mentions(refusal, name) > 0);
@@ -206,7 +206,7 @@ impl<'a> Relay<'a> {
     }
 
     /// Asks the plugin for a structured refusal. Log entries never use this setting, so outcomes keep their text.
-    fn ask(&mut self) -> Result<Vec<u8>, Objection> {
+    fn ask(&mut self) -> Result<Vec<u8>, RoundTripError> {
         let mut spec = self.setting.spec.clone();
         spec.config.push((unknown::SETTING.into(), "1".into()));
         spec.config.sort();
@@ -219,7 +219,7 @@ impl<'a> Relay<'a> {
         &mut self,
         refusal: &[u8],
         wanted: &dyn Fn(&[u8]) -> bool,
-    ) -> Result<Option<Field>, Objection> {
+    ) -> Result<Option<Field>, RoundTripError> {
         'fields: for field in fields::named(&self.state, wanted) {
             let name = field
                 .0
@@ -243,15 +243,15 @@ impl<'a> Relay<'a> {
     }
 
     /// Returns the plugin's refusal when the field is set to `value` or removed. It is empty if the plugin accepts.
-    fn refusal_with(&mut self, field: &Field, value: Option<&[u8]>) -> Result<Vec<u8>, Objection> {
+    fn refusal_with(&mut self, field: &Field, value: Option<&[u8]>) -> Result<Vec<u8>, RoundTripError> {
         let state = fields::edited(&self.state, std::slice::from_ref(field), value);
         refusal_of(self.trip.restore(vec![&state], &self.setting).map(drop))
     }
 }
 
-fn refusal_of(restored: Result<(), Objection>) -> Result<Vec<u8>, Objection> {
+fn refusal_of(restored: Result<(), RoundTripError>) -> Result<Vec<u8>, RoundTripError> {
     match restored {
-        Err(Objection::Failed(call)) => Ok(call.message),
+        Err(RoundTripError::Failed(call)) => Ok(call.message),
         other => other.map(|()| Vec::new()),
     }
 }
@@ -279,7 +279,7 @@ mod tests {
         let members = (0..MAX_FIELDS + 3).map(|it| format!(r#""f{it}":1"#));
         let given = format!("{{{}}}", Vec::from_iter(members).join(","));
         let [given, written] = [given.as_str(), "{}"].map(|it| Json::read(it.as_bytes()).unwrap());
-        let mut handover = Handover::default();
+        let mut handover = StateChanges::default();
         handover.compare(&given, &written);
         assert_eq!(handover.removed.len(), MAX_FIELDS);
         assert_eq!(handover.changed.count, 3);

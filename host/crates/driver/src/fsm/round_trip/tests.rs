@@ -10,8 +10,8 @@ use super::*;
 fn compared(first: &str, second: &str) -> String {
     match compare(first.as_bytes(), second.as_bytes()) {
         Ok(()) => "same".into(),
-        Err(Objection::Differs { path }) => path,
-        Err(Objection::Unverified(Unverified::Reordered)) => "reordered".into(),
+        Err(RoundTripError::Differs { path }) => path,
+        Err(RoundTripError::Unverified(Unverified::Reordered)) => "reordered".into(),
         Err(_) => "no JSON".into(),
     }
 }

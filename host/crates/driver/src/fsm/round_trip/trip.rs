@@ -11,15 +11,15 @@ use coracle_proto::GroupId;
 use super::super::base::Base;
 use super::super::header::SnapshotHeader;
 use super::super::instance::Instance;
-use super::super::needs::Needs;
+use super::super::needs::RequiredLimits;
 use super::super::options::{CHUNK_BYTES, WorkerContext};
 use super::super::rows_file::read_rows;
 use super::super::shared::{Published, Target};
 use super::super::status::WorkerState;
 use super::super::stop::{StepError, Stop};
-use super::buffer::{Allowance, Buffer, Pieces};
+use super::buffer::{MemoryApproval, Buffer, Pieces};
 use super::difference;
-use super::finding::{Objection, Unverified};
+use super::finding::{RoundTripError, Unverified};
 use super::json::Json;
 use crate::{Section, SnapshotReader};
 
@@ -33,12 +33,12 @@ const MAX_PROBES: usize = 8;
 const SAMPLE_FUEL: u64 = 200_000_000;
 
 /// The result of a round trip, which is `Ok` if the state is verified.
-pub type Finding = Result<(), Objection>;
+pub type Finding = Result<(), RoundTripError>;
 
 /// A save-and-restore check. It holds at most one instance and three states at a time.
 pub struct RoundTrip<'a> {
     machines: &'a dyn Machines,
-    allowance: Allowance<'a>,
+    allowance: MemoryApproval<'a>,
     /// The plugin that is to restore the state, unless it is the one that wrote it.
     successor: Option<Digest>,
     /// The size of the states held in memory.
@@ -46,7 +46,7 @@ pub struct RoundTrip<'a> {
     /// Overrides the fsm's limits.
     limits: Option<Limits>,
     /// The resources needed by the successful calls.
-    needs: Needs,
+    needs: RequiredLimits,
     /// The rows of the state that is restored next.
     pub(super) rows: Option<Rows>,
     pub(super) conversion: Conversion,
@@ -66,7 +66,7 @@ impl<'a> RoundTrip<'a> {
     pub fn new(
         machines: &'a dyn Machines,
         successor: Option<Digest>,
-        allowance: Allowance<'a>,
+        allowance: MemoryApproval<'a>,
     ) -> Self {
         Self {
             machines,
@@ -74,7 +74,7 @@ impl<'a> RoundTrip<'a> {
             successor,
             held: 0,
             limits: None,
-            needs: Needs::default(),
+            needs: RequiredLimits::default(),
             rows: None,
             conversion: Conversion::Sample {
                 fuel: SAMPLE_FUEL,
@@ -125,7 +125,7 @@ impl<'a> RoundTrip<'a> {
     }
 
     /// Reads a file's portable snapshot, and loads its rows into `self.rows`.
-    pub(super) fn read(&mut self, reader: &mut dyn SnapshotReader) -> Result<Vec<u8>, Objection> {
+    pub(super) fn read(&mut self, reader: &mut dyn SnapshotReader) -> Result<Vec<u8>, RoundTripError> {
         self.rows = read_rows(self.machines.store(), reader).map_err(Stop::from)?;
         self.keep(|buffer| {
             loop {
@@ -159,7 +159,7 @@ impl<'a> RoundTrip<'a> {
         context: &WorkerContext,
         fsm: (GroupId, &Published),
         now: u64,
-    ) -> (Finding, Needs) {
+    ) -> (Finding, RequiredLimits) {
         (self.check_running(context, fsm, now), self.needs)
     }
 
@@ -188,7 +188,7 @@ impl<'a> RoundTrip<'a> {
         match (self.write(fork, &environment), successor) {
             (Ok(state), _) => self.verify(&state, &setting),
             // Fall back to replaying the log, as the upgrade would.
-            (Err(Objection::Failed(_)), Some(base)) => {
+            (Err(RoundTripError::Failed(_)), Some(base)) => {
                 let (mut new, _) = base.start(context, group, false)?;
                 new.replay(context, group, target.applied, &target.call_records)?;
                 Err(Unverified::Repeated.into())
@@ -215,10 +215,10 @@ impl<'a> RoundTrip<'a> {
         self.judge(state, restored, setting)
     }
 
-    fn write_again(&mut self, restored: Instance, setting: &Setting) -> Result<Vec<u8>, Objection> {
+    fn write_again(&mut self, restored: Instance, setting: &Setting) -> Result<Vec<u8>, RoundTripError> {
         let again = self.write(restored, &setting.environment);
         again.map_err(|objection| match objection {
-            Objection::Failed(call) => Unverified::NotWrittenAgain(call).into(),
+            RoundTripError::Failed(call) => Unverified::NotWrittenAgain(call).into(),
             other => other,
         })
     }
@@ -248,7 +248,7 @@ impl<'a> RoundTrip<'a> {
         first: &Json<'_>,
         second: &Json<'_>,
         setting: &Setting,
-    ) -> Result<Option<String>, Objection> {
+    ) -> Result<Option<String>, RoundTripError> {
         let is_unchanged = |probed: &[u8]| {
             Json::read(probed).is_some_and(|it| difference::find(second, &it, Some).is_none())
         };
@@ -264,7 +264,7 @@ impl<'a> RoundTrip<'a> {
         }
         let (spec, environment) = (&setting.spec, &setting.environment);
         let new = Instance::start(self.machines, spec, environment, None, false);
-        let new = new.map_err(Objection::from);
+        let new = new.map_err(RoundTripError::from);
         let new = unless_failed(new.and_then(|new| self.write(new, environment)))?;
         let strange = new.as_deref().and_then(Json::read);
         let strange = strange.map(|new| lost(first, &new, 1));
@@ -288,7 +288,7 @@ impl<'a> RoundTrip<'a> {
         key: Range<usize>,
         setting: &Setting,
         test: impl Fn(&[u8]) -> bool,
-    ) -> Result<bool, Objection> {
+    ) -> Result<bool, RoundTripError> {
         let held = self.held;
         let pieces = vec![&state[..key.start], UNKNOWN_FIELD, &state[key.end..]];
         let restored = self.restore(pieces, setting);
@@ -301,7 +301,7 @@ impl<'a> RoundTrip<'a> {
         &mut self,
         pieces: Vec<&[u8]>,
         setting: &Setting,
-    ) -> Result<Instance, Objection> {
+    ) -> Result<Instance, RoundTripError> {
         (self.allowance)(self.held).map_err(Unverified::Host)?;
         let (spec, environment) = (&setting.spec, &setting.environment);
         let mut source = Pieces(pieces, self.rows.as_ref(), self.conversion);
@@ -314,8 +314,8 @@ impl<'a> RoundTrip<'a> {
         &mut self,
         mut instance: Instance,
         environment: &Environment,
-    ) -> Result<Vec<u8>, Objection> {
-        let mut needs = Needs::default();
+    ) -> Result<Vec<u8>, RoundTripError> {
+        let mut needs = RequiredLimits::default();
         let state = self.keep(|buffer| {
             needs = instance.measure_snapshot(environment, buffer)?;
             Ok(())
@@ -328,7 +328,7 @@ impl<'a> RoundTrip<'a> {
     fn keep(
         &mut self,
         fill: impl FnOnce(&mut Buffer<'_>) -> Finding,
-    ) -> Result<Vec<u8>, Objection> {
+    ) -> Result<Vec<u8>, RoundTripError> {
         let mut buffer = Buffer {
             bytes: Vec::new(),
             beside: self.held,
@@ -369,7 +369,7 @@ pub(in super::super) fn compare(first: &[u8], second: &[u8]) -> Finding {
     let both = Json::read(first).zip(Json::read(second));
     let (first, second) = both.ok_or(Unverified::OtherBytes)?;
     if let Some(path) = difference::find(&first, &second, |it| Some(it.path)) {
-        return Err(Objection::Differs { path });
+        return Err(RoundTripError::Differs { path });
     }
     let prints = |json: &Json<'_>| (json.state.print, json.mark.as_ref().map(|it| it.print));
     match prints(&first) == prints(&second) {
@@ -392,9 +392,9 @@ fn lost(first: &Json<'_>, second: &Json<'_>, steps: usize) -> Vec<(String, Range
 }
 
 /// Maps a guest's refusal or failure to `None`.
-fn unless_failed<T>(result: Result<T, Objection>) -> Result<Option<T>, Objection> {
+fn unless_failed<T>(result: Result<T, RoundTripError>) -> Result<Option<T>, RoundTripError> {
     match result {
-        Err(Objection::Failed(_)) => Ok(None),
+        Err(RoundTripError::Failed(_)) => Ok(None),
         other => other.map(Some),
     }
 }

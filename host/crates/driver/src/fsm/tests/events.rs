@@ -4,7 +4,7 @@ use coracle_contract::Limits;
 
 use super::methods::{in_each_mode, limited, with_methods};
 use super::rig::{Rig, spec};
-use crate::events::{Start, Unread};
+use crate::events::{Start, FeedError};
 use crate::fsm::Mode;
 use crate::payload::Body;
 use crate::task::{Outcome, Progress, Report, Task};
@@ -15,7 +15,7 @@ fn here(rig: &Rig) -> [Start; 2] {
     [Start::After(cursor), Start::Index(rig.status().applied)]
 }
 
-fn assert_heard(rig: &Rig, starts: [Start; 2], wanted: Result<&[&str], Unread>) {
+fn assert_heard(rig: &Rig, starts: [Start; 2], wanted: Result<&[&str], FeedError>) {
     let wanted = wanted.map(|all| all.iter().map(|it| (*it).to_owned()).collect());
     for start in starts {
         assert_eq!(rig.heard(start), wanted, "{start:?}");
@@ -58,12 +58,12 @@ fn a_watcher_is_told_when_its_next_events_are_gone() {
         rig.call(&["emit t 1"]);
         let second = here(rig);
         rig.call(&["emit t 2", "emit t 3"]);
-        assert_heard(rig, first, Err(Unread::Compacted));
+        assert_heard(rig, first, Err(FeedError::Compacted));
         assert_heard(rig, second, Ok(&["t 2", "t 3"]));
         rig.done(Body::Activate(room(100)));
-        assert_heard(rig, second, Err(Unread::Compacted));
+        assert_heard(rig, second, Err(FeedError::Compacted));
         rig.restart();
-        assert_heard(rig, second, Err(Unread::Compacted));
+        assert_heard(rig, second, Err(FeedError::Compacted));
     });
 }
 
@@ -77,7 +77,7 @@ fn a_restore_resets_every_watcher_and_brings_no_events() {
         let behind = here(rig);
         rig.call(&["emit t 2"]);
         for _ in 0..2 {
-            assert_heard(rig, before, Err(Unread::Reset));
+            assert_heard(rig, before, Err(FeedError::Reset));
             assert_heard(rig, behind, Ok(&["t 2"]));
             rig.restart();
         }
@@ -90,11 +90,11 @@ fn a_watcher_is_told_of_events_that_were_lost_with_a_plugin_without_methods() {
         let before = here(rig);
         rig.call(&["emit t 1"]);
         rig.done(Body::Activate(spec(&[])));
-        assert_heard(rig, before, Err(Unread::NoMethods));
+        assert_heard(rig, before, Err(FeedError::NoMethods));
         rig.done(Body::Activate(with_methods(&[])));
         let behind = here(rig);
         rig.call(&["emit t 2"]);
-        assert_heard(rig, before, Err(Unread::Reset));
+        assert_heard(rig, before, Err(FeedError::Reset));
         assert_heard(rig, behind, Ok(&["t 2"]));
     });
 }
@@ -107,7 +107,7 @@ fn a_watcher_that_has_heard_an_entry_which_is_skipped_later_is_reset() {
         let (index, [heard, _]) = (rig.status().applied, here(rig));
         rig.call(&["emit t 2"]);
         rig.host(Body::Skip { index });
-        assert_eq!(rig.heard(heard), Err(Unread::Reset));
+        assert_eq!(rig.heard(heard), Err(FeedError::Reset));
         assert_heard(rig, before, Ok(&["t 2"]));
     });
 }
@@ -130,7 +130,7 @@ fn an_fsm_sleeps_only_once_its_events_are_saved_and_has_them_again_when_it_wakes
         rig.tell(Task::Sleep);
         assert_eq!(rig.status().mode, Mode::Asleep);
         assert!(rig.worker.remembered_bytes() < 10_000);
-        assert_heard(rig, before, Err(Unread::Asleep));
+        assert_heard(rig, before, Err(FeedError::Asleep));
         assert_heard(rig, behind, Ok(&[]));
 
         match wakes_by_entry {

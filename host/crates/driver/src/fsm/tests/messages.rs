@@ -20,8 +20,8 @@ use coracle_proto::{EntryKind, Instant};
 use super::methods::{in_each_mode, with_methods};
 use super::rig::{GROUP, Rig, outcome};
 use crate::links::{
-    Action, Courier, DEFAULT_QUEUE_BYTES, HoldReason, Incoming, LinkEntry, LinkState, LinkView,
-    MIN_QUEUE_BYTES, Outgoing, Parcel, ParcelReply, Receipt, Receiver, Resumption, Route, Routes,
+    Action, OutboxRelay, DEFAULT_QUEUE_BYTES, HoldReason, Incoming, LinkEntry, LinkState, LinkView,
+    MIN_QUEUE_BYTES, Outgoing, LinkRequest, LinkResponse, Receipt, Receiver, Resumption, Route, Routes,
     Sender,
 };
 use crate::payload::Body;
@@ -139,8 +139,8 @@ impl Rig {
         self.change(self.receipts(numbers, outcome));
     }
 
-    fn deliver(&mut self, parcel: &Parcel) -> ParcelReply {
-        ParcelReply::of(&self.host(parcel.clone().into_body().unwrap())).expect("it runs")
+    fn deliver(&mut self, parcel: &LinkRequest) -> LinkResponse {
+        LinkResponse::of(&self.host(parcel.clone().into_body().unwrap())).expect("it runs")
     }
 
     fn next_term(&mut self) {
@@ -162,11 +162,11 @@ impl Rig {
 struct Pair {
     from: Rig,
     to: Rig,
-    courier: Courier,
+    courier: OutboxRelay,
     routes: Routes,
     now: Instant,
     /// All that the receiver was given.
-    parcels: Vec<Parcel>,
+    parcels: Vec<LinkRequest>,
 }
 
 impl Pair {
@@ -182,7 +182,7 @@ impl Pair {
         let mut pair = Self {
             from: Rig::running(&sending(), Some(3)),
             to: Rig::running(&sending(), Some(3)),
-            courier: Courier::new(1),
+            courier: OutboxRelay::new(1),
             routes: Routes {
                 fsm: sender().fsm,
                 generation: 1,
@@ -237,7 +237,7 @@ impl Pair {
     }
 
     /// Takes the next parcel from the courier, which hears that it has failed and is ready to try again.
-    fn intercept(&mut self) -> Parcel {
+    fn intercept(&mut self) -> LinkRequest {
         let Some(Action::Deliver { ticket, parcel, .. }) = self.poll().pop() else {
             panic!("no parcel leaves");
         };
@@ -248,7 +248,7 @@ impl Pair {
     }
 
     /// The receiver applies the next parcel, and its reply is lost.
-    fn lose_reply(&mut self) -> Parcel {
+    fn lose_reply(&mut self) -> LinkRequest {
         let parcel = self.intercept();
         self.to.deliver(&parcel);
         parcel
@@ -265,7 +265,7 @@ impl Pair {
 
     fn elect(&mut self) {
         self.from.next_term();
-        self.courier = Courier::new(self.from.term);
+        self.courier = OutboxRelay::new(self.from.term);
     }
 
     /// Gives the route its next generation.

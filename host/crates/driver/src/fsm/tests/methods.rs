@@ -4,7 +4,7 @@ use coracle_contract::{Limits, MachineSpec};
 use coracle_proto::EntryKind;
 
 use super::rig::{Rig, outcome, spec};
-use crate::events::{Page, Start, Unread};
+use crate::events::{Page, Start, FeedError};
 use crate::fsm::{TimerStatus, WorkerOptions};
 use crate::payload::{Body, encode_host, encode_proposals};
 use crate::task::{Answer, Outcome};
@@ -111,12 +111,12 @@ impl Rig {
         self.heard(Start::Index(position.index - 1)).expect("kept")
     }
 
-    pub(super) fn page(&self, start: Start) -> Result<Page, Unread> {
+    pub(super) fn page(&self, start: Start) -> Result<Page, FeedError> {
         self.worker.published().feed().read(start, &[])
     }
 
     /// Topic and data of the events from there on.
-    pub(super) fn heard(&self, start: Start) -> Result<Vec<String>, Unread> {
+    pub(super) fn heard(&self, start: Start) -> Result<Vec<String>, FeedError> {
         let events = self.page(start)?.events.into_iter();
         let texts = events.map(|(_, it)| format!("{} {}", it.topic, it.data.escape_ascii()));
         Ok(texts.map(|it| it.trim_end().replace("\\\"", "")).collect())

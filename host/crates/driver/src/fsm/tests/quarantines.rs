@@ -6,7 +6,7 @@ use coracle_contract::Digest;
 use coracle_proto::{Index, Instant, NodeId};
 
 use super::rig::*;
-use crate::divergence::{Comparisons, Finding, Ruling};
+use crate::divergence::{Comparisons, Finding, ChainVerdict};
 use crate::fsm::WorkerState;
 use crate::payload::Body;
 use crate::task::{Answer, Progress, Report, Task};
@@ -16,7 +16,7 @@ fn head(rig: &Rig, index: Index) -> Option<Digest> {
 }
 
 fn rule(rig: &mut Rig, own: Option<Digest>, finding: Finding) {
-    rig.worker.push(Task::Rule(Ruling {
+    rig.worker.push(Task::Rule(ChainVerdict {
         index: 2,
         own,
         finding,

@@ -10,7 +10,7 @@ use coracle_doubles::kv::NativeKvs;
 use super::memory::MemorySnapshots;
 use super::methods::{LATER, in_each_mode, with_methods};
 use super::rig::{GROUP, Rig};
-use crate::fsm::{Comparison, Ends, Other, Rerun, TimerState};
+use crate::fsm::{Comparison, FinalDifferences, CandidatePlugin, Rerun, TimerState};
 use crate::payload::Body;
 use crate::task::Outcome;
 use crate::{LogReader as _, SnapshotStore};
@@ -63,7 +63,7 @@ impl Machines for Frail {
 pub(super) fn rerun_in(rig: &Rig, frail: &'static str, store: &Arc<MemorySnapshots>) -> Rerun {
     let machines: Arc<dyn Machines> = Arc::new(Frail(Arc::clone(&rig.machines), frail));
     let stores = [Arc::default(), Arc::clone(store)].map(|it| it as Arc<dyn SnapshotStore>);
-    let mut rerun = Rerun::begin(GROUP, &machines, stores, None, Other::Successor(OTHER)).unwrap();
+    let mut rerun = Rerun::begin(GROUP, &machines, stores, None, CandidatePlugin::Successor(OTHER)).unwrap();
     for entry in rig
         .log
         .entries(GROUP, 1, rig.log.last(), usize::MAX)
@@ -74,7 +74,7 @@ pub(super) fn rerun_in(rig: &Rig, frail: &'static str, store: &Arc<MemorySnapsho
     rerun
 }
 
-pub(super) fn rerun(rig: &Rig, frail: &'static str) -> (Comparison, Ends) {
+pub(super) fn rerun(rig: &Rig, frail: &'static str) -> (Comparison, FinalDifferences) {
     let mut rerun = rerun_in(rig, frail, &Arc::default());
     let ends = rerun.ends(&mut |_| Ok(()));
     (rerun.comparison().clone(), ends)

@@ -7,7 +7,7 @@ use coracle_contract::{
 };
 
 use super::rig::{GROUP, Rig, spec};
-use crate::fsm::{Finding, Mode, Objection, RoundTrip, SnapshotHeader, Unverified};
+use crate::fsm::{Finding, Mode, RoundTripError, RoundTrip, SnapshotHeader, Unverified};
 use crate::payload::Body;
 use crate::task::{Step, Task};
 use crate::{Section, SnapshotStore as _};
@@ -26,7 +26,7 @@ fn running(rig: &Rig, successor: Option<Digest>) -> Finding {
 
 fn failed_step(finding: Finding) -> Step {
     match finding {
-        Err(Objection::Failed(call)) => call.step,
+        Err(RoundTripError::Failed(call)) => call.step,
         other => panic!("{other:?}"),
     }
 }
@@ -150,7 +150,7 @@ fn of_file(state: &str, successor: Option<Digest>, plugin: fn(&str) -> Option<St
 fn only_json_that_the_same_plugin_changes_is_refused() {
     let refills = |state: &str| Some(state.replace('7', "10"));
     let path = "/left".to_owned();
-    let differs = Err(Objection::Differs { path });
+    let differs = Err(RoundTripError::Differs { path });
     assert_eq!(of_file(r#"{"left":7}"#, None, refills), differs);
     let same = Some(spec(&[]).plugin);
     assert_eq!(of_file(r#"{"left":7}"#, same, refills), differs);

@@ -7,16 +7,16 @@ use coracle_proto::{GroupId, Instant, Term};
 
 use crate::links::entry::LinkEntry;
 use crate::links::outgoing::Queued;
-use crate::links::parcel::Parcel;
+use crate::links::parcel::LinkRequest;
 
 /// Identifies an action. The host reports each action's result exactly once, even after a timeout.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket {
+pub struct ActionId {
     pub(super) serial: u64,
     link: String,
 }
 
-impl Ticket {
+impl ActionId {
     /// Returns the name of the action's outgoing link, or an empty string if it has none.
     pub fn link(&self) -> &str {
         &self.link
@@ -27,16 +27,16 @@ impl Ticket {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Propose an entry in the fsm's own group, without forwarding it to another node.
-    Propose { ticket: Ticket, entry: LinkEntry },
+    Propose { ticket: ActionId, entry: LinkEntry },
     /// Send a parcel to the leader of another group.
     Deliver {
-        ticket: Ticket,
+        ticket: ActionId,
         to: GroupId,
-        parcel: Parcel,
+        parcel: LinkRequest,
     },
     /// Send one request to the hook of the ticket's link, and never repeat it.
     Request {
-        ticket: Ticket,
+        ticket: ActionId,
         message: Arc<Queued>,
     },
 }
@@ -96,9 +96,9 @@ impl<'a> Round<'a> {
         }
     }
 
-    pub(super) fn ticket(&mut self, link: &str) -> Ticket {
+    pub(super) fn ticket(&mut self, link: &str) -> ActionId {
         *self.tickets += 1;
-        Ticket {
+        ActionId {
             serial: *self.tickets,
             link: link.to_owned(),
         }

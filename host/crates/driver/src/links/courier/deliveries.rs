@@ -8,11 +8,11 @@ use coracle_contract::MessageAnswer;
 use coracle_proto::{GroupId, Instant};
 use serde_bytes::ByteBuf;
 
-use super::action::{Action, Round, Ticket};
+use super::action::{Action, Round, ActionId};
 use super::slot::Slot;
 use crate::links::entry::{Accept, DeliveryHeader, LinkEntry, Sender};
 use crate::links::outgoing::{DELIVERY_WINDOW, LinkState, Outgoing};
-use crate::links::parcel::{Parcel, ParcelReply};
+use crate::links::parcel::{LinkRequest, LinkResponse};
 use crate::payload::{MAX_GROUP_BYTES, MAX_GROUP_COMMANDS};
 
 /// The idle time after which a link acknowledges its last outcomes, so that the receiver can discard them.
@@ -95,13 +95,13 @@ impl Deliveries {
         None
     }
 
-    fn parcel(&mut self, sender: Sender, named: NamedQueue<'_>, end: u64) -> Parcel {
+    fn parcel(&mut self, sender: Sender, named: NamedQueue<'_>, end: u64) -> LinkRequest {
         let queue = named.queue;
         let (generation, settled) = (queue.generation, queue.settled());
         self.count = 0;
         if let LinkState::Opening { is_forced } = queue.state {
             let span = queue.window();
-            return Parcel::Accept(Accept {
+            return LinkRequest::Accept(Accept {
                 sender,
                 generation,
                 span,
@@ -109,7 +109,7 @@ impl Deliveries {
             });
         }
         if queue.backlog() == 0 {
-            return Parcel::Acknowledge {
+            return LinkRequest::Acknowledge {
                 sender,
                 generation,
                 below: settled,
@@ -136,18 +136,18 @@ impl Deliveries {
             acknowledged: settled,
             span,
         };
-        Parcel::Delivery { header, commands }
+        LinkRequest::Delivery { header, commands }
     }
 
     /// Handles the reply to a parcel, and returns the answers by message number.
     pub(super) fn delivered(
         &mut self,
         now: Instant,
-        ticket: &Ticket,
-        reply: Result<ParcelReply, String>,
+        ticket: &ActionId,
+        reply: Result<LinkResponse, String>,
     ) -> Vec<(u64, MessageAnswer)> {
         let reply = match reply {
-            Ok(ParcelReply::Answers(none)) if none.is_empty() && self.count > 0 => {
+            Ok(LinkResponse::Answers(none)) if none.is_empty() && self.count > 0 => {
                 self.is_deferred = true;
                 Err(
                     "the receiver has a full queue of its own, or keeps too many unsettled results"
@@ -157,15 +157,15 @@ impl Deliveries {
             reply => reply,
         };
         match self.slot.end(now, ticket, reply) {
-            Some(ParcelReply::Answers(answers)) => {
+            Some(LinkResponse::Answers(answers)) => {
                 let numbered: Vec<_> = (self.next..).zip(answers).take(self.count).collect();
                 self.is_deferred = false;
                 self.next += numbered.len() as u64;
                 self.acknowledge_at = (self.count > 0).then(|| now + ACKNOWLEDGE_DELAY);
                 return numbered;
             }
-            Some(ParcelReply::Accepted { is_exact }) => self.accepted = Some(is_exact),
-            Some(ParcelReply::Rejected) => self.rejected = Some(self.next),
+            Some(LinkResponse::Accepted { is_exact }) => self.accepted = Some(is_exact),
+            Some(LinkResponse::Rejected) => self.rejected = Some(self.next),
             None => {}
         }
         Vec::new()

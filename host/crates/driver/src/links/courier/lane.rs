@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use coracle_contract::MessageAnswer;
 use coracle_proto::Instant;
 
-use super::action::{Action, Attempt, Drain, Round, Ticket};
+use super::action::{Action, Attempt, Drain, Round, ActionId};
 use super::deliveries::{Deliveries, NamedQueue};
 use super::requests::Requests;
 use super::slot::Proposer;
 use super::window::Window;
 use crate::links::entry::{LinkEntry, Receipt};
 use crate::links::outgoing::{LinkState, Outgoing};
-use crate::links::parcel::ParcelReply;
+use crate::links::parcel::LinkResponse;
 use crate::links::policy::{DEFAULT_RETRY_NOT_FOUND, PolicyChange};
 use crate::links::route::{Receiver, Routes};
 use crate::links::table::LinkView;
@@ -237,21 +237,21 @@ impl Lane {
         round.actions.push(Action::Propose { ticket, entry });
     }
 
-    pub(super) fn proposed(&mut self, now: Instant, ticket: &Ticket, result: Result<(), String>) {
+    pub(super) fn proposed(&mut self, now: Instant, ticket: &ActionId, result: Result<(), String>) {
         self.proposer.proposed(now, ticket, result);
     }
 
     pub(super) fn delivered(
         &mut self,
         now: Instant,
-        ticket: &Ticket,
-        reply: Result<ParcelReply, String>,
+        ticket: &ActionId,
+        reply: Result<LinkResponse, String>,
     ) {
         self.answers
             .extend(self.deliveries.delivered(now, ticket, reply));
     }
 
-    pub(super) fn tried(&mut self, now: Instant, ticket: &Ticket, attempt: Attempt) {
+    pub(super) fn tried(&mut self, now: Instant, ticket: &ActionId, attempt: Attempt) {
         self.answers
             .extend(self.requests.tried(now, ticket, &attempt));
     }

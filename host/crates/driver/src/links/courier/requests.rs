@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle_contract::{MessageAnswer, MessageOutcome};
 use coracle_proto::Instant;
 
-use super::action::{Action, Attempt, Round, Ticket};
+use super::action::{Action, Attempt, Round, ActionId};
 use super::slot::{MAX_RETRY_DELAY, backoff};
 use super::statuses::TOO_MANY_REQUESTS;
 use super::throttle::Throttle;
@@ -188,7 +188,7 @@ impl Requests {
     pub(super) fn tried(
         &mut self,
         now: Instant,
-        ticket: &Ticket,
+        ticket: &ActionId,
         attempt: &Attempt,
     ) -> Option<(u64, MessageAnswer)> {
         let number = self.running.remove(&ticket.serial)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coracle_proto::Instant;
 
-use super::action::{Action, Round, Ticket};
+use super::action::{Action, Round, ActionId};
 use crate::links::entry::LinkEntry;
 
 /// The maximum retry delay of a request to a hook.
@@ -34,7 +34,7 @@ impl Slot {
     }
 
     /// Occupies the slot, if it is free and the backoff has expired.
-    pub(super) fn begin(&mut self, round: &mut Round<'_>, link: &str) -> Option<Ticket> {
+    pub(super) fn begin(&mut self, round: &mut Round<'_>, link: &str) -> Option<ActionId> {
         let is_free = !self.is_running() && round.has_reached(self.retry_at);
         is_free
             .then(|| round.ticket(link))
@@ -45,7 +45,7 @@ impl Slot {
     pub(super) fn end<T>(
         &mut self,
         now: Instant,
-        ticket: &Ticket,
+        ticket: &ActionId,
         result: Result<T, String>,
     ) -> Option<T> {
         self.running.take_if(|it| *it == ticket.serial)?;
@@ -85,7 +85,7 @@ impl Proposer {
         }
     }
 
-    pub(super) fn proposed(&mut self, now: Instant, ticket: &Ticket, result: Result<(), String>) {
+    pub(super) fn proposed(&mut self, now: Instant, ticket: &ActionId, result: Result<(), String>) {
         if self.slot.end(now, ticket, result).is_none() {
             self.last_step = None;
         }

@@ -8,7 +8,7 @@ use coracle_proto::{
     TransferOutcome,
 };
 
-use crate::task::{Answer, Doubt, NotApplied, WaiterId};
+use crate::task::{Answer, UnknownReason, NotApplied, WaiterId};
 
 use super::propose::Verdict;
 use super::{Group, Turn, not_applied};
@@ -107,7 +107,7 @@ impl Group {
             None => turn.answer(
                 waiter,
                 Answer::Unknown {
-                    reason: Doubt::Stopped,
+                    reason: UnknownReason::Stopped,
                 },
             ),
         }
@@ -153,7 +153,7 @@ impl Group {
                 },
                 Some(_) => Answer::NotApplied(NotApplied::Overwritten),
                 None => Answer::Unknown {
-                    reason: Doubt::Covered,
+                    reason: UnknownReason::Covered,
                 },
             };
             turn.answer(waiter, answer);
@@ -167,7 +167,7 @@ impl Group {
                 turn.answer(
                     waiter,
                     Answer::Unknown {
-                        reason: Doubt::Deposed,
+                        reason: UnknownReason::Deposed,
                     },
                 );
             }
@@ -181,7 +181,7 @@ impl Group {
             turn.answer(
                 waiter,
                 Answer::Unknown {
-                    reason: Doubt::Stopped,
+                    reason: UnknownReason::Stopped,
                 },
             );
         }
@@ -189,7 +189,7 @@ impl Group {
             turn.answer(
                 waiter,
                 Answer::Unknown {
-                    reason: Doubt::Deposed,
+                    reason: UnknownReason::Deposed,
                 },
             );
         }
@@ -201,7 +201,7 @@ fn transferred(outcome: TransferOutcome) -> Answer {
         TransferOutcome::Done { leader } => return Answer::Transferred { leader },
         TransferOutcome::Unknown => {
             return Answer::Unknown {
-                reason: Doubt::Deposed,
+                reason: UnknownReason::Deposed,
             };
         }
         TransferOutcome::NotLeader { leader } => NotApplied::NotLeader { leader },

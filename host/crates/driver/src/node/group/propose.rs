@@ -8,7 +8,7 @@ use crate::directory::DirectoryCommand;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
 use crate::payload::{Body, encode_batch, encode_host};
-use crate::task::{Answer, Doubt, NotApplied, Task, WaiterId};
+use crate::task::{Answer, UnknownReason, NotApplied, Task, WaiterId};
 
 use super::super::queue::CommandGroup;
 use super::availability::Availability;
@@ -353,7 +353,7 @@ impl Group {
             // The group stopped during the proposal.
             None => {
                 for waiter in waiters {
-                    let reason = Doubt::Stopped;
+                    let reason = UnknownReason::Stopped;
                     turn.answer(waiter, Answer::Unknown { reason });
                 }
                 None

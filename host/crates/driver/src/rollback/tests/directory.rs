@@ -55,7 +55,7 @@ fn a_probation_waits_for_a_lock_and_then_rolls_back() {
         )
         .unwrap();
     let errands = probations.poll(at(100_001), &directory, |_| Some(BROKEN));
-    assert_eq!(errands[0].duty, Duty::RollBack(Breach::DormantTimer));
+    assert_eq!(errands[0].duty, ProbationTaskKind::RollBack(ProbationFailure::DormantTimer));
 }
 
 #[test]

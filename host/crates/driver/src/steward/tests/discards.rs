@@ -7,7 +7,7 @@ use super::rig::*;
 use crate::directory::DirectoryCommand;
 use crate::fsm::WorkerState;
 use crate::payload::Attachment;
-use crate::steward::Wish;
+use crate::steward::ReconcileAction;
 
 const KNOWN: Attachment = Attachment::Plugin(PLUGIN);
 const UNKNOWN: Attachment = Attachment::Plugin(Digest([4; 32]));
@@ -23,9 +23,9 @@ fn storing(stored: &[Attachment]) -> Rig {
     rig
 }
 
-fn discard(what: Attachment) -> Wish {
+fn discard(what: Attachment) -> ReconcileAction {
     let since = Instant(0);
-    Wish::Discard { what, since }
+    ReconcileAction::Discard { what, since }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::rig::*;
 use crate::directory::{DirectoryCommand, GroupMembers};
 use crate::fsm::WorkerState;
 use crate::steward::members::first_epoch;
-use crate::steward::{Errand, Wish};
+use crate::steward::{ReconcileTask, ReconcileAction};
 use crate::{Event, Stranger};
 
 /// The group's own log has these members since entry `index`.
@@ -112,7 +112,7 @@ fn a_directory_whose_state_could_not_be_restored_says_nothing_about_what_is_want
         rig.create(10);
         rig.group(9, &[1, 2, 3]);
         rig.worker(0, state);
-        let heals = |wish: &Wish| matches!(wish, Wish::Begin(Errand::Fetch { .. }));
+        let heals = |wish: &ReconcileAction| matches!(wish, ReconcileAction::Begin(ReconcileTask::Fetch { .. }));
         assert!(rig.turn().iter().all(heals));
     }
 }
@@ -140,7 +140,7 @@ fn a_replica_that_was_added_here_begins_when_its_leader_speaks_to_it() {
 }
 
 /// Add node 4 to a group.
-fn add(group: u64) -> Wish {
+fn add(group: u64) -> ReconcileAction {
     change(group, vec![Change::Learner(NodeId(4))])
 }
 
@@ -190,7 +190,7 @@ fn a_learner_gets_its_vote_only_when_the_directory_names_it() {
     rig.end(&command(report.clone()), true);
     rig.apply(11, report);
     let wishes = rig.after(1_000);
-    let [Wish::Begin(Errand::ChangeMembers { change, .. })] = wishes.as_slice() else {
+    let [ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. })] = wishes.as_slice() else {
         panic!("want one change of members, got {wishes:?}");
     };
     assert_eq!(change.changes, [Change::Voter(NodeId(3))]);
@@ -226,7 +226,7 @@ fn an_fsm_that_is_to_go_is_retired_in_its_own_log_before_the_directory_forgets_i
     rig.lead(9);
     let name = "kv9".to_owned();
     rig.apply(10, DirectoryCommand::RetireFsm { name });
-    let (group, retire) = (GroupId(9), Wish::Begin(Errand::Retire(GroupId(9))));
+    let (group, retire) = (GroupId(9), ReconcileAction::Begin(ReconcileTask::Retire(GroupId(9))));
     assert_eq!(rig.turn(), std::slice::from_ref(&retire));
     rig.end(&retire, true);
     rig.worker(9, WorkerState::Retired);
@@ -244,7 +244,7 @@ fn the_directory_is_told_of_an_upgrade() {
     rig.apply(10, report(9, 0, &[1, 2, 3]));
     rig.group(9, &[1, 2, 3]);
     rig.lead(9);
-    let Wish::Tell(Event::Host { create, .. }) = host(9) else {
+    let ReconcileAction::Tell(Event::Host { create, .. }) = host(9) else {
         unreachable!("it hosts");
     };
     let plugin = Digest([4; 32]);
@@ -293,7 +293,7 @@ fn an_fsm_goes_on_under_a_newer_engine_epoch_once_every_node_runs_it() {
 
     rig.view.epochs.insert(NodeId(3), [1, 2].into());
     let (group, epoch) = (GroupId(9), 2);
-    let wish = Wish::Begin(Errand::Epoch { group, epoch });
+    let wish = ReconcileAction::Begin(ReconcileTask::Epoch { group, epoch });
     assert_eq!(rig.turn(), std::slice::from_ref(&wish));
     rig.worker(9, WorkerState::Running).spec = spec(2);
     rig.end(&wish, true);
@@ -306,7 +306,7 @@ fn a_stray_replica_inquires_until_a_configuration_covers_its_addition() {
     rig.create(9);
     rig.group(9, &[1, 2, 3]).id.born = 40;
     let voters = [1, 2, 3].map(|node| replica(node, 0)).into();
-    let inquiry = [Wish::Tell(Event::InquireMembership { group, voters })];
+    let inquiry = [ReconcileAction::Tell(Event::InquireMembership { group, voters })];
     assert_eq!(rig.turn(), inquiry);
     assert_eq!(rig.after(500), []);
     rig.apply(10, report(9, 39, &[1, 2, 3]));
@@ -319,5 +319,5 @@ fn a_stray_replica_inquires_until_a_configuration_covers_its_addition() {
         born: 40,
         configuration: 0,
     };
-    assert_eq!(rig.after(2000), [Wish::Tell(removal)]);
+    assert_eq!(rig.after(2000), [ReconcileAction::Tell(removal)]);
 }

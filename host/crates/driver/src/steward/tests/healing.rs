@@ -9,7 +9,7 @@ use super::rig::*;
 use crate::SnapshotRef;
 use crate::directory::DirectoryCommand;
 use crate::fsm::WorkerState;
-use crate::steward::{Errand, Fetch, Peer, Wish};
+use crate::steward::{ReconcileTask, Fetch, Peer, ReconcileAction};
 
 const GROUP: GroupId = GroupId(9);
 
@@ -125,9 +125,9 @@ fn a_worker_without_room_tries_again_now_and_then() {
     let mut rig = damaged();
     let reason = "the disk is full".to_owned();
     rig.worker(9, WorkerState::WaitingForRoom { reason });
-    assert_eq!(rig.turn(), [Wish::Retry(GROUP)]);
+    assert_eq!(rig.turn(), [ReconcileAction::Retry(GROUP)]);
     assert_eq!(rig.after(999), []);
-    assert_eq!(rig.after(1), [Wish::Retry(GROUP)]);
+    assert_eq!(rig.after(1), [ReconcileAction::Retry(GROUP)]);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn groups_that_nobody_can_help_do_not_keep_the_others_waiting() {
     for _ in 0..3 {
         let wishes = rig.after(2000);
         asked.extend(wishes.iter().filter_map(|wish| match wish {
-            Wish::Begin(Errand::Fetch {
+            ReconcileAction::Begin(ReconcileTask::Fetch {
                 what: Fetch::Snapshot { group, .. },
                 ..
             }) => Some(*group),

@@ -9,7 +9,7 @@ use crate::directory::{
     PlacementStep,
 };
 use crate::fsm::WorkerState;
-use crate::steward::{Errand, Peer, Wish, leaves_few_copies};
+use crate::steward::{ReconcileTask, Peer, ReconcileAction, leaves_few_copies};
 
 const GROUP: u64 = 9;
 
@@ -66,7 +66,7 @@ fn moving(voters: &[u64], learners: &[u64], goal: &[u64]) -> Rig {
 
 fn changes(rig: &mut Rig) -> Vec<Change> {
     let changes = rig.turn().into_iter().find_map(|wish| match wish {
-        Wish::Begin(Errand::ChangeMembers { change, .. }) => Some(change.changes),
+        ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) => Some(change.changes),
         _ => None,
     });
     changes.unwrap_or_default()
@@ -77,9 +77,9 @@ fn newcomer(rig: &mut Rig) -> &mut PeerStatus {
     peers.find(|it| it.id.node == NEW).unwrap()
 }
 
-fn hand_over(to: u64) -> Wish {
+fn hand_over(to: u64) -> ReconcileAction {
     let (group, to) = (GroupId(GROUP), NodeId(to));
-    Wish::Begin(Errand::HandOver { group, to })
+    ReconcileAction::Begin(ReconcileTask::HandOver { group, to })
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::rig::*;
 use crate::Event;
 use crate::directory::{DirectoryCommand, JoinToken, NewNode, NodeRole};
 use crate::fsm::WorkerState;
-use crate::steward::{Address, Errand, Fetch, Peer, Steward, StewardConfig, Stop, Wish, has_left};
+use crate::steward::{Address, ReconcileTask, Fetch, Peer, Reconciler, ReconcilerConfig, Stop, ReconcileAction, has_left};
 
 /// Node 4 joins with a ticket for this role, and is a learner of group 0 already.
 pub(super) fn join(rig: &mut Rig, role: NodeRole) {
@@ -48,7 +48,7 @@ fn a_cluster_is_founded_by_the_first_leader_of_group_0() {
 fn the_first_leader_registers_the_first_access_token() {
     let token = Digest([5; 32]);
     let mut rig = Rig::new(1);
-    rig.steward = Steward::new(StewardConfig {
+    rig.steward = Reconciler::new(ReconcilerConfig {
         admin: Some(token),
         ..config(1)
     });
@@ -125,7 +125,7 @@ fn a_node_that_is_dropped_stays_in_group_0_until_it_has_heard_of_it() {
     assert_eq!(rig.after(1), [change(0, vec![Change::Remove(NodeId(3))])]);
 
     lets_go(&mut rig);
-    assert_eq!(rig.turn(), [Wish::Disconnect(NodeId(3))]);
+    assert_eq!(rig.turn(), [ReconcileAction::Disconnect(NodeId(3))]);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_node_that_was_removed_stops_only_when_group_0_is_without_it() {
     assert_eq!(rig.turn(), []);
     assert_eq!(rig.after(60_000), [], "the next leader may need its vote");
     lets_go(&mut rig);
-    assert_eq!(rig.turn(), [Wish::Stop(Stop::Removed)]);
+    assert_eq!(rig.turn(), [ReconcileAction::Stop(Stop::Removed)]);
 }
 
 #[test]
@@ -182,21 +182,21 @@ fn a_node_that_was_removed_while_it_was_away_learns_it_from_those_who_refuse_it(
     let mut rig = Rig::new(3);
     rig.view.workers.clear();
     rig.view.peers.insert(NodeId(2), Peer::RefusesRemoved);
-    assert_eq!(rig.turn(), [Wish::Stop(Stop::RefusedBy(NodeId(2)))]);
+    assert_eq!(rig.turn(), [ReconcileAction::Stop(Stop::RefusedBy(NodeId(2)))]);
 }
 
 #[test]
 fn a_node_that_has_moved_tells_the_others_until_the_directory_has_it() {
     let (quic, http) = ("127.0.0.1:30".to_owned(), "http://127.0.0.1:31".to_owned());
     let mut rig = Rig::new(3);
-    rig.steward = Steward::new(StewardConfig {
+    rig.steward = Reconciler::new(ReconcilerConfig {
         moved: Some(Address {
             quic: quic.clone(),
             http: http.clone(),
         }),
         ..config(3)
     });
-    let told = Wish::Begin(Errand::TellAddress {
+    let told = ReconcileAction::Begin(ReconcileTask::TellAddress {
         to: vec![NodeId(1), NodeId(2)],
         quic: quic.clone(),
     });
@@ -216,7 +216,7 @@ fn a_node_at_the_old_address_of_another_first_gives_up_its_own() {
     let mut rig = Rig::new(3);
     let taken = rig.view.directory.1.members.nodes[&NodeId(2)].quic.clone();
     let (quic, http) = (taken.clone(), "h".to_owned());
-    rig.steward = Steward::new(StewardConfig {
+    rig.steward = Reconciler::new(ReconcilerConfig {
         moved: Some(Address { quic, http }),
         ..config(3)
     });
@@ -230,7 +230,7 @@ fn a_node_at_the_old_address_of_another_first_gives_up_its_own() {
     assert!(rig.turn().contains(&first));
     rig.apply(9, address(3, "moving-n3"));
     rig.apply(10, address(2, "elsewhere"));
-    rig.steward = Steward::new(StewardConfig {
+    rig.steward = Reconciler::new(ReconcilerConfig {
         moved: Some(Address {
             quic: taken.clone(),
             http: "h".to_owned(),
@@ -252,7 +252,7 @@ fn a_node_follows_the_priority_that_the_directory_gives_it() {
             expected,
         },
     );
-    assert_eq!(rig.turn(), [Wish::Tell(Event::SetPriority(9))]);
+    assert_eq!(rig.turn(), [ReconcileAction::Tell(Event::SetPriority(9))]);
     assert_eq!(rig.turn(), []);
 }
 

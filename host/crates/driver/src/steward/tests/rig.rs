@@ -10,7 +10,7 @@ use coracle_proto::{
 
 use crate::directory::{DirectoryCommand, Founder, NewFsm, Plugin};
 use crate::fsm::{Totals, WorkerState, WorkerStatus};
-use crate::steward::{Ended, Errand, Fetch, Peer, Steward, StewardConfig, View, Wish};
+use crate::steward::{TaskOutcome, ReconcileTask, Fetch, Peer, Reconciler, ReconcilerConfig, View, ReconcileAction};
 use crate::{Event, GroupStatus};
 
 pub(super) const PLUGIN: Digest = Digest([3; 32]);
@@ -20,14 +20,14 @@ pub(super) const MS: u64 = 1_000_000;
 /// One node: its steward, what it sees, and the time.
 pub(super) struct Rig {
     pub(super) node: u64,
-    pub(super) steward: Steward,
+    pub(super) steward: Reconciler,
     pub(super) view: View,
     now: u64,
 }
 
 impl Rig {
     pub(super) fn new(node: u64) -> Self {
-        let steward = Steward::new(config(node));
+        let steward = Reconciler::new(config(node));
         let mut rig = Self {
             node,
             steward,
@@ -157,7 +157,7 @@ impl Rig {
     }
 
     /// What it wants now. Strangers and ends are shown once.
-    pub(super) fn turn(&mut self) -> Vec<Wish> {
+    pub(super) fn turn(&mut self) -> Vec<ReconcileAction> {
         let wishes = self.steward.turn(Instant(self.now), &self.view);
         self.view.strangers.clear();
         self.view.ended.clear();
@@ -165,13 +165,13 @@ impl Rig {
     }
 
     /// What it wants after so many milliseconds.
-    pub(super) fn after(&mut self, millis: u64) -> Vec<Wish> {
+    pub(super) fn after(&mut self, millis: u64) -> Vec<ReconcileAction> {
         self.now += millis * MS;
         self.turn()
     }
 
     /// The same if it is shown only the groups that it asks for, and is told that these have changed.
-    pub(super) fn look(&mut self, millis: u64, changed: &[u64]) -> Vec<Wish> {
+    pub(super) fn look(&mut self, millis: u64, changed: &[u64]) -> Vec<ReconcileAction> {
         self.now += millis * MS;
         let (now, view) = (Instant(self.now), &mut self.view);
         let (directory, changed) = (view.directory.1.clone(), changed.iter().copied());
@@ -186,11 +186,11 @@ impl Rig {
     }
 
     /// What it wished for has ended.
-    pub(super) fn end(&mut self, wish: &Wish, done: bool) {
-        let Wish::Begin(errand) = wish.clone() else {
+    pub(super) fn end(&mut self, wish: &ReconcileAction, done: bool) {
+        let ReconcileAction::Begin(errand) = wish.clone() else {
             panic!("{wish:?} takes no time");
         };
-        self.view.ended.push(Ended { errand, done });
+        self.view.ended.push(TaskOutcome { errand, done });
     }
 
     pub(super) fn rests_for(&self) -> u64 {
@@ -198,8 +198,8 @@ impl Rig {
     }
 }
 
-pub(super) fn config(node: u64) -> StewardConfig {
-    StewardConfig {
+pub(super) fn config(node: u64) -> ReconcilerConfig {
+    ReconcilerConfig {
         node: NodeId(node),
         mark: 7,
         cluster: "c".into(),
@@ -239,12 +239,12 @@ pub(super) fn peer(id: ReplicaId, matched: Index) -> PeerStatus {
 }
 
 /// Host the fsm that was created on nodes 1, 2 and 3.
-pub(super) fn host(group: u64) -> Wish {
+pub(super) fn host(group: u64) -> ReconcileAction {
     hosting(group, 0, &[1, 2, 3])
 }
 
-pub(super) fn hosting(group: u64, born: Index, founders: &[u64]) -> Wish {
-    Wish::Tell(Event::Host {
+pub(super) fn hosting(group: u64, born: Index, founders: &[u64]) -> ReconcileAction {
+    ReconcileAction::Tell(Event::Host {
         group: GroupId(group),
         born,
         configuration: Configuration::initial(founders.iter().copied().map(NodeId)),
@@ -259,21 +259,21 @@ pub(super) fn hosting(group: u64, born: Index, founders: &[u64]) -> Wish {
     })
 }
 
-pub(super) fn removal(group: u64, configuration: Index) -> Wish {
-    Wish::Tell(Event::Remove {
+pub(super) fn removal(group: u64, configuration: Index) -> ReconcileAction {
+    ReconcileAction::Tell(Event::Remove {
         group: GroupId(group),
         born: 0,
         configuration,
     })
 }
 
-pub(super) fn command(command: DirectoryCommand) -> Wish {
-    Wish::Begin(Errand::Command(command))
+pub(super) fn command(command: DirectoryCommand) -> ReconcileAction {
+    ReconcileAction::Begin(ReconcileTask::Command(command))
 }
 
 /// Change the members that the group has had from the beginning.
-pub(super) fn change(group: u64, changes: Vec<Change>) -> Wish {
-    Wish::Begin(Errand::ChangeMembers {
+pub(super) fn change(group: u64, changes: Vec<Change>) -> ReconcileAction {
+    ReconcileAction::Begin(ReconcileTask::ChangeMembers {
         group: GroupId(group),
         change: ConfigurationChange {
             expect: Some(0),
@@ -283,7 +283,7 @@ pub(super) fn change(group: u64, changes: Vec<Change>) -> Wish {
     })
 }
 
-pub(super) fn fetch(what: Fetch, from: &[u64]) -> Wish {
+pub(super) fn fetch(what: Fetch, from: &[u64]) -> ReconcileAction {
     let from = from.iter().copied().map(NodeId).collect();
-    Wish::Begin(Errand::Fetch { what, from })
+    ReconcileAction::Begin(ReconcileTask::Fetch { what, from })
 }

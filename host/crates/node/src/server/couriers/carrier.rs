@@ -8,7 +8,7 @@ use coracle_client::{Code, FsmState};
 use coracle_driver::Event;
 use coracle_driver::directory::{DirectoryCommand, LinkStep, tenant_of};
 use coracle_driver::links::{
-    Action, Attempt, LinkEntry, Parcel, ParcelReply, Queued, Route, Routes, Ticket,
+    Action, Attempt, LinkEntry, LinkRequest, LinkResponse, Queued, Route, Routes, ActionId,
 };
 use coracle_driver::payload::Body;
 use coracle_driver::shares::{Work, batch_limit};
@@ -49,9 +49,9 @@ const TAKES_NO_COMMANDS: &str = "the fsm takes no commands; `coracle status` sho
 /// The result of a courier action.
 #[derive(Debug)]
 pub(super) enum Completion {
-    Proposed(Ticket, Result<(), String>),
-    Delivered(Ticket, Result<ParcelReply, String>),
-    Tried(Ticket, Attempt),
+    Proposed(ActionId, Result<(), String>),
+    Delivered(ActionId, Result<LinkResponse, String>),
+    Tried(ActionId, Attempt),
     /// [`Carrier::finish_removals`] has ended.
     Removals,
 }
@@ -214,9 +214,9 @@ impl Carrier {
         &self,
         request::Deliver { group, mut parcel }: request::Deliver,
         deadline: Instant,
-    ) -> Result<ParcelReply, Failure> {
+    ) -> Result<LinkResponse, Failure> {
         self.check_running(group)?;
-        let _permit = if let Parcel::Delivery { header, commands } = &mut parcel {
+        let _permit = if let LinkRequest::Delivery { header, commands } = &mut parcel {
             // Truncating is safe, because the courier resends unanswered messages.
             let most = self.batch_limit(group);
             commands.truncate(most);
@@ -238,7 +238,7 @@ impl Carrier {
             waiter: Some(waiter),
         };
         let answer = self.inbox.ask_driver(deadline, event).await?;
-        ParcelReply::of(&answer).ok_or_else(|| {
+        LinkResponse::of(&answer).ok_or_else(|| {
             from_answer(answer)
                 .err()
                 .unwrap_or_else(|| Why::Nonsense.into())

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use coracle_driver::fsm::WorkerStatus;
-use coracle_driver::links::{Courier, Drain, LinkView, Route, Routes};
+use coracle_driver::links::{OutboxRelay, Drain, LinkView, Route, Routes};
 use coracle_proto::{GroupId, Index, Term};
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
@@ -40,7 +40,7 @@ struct Shared {
 
 #[derive(Debug)]
 struct State {
-    courier: Courier,
+    courier: OutboxRelay,
     pauses: Pauses,
     routes: Arc<Routes>,
     drain_guards: usize,
@@ -56,7 +56,7 @@ pub(crate) struct DrainGuard {
 
 impl DrainGuard {
     /// Waits until the condition holds or the courier has ended.
-    pub(super) async fn until(&mut self, condition: fn(&Courier) -> bool) {
+    pub(super) async fn until(&mut self, condition: fn(&OutboxRelay) -> bool) {
         while !condition(&self.shared.state().courier) {
             if self.polled.changed().await.is_err() {
                 return;
@@ -112,7 +112,7 @@ impl CourierTask {
         let shared = Arc::new(Shared {
             clock: Clock::start(),
             state: Mutex::new(State {
-                courier: Courier::new(term),
+                courier: OutboxRelay::new(term),
                 pauses: Pauses::default(),
                 routes: Arc::default(),
                 drain_guards: 0,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_driver::events::{Page, Start, Unread};
+use coracle_driver::events::{Page, Start, FeedError};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_driver::task::Task;
@@ -200,11 +200,11 @@ impl Feeds {
                     }
                     reading.until
                 }
-                Err(Unread::Asleep) if Instant::now() < deadline => {
+                Err(FeedError::Asleep) if Instant::now() < deadline => {
                     let _gone = self.fsms.tell(group, Task::Wake);
                     deadline
                 }
-                Err(Unread::Behind(_) | Unread::NoMethods) if !is_current => {
+                Err(FeedError::Behind(_) | FeedError::NoMethods) if !is_current => {
                     Box::pin(self.catch_up(group, deadline)).await?;
                     is_current = true;
                     continue;
@@ -252,13 +252,13 @@ impl Reading<'_> {
     }
 }
 
-fn why(unread: Unread, status: &WorkerStatus) -> Why {
+fn why(unread: FeedError, status: &WorkerStatus) -> Why {
     match unread {
         // An entry that the leader does not have belongs to a different history.
-        Unread::Reset | Unread::Behind(_) => Why::Reset,
-        Unread::Compacted => Why::Compacted,
-        Unread::NoMethods => Why::NoMethods,
-        Unread::Asleep => Why::Behind {
+        FeedError::Reset | FeedError::Behind(_) => Why::Reset,
+        FeedError::Compacted => Why::Compacted,
+        FeedError::NoMethods => Why::NoMethods,
+        FeedError::Asleep => Why::Behind {
             index: status.applied,
         },
     }

@@ -1,4 +1,4 @@
-//! Wakes commands that wait for events. One task per fsm reads the events, and the driver's `Room` decides when to
+//! Wakes commands that wait for events. One task per fsm reads the events, and the driver's `WaitQueue` decides when to
 //! retry each command.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle_driver::events::Page;
 use coracle_driver::task::WaiterId;
-use coracle_driver::wakeups::{Read, Room};
+use coracle_driver::wakeups::{Read, WaitQueue};
 use coracle_proto::{GroupId, Index};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -41,7 +41,7 @@ pub(crate) struct Waits {
 #[derive(Debug, Default)]
 struct Waiters {
     /// Decides when to wake each waiter.
-    room: Room,
+    room: WaitQueue,
     senders: BTreeMap<WaiterId, oneshot::Sender<Result<(), Failure>>>,
     /// Tells the task that a waiter was added.
     arrived: Arc<Notify>,

@@ -2,7 +2,7 @@
 
 use coracle_client::{Differences, OtherAnswer, OtherValue, Replayed};
 use coracle_contract::{Message, printable};
-use coracle_driver::fsm::{Comparison, Contrast, Difference, Ends, Tally, TimerState};
+use coracle_driver::fsm::{Comparison, ValueDifference, Difference, FinalDifferences, DifferenceSummary, TimerState};
 use coracle_driver::task::Outcome;
 use coracle_proto::Index;
 
@@ -15,7 +15,7 @@ const MAX_TEXT_BYTES: usize = 200;
 pub(super) fn replayed(
     (after, through): (Index, Index),
     found: &Comparison,
-    ends: Ends,
+    ends: FinalDifferences,
 ) -> Replayed {
     let mut shown = Replayed::default();
     (shown.from, shown.through) = (after + 1, through);
@@ -39,7 +39,7 @@ pub(super) fn replayed(
         },
         |(topic, data)| format!("{} {}", short(topic), short(data)),
     ));
-    let link = |it: &Contrast<Index, Message>| {
+    let link = |it: &ValueDifference<Index, Message>| {
         let sent = it.was.as_ref().or(it.would_be.as_ref());
         (
             Some(it.at),
@@ -55,7 +55,7 @@ pub(super) fn replayed(
     shown
 }
 
-pub(super) fn values(found: &Tally<String, String>) -> Differences {
+pub(super) fn values(found: &DifferenceSummary<String, String>) -> Differences {
     listed(found, |it| (None, it.at.clone()), String::clone)
 }
 
@@ -100,11 +100,11 @@ pub(super) fn loss(what: &str, found: &Differences) -> Option<String> {
 }
 
 fn listed<Place, Value>(
-    found: &Tally<Place, Value>,
-    place: impl Fn(&Contrast<Place, Value>) -> (Option<Index>, String),
+    found: &DifferenceSummary<Place, Value>,
+    place: impl Fn(&ValueDifference<Place, Value>) -> (Option<Index>, String),
     value: impl Fn(&Value) -> String,
 ) -> Differences {
-    let example = |it: &Contrast<Place, Value>| {
+    let example = |it: &ValueDifference<Place, Value>| {
         let mut shown = OtherValue::default();
         (shown.index, shown.name) = place(it);
         shown.was = it.was.as_ref().map(&value);

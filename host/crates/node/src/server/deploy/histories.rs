@@ -9,7 +9,7 @@ use coracle_contract::Digest;
 use coracle_driver::directory::{
     Author, DirectoryState, Dropped, Probation, ProbationEnd, Revision, RevisionKind, Role, Scope,
 };
-use coracle_driver::rollback::{self, Closed, undoable};
+use coracle_driver::rollback::{self, RollbackUnavailable, undoable};
 use coracle_proto::{GroupId, Index};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
@@ -31,8 +31,8 @@ const KEEPERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The reason shown for a rollback option that has not been tested.
 const UNTRIED: &str = "there was no time or no node for a trial; `coracle fsm rollback` makes one";
 
-impl From<Closed> for Failure {
-    fn from(closed: Closed) -> Self {
+impl From<RollbackUnavailable> for Failure {
+    fn from(closed: RollbackUnavailable) -> Self {
         Self::not_applied(Code::Conflict, format!("this way back is closed: {closed}"))
     }
 }
@@ -88,7 +88,7 @@ impl Histories {
             (state.bytes, state.max_bytes) = (kept.bytes, limits.rollback_bytes);
             if replay.is_none() {
                 state.nodes = self.keepers(group, upgrade.index, deadline).await;
-                replay = state.nodes.is_empty().then_some(Closed::Nowhere);
+                replay = state.nodes.is_empty().then_some(RollbackUnavailable::Nowhere);
             }
         }
         let ways = [(Way::Code, code), (Way::Replay, replay)];

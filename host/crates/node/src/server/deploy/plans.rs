@@ -10,7 +10,7 @@ use coracle_contract::{Digest, MachineSpec, Schema, migration, takes_answers};
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::tenant_of;
 use coracle_driver::fsm::{
-    Handover, Objection, Relay, RoundTrip, Worker, stranded_answers, stranded_timers,
+    StateChanges, RoundTripError, StateRelay, RoundTrip, Worker, stranded_answers, stranded_timers,
 };
 use coracle_driver::task::Step;
 use coracle_proto::GroupId;
@@ -43,7 +43,7 @@ type Count = fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<Str
 /// The result of a dry run of an upgrade and its rollback.
 #[derive(Debug)]
 pub(super) struct ThereAndBack {
-    there: Option<Handover>,
+    there: Option<StateChanges>,
     /// Why the new plugin cannot take over the rows.
     refusal: Option<String>,
     /// Why the old plugin would not get its state back.
@@ -266,7 +266,7 @@ impl Plans {
             Err(objection) => (None, Err(objection)),
         };
         let refusal = match (&there, &back) {
-            (None, Err(Objection::Failed(call))) if call.step == Step::Restore => {
+            (None, Err(RoundTripError::Failed(call))) if call.step == Step::Restore => {
                 Some(call.to_string())
             }
             _ => None,
@@ -289,13 +289,13 @@ impl Plans {
         &self,
         group: GroupId,
         deadline: Instant,
-        work: impl FnOnce(Relay<'_>) -> Result<T, Objection> + Send + 'static,
-    ) -> Result<T, Objection> {
+        work: impl FnOnce(StateRelay<'_>) -> Result<T, RoundTripError> + Send + 'static,
+    ) -> Result<T, RoundTripError> {
         let now = self.known.time.now();
         let done = self.checks.beside(group, deadline, move |it| {
             let trip = RoundTrip::new(&*it.context.machines, None, it.allowance)
                 .with_conversion_fuel(PLAN_FUEL);
-            work(Relay::begin(trip, it.context, (group, it.published), now)?)
+            work(StateRelay::begin(trip, it.context, (group, it.published), now)?)
         });
         done.await?
     }
@@ -396,7 +396,7 @@ impl Plans {
 }
 
 /// Returns true if a dry run left rows unconverted or unindexed.
-pub(super) fn is_sampled(handover: &Handover) -> bool {
+pub(super) fn is_sampled(handover: &StateChanges) -> bool {
     handover.unconverted_rows > 0 || handover.catalog.has_filling_index()
 }
 

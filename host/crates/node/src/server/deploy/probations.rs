@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coracle_client::{Code, Rollback, Way};
 use coracle_driver::directory::{Author, HistoryStep, ProbationEnd};
-use coracle_driver::rollback::probations::{self, Duty, Errand, Setback};
+use coracle_driver::rollback::probations::{self, ProbationTaskKind, ProbationTask, ProbationTaskError};
 use coracle_driver::rollback::{Now, Replica};
 use coracle_proto::GroupId;
 use tokio::task::JoinSet;
@@ -74,7 +74,7 @@ impl Probations {
             for errand in judge.poll(now, &directory, |it| self.replica(it)) {
                 let this = Arc::clone(&self);
                 errands.spawn(async move {
-                    let result = this.carry_out(&errand).await.map_err(|error| Setback {
+                    let result = this.carry_out(&errand).await.map_err(|error| ProbationTaskError {
                         is_final: error.problem().code == Code::Conflict,
                         reason: short(&error.problem().detail),
                     });
@@ -93,14 +93,14 @@ impl Probations {
         Some(replica)
     }
 
-    async fn carry_out(&self, errand: &Errand) -> Result<(), ApiError> {
+    async fn carry_out(&self, errand: &ProbationTask) -> Result<(), ApiError> {
         let (group, upgrade) = (errand.group, errand.upgrade);
         match &errand.duty {
-            Duty::Confirm => {
+            ProbationTaskKind::Confirm => {
                 let deadline = Instant::now() + NOTE_TIMEOUT;
                 self.replicas.confirm_lead(group, deadline).await?;
             }
-            Duty::RollBack(breach) => {
+            ProbationTaskKind::RollBack(breach) => {
                 warn!(%group, upgrade, ?breach, "an upgrade has failed its probation");
                 let directory = self.known.directory();
                 let (name, _) = directory
@@ -115,10 +115,10 @@ impl Probations {
                 back.await?;
             }
             // A restarted leader has forgotten the failed calls for which the rollback began.
-            Duty::End(ProbationEnd::Passed) if self.known.is_rolling_back(group) => {
+            ProbationTaskKind::End(ProbationEnd::Passed) if self.known.is_rolling_back(group) => {
                 return Err(Failure::from(Why::Busy).into());
             }
-            Duty::End(end) => {
+            ProbationTaskKind::End(end) => {
                 let step = HistoryStep::EndProbation(upgrade, end.clone());
                 self.revisions.note(group, step).await?;
                 if matches!(end, ProbationEnd::Failed(_)) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow};
 use coracle_client::{Code, Replayed};
 use coracle_contract::Digest;
-use coracle_driver::fsm::{Allowance, Other, Rerun, SnapshotHeader, SoloError};
+use coracle_driver::fsm::{MemoryApproval, CandidatePlugin, Rerun, SnapshotHeader, SoloError};
 use coracle_driver::payload::{self, Attachment, Body};
 use coracle_driver::{LogReader, SnapshotRef, SnapshotStore};
 use coracle_log::SnapshotFiles;
@@ -59,7 +59,7 @@ struct Run<'a> {
     rerun: Rerun,
     log: &'a dyn LogReader,
     group: GroupId,
-    allowance: Allowance<'a>,
+    allowance: MemoryApproval<'a>,
     /// The range of replayed entries, with an exclusive start and an inclusive end.
     range: (Index, Index),
     /// The snapshot stores of the running plugin and the other plugin, in that order.
@@ -97,7 +97,7 @@ impl Replays {
         self.apart(group, deadline, move |this, beside| {
             let through = this.applied(group);
             let from = this.beginning(group, runs, through)?;
-            let mut run = this.begin(group, from, Other::Successor(new), beside)?;
+            let mut run = this.begin(group, from, CandidatePlugin::Successor(new), beside)?;
             run.advance(
                 through,
                 Some(halfway(deadline).min(Instant::now() + PLAN_TIME)),
@@ -125,7 +125,7 @@ impl Replays {
                 Some(asked.snapshot),
                 &library.kept.files,
             );
-            let mut run = this.begin(group, from, Other::Predecessor(asked.old), beside)?;
+            let mut run = this.begin(group, from, CandidatePlugin::Predecessor(asked.old), beside)?;
             for _ in 0..MAX_ROUNDS {
                 run.advance(
                     this.applied(group).min(asked.through.unwrap_or(Index::MAX)),
@@ -246,7 +246,7 @@ impl Replays {
         &'a self,
         group: GroupId,
         (after, snapshot, files): Start<'_>,
-        other: Other,
+        other: CandidatePlugin,
         beside: Beside<'b>,
     ) -> anyhow::Result<Run<'a>> {
         let library = &self.library;

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use coracle_client::Code;
 use coracle_driver::SnapshotStore as _;
 use coracle_driver::directory::HistoryStep;
-use coracle_driver::rollback::retention::{self, Chore, KeptHere, Stretch};
+use coracle_driver::rollback::retention::{self, RetentionTask, LocalRevisions, RetainedRange};
 use coracle_proto::{GroupId, Index};
 use tokio::time::{Duration, Instant, sleep};
 use tracing::{debug, warn};
@@ -85,7 +85,7 @@ impl Retention {
     }
 
     /// Compares each kept state with its fsm's newest snapshot, once for each snapshot.
-    async fn measure_tables(&mut self, here: &KeptHere) {
+    async fn measure_tables(&mut self, here: &LocalRevisions) {
         self.compared.retain(|place, _| here.contains_key(place));
         for &(group, upgrade) in here.keys() {
             let newest = self
@@ -112,23 +112,23 @@ impl Retention {
         }
     }
 
-    async fn carry_out(&mut self, chore: Chore) -> Result<(), Failure> {
+    async fn carry_out(&mut self, chore: RetentionTask) -> Result<(), Failure> {
         match chore {
-            Chore::Settle(group) => self.revisions.settle_left(group).await?,
+            RetentionTask::Settle(group) => self.revisions.settle_left(group).await?,
             // A rollback that began in time may finish.
-            Chore::Note(group, HistoryStep::Expire(_)) if self.known.is_rolling_back(group) => {}
-            Chore::Note(group, step) => self.revisions.note(group, step).await?,
-            Chore::Measure(stretch) => {
+            RetentionTask::Note(group, HistoryStep::Expire(_)) if self.known.is_rolling_back(group) => {}
+            RetentionTask::Note(group, step) => self.revisions.note(group, step).await?,
+            RetentionTask::Measure(stretch) => {
                 let library = Arc::clone(&self.library);
                 let bytes = blocking(move || measure(&library, stretch)).await;
                 let bytes = bytes.map_err(|it| Failure::not_applied(Code::Internal, it))?;
                 self.keeper.measured(stretch, bytes);
             }
-            Chore::CatchUp => {
+            RetentionTask::CatchUp => {
                 self.router.catch_up(Instant::now() + NOTE_TIMEOUT).await?;
                 self.keeper.caught_up();
             }
-            Chore::Remove(group, index) => {
+            RetentionTask::Remove(group, index) => {
                 let (kept, inbox) = (Arc::clone(&self.library.kept), self.inbox.clone());
                 if let Err(reason) = blocking(move || kept.remove(group, index, &inbox)).await {
                     warn!(%group, reason, "a state that was kept for a rollback stays until the next start");
@@ -163,7 +163,7 @@ fn unshared_bytes(library: &Library, group: GroupId, upgrade: Index) -> anyhow::
 }
 
 /// Returns the size of a stretch, excluding the table files that [`unshared_bytes`] measures.
-fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<u64> {
+fn measure(library: &Library, stretch: RetainedRange) -> anyhow::Result<u64> {
     let (kept, group) = (&library.kept, stretch.group);
     let file = kept
         .get(group, stretch.upgrade)

@@ -11,7 +11,7 @@ use coracle_driver::features::Feature;
 use coracle_driver::operations::OperationRefusal;
 use coracle_driver::payload::Body;
 use coracle_driver::rollback::Replica;
-use coracle_driver::rollback::revising::{Fate, Revising, settle};
+use coracle_driver::rollback::revising::{ProposalOutcome, PendingRevision, settle};
 use coracle_proto::{GroupId, Index, LogId};
 use coracle_runtime::CONTRACTS;
 use tokio::sync::OwnedMutexGuard;
@@ -350,7 +350,7 @@ impl Revisions {
         if revision.by == Author::Unknown && !self.known.directory().uses(Feature::History) {
             return propose.await;
         }
-        let (revising, begin) = Revising::begin(revision, term);
+        let (revising, begin) = PendingRevision::begin(revision, term);
         // A deposed leader's record would overwrite its successor's.
         self.replicas.check_leads(group)?;
         self.note(group, begin).await?;
@@ -359,9 +359,9 @@ impl Revisions {
             false => Err(Why::NotLeader.into()),
         };
         let fate = match &entered {
-            Ok(it) => Fate::Succeeded(it.index),
-            Err(it) if it.outcome() == Outcome::NotApplied => Fate::Refused,
-            Err(_) => Fate::Unknown,
+            Ok(it) => ProposalOutcome::Succeeded(it.index),
+            Err(it) if it.outcome() == Outcome::NotApplied => ProposalOutcome::Refused,
+            Err(_) => ProposalOutcome::Unknown,
         };
         if let Some(step) = revising.end(fate, self.known.time.now())
             && let Err(failure) = self.note(group, step).await

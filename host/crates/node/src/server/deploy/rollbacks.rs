@@ -8,9 +8,9 @@ use std::sync::Arc;
 use coracle_client::{Code, PluginChange, Rollback as Order, RollbackPlan, RolledBack, Way};
 use coracle_contract::{Digest, MachineSpec, migration};
 use coracle_driver::directory::{Author, Dropped, Revision, RevisionKind, tenant_of};
-use coracle_driver::fsm::Objection;
+use coracle_driver::fsm::RoundTripError;
 use coracle_driver::payload::Body;
-use coracle_driver::rollback::{Closed, Field, Rollback, StateAfter, overtakes_replay, undoable};
+use coracle_driver::rollback::{RollbackUnavailable, Field, Rollback, StateAfter, overtakes_replay, undoable};
 use coracle_driver::task::Step;
 use coracle_proto::{GroupId, Index};
 use futures_util::future::join_all;
@@ -397,7 +397,7 @@ impl Rollbacks {
         let nodes = self.histories.keepers(group, upgrade, deadline).await;
         let nodes: Vec<_> = nodes.iter().map(|node| format!("n{node}")).collect();
         if nodes.is_empty() {
-            return Closed::Nowhere.into();
+            return RollbackUnavailable::Nowhere.into();
         }
         let words = format!(
             "{} lacks the state from before the upgrade: ask {}",
@@ -546,7 +546,7 @@ fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
     })
 }
 
-fn no_handover(objection: Objection) -> Failure {
+fn no_handover(objection: RoundTripError) -> Failure {
     match objection.refuses() {
         true => Failure::not_applied(
             Code::Conflict,

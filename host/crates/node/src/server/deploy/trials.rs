@@ -6,7 +6,7 @@ use coracle_client::{Code, FsmHistory, Rollback, Way, WayBack};
 use coracle_driver::directory::{Role, Scope, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::rollback;
-use coracle_driver::rollback::trials::{self, Trial, Tried};
+use coracle_driver::rollback::trials::{self, Trial, TrialResult};
 use coracle_proto::NodeId;
 use tokio::time::{Duration, Instant, timeout_at};
 
@@ -103,22 +103,22 @@ impl Trials {
                 wait_ms: (until - Instant::now()).as_millis() as u32,
             };
             *shown = match self.ask(node, asked, until).await {
-                None | Some(Tried::Untried) => continue,
-                Some(Tried::Open) => WayBack::new(shown.way, None),
-                Some(Tried::OpenUntil(events)) => {
+                None | Some(TrialResult::Untried) => continue,
+                Some(TrialResult::Open) => WayBack::new(shown.way, None),
+                Some(TrialResult::OpenUntil(events)) => {
                     let mut open = WayBack::new(shown.way, None);
                     open.closes_when = events;
                     open
                 }
-                Some(Tried::Sampled) => WayBack::untried(shown.way, SAMPLED.to_owned()),
-                Some(Tried::Closed(why)) if may_deploy => WayBack::new(shown.way, Some(why)),
-                Some(Tried::Closed(_)) => WayBack::new(shown.way, Some(FAILS.to_owned())),
+                Some(TrialResult::Sampled) => WayBack::untried(shown.way, SAMPLED.to_owned()),
+                Some(TrialResult::Closed(why)) if may_deploy => WayBack::new(shown.way, Some(why)),
+                Some(TrialResult::Closed(_)) => WayBack::new(shown.way, Some(FAILS.to_owned())),
             };
         }
         Ok(history)
     }
 
-    async fn ask(&self, node: NodeId, asked: request::TryWay, deadline: Instant) -> Option<Tried> {
+    async fn ask(&self, node: NodeId, asked: request::TryWay, deadline: Instant) -> Option<TrialResult> {
         if node == self.known.node {
             return self.trial(asked).await;
         }
@@ -131,8 +131,8 @@ impl Trials {
         let is_older =
             peer.is_none_or(|peer| !peer.features.contains(Feature::SchemaChanges.name()));
         let tried = self.trial(asked).await.map(|tried| match tried {
-            Tried::OpenUntil(_) if is_older => Tried::Open,
-            Tried::Sampled if is_older => Tried::Untried,
+            TrialResult::OpenUntil(_) if is_older => TrialResult::Open,
+            TrialResult::Sampled if is_older => TrialResult::Untried,
             tried => tried,
         });
         let json = serde_json::to_string(&tried);
@@ -140,7 +140,7 @@ impl Trials {
     }
 
     /// Tests one rollback option, or returns a cached result. Returns `None` if the trial cannot start.
-    async fn trial(&self, asked: request::TryWay) -> Option<Tried> {
+    async fn trial(&self, asked: request::TryWay) -> Option<TrialResult> {
         let request::TryWay {
             group,
             upgrade,
@@ -162,7 +162,7 @@ impl Trials {
         let known = self.made().poll(began, &directory, trial);
         // Recheck the file behind a cached result, because it can become corrupt without any new entry.
         let rests_on_file = way == rollback::Way::Replay
-            && matches!(known, Some(Tried::Open | Tried::OpenUntil(_)));
+            && matches!(known, Some(TrialResult::Open | TrialResult::OpenUntil(_)));
         if known.is_some() && !(rests_on_file && self.rollbacks.finds_damage(group).await) {
             return known;
         }
@@ -176,15 +176,15 @@ impl Trials {
             .rollbacks
             .prepare(&name, &order, Purpose::Trial, deadline);
         let tried = match timeout_at(deadline, prepared).await {
-            Ok(Ok((_, plan, ..))) if plan.sampled => Tried::Sampled,
+            Ok(Ok((_, plan, ..))) if plan.sampled => TrialResult::Sampled,
             Ok(Ok((_, plan, ..))) if !plan.closes_when.is_empty() => {
-                Tried::OpenUntil(plan.closes_when)
+                TrialResult::OpenUntil(plan.closes_when)
             }
-            Ok(Ok(_)) => Tried::Open,
+            Ok(Ok(_)) => TrialResult::Open,
             Ok(Err(error)) if error.problem().code == Code::Conflict => {
-                Tried::Closed(error.problem().detail.clone())
+                TrialResult::Closed(error.problem().detail.clone())
             }
-            _ => Tried::Untried,
+            _ => TrialResult::Untried,
         };
         let now = self.started.elapsed();
         self.made().ended(now, now - began, trial, tried.clone());

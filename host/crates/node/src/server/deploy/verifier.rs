@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coracle_client::{Code, Verification};
 use coracle_contract::Digest;
 use coracle_driver::directory::tenant_of;
-use coracle_driver::fsm::{Finding, Mode, Objection, Unverified, WorkerState};
+use coracle_driver::fsm::{Finding, Mode, RoundTripError, Unverified, WorkerState};
 use coracle_driver::payload::Attachment;
 use coracle_driver::task::Step;
 use coracle_proto::{GroupId, Index, NodeId};
@@ -82,7 +82,7 @@ impl Verifier {
         // A replica that has moved away meanwhile would let the upgrade pass unverified.
         self.check_hosted(name, group)?;
         // Suggest `--force` only if the state differs. A call that fails here would also fail in the log.
-        let differs = matches!(finding, Err(Objection::Differs { .. }));
+        let differs = matches!(finding, Err(RoundTripError::Differs { .. }));
         let failure = match judge(finding) {
             Ok(verification) => return Ok(verification),
             Err(failure) => failure,
@@ -255,7 +255,7 @@ pub(super) fn forced() -> Verification {
     Verification::not_verified("it was forced")
 }
 
-fn unchecked(failure: &Failure) -> Objection {
+fn unchecked(failure: &Failure) -> RoundTripError {
     Unverified::Host(failure.to_string()).into()
 }
 
@@ -263,8 +263,8 @@ fn unchecked(failure: &Failure) -> Objection {
 fn judge(finding: Finding) -> Result<Verification, Failure> {
     match finding {
         Ok(()) => Ok(Verification::verified()),
-        Err(Objection::Unverified(why)) => Ok(Verification::not_verified(why.to_string())),
-        Err(Objection::Failed(call)) => Err(Failure {
+        Err(RoundTripError::Unverified(why)) => Ok(Verification::not_verified(why.to_string())),
+        Err(RoundTripError::Failed(call)) => Err(Failure {
             detail: call.class.map(|_| Box::new(call.detail)),
             ..Failure::from(Why::HostEntry {
                 step: call.step,
@@ -272,7 +272,7 @@ fn judge(finding: Finding) -> Result<Verification, Failure> {
                 message: call.message,
             })
         }),
-        Err(differs @ Objection::Differs { .. }) => Err(Failure::not_applied(
+        Err(differs @ RoundTripError::Differs { .. }) => Err(Failure::not_applied(
             Code::RestoreFailed,
             format!("{differs}; everything is as before"),
         )),

@@ -11,7 +11,7 @@ use coracle_contract::Digest;
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::DirectoryHandle;
 use coracle_driver::fsm::{
-    Allowance, Finding, Objection, Published, RoundTrip, Unverified, WorkerContext, WorkerOptions,
+    MemoryApproval, Finding, RoundTripError, Published, RoundTrip, Unverified, WorkerContext, WorkerOptions,
     WorkerStatus,
 };
 use coracle_proto::GroupId;
@@ -49,7 +49,7 @@ pub(crate) struct Beside<'a> {
     pub(crate) context: &'a WorkerContext,
     pub(crate) published: &'a Published,
     /// Reserves guest memory. It also fails once the caller has stopped waiting.
-    pub(crate) allowance: Allowance<'a>,
+    pub(crate) allowance: MemoryApproval<'a>,
 }
 
 #[derive(Debug)]
@@ -311,7 +311,7 @@ fn is_measured(finding: &Finding) -> bool {
     matches!(
         finding,
         Ok(())
-            | Err(Objection::Differs { .. }
-                | Objection::Unverified(Reordered | OtherBytes | Ignored { .. }))
+            | Err(RoundTripError::Differs { .. }
+                | RoundTripError::Unverified(Reordered | OtherBytes | Ignored { .. }))
     )
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle_contract::Limits;
-use coracle_driver::fsm::{Needs, WorkerStatus};
+use coracle_driver::fsm::{RequiredLimits, WorkerStatus};
 
 use crate::server::rpc::hints::{NEAR_PERCENT, near, percent};
 
@@ -26,7 +26,7 @@ const MORE_COMMANDS_PERCENT: u64 = 125;
 
 #[derive(Debug, Default)]
 pub(super) struct Growth {
-    measured: Option<(Needs, Size)>,
+    measured: Option<(RequiredLimits, Size)>,
     took: Duration,
 }
 
@@ -49,12 +49,12 @@ impl Size {
 }
 
 impl Growth {
-    pub(super) fn needs(&self) -> Option<Needs> {
+    pub(super) fn needs(&self) -> Option<RequiredLimits> {
         self.measured.map(|(needs, _)| needs)
     }
 
     /// Estimates the current needs. A check of a large state takes minutes, so a warning cannot wait for the next one.
-    pub(super) fn expected_needs(&self, status: &WorkerStatus) -> Option<Needs> {
+    pub(super) fn expected_needs(&self, status: &WorkerStatus) -> Option<RequiredLimits> {
         Some(extrapolate(
             self.measured?,
             Size::of(status),
@@ -62,7 +62,7 @@ impl Growth {
         ))
     }
 
-    pub(super) fn note(&mut self, needs: Needs, status: &WorkerStatus, took: Duration) {
+    pub(super) fn note(&mut self, needs: RequiredLimits, status: &WorkerStatus, took: Duration) {
         (self.measured, self.took) = (Some((needs, Size::of(status))), took);
     }
 
@@ -83,20 +83,20 @@ impl Growth {
 }
 
 /// Scales the needs with the memory, but only while a check is due that will correct the estimate.
-fn extrapolate((needs, then): (Needs, Size), now: Size, limits: &Limits) -> Needs {
+fn extrapolate((needs, then): (RequiredLimits, Size), now: Size, limits: &Limits) -> RequiredLimits {
     let memory = percent(now.memory_bytes, then.memory_bytes);
     let is_comparable = then.memory_bytes > 0 && now.beginnings == then.beginnings;
     if !is_comparable || memory < MORE_MEMORY_PERCENT || !is_outdated((needs, then), now, limits) {
         return needs;
     }
-    Needs {
+    RequiredLimits {
         memory_bytes: needs.memory_bytes.saturating_mul(memory) / 100,
         snapshot_bytes: needs.snapshot_bytes.saturating_mul(memory) / 100,
         ..needs
     }
 }
 
-fn is_outdated((needs, then): (Needs, Size), now: Size, limits: &Limits) -> bool {
+fn is_outdated((needs, then): (RequiredLimits, Size), now: Size, limits: &Limits) -> bool {
     let (memory, commands) = (
         percent(now.memory_bytes, then.memory_bytes),
         percent(now.commands, then.commands),
@@ -132,7 +132,7 @@ mod tests {
             snapshot_bytes: 100,
             ..Limits::default()
         };
-        let needs = Needs {
+        let needs = RequiredLimits {
             memory_bytes,
             snapshot_bytes,
             state_fuel_per_mib: 0,
@@ -151,7 +151,7 @@ mod tests {
             memory_bytes: 100,
             ..Limits::default()
         };
-        let needs = Needs {
+        let needs = RequiredLimits {
             memory_bytes: 60,
             snapshot_bytes: 1,
             state_fuel_per_mib: 0,

@@ -76,14 +76,14 @@ fn path(data: &Path, group: GroupId) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use coracle_contract::Digest;
-    use coracle_driver::divergence::{Finding, Ruling};
+    use coracle_driver::divergence::{Finding, ChainVerdict};
 
     use super::*;
 
     #[test]
     fn a_quarantine_has_its_golden_bytes() {
         let with = |own, finding| Quarantine {
-            ruling: Ruling {
+            ruling: ChainVerdict {
                 index: 7,
                 own,
                 finding,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use coracle_driver::fsm::{Finding, Objection, Unverified, WorkerStatus};
+use coracle_driver::fsm::{Finding, RoundTripError, Unverified, WorkerStatus};
 use coracle_proto::Index;
 
 use super::growth::Growth;
@@ -100,14 +100,14 @@ impl Record {
         finding: &Finding,
     ) -> Option<Newer> {
         use Unverified::{Host, NotRunning, Repeated};
-        if let Err(Objection::Unverified(Host(_) | NotRunning | Repeated)) = finding {
+        if let Err(RoundTripError::Unverified(Host(_) | NotRunning | Repeated)) = finding {
             // The check was inconclusive, so retry even if the state does not change.
             self.checked = None;
             return None;
         }
         let objection = finding.as_ref().err();
         self.checked = stamp;
-        self.lacks_snapshot = objection.is_some_and(Objection::lacks_snapshot);
+        self.lacks_snapshot = objection.is_some_and(RoundTripError::lacks_snapshot);
         let flaw = objection.filter(|it| it.refuses() && !self.lacks_snapshot);
         let flaw = flaw.map(|it| Flaw {
             index,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     fn refusal(message: &str) -> Finding {
-        Err(Objection::Failed(FailedCall {
+        Err(RoundTripError::Failed(FailedCall {
             step: Step::Snapshot,
             class: None,
             message: message.into(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coracle_client::{Condition, Finding, Health};
 use coracle_contract::{HitLimit, Limits};
 use coracle_driver::directory::Fsm;
-use coracle_driver::fsm::{LastCommands, Needs};
+use coracle_driver::fsm::{LastCommands, RequiredLimits};
 use serde::{Deserialize, Serialize};
 
 use super::Survey;
@@ -107,7 +107,7 @@ fn of_commands(fsm: &str, last: LastCommands, limits: &Limits, hints: &Hints) ->
     Some(Finding::new(Condition::Degraded, problem, remedy))
 }
 
-fn of_state(fsm: &str, needs: Needs, limits: &Limits, hints: &Hints) -> Option<Finding> {
+fn of_state(fsm: &str, needs: RequiredLimits, limits: &Limits, hints: &Hints) -> Option<Finding> {
     let shares = near(needs, limits).map(|(name, needed, limit)| match needed < limit {
         true => format!("{} % of `{name}`", percent(needed, limit)),
         false => format!("more than `{name}`"),

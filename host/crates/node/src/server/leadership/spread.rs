@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coracle_client::{Moved, NotMoved, Spread};
 use coracle_driver::directory::{DirectoryState, Fsm, Placement};
 use coracle_driver::fsm::WorkerState;
-use coracle_driver::steward::{self, Led, Move};
+use coracle_driver::steward::{self, LedGroup, Move};
 use coracle_proto::{Configuration, GroupId, NodeId, ReplicaId};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep};
@@ -263,12 +263,12 @@ impl Spreader {
     }
 
     /// Returns the fsms whose leader is known locally or reported by a peer.
-    async fn led_fsms(&self, directory: &DirectoryState, deadline: Instant) -> Vec<Led> {
+    async fn led_fsms(&self, directory: &DirectoryState, deadline: Instant) -> Vec<LedGroup> {
         let elsewhere = self.leaderships.led_elsewhere(deadline).await;
         let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
         let led = fsms.filter_map(|(name, fsm)| {
             let told = elsewhere.get(&fsm.group).map(|(_, leader)| *leader);
-            Some(Led {
+            Some(LedGroup {
                 fsm: name.clone(),
                 group: fsm.group,
                 leader: told.or_else(|| self.known.leader(fsm.group))?,

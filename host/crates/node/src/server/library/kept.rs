@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::Context as _;
 use coracle_driver::fsm::SnapshotHeader;
 use coracle_driver::payload::{self, Attachment, attachment_of};
-use coracle_driver::rollback::retention::KeptHere;
+use coracle_driver::rollback::retention::LocalRevisions;
 use coracle_driver::task::Progress;
 use coracle_driver::{
     Disk, Event, LogError, LogReader, SnapshotError, SnapshotRef, SnapshotStore as _,
@@ -226,7 +226,7 @@ impl KeptStates {
         found.filter(|_| self.has_log(group, index))
     }
 
-    pub(crate) fn list(&self) -> KeptHere {
+    pub(crate) fn list(&self) -> LocalRevisions {
         let places: Vec<_> = self.all().keys().copied().collect();
         let places = places.into_iter();
         places.map(|it| (it, self.has_log(it.0, it.1))).collect()

@@ -10,7 +10,7 @@ use std::time::Duration;
 use coracle_client::{Code, Trust, Trusted};
 use coracle_driver::Event;
 use coracle_driver::divergence::{
-    self, Comparisons, Finding, Ruling, Testimonies, Testimony, compared_nodes,
+    self, Comparisons, Finding, ChainVerdict, ChainReports, ChainReport, compared_nodes,
 };
 use coracle_driver::payload::Body;
 use coracle_driver::task::Task;
@@ -134,7 +134,7 @@ impl Divergence {
         join_all(told).await;
     }
 
-    async fn hear(&self, questions: Questions) -> BTreeMap<GroupId, Testimonies> {
+    async fn hear(&self, questions: Questions) -> BTreeMap<GroupId, ChainReports> {
         let ask = |(node, at): (NodeId, Vec<_>)| async move {
             if node == self.node {
                 return (node, self.testify(&at));
@@ -156,7 +156,7 @@ impl Divergence {
         let reached = questions
             .into_iter()
             .filter(|(node, _)| self.peers.reaches(*node));
-        let mut answers = BTreeMap::<_, Testimonies>::new();
+        let mut answers = BTreeMap::<_, ChainReports>::new();
         for (node, said) in join_all(reached.map(ask)).await {
             for (group, testimony) in said {
                 answers.entry(group).or_default().insert(node, testimony);
@@ -165,7 +165,7 @@ impl Divergence {
         answers
     }
 
-    pub(crate) fn testify(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, Testimony)> {
+    pub(crate) fn testify(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, ChainReport)> {
         let say = |&(group, index)| Some((group, self.fsms.testimony(group, index)?));
         at.iter().take(MAX_QUESTIONS).filter_map(say).collect()
     }
@@ -174,7 +174,7 @@ impl Divergence {
         &self,
         node: NodeId,
         group: GroupId,
-        ruling: Ruling,
+        ruling: ChainVerdict,
         deadline: Instant,
     ) -> Result<(), Failure> {
         let follows = match ruling.finding {
@@ -197,7 +197,7 @@ impl Divergence {
     pub(crate) async fn rule_here(
         &self,
         group: GroupId,
-        ruling: Ruling,
+        ruling: ChainVerdict,
         deadline: Instant,
     ) -> Result<(), Failure> {
         if group == GroupId::SYSTEM || self.fsms.tell(group, Task::Rule(ruling)).is_some() {

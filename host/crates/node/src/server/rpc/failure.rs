@@ -7,7 +7,7 @@ use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, printable};
 use coracle_driver::directory::{Quota, Refusal};
 use coracle_driver::operations::OperationRefusal;
 use coracle_driver::shares::Throttled;
-use coracle_driver::task::{Doubt, Step};
+use coracle_driver::task::{UnknownReason, Step};
 use coracle_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -160,7 +160,7 @@ pub(crate) enum Why {
     },
 
     #[error("{0}")]
-    Unknown(Doubt),
+    Unknown(UnknownReason),
     #[error("no answer within the time that was given")]
     Late,
     #[error("the call took too long")]

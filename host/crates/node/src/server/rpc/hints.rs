@@ -3,7 +3,7 @@
 
 use coracle_contract::rows::MAX_VALUE_BYTES;
 use coracle_contract::{HitLimit, Limits};
-use coracle_driver::fsm::Needs;
+use coracle_driver::fsm::RequiredLimits;
 
 use crate::config::highest;
 
@@ -21,13 +21,13 @@ pub(crate) fn percent(needed: u64, limit: u64) -> u64 {
 
 /// The limits that a state is near or beyond: name, need and value.
 pub(crate) fn near(
-    needs: Needs,
+    needs: RequiredLimits,
     limits: &Limits,
 ) -> impl Iterator<Item = (&'static str, u64, u64)> + use<> {
     let all = needs
         .by_name()
         .into_iter()
-        .zip(Needs::all_of(limits).by_name());
+        .zip(RequiredLimits::all_of(limits).by_name());
     let all = all.map(|((name, needed), (_, limit))| (name, needed, limit));
     all.filter(|(_, needed, limit)| percent(*needed, *limit) >= NEAR_PERCENT)
 }

@@ -2,13 +2,13 @@
 
 use coracle_client::{Code, Stage};
 use coracle_contract::Explanation;
-use coracle_driver::divergence::Testimony;
+use coracle_driver::divergence::ChainReport;
 use coracle_driver::events::Page;
 use coracle_driver::fsm::TableStatus;
-use coracle_driver::links::ParcelReply;
+use coracle_driver::links::LinkResponse;
 use coracle_driver::operations::FROZEN;
 use coracle_driver::task::{Answer, NotApplied, Outcome};
-use coracle_driver::timekeeper::Told;
+use coracle_driver::timekeeper::TimeResponse;
 use coracle_proto::{GroupId, Index, LogId, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -60,14 +60,14 @@ replies! {
     Certificate: [Self(pem)] = [Certificate { pem }];
     Identity: [identity] = [Identity(identity)];
     Staged: [Self { stage, seconds }] = [Staging { stage, seconds }];
-    Vec<(GroupId, Testimony)>: [said] = [Testimonies(said)];
-    Told: [told] = [Clock(told)];
+    Vec<(GroupId, ChainReport)>: [said] = [Testimonies(said)];
+    TimeResponse: [told] = [Clock(told)];
     WasHeld: [Self(was_held)] = [Accepted { was_held }];
     TimeIfAhead: [Self(time)] = [Ahead { time }];
     HealthJson: [Self(json)] = [Health { json }];
     Observed: [Self(json)] = [Health { json }];
     Created: [Self(each)] = [Created(each)];
-    ParcelReply: [reply] = [Parcel(reply)];
+    LinkResponse: [reply] = [Parcel(reply)];
     Page: [page] = [Events(page)];
     Described: [Self { schema, tables }] = [Described { schema, tables }];
 }
@@ -243,9 +243,9 @@ pub(crate) enum CallReply {
     /// The outcomes of a prefix of a run's commands.
     Run { each: Vec<RunReply>, withheld: bool },
     /// The replicas' outcome chain reports.
-    Testimonies(Vec<(GroupId, Testimony)>),
+    Testimonies(Vec<(GroupId, ChainReport)>),
     /// A node's clock report.
-    Clock(Told),
+    Clock(TimeResponse),
     /// A node was told to accept a clock jump.
     Accepted { was_held: bool },
     /// The time of a group, if it was far ahead.
@@ -259,7 +259,7 @@ pub(crate) enum CallReply {
     /// The result for each new fsm.
     Created(Vec<Result<GroupId, Failure>>),
     /// The receiver's response to a message delivery.
-    Parcel(ParcelReply),
+    Parcel(LinkResponse),
 }
 
 /// The outcome of one command in a run.

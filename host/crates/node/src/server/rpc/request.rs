@@ -9,11 +9,11 @@ use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
 use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Probation, Scope};
-use coracle_driver::divergence::{Ruling, Testimony};
+use coracle_driver::divergence::{ChainVerdict, ChainReport};
 use coracle_driver::events::{Page, Start};
-use coracle_driver::links::{LinkEntry, Parcel, ParcelReply, Sender, Span};
+use coracle_driver::links::{LinkEntry, LinkRequest, LinkResponse, Sender, Span};
 use coracle_driver::rollback::Rollback;
-use coracle_driver::timekeeper::Told;
+use coracle_driver::timekeeper::TimeResponse;
 use coracle_proto::{GroupId, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -101,11 +101,11 @@ calls! {
     Staging -> Staged,
     OpenSession -> Option<Index>,
     Run -> Ran,
-    Testify -> Vec<(GroupId, Testimony)>,
+    Testify -> Vec<(GroupId, ChainReport)>,
     Rule -> (),
     Export -> Entered,
     CreateFsmAbove -> GroupId,
-    Clock -> Told,
+    Clock -> TimeResponse,
     AcceptClock -> WasHeld,
     Rewind -> TimeIfAhead,
     Health -> HealthJson,
@@ -129,7 +129,7 @@ calls! {
     Started -> reply::Created,
     Load -> reply::Observed,
     Leading -> reply::Observed,
-    Deliver -> ParcelReply,
+    Deliver -> LinkResponse,
     ProposeLink -> Entered,
     LinkEnds -> reply::Observed,
     PauseCourier -> (),
@@ -366,7 +366,7 @@ pub(crate) struct Testify {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Rule {
     pub(crate) group: GroupId,
-    pub(crate) ruling: Ruling,
+    pub(crate) ruling: ChainVerdict,
 }
 
 /// Take a checkpoint that has the logical form: at the leader of the group.
@@ -508,7 +508,7 @@ pub(crate) struct Resources;
 pub(crate) struct TryWay {
     pub(crate) group: GroupId,
     pub(crate) upgrade: Index,
-    pub(crate) way: coracle_driver::rollback::Way,
+    pub(crate) way: coracle_driver::rollback::RollbackOption,
     pub(crate) wait_ms: u32,
 }
 
@@ -558,7 +558,7 @@ pub(crate) struct Leading;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Deliver {
     pub(crate) group: GroupId,
-    pub(crate) parcel: Parcel,
+    pub(crate) parcel: LinkRequest,
 }
 
 /// Apply an operator's link change at the leader of the group. Needs the feature `messages`.

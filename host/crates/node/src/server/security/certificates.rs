@@ -11,7 +11,7 @@ use std::time::Duration;
 use coracle_client::Code;
 use coracle_contract::Digest;
 use coracle_driver::directory::Authorities;
-use coracle_driver::timekeeper::Standing;
+use coracle_driver::timekeeper::ClockStatus;
 use coracle_proto::{GroupId, NodeId};
 use coracle_transport::identity::{
     Authority, CertificateRequest, Credentials, IdentityError, Validity, authorities,
@@ -136,7 +136,7 @@ impl Certificates {
 
     /// The authority that signs certificates of nodes and clients. Nodes that vote have its key.
     pub(crate) fn signing_authority(&self) -> Result<Authority, Failure> {
-        self.check_clock(&[Standing::Comparing, Standing::Wrong])?;
+        self.check_clock(&[ClockStatus::Comparing, ClockStatus::Wrong])?;
         let authority = self.authority_of(&self.signer()?)?;
         Ok(authority.at(self.known.time.date()))
     }
@@ -152,7 +152,7 @@ impl Certificates {
         let mut certificate = read(&config.tls.cert)?;
         let before = shown.get_or_insert_with(|| certificate.clone());
         if !Validity::of(&certificate).map_err(internal)?.covers(now) {
-            self.check_clock(&[Standing::Wrong])?;
+            self.check_clock(&[ClockStatus::Wrong])?;
             certificate = Renewal::of(config).run(now).map_err(|error| {
                 internal(format!(
                     "it is not valid by the clock of this node, and cannot be renewed here ({error}): set the \
@@ -323,7 +323,7 @@ impl Certificates {
     }
 
     /// Fails if the clock's status is in `bad`. The requester retries, and another node soon takes over as leader.
-    pub(crate) fn check_clock(&self, bad: &[Standing]) -> Result<(), Failure> {
+    pub(crate) fn check_clock(&self, bad: &[ClockStatus]) -> Result<(), Failure> {
         let reading = self.known.time.read();
         if !bad.contains(&reading.standing) {
             return Ok(());

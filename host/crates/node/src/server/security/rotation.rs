@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle_client::{AuthorityInfo, Code, FinishAuthority};
 use coracle_driver::directory::{AuthorityStep, DirectoryCommand};
-use coracle_driver::timekeeper::Standing;
+use coracle_driver::timekeeper::ClockStatus;
 use coracle_proto::{GroupId, NodeId, ReadMode};
 use coracle_transport::identity::{Authority, IdentityError};
 use tokio::time::{Instant, sleep};
@@ -175,7 +175,7 @@ impl Rotation {
             |error: IdentityError| Failure::not_applied(Code::Internal, error.to_string());
         // The CA's validity period comes from the system clock.
         self.certificates
-            .check_clock(&[Standing::Comparing, Standing::Wrong, Standing::Held])?;
+            .check_clock(&[ClockStatus::Comparing, ClockStatus::Wrong, ClockStatus::Held])?;
         let new = Authority::generate(&self.settings.file.cluster).map_err(internal)?;
         let (old, certificate) = (self.certificates.signer()?, new.cert_pem().to_owned());
         self.certificates

@@ -12,7 +12,7 @@ use coracle_driver::directory::{
     AccessToken, DirectoryCommand, DirectoryState, Refusal, Role, Scope,
 };
 use coracle_driver::features::Feature;
-use coracle_driver::tokenless::{Entry, Own, came_by_migration, entry};
+use coracle_driver::tokenless::{Entry, LocalAccess, came_by_migration, entry};
 use coracle_proto::{GroupId, NodeId};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -60,11 +60,11 @@ pub(in crate::server) fn is_migrated(disk: &dyn Disk) -> Result<bool, KeptFileEr
 }
 
 /// Reads whether this node has a configured admin token and whether it was recovered.
-fn own(config: &Config) -> Own {
+fn own(config: &Config) -> LocalAccess {
     // A recovery by 461fb13 cannot have lost a token.
     let recovered = recover::marker(&config.data_dir).is_some_and(|it| it.release.is_some());
     let admin = config.access.admin.is_some();
-    Own { admin, recovered }
+    LocalAccess { admin, recovered }
 }
 
 /// Decides whether local clients are admitted without a token.
@@ -76,7 +76,7 @@ pub(crate) struct Tokenless {
     router: Arc<Router>,
     settings: Arc<Settings>,
     features: Arc<Features>,
-    own: Own,
+    own: LocalAccess,
     /// Whether a majority has confirmed that the cluster was migrated. Stays set if those nodes go down.
     confirmed: AtomicBool,
     /// The start time of the last successful catch-up. One request renews this lease for all requests.

@@ -8,7 +8,7 @@ use coracle_client::{AccessCreated, AccessInfo, AccessRevoked, AccessRole, Code,
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, DirectoryCommand, Refusal, Role, Scope};
 use coracle_driver::features::Feature;
-use coracle_driver::timekeeper::Standing;
+use coracle_driver::timekeeper::ClockStatus;
 use coracle_transport::identity::{IdentityError, request_from_pem, spki_pin};
 
 use tokio::time::{Instant, sleep};
@@ -223,7 +223,7 @@ impl Tokens {
             .catch_up(Instant::now() + CATCH_UP.0)
             .await
             .is_err()
-            || self.known.time.read().standing == Standing::Comparing
+            || self.known.time.read().standing == ClockStatus::Comparing
         {
             sleep(CATCH_UP.1).await;
         }

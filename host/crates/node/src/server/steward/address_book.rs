@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coracle_driver::Disk;
-use coracle_driver::addresses::{AddressBook, Entry, Kept};
+use coracle_driver::addresses::{AddressBook, Entry, StoredAddresses};
 use coracle_driver::directory::ClusterMembers;
 use coracle_proto::NodeId;
 use coracle_transport::Address;
@@ -22,7 +22,7 @@ const FILE: &str = "members.json";
 pub(in super::super) struct BookKeeper {
     disk: Arc<dyn Disk>,
     book: AddressBook,
-    written: Kept,
+    written: StoredAddresses,
 }
 
 impl BookKeeper {
@@ -33,7 +33,7 @@ impl BookKeeper {
     ) -> Result<Self, KeptFileError> {
         let written = match kept_file::read(&*disk, FILE)? {
             Some(bytes) => decode(&bytes)?,
-            None => Kept::default(),
+            None => StoredAddresses::default(),
         };
         Ok(Self {
             disk,
@@ -96,7 +96,7 @@ pub(super) fn entry(peer: &Peer) -> Entry {
     }
 }
 
-fn book(kept: Kept, config: &Config) -> AddressBook {
+fn book(kept: StoredAddresses, config: &Config) -> AddressBook {
     let configured = config.peers.iter().map(entry).collect();
     AddressBook::new(NodeId(config.node), kept, configured)
 }
@@ -109,14 +109,14 @@ fn addresses(book: &AddressBook) -> BTreeMap<NodeId, Vec<Address>> {
     book.peers().into_iter().map(of).collect()
 }
 
-fn decode(bytes: &[u8]) -> Result<Kept, KeptFileError> {
+fn decode(bytes: &[u8]) -> Result<StoredAddresses, KeptFileError> {
     serde_json::from_slice(bytes).map_err(|error| KeptFileError::Damaged {
         name: FILE,
         reason: error.to_string(),
     })
 }
 
-fn write(disk: &dyn Disk, kept: &Kept) -> std::io::Result<()> {
+fn write(disk: &dyn Disk, kept: &StoredAddresses) -> std::io::Result<()> {
     kept_file::replace(disk, FILE, &serde_json::to_vec_pretty(kept)?)
 }
 
@@ -135,12 +135,12 @@ mod tests {
             quic: quic.to_owned(),
             http: "http://127.0.0.1:9".to_owned(),
         };
-        let first = Kept {
+        let first = StoredAddresses {
             configured: vec![entry(1, "127.0.0.1:1")],
             nodes: vec![entry(1, "127.0.0.1:1"), entry(4, "127.0.0.1:7")],
-            ..Kept::default()
+            ..StoredAddresses::default()
         };
-        let second = Kept {
+        let second = StoredAddresses {
             index: 12,
             left: [(4, "db4:7400".to_owned())].into(),
             ..first.clone()

@@ -8,7 +8,7 @@ use coracle_driver::Event;
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::features::Feature;
 use coracle_driver::payload::Body;
-use coracle_driver::steward::{Errand, Fetch, Stop};
+use coracle_driver::steward::{ReconcileTask, Fetch, Stop};
 use coracle_driver::task::Task;
 use coracle_proto::{Change, ConfigurationChange, GroupId, Index, NodeId, ReadMode};
 use tokio::time::Instant;
@@ -92,11 +92,11 @@ impl Executor {
     }
 
     /// Runs one task to completion.
-    pub(crate) async fn carry_out(self: Arc<Self>, errand: Errand) -> Result<(), Failure> {
+    pub(crate) async fn carry_out(self: Arc<Self>, errand: ReconcileTask) -> Result<(), Failure> {
         debug!(?errand, "begins");
         let deadline = Instant::now() + STEP_TIMEOUT;
         match errand {
-            Errand::ChangeMembers { group, change } => {
+            ReconcileTask::ChangeMembers { group, change } => {
                 for step in &change.changes {
                     if let Change::Voter(node) = step {
                         self.successor_guard
@@ -114,7 +114,7 @@ impl Executor {
                 info!(%group, %change, "changing the members");
                 self.change_members(group, change, deadline).await
             }
-            Errand::HandOver { group, to } => {
+            ReconcileTask::HandOver { group, to } => {
                 let to = self.successor(group, to).await?;
                 self.successor_guard.check(group, to).await?;
                 info!(%group, %to, "handing over: this node is to lose its vote");
@@ -128,11 +128,11 @@ impl Executor {
                         .ask(deadline, |waiter| Event::Transfer { group, to, waiter });
                 handed.await
             }
-            Errand::Retire(group) => {
+            ReconcileTask::Retire(group) => {
                 let retired = self.replicas.host_entry(group, Body::Retire, deadline);
                 retired.await.map(drop)
             }
-            Errand::Epoch { group, epoch } => {
+            ReconcileTask::Epoch { group, epoch } => {
                 info!(%group, epoch, "an fsm moves to a newer engine epoch");
                 // Compile first: the fsm keeps serving now, but would stall if the entry had to wait for the compiler.
                 if let Some(spec) = self.known.worker(group).and_then(|it| it.spec.clone()) {
@@ -144,8 +144,8 @@ impl Executor {
                     .host_entry(group, Body::Epoch(epoch), deadline);
                 moved.await.map(drop)
             }
-            Errand::Operation { group, entry } => self.participants.propose(group, entry).await,
-            Errand::Command(command) => {
+            ReconcileTask::Operation { group, entry } => self.participants.propose(group, entry).await,
+            ReconcileTask::Command(command) => {
                 if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
                     let directory = self.known.directory();
                     allow_names(&self.features, &directory, [quic, http], deadline).await?;
@@ -153,8 +153,8 @@ impl Executor {
                 let applied = self.router.submit(&command, deadline);
                 applied.await.map(drop)
             }
-            Errand::Fetch { what, from } => self.fetch(what, &from).await,
-            Errand::TellAddress { to, quic } => {
+            ReconcileTask::Fetch { what, from } => self.fetch(what, &from).await,
+            ReconcileTask::TellAddress { to, quic } => {
                 let (moved, deadline) = (request::Moved { quic }, Instant::now() + MOVED_TIMEOUT);
                 let told = self.peers.ask_all(&to, moved, deadline, |_| false);
                 told.await.map(drop).map_err(|(_, failure)| failure)

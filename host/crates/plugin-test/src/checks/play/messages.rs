@@ -3,7 +3,7 @@
 //! Each machine's history notes what has reached it. So the other checks repeat that without the joined machines.
 
 use coracle_contract::{Ending, Fault, MessageAnswer};
-use coracle_driver::links::ParcelReply;
+use coracle_driver::links::LinkResponse;
 use coracle_driver::task;
 
 use super::{Machine, Player, TESTED, mistaken, trapped};
@@ -161,7 +161,7 @@ fn answer_of(ending: &Ending) -> Result<MessageAnswer, Fault> {
         answers: vec![applied],
         withheld: false,
     };
-    if let Some(ParcelReply::Answers(mut answers)) = ParcelReply::of(&delivery)
+    if let Some(LinkResponse::Answers(mut answers)) = LinkResponse::of(&delivery)
         && let Some(answer) = answers.pop()
     {
         return Ok(answer);

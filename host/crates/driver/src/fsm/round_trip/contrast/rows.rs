@@ -7,7 +7,7 @@ use coracle_contract::rows::{ROW_OVERHEAD, Range, Row, Rows, StoreError};
 
 use super::super::gaps::{self, UNCOMPARED, shown};
 use super::super::json::Json;
-use crate::fsm::tally::Tally;
+use crate::fsm::tally::DifferenceSummary;
 
 /// The maximum size of the rows that one comparison reads from both sides.
 pub(super) const MAX_COMPARED_BYTES: u64 = 256 << 20;
@@ -15,7 +15,7 @@ pub(super) const MAX_COMPARED_BYTES: u64 = 256 << 20;
 /// Bytes of rows that are read at once.
 const PAGE_BYTES: u64 = 256 << 10;
 
-type Found = Tally<String, String>;
+type Found = DifferenceSummary<String, String>;
 
 /// Counts each row that differs, until `budget` bytes are read. The unread rest of a table counts as one difference.
 ///

@@ -25,7 +25,7 @@ fn it_acts_only_on_the_queues_of_its_own_term() {
     pair.from.call(&[PAY]);
     pair.from.next_term();
     for (term, actions) in [(1, 0), (3, 0), (2, 1)] {
-        pair.courier = Courier::new(term);
+        pair.courier = OutboxRelay::new(term);
         assert_eq!(pair.poll().len(), actions);
     }
 }

@@ -7,9 +7,9 @@ use super::super::methods::LATER;
 use super::*;
 use crate::links::DELIVERY_WINDOW;
 
-fn answers(reply: ParcelReply) -> Vec<MessageAnswer> {
+fn answers(reply: LinkResponse) -> Vec<MessageAnswer> {
     match reply {
-        ParcelReply::Answers(answers) => answers,
+        LinkResponse::Answers(answers) => answers,
         other => panic!("{other:?}"),
     }
 }
@@ -93,15 +93,15 @@ fn a_parcel_of_a_link_that_was_never_accepted_is_rejected() {
     let mut parcel = pair.intercept();
     assert_eq!(
         Rig::running(&sending(), None).deliver(&parcel),
-        ParcelReply::Rejected
+        LinkResponse::Rejected
     );
-    assert_eq!(Rig::created(&[]).deliver(&parcel), ParcelReply::Rejected);
-    if let Parcel::Delivery { header, .. } = &mut parcel {
+    assert_eq!(Rig::created(&[]).deliver(&parcel), LinkResponse::Rejected);
+    if let LinkRequest::Delivery { header, .. } = &mut parcel {
         header.sender.fsm = "stranger".into();
     }
     assert_eq!(
         (pair.to.deliver(&parcel), pair.paid()),
-        (ParcelReply::Rejected, (0, 0))
+        (LinkResponse::Rejected, (0, 0))
     );
 }
 
@@ -322,7 +322,7 @@ fn a_receiver_that_keeps_too_much_takes_acknowledgements_and_one_message_at_a_ti
 #[test]
 fn two_fsms_that_flood_each_other_refuse_and_do_not_block() {
     let mut pair = Pair::of(Receiver::Fsm(GROUP), MIN_QUEUE_BYTES);
-    let mut back = Courier::new(1);
+    let mut back = OutboxRelay::new(1);
     let mut turn = |it: &mut Pair| {
         std::mem::swap(&mut it.from, &mut it.to);
         std::mem::swap(&mut it.courier, &mut back);
@@ -358,7 +358,7 @@ fn giving_up_answers_unknown_and_fences_off_what_is_under_way() {
     let late = pair.intercept();
     pair.relink(Resumption::GiveUp);
     pair.from.fire(LATER);
-    assert_eq!(pair.to.deliver(&late), ParcelReply::Rejected);
+    assert_eq!(pair.to.deliver(&late), LinkResponse::Rejected);
     pair.pay(&[PAY, "ask out (refuse)(add $ 1)"]);
     assert_eq!(
         (pair.paid(), pair.from.counts(["unknown", "refused"])),

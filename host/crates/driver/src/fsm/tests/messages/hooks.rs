@@ -3,7 +3,7 @@
 use super::*;
 use crate::links::{
     Attempt, DEFAULT_RETRY_NOT_FOUND, HOOK_CONCURRENCY, HOOK_EXPIRY, HOOK_WINDOW, MAX_RETRY_DELAY,
-    MessageId, Ticket,
+    MessageId, ActionId,
 };
 
 pub(super) fn status(status: u16) -> Attempt {
@@ -36,7 +36,7 @@ impl Pair {
         rounds.take_while(|count| *count > 0).sum()
     }
 
-    pub(super) fn requests(&mut self) -> Vec<(Ticket, MessageId)> {
+    pub(super) fn requests(&mut self) -> Vec<(ActionId, MessageId)> {
         let requests = self.carry().into_iter().filter_map(|action| match action {
             Action::Request { ticket, message } => Some((ticket, message.id)),
             _ => None,

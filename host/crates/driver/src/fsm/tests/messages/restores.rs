@@ -134,7 +134,7 @@ fn a_restored_receiver_holds_the_link_and_takes_no_new_message_for_a_repeat() {
     pair.to.restore(&saved);
     assert_eq!(
         pair.to.deliver(&pair.parcels[0]),
-        ParcelReply::Rejected,
+        LinkResponse::Rejected,
         "a late `Accept`"
     );
     pair.pay(&[PAY]);
@@ -180,7 +180,7 @@ fn a_file_binds_no_link_and_grants_no_memory() {
     pair.from.call(&[PAY]);
     let parcel = pair.intercept();
     (pair.from, pair.to) = (copy_of(&mut pair.from), copy_of(&mut pair.to));
-    assert_eq!(pair.to.deliver(&parcel), ParcelReply::Rejected);
+    assert_eq!(pair.to.deliver(&parcel), LinkResponse::Rejected);
     assert_eq!(pair.from.queue().queue_bytes, DEFAULT_QUEUE_BYTES);
     let routes = std::mem::take(&mut pair.routes.outgoing);
     assert!(pair.carry().is_empty(), "it neither sends nor closes");

@@ -8,7 +8,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::migration::MigrationEntry;
 use coracle_driver::payload::Body;
-use coracle_driver::rollback::{Field, Rollback, StateAfter, Way, undoable};
+use coracle_driver::rollback::{Field, Rollback, StateAfter, RollbackOption, undoable};
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +67,7 @@ impl Intent {
     /// Refuses a rollback that the history no longer allows.
     pub(super) fn check(&self, directory: &DirectoryState, group: GroupId) -> Result<(), Failure> {
         if let Change::Rollback { upgrade, .. } = self.change {
-            undoable(directory, group, Way::Code, Some(upgrade))?;
+            undoable(directory, group, RollbackOption::Code, Some(upgrade))?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use coracle_client::{Code, UpgradePlan, Way, WayBack};
 use coracle_contract::Digest;
 use coracle_contract::catalog::Catalog;
 use coracle_driver::features::Feature;
-use coracle_driver::fsm::Objection;
+use coracle_driver::fsm::RoundTripError;
 use coracle_driver::task::Step;
 use coracle_proto::GroupId;
 use tokio::time::Instant;
@@ -135,7 +135,7 @@ impl Plans {
         let is_certain = match started.await {
             Ok(handover) if !handover.catalog.has_filling_index() => return Ok(()),
             // The switch fails in the same way, and reports why.
-            Err(Objection::Failed(call)) if call.step == Step::Restore => return Ok(()),
+            Err(RoundTripError::Failed(call)) if call.step == Step::Restore => return Ok(()),
             started => started.is_ok(),
         };
         let used = self.features.use_feature(Feature::SchemaChanges, deadline);

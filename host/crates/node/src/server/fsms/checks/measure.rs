@@ -4,7 +4,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant as StdInstant};
 
 use coracle_contract::{Digest, HitLimit, Limits};
-use coracle_driver::fsm::{Mode, Needs, RoundTrip, memory_for_command};
+use coracle_driver::fsm::{Mode, RequiredLimits, RoundTrip, memory_for_command};
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ impl Checks {
         group: GroupId,
         (successor, hit): (Option<Digest>, HitLimit),
         deadline: Instant,
-    ) -> Option<Needs> {
+    ) -> Option<RequiredLimits> {
         let measure = self.measuring(group, successor, hit);
         self.beside(group, deadline, measure).await.ok()?
     }
@@ -72,7 +72,7 @@ impl Checks {
         group: GroupId,
         successor: Option<Digest>,
         hit: HitLimit,
-    ) -> impl FnOnce(Beside<'_>) -> Option<Needs> + use<> {
+    ) -> impl FnOnce(Beside<'_>) -> Option<RequiredLimits> + use<> {
         let checks = Arc::clone(self);
         move |it| {
             let (status, began) = (checks.known.worker(group)?, StdInstant::now());
@@ -83,7 +83,7 @@ impl Checks {
             let tried =
                 is_wider.then(|| trip.measure_running(it.context, (group, it.published), now));
             let (finding, mut needs) =
-                tried.map_or((None, Needs::default()), |it| (Some(it.0), it.1));
+                tried.map_or((None, RequiredLimits::default()), |it| (Some(it.0), it.1));
             if !finding.as_ref().is_some_and(is_measured) {
                 let again = finding.as_ref().and_then(|it| it.as_ref().err()?.limit());
                 let ceilings = checks.known.hints.ceilings;

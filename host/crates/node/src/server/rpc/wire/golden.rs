@@ -6,13 +6,13 @@ use coracle_client::{Code, Stage};
 use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits, MessageAnswer};
 use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Quota, Refusal, Scope};
-use coracle_driver::divergence::{Finding, Quarantine, Ruling, Testimony};
+use coracle_driver::divergence::{Finding, Quarantine, ChainVerdict, ChainReport};
 use coracle_driver::events::{Page, Start};
 use coracle_driver::fsm::TableStatus;
-use coracle_driver::links::{DeliveryHeader, LinkEntry, Parcel, ParcelReply, Sender, Span};
-use coracle_driver::rollback::{Rollback, StateAfter, Way};
-use coracle_driver::task::{Doubt, Step};
-use coracle_driver::timekeeper::Told;
+use coracle_driver::links::{DeliveryHeader, LinkEntry, LinkRequest, LinkResponse, Sender, Span};
+use coracle_driver::rollback::{Rollback, StateAfter, RollbackOption};
+use coracle_driver::task::{UnknownReason, Step};
+use coracle_driver::timekeeper::TimeResponse;
 use coracle_golden::{check, check_variants};
 use coracle_proto::{GroupId, NodeId};
 use serde_json::json;
@@ -238,7 +238,7 @@ fn calls() -> Vec<Call> {
         C::TryWay(request::TryWay {
             group,
             upgrade: 300,
-            way: Way::Replay,
+            way: RollbackOption::Replay,
             wait_ms: 9,
         }),
         C::CreateFsms(request::CreateFsms {
@@ -263,7 +263,7 @@ fn calls() -> Vec<Call> {
         C::Leading(request::Leading),
         C::Deliver(request::Deliver {
             group,
-            parcel: Parcel::Delivery {
+            parcel: LinkRequest::Delivery {
                 header: DeliveryHeader {
                     sender: sender(),
                     generation: 3,
@@ -344,15 +344,15 @@ fn span() -> Span {
     }
 }
 
-fn ruling(finding: Finding) -> Ruling {
-    Ruling {
+fn ruling(finding: Finding) -> ChainVerdict {
+    ChainVerdict {
         index: 300,
         own: Some(DIGEST),
         finding,
     }
 }
 
-fn testimony(finding: Finding) -> (GroupId, Testimony) {
+fn testimony(finding: Finding) -> (GroupId, ChainReport) {
     let quarantine = Some(Quarantine {
         ruling: ruling(finding),
         through: 301,
@@ -360,7 +360,7 @@ fn testimony(finding: Finding) -> (GroupId, Testimony) {
     });
     (
         GroupId(9),
-        Testimony {
+        ChainReport {
             head: None,
             applied: 302,
             committed: 303,
@@ -437,7 +437,7 @@ fn replies() -> Vec<CallReply> {
                 .map(testimony)
                 .into(),
         ),
-        R::Clock(Told {
+        R::Clock(TimeResponse {
             clock: Some(70_000),
             time: 300,
             confirmed: true,
@@ -451,7 +451,7 @@ fn replies() -> Vec<CallReply> {
             tables: tables(),
         },
         CallReply::Created(vec![Ok(GroupId(9)), Err(Why::Unfinished.into())]),
-        CallReply::Parcel(ParcelReply::Answers(vec![MessageAnswer::ok(b"1")])),
+        CallReply::Parcel(LinkResponse::Answers(vec![MessageAnswer::ok(b"1")])),
     ]
 }
 
@@ -523,7 +523,7 @@ fn reasons() -> Vec<Why> {
             most: 500,
             why: None,
         },
-        W::Unknown(Doubt::Removed),
+        W::Unknown(UnknownReason::Removed),
         W::Late,
         W::TooLong,
         W::Succeeded {
