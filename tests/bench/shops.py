@@ -147,6 +147,8 @@ def compare(options: argparse.Namespace, language: str, folder: Path) -> None:
             shop = Shop(program, plugin, options.seconds)
             shop.compiled_dir = plugin.parent / "compiled"
             stack.enter_context(shop).fill(options.customers)
+            # The first concurrent queries start the query instances, which then replay the recent log.
+            shop.measure(LOADS["available"], options.customers)
             shops.append(shop)
         for name, load in LOADS.items():
             if name not in options.loads:
