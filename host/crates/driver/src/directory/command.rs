@@ -194,7 +194,7 @@ pub enum DirectoryCommand {
 impl DirectoryCommand {
     /// Encodes the command, prefixed with its version.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
+        postcard::to_extend(self, vec![VERSION]).expect("invariant: serializing to memory cannot fail")
     }
 
     /// Returns true if the encoded command creates an fsm. The group id is the entry's index, so an entry can create

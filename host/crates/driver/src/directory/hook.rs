@@ -35,21 +35,23 @@ const HTTPS_PORT: u16 = 443;
 /// An error from parsing a URL, secret or host. It never includes the input, which may be a misplaced secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HookError {
-    #[error("a hook's URL begins with https:// or http://")]
+    #[error("a webhook URL must begin with https:// or http://")]
     Scheme,
-    #[error("a hook's URL has no user or password: let the server check the signature")]
+    #[error("a webhook URL must contain no user or password: authenticate requests by their signature instead")]
     UserInfo,
     #[error(
-        "a hook's URL has at most {MAX_URL_BYTES} bytes and no fragment: percent-encode spaces and other special characters"
+        "a webhook URL must have at most {MAX_URL_BYTES} bytes and no fragment: percent-encode spaces and other \
+         special characters"
     )]
     Characters,
     #[error(
-        "a host is a name in ASCII or an IP address, with an optional port, such as pay.example, 10.0.0.5:8080 or \
-         [fd00::5]:8080; a tenant's list may also have *.pay.example"
+        "invalid host: expected an ASCII name or an IP address with an optional port, such as pay.example, \
+         10.0.0.5:8080 or [fd00::5]:8080; a tenant's list of allowed hosts also accepts *.pay.example"
     )]
     Host,
     #[error(
-        "a hook's secret is whsec_ and 24 to 64 bytes in Base64: make one with `echo whsec_$(openssl rand -base64 32)`"
+        "invalid webhook secret: expected whsec_ followed by 24 to 64 bytes in Base64; generate one with `echo \
+         whsec_$(openssl rand -base64 32)`"
     )]
     Secret,
 }

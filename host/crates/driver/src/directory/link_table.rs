@@ -124,7 +124,7 @@ impl LinkTable {
         for (_, sender, name) in overlaps {
             let link = self.ends(sender).and_then(|it| it.outgoing.get(&name));
             let mut link = link
-                .expect("invariant: an overlap goes with its link")
+                .expect("invariant: every replaced secret belongs to an existing link")
                 .clone();
             if let Some(hook) = &mut link.hook {
                 hook.bound_overlap(time);

@@ -110,16 +110,16 @@ fn a_link_that_may_not_be_is_refused() {
         ..hook(None, 1)
     };
     for (new, words) in [
-        (between(BANK, "a b", SAVINGS), "a name has"),
-        (between(BANK, "..", SAVINGS), "a name has"),
+        (between(BANK, "a b", SAVINGS), "invalid link name"),
+        (between(BANK, "..", SAVINGS), "invalid link name"),
         (between(BANK, "to", FOREIGN), "within its tenant"),
         (between(BANK, "to", GroupId(9)), "no group 9"),
         (between(GroupId(9), "to", BANK), "no group 9"),
-        (between(BANK, "pay", BANK), "leads elsewhere"),
-        (hook(Some("https://a.test"), 1), "leads elsewhere"),
+        (between(BANK, "pay", BANK), "different receiver"),
+        (hook(Some("https://a.test"), 1), "different receiver"),
         (incomplete, "needs a URL"),
-        (sized("to", MIN_QUEUE_BYTES - 1), "queue holds"),
-        (sized("to", MAX_QUEUE_BYTES + 1), "queue holds"),
+        (sized("to", MIN_QUEUE_BYTES - 1), "queue size"),
+        (sized("to", MAX_QUEUE_BYTES + 1), "queue size"),
     ] {
         let refusal = link(&mut state, new).expect_err(words).to_string();
         assert!(refusal.contains(words), "{refusal}");

@@ -88,29 +88,32 @@ pub enum LinkTarget {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LinkRefusal {
     #[error(
-        "link {link:?}: a name has 1 to {MAX_LINK_NAME_BYTES} of a-z, A-Z, 0-9, '_', '-' and '.', and not only dots"
+        "invalid link name {link:?}: expected 1 to {MAX_LINK_NAME_BYTES} characters of a-z, A-Z, 0-9, '_', '-' \
+         and '.', and not only dots"
     )]
     BadName { link: String },
-    #[error("a link's queue holds {MIN_QUEUE_BYTES} to {MAX_QUEUE_BYTES} bytes, not {bytes}")]
+    #[error("the queue size of a link must be {MIN_QUEUE_BYTES} to {MAX_QUEUE_BYTES} bytes, not {bytes}")]
     BadQueueBytes { bytes: u64 },
-    #[error("a link stays within its tenant: name an fsm of {tenant}")]
+    #[error("a link must stay within its tenant: choose a receiver that belongs to tenant {tenant}")]
     OtherTenant { tenant: String },
-    #[error("link {link} leads elsewhere: end it first, with `coracle fsm unlink`")]
+    #[error("link {link} already has a different receiver: remove the link first, with `coracle fsm unlink`")]
     OtherReceiver { link: String },
-    #[error("link {link} was changed meanwhile: look at `coracle fsm links` and try again")]
+    #[error("link {link} was changed by another request: check `coracle fsm links` and try again")]
     OtherGeneration { link: String },
-    #[error("hook {link} needs a URL and a secret: give --url and --secret-file")]
+    #[error("webhook {link} needs a URL and a secret: pass --url and --secret-file")]
     IncompleteHook { link: String },
     #[error(
-        "fsm {fsm} sends on {MAX_OUTGOING_LINKS} links, the most it may: end one with `coracle fsm unlink`"
+        "fsm {fsm} has reached the limit of {MAX_OUTGOING_LINKS} outgoing links: remove one with `coracle fsm \
+         unlink`"
     )]
     TooManyOutgoing { fsm: String },
     #[error(
-        "{MAX_INCOMING_LINKS} links lead to fsm {fsm}, the most there may be: end one with `coracle fsm unlink`"
+        "fsm {fsm} has reached the limit of {MAX_INCOMING_LINKS} incoming links: remove one with `coracle fsm \
+         unlink`"
     )]
     TooManyIncoming { fsm: String },
     #[error(
-        "a tenant's hooks may have {MAX_HOOK_HOSTS} hosts, not {hosts}: remove some, or list *.DOMAIN"
+        "{hosts} webhook hosts exceed the limit of {MAX_HOOK_HOSTS} per tenant: remove some, or use *.DOMAIN"
     )]
     TooManyHosts { hosts: u64 },
 }

@@ -26,7 +26,7 @@ pub enum Refusal {
     #[error("fsm {name} is being removed, group {group}")]
     Retiring { name: String, group: u64 },
     /// Two groups in one entry would have the same id.
-    #[error("another fsm was created by the same entry {index}: try again")]
+    #[error("another fsm was created at the same time, by the same entry {index}: try again")]
     SameEntry { index: u64 },
     /// `DropFsm` without `RetireFsm`.
     #[error("group {group} is not being removed")]
@@ -38,31 +38,31 @@ pub enum Refusal {
     #[error("there is no group {group}")]
     UnknownGroup { group: u64 },
     #[error(
-        "name {name:?}: 1 to {MAX_NAME} characters of a-z, 0-9, '-' and '_', beginning with a letter; before \
-         those of an fsm stands its tenant, as in shop/orders, unless that is the default one"
+        "invalid name {name:?}: expected 1 to {MAX_NAME} characters of a-z, 0-9, '-' and '_', beginning with a \
+         letter; prefix an fsm's name with its tenant, as in shop/orders, unless it belongs to the default tenant"
     )]
     BadName { name: String },
     /// The node list is empty or invalid.
-    #[error("an fsm needs at least one node, each once")]
+    #[error("invalid node list: expected at least one node, in ascending order and without duplicates")]
     BadNodes,
     /// The settings are not sorted, or have a duplicate key.
-    #[error("settings must be sorted by key, each key once")]
+    #[error("settings must be sorted by key, without duplicate keys")]
     BadConfig,
     /// The bytes are not a command that this build knows.
     #[error("malformed directory command")]
     Malformed,
     /// The members were changed concurrently.
     #[error(
-        "the members were last changed at index {actual}, not {expected}: look at \
-         `coracle members list` and try again"
+        "the cluster's members were last changed at index {actual}, not {expected}: check `coracle members list` \
+         and try again"
     )]
     OtherIndex { expected: u64, actual: u64 },
     #[error("there is no node {node}; see `coracle members list`")]
     UnknownNode { node: u64 },
     /// The node was permanently removed.
     #[error(
-        "node {node} was removed, and ids are never used again: let it join as a new \
-         node, with an empty data folder and a ticket of `coracle ticket create`"
+        "node {node} was removed, and node ids are never reused: let it join as a new node, with an empty data \
+         directory and a ticket from `coracle ticket create`"
     )]
     RemovedNode { node: u64 },
     #[error("node {node} is being removed")]
@@ -77,15 +77,15 @@ pub enum Refusal {
     )]
     LastVoter { node: u64 },
     /// A node cannot take its own place.
-    #[error("node {node} cannot replace itself: name the new node")]
+    #[error("node {node} cannot replace itself: specify a different node as the replacement")]
     ReplacesItself { node: u64 },
     #[error(
-        "the cluster has {MAX_CLUSTER_VOTERS} voters, the most it may have: remove or demote one \
-         first, or join as a learner"
+        "the cluster has reached the limit of {MAX_CLUSTER_VOTERS} voters: remove or demote one first, or join as \
+         a learner"
     )]
     TooManyVoters,
     #[error(
-        "cluster full: it has {MAX_CLUSTER_NODES} nodes, the most it may have: remove one first"
+        "cluster full: the limit is {MAX_CLUSTER_NODES} nodes; remove one first"
     )]
     ClusterFull,
     #[error("name taken: node {node} is called {name}: choose another with --name")]
@@ -96,78 +96,77 @@ pub enum Refusal {
     )]
     AddressTaken { address: String, node: u64 },
     /// A node's name or address is invalid.
-    #[error("{text:?}: names and addresses have 1 to {MAX_NODE_TEXT} printable characters")]
+    #[error("invalid node name or address {text:?}: expected 1 to {MAX_NODE_TEXT} printable characters (ASCII, \
+         without spaces)")]
     BadNodeText { text: String },
     /// No such token: revoked, or expired long ago.
     #[error(
-        "ticket unknown: it was revoked, or it is no ticket of this cluster: make a new one with \
+        "ticket unknown: it was revoked, has expired or belongs to another cluster; create a new one with \
          `coracle ticket create`"
     )]
     UnknownToken,
-    #[error("ticket expired: make a new one with `coracle ticket create`")]
+    #[error("ticket expired: create a new one with `coracle ticket create`")]
     TokenExpired,
     #[error(
-        "ticket used: as many nodes as it was made for have joined with it: make a new one \
-             with `coracle ticket create`"
+        "ticket used: the maximum number of nodes has already joined with it; create a new one with `coracle \
+         ticket create`"
     )]
     TokenUsed,
-    #[error("there is a token or a ticket with this id: try again")]
+    #[error("a token or ticket with this id already exists: try again")]
     TokenExists,
-    #[error("a ticket is for 1 to {MAX_TOKEN_USES} nodes, not {uses}")]
+    #[error("a ticket must be valid for 1 to {MAX_TOKEN_USES} nodes, not {uses}")]
     BadUses { uses: u32 },
     #[error(
-        "{MAX_TOKENS} tickets are waiting, the most there may be: revoke some with \
-         `coracle ticket revoke`"
+        "the cluster has reached the limit of {MAX_TOKENS} unexpired tickets: revoke some with `coracle ticket \
+         revoke`"
     )]
     TooManyTokens,
     /// The placement includes no voter.
     #[error(
-        "none of the nodes that fsm {name} is to run on is a voter: name one \
-         more"
+        "none of the nodes chosen for fsm {name} is a voter: add at least one voter to the list"
     )]
     NoVoterPlaced { name: String },
     /// The change would leave an fsm without a voter.
     #[error(
-        "node {node} is the only voter that fsm {name} runs on: place it \
-         elsewhere first, with `coracle fsm place`"
+        "node {node} is the only voter that fsm {name} runs on: move the fsm first, with `coracle fsm place`"
     )]
     OnlyPlace { name: String, node: u64 },
     /// A node in the placement is unknown, leaving, or cannot run fsms.
-    #[error("node {node} is no member that could run an fsm; see `coracle members list`")]
+    #[error("node {node} is not a member that can run an fsm; see `coracle members list`")]
     BadPlacement { node: u64 },
     /// The first nodes are not registered yet.
     #[error(
-        "the cluster has only begun to exist, or a node of it runs an older release or has not answered yet: try again \
-         in a moment, or remove that node"
+        "the cluster is still initializing, or one of its nodes runs an older release or has not responded yet: \
+         try again in a moment, or remove that node"
     )]
     NotFounded,
     /// The access token was revoked or has expired since the request was admitted.
-    #[error("the access token that asks for it is good no more")]
+    #[error("the access token of this request has expired or was revoked")]
     UnknownAccess,
     #[error(
-        "this access token makes none that may do so much, or last so long; one that no admin has made makes none at \
-         all: ask an admin"
+        "an access token cannot create a token with more permissions or a later expiry than its own, and only \
+         tokens issued by a cluster admin can create tokens: ask an admin"
     )]
     MoreAccess,
     #[error(
-        "there may be {MAX_ACCESS_TOKENS} access tokens, and {MAX_MADE_TOKENS} that were made with one of them: revoke \
-         some with `coracle token revoke`"
+        "too many access tokens: the limits are {MAX_ACCESS_TOKENS} per cluster and {MAX_MADE_TOKENS} created by \
+         one non-admin token; revoke some with `coracle token revoke`"
     )]
     TooManyAccess,
     /// The revocation would remove the last non-expiring admin token.
     #[error(
-        "it is the last access token of an admin that does not end: make another one first, with \
-         `coracle token create access`"
+        "cannot revoke this token because it is the last admin token that never expires: create another one \
+         first, with `coracle token create access`"
     )]
     LastAdmin,
     #[error("there is no tenant {name}; see `coracle tenant list`")]
     UnknownTenant { name: String },
     #[error("tenant {name} has {fsms} fsms: remove them first")]
     TenantInUse { name: String, fsms: u64 },
-    #[error("the cluster has {MAX_TENANTS} tenants, the most it may have")]
+    #[error("the cluster has reached the limit of {MAX_TENANTS} tenants: remove one first")]
     TooManyTenants,
     /// The command would exceed a tenant's quota.
-    #[error("tenant {tenant} may have {most} {quota}: it has {used}, and this takes {more} more")]
+    #[error("tenant {tenant} may have {most} {quota}: it uses {used}, and this request needs {more} more")]
     OverQuota {
         tenant: String,
         quota: Quota,
@@ -175,33 +174,36 @@ pub enum Refusal {
         more: u64,
         most: u64,
     },
-    #[error("a weight is 1 to {MAX_WEIGHT}, not {weight}")]
+    #[error("a tenant's weight must be 1 to {MAX_WEIGHT}, not {weight}")]
     BadWeight { weight: u64 },
     #[error(
-        "tenant {tenant} runs only plugins that somebody has signed whom it trusts, and nobody has signed {plugin}: see \
-         `coracle plugin sign`"
+        "tenant {tenant} runs only signed plugins, and nobody has signed {plugin} with a key that the tenant \
+         trusts: see `coracle plugin sign`"
     )]
     Unsigned { plugin: Digest, tenant: String },
     #[error(
-        "a tenant trusts {MAX_SIGNERS} signers at most, and a plugin has as many signatures of those whom nobody trusts"
+        "too many signers: a tenant can trust at most {MAX_SIGNERS}, and a plugin with {MAX_SIGNERS} signatures \
+         accepts more only from trusted signers"
     )]
     TooManySigners,
-    #[error("the authority is being replaced: finish that first, with `coracle authority finish`")]
+    #[error("the certificate authority is being replaced: finish that first, with `coracle authority finish`")]
     AuthorityInUse,
     #[error(
-        "no other authority has signed the nodes' certificates: begin with `coracle authority replace`"
+        "no new certificate authority has signed the nodes' certificates: run `coracle authority replace` first"
     )]
     AuthorityUnused,
     #[error(
-        "this fsm may have {min} to {max} replicas, not {count}: choose within that, or see `coracle placement set`"
+        "this fsm may have {min} to {max} replicas, not {count}: choose a number in that range, or change the \
+         range with `coracle placement set`"
     )]
     BadReplicas { count: u8, min: u8, max: u8 },
     #[error(
-        "the least, the default and the most replicas must be in this order, from 1 to {MAX_REPLICAS}, and would be {numbers:?}"
+        "invalid replica counts {numbers:?}: expected 1 <= minimum <= default <= maximum <= {MAX_REPLICAS}"
     )]
     BadReplicaRule { numbers: Vec<u8> },
     #[error(
-        "the cluster's admin has named the nodes of fsm {name}: only that admin may give it a number of replicas"
+        "the cluster's admin has placed fsm {name} on specific nodes: only a cluster admin can replace them with \
+         a replica count"
     )]
     NodesNamed { name: String },
     /// `DropNode` before the node's replicas have moved.
@@ -216,7 +218,7 @@ pub enum Refusal {
 impl Refusal {
     /// Encodes the refusal as a replicated outcome.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
+        postcard::to_extend(self, vec![VERSION]).expect("invariant: serializing to memory cannot fail")
     }
 
     /// Decodes a refusal. Returns `None` if the bytes are malformed or have another version.

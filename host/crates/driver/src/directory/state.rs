@@ -139,7 +139,7 @@ impl DirectoryState {
 
     /// Encodes the state in the oldest format version that loses no data.
     pub fn encode(&self) -> Vec<u8> {
-        let present = postcard::to_stdvec(self).expect("invariant: plain data encodes");
+        let present = postcard::to_stdvec(self).expect("invariant: serializing to memory cannot fail");
         let in_use = InUse {
             limits: !self.limits.is_empty(),
             features: !self.features.is_empty(),

@@ -84,7 +84,7 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
             Ok([rest, &vec![0; missing(version)]].concat().into())
         }
         Some((version, _)) => Err(format!(
-            "directory state of version {version}, this build reads {PRESENT}"
+            "unsupported directory state of version {version}: this build reads versions 1 to {PRESENT}"
         )),
         None => Err("empty directory state".into()),
     }

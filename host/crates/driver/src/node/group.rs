@@ -459,7 +459,8 @@ impl Group {
             return;
         }
         let reason = format!(
-            "checkpoints fail, and {tail} entries stand above the last one (the limit is {limit})"
+            "checkpoints are failing, and the log has {tail} entries after the last checkpoint (the limit is \
+             {limit})"
         );
         self.suspended = Some(reason.clone());
         for waiter in self.queue.drain() {

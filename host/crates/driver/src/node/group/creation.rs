@@ -41,7 +41,7 @@ impl Creation {
     }
 
     pub(super) fn proposed(&mut self, index: Index) {
-        debug_assert_eq!(self.proposed, None, "one is under way at a time");
+        debug_assert_eq!(self.proposed, None, "only one `Create` entry may be in flight");
         self.proposed = Some(index);
     }
 

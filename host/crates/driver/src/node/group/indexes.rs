@@ -89,7 +89,7 @@ impl Indexes {
 
     /// Ends the log at a new entry or snapshot, which replaces all from its index on.
     pub(super) fn set_last(&mut self, index: Index) {
-        debug_assert!(index > self.announced, "{index} is replaced in {self:?}");
+        debug_assert!(index > self.announced, "committed entry {index} must not be replaced: {self:?}");
         self.last = index;
     }
 
@@ -103,7 +103,7 @@ impl Indexes {
     pub(super) fn announce(&mut self, index: Index) {
         debug_assert!(
             self.announced < index && index <= self.last,
-            "{index} is announced in {self:?}"
+            "commit index {index} must increase and stay within the log: {self:?}"
         );
         self.announced = index;
         self.raise_commit(index);
@@ -115,7 +115,8 @@ impl Indexes {
     }
 
     pub(super) fn set_applied(&mut self, index: Index) {
-        debug_assert!(self.may_be_applied(index), "{index} is applied in {self:?}");
+        debug_assert!(self.may_be_applied(index), "applied index {index} must not decrease or exceed the commit \
+             index: {self:?}");
         self.applied = index;
     }
 

@@ -101,7 +101,7 @@ impl Group {
         let reason = if self.is_stopped() {
             self.reason.clone()
         } else if index <= applied.max(saved) {
-            format!("entry {index} is applied here")
+            format!("entry {index} is already applied on this node")
         } else if !self.has_worker() || by == Proposer::This && !self.leads() {
             let leader = self.leader.filter(|it| *it != self.replica);
             return Some(NotApplied::NotLeader { leader });

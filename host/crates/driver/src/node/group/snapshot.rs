@@ -185,7 +185,7 @@ impl Group {
             let last = meta.last;
             self.stop(
                 turn,
-                format!("the core installs snapshot {last}, which is not here"),
+                format!("cannot install snapshot {last}: its file has not been received"),
             );
             return;
         };

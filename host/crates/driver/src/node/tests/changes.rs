@@ -259,7 +259,7 @@ fn an_entry_that_the_worker_has_applied_without_saying_so_yet_is_not_skipped() {
     let out = skip(&mut Bench::leading(), 2);
     assert_eq!(bodies(&out), []);
     assert_eq!(out.tasks, [RELEASE]);
-    let reason = "entry 2 is applied here".into();
+    let reason = "entry 2 is already applied on this node".into();
     let refusal = refused(NotApplied::Unavailable { reason });
     assert_eq!(out.answers, [(OPERATOR, refusal)]);
 }
@@ -356,7 +356,7 @@ fn an_entry_that_was_applied_meanwhile_is_not_skipped() {
     };
     let out = bench.turn([applied(2), skip]);
     assert_eq!(bodies(&out), []);
-    let reason = "entry 2 is applied here".into();
+    let reason = "entry 2 is already applied on this node".into();
     let refusal = refused(NotApplied::Unavailable { reason });
     assert_eq!(out.answers, [(WaiterId(2), refusal)]);
 }
