@@ -383,7 +383,7 @@ fn engine(
         return Ok(Arc::clone(engine));
     }
     let memory = surroundings::memory(config);
-    let program = coracle_os::own_program().context("cannot find the file of this program")?;
+    let program = coracle_os::own_program().context("cannot locate the running executable")?;
     let options = EngineOptions {
         cache_reserve_bytes: config.storage.low_water_bytes,
         epochs: epochs(),
@@ -397,7 +397,7 @@ fn engine(
     let folder = config.data_dir.join(ROWS);
     let room = room_for_rows(disk, ROWS.as_ref(), mark);
     let rows = RowStore::emptied(folder.clone(), config.store, room)
-        .with_context(|| format!("cannot empty the scratch folder {}", folder.display()))?;
+        .with_context(|| format!("cannot empty the scratch directory {}", folder.display()))?;
     tokio::spawn(Arc::clone(&rows).count_cache(new.share()));
     let new = Arc::new(new.with_store(rows));
     surroundings::report(&new);
@@ -416,7 +416,7 @@ pub(super) fn transport_config(
     };
     let tls = &config.tls;
     let identity = Credentials::from_pem(&read(&tls.cert)?, &read(&tls.key)?)
-        .with_context(|| format!("{} and its key", tls.cert.display()))?;
+        .with_context(|| format!("cannot load the certificate {} or its key", tls.cert.display()))?;
     let transport = TransportConfig {
         node: NodeId(config.node),
         cluster: config.cluster.clone(),
@@ -439,7 +439,7 @@ pub(super) fn transport_config(
     };
     transport
         .check()
-        .with_context(|| format!("{} with {}", tls.cert.display(), tls.ca.display()))?;
+        .with_context(|| format!("cannot use {} with {}", tls.cert.display(), tls.ca.display()))?;
     Ok(transport)
 }
 
@@ -471,7 +471,7 @@ impl Entropy for SystemEntropy {
         let mut bytes = [0; 32];
         self.0
             .read_exact(&mut bytes)
-            .expect("invariant: an open /dev/urandom always gives bytes");
+            .expect("invariant: reading from an open /dev/urandom succeeds");
         bytes
     }
 }

@@ -135,8 +135,8 @@ impl Clocks {
         metrics.show(reading.standing, reading.offset_seconds());
         match (said.standing, reading.standing) {
             (before, now) if before == now => return,
-            (_, ClockStatus::Held) => warn!("this node holds its time back: {reading}"),
-            (ClockStatus::Held, ClockStatus::Trusted) => info!("this node goes by its clock again"),
+            (_, ClockStatus::Held) => warn!("ignoring a jump of the system clock: {reading}"),
+            (ClockStatus::Held, ClockStatus::Trusted) => info!("this node is using its system clock again"),
             _ => {}
         }
         said.standing = reading.standing;
@@ -153,7 +153,8 @@ impl Clocks {
             warn!(
                 groups,
                 seconds,
-                "time stands still in logs that are ahead of the clocks: see `coracle time rewind`"
+                "the time of some groups is ahead of the system clocks and has stopped advancing: see `coracle \
+                 time rewind`"
             );
         }
         said.is_log_ahead = most.is_some();

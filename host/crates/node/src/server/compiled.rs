@@ -30,7 +30,7 @@ pub fn author_options() -> EngineOptions {
             ..options(cache)
         },
         Err(error) => {
-            debug!("compiled plugins are not kept: {error:#}");
+            debug!("compiled plugins will not be cached: {error:#}");
             EngineOptions::default()
         }
     }
@@ -68,7 +68,7 @@ fn author_cache() -> anyhow::Result<(PathBuf, [u8; 32])> {
     let nearest = folder.ancestors().find_map(|it| fs::metadata(it).ok());
     anyhow::ensure!(
         nearest.is_some_and(|it| is_own(&it) || it.uid() == 0),
-        "{} is another user's",
+        "{} is owned by another user",
         folder.display()
     );
     fs::DirBuilder::new()
@@ -84,7 +84,8 @@ fn node_cache(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
         // The shared directory may belong to another user, or be missing after the node's directory was moved.
         match shared_secret(shared) {
             Ok(secret) => return Ok((shared.clone(), secret)),
-            Err(error) => info!("compiled plugins are with the data: {error:#}"),
+            Err(error) => info!("caching compiled plugins in the data directory instead of the shared cache: \
+                 {error:#}"),
         }
     }
     let own = config.data_dir.join(COMPILED);
@@ -148,7 +149,7 @@ fn shared_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     let about = fs::metadata(above).with_context(|| format!("cannot read {}", above.display()))?;
     anyhow::ensure!(
         is_own(&about) && about.mode() & 0o002 == 0,
-        "other users may write into {}",
+        "{} is writable by other users",
         above.display()
     );
     compiler_secret(folder)

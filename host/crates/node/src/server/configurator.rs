@@ -207,15 +207,17 @@ impl Configurator {
             ignored,
         } = match self.read_file() {
             Ok(reloaded) => reloaded,
-            Err(error) => return error!(%error, "the configuration stays as it was"),
+            Err(error) => return error!(%error, "cannot reload the configuration; keeping the current settings"),
         };
-        info!(?changed, "the configuration was read again");
+        info!(?changed, "the configuration was reloaded");
         for key in ignored {
             match is_hot(&key) {
                 true => warn!(
-                    "{key} is not as in the file: `coracle config set` or the environment goes before it"
+                    "ignoring {key} in the configuration file: `coracle config set` or an environment variable \
+                     overrides it"
                 ),
-                false => warn!("{key} is not as in the file: that takes a restart"),
+                false => warn!("ignoring the new value of {key} in the configuration file: the change requires a \
+                     restart"),
             }
         }
         self.put_in_force(&config, changed);

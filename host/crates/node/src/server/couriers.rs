@@ -164,7 +164,8 @@ impl Couriers {
             .await
             .is_err()
         {
-            warn!(%group, "cannot log the state of the hooks in time: the next leader may report refusals as unknown");
+            warn!(%group, "timed out recording the state of webhook deliveries: the next leader may report \
+                 rejected messages as `unknown`");
         }
         Some(guard)
     }

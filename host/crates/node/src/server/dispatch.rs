@@ -77,7 +77,7 @@ impl Dispatch {
                     self.reports.known.tell(group, Happening::FsmHosted);
                 }
                 None => {
-                    let reason = format!("group {group} started without a record of it");
+                    let reason = format!("group {group} started, but this node has no record of the group");
                     self.reports.alarm.raise(reason);
                 }
             }
@@ -180,7 +180,7 @@ impl Dispatch {
         }
         for ((node, lane), envelopes) in lanes {
             if let Err(overflow) = self.peers.transport.send(node, lane, envelopes) {
-                debug!(%overflow, "messages dropped; the core sends them again");
+                debug!(%overflow, "dropped outgoing Raft messages; they will be retransmitted");
             }
         }
     }
@@ -266,7 +266,7 @@ impl Dispatch {
                     delivered: false,
                 });
             }
-            Err(error) => warn!(%error, "a snapshot's transfer was dropped"),
+            Err(error) => warn!(%error, "cannot queue a snapshot transfer"),
         }
     }
 

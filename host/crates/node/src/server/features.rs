@@ -111,7 +111,7 @@ impl Features {
         // Use `Conflict`, because retrying does not help and every client knows this code.
         let command = command.map_err(|it| Failure::not_applied(Code::Conflict, it.to_string()))?;
         self.router.prepare(command, deadline).await?;
-        info!(%feature, "a feature is in use: no node can go back to a release without it");
+        info!(%feature, "a feature is in use: nodes can no longer be downgraded to a release without it");
         Ok(())
     }
 
@@ -158,7 +158,7 @@ impl Features {
         let Some(feature) = ON_DEMAND.into_iter().find(|it| it.name() == name) else {
             let names = ON_DEMAND.map(Feature::name).join(", ");
             let words =
-                format!("{name:.80?} is no feature that a command brings into use: want {names}");
+                format!("{name:.80?} is not a feature that can be enabled manually: expected {names}");
             return Err(Failure::not_applied(Code::NotFound, words));
         };
         self.use_feature_soon(feature, deadline)

@@ -45,10 +45,10 @@ impl FirstStart {
         }
         match stays {
             None => {}
-            Some(stays) if removed || has_taken_part => warn!("{stays}; delete it"),
+            Some(stays) if removed || has_taken_part => warn!("{stays}; delete the file manually"),
             Some(stays) => bail!(
-                "{stays}. If this node has never run, move that file into its data folder. If it has, its data is \
-                 lost, and it must not come back under its id"
+                "{stays}. If this node has never run, move that file into its data directory. If the node has run \
+                 before, its data is lost, and it must not rejoin with the same id"
             ),
         }
         Ok(())

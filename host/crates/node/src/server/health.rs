@@ -218,9 +218,9 @@ impl Monitor {
     pub(crate) fn live(&self) -> Vec<Check> {
         let stall = self.backlog.stall();
         let wrong = match self.alarm.is_raised() {
-            true => Some("the log failed: the node stops".into()),
+            true => Some("the log failed: the node is stopping".into()),
             false => (stall >= LOG_HANG_TIMEOUT)
-                .then(|| format!("a write to the log has not ended for {} s", stall.as_secs())),
+                .then(|| format!("a log write has been blocked for {} s", stall.as_secs())),
         };
         vec![check("log", wrong)]
     }
@@ -301,7 +301,7 @@ impl Monitor {
         loop {
             sleep(CHECK_INTERVAL).await;
             let is_stalled = self.backlog.stall() >= LOG_STALL_TIMEOUT;
-            let words = "a write to its log does not end; see to its disk";
+            let words = "a log write is blocked; check the node's disk";
             self.fitness
                 .set(Unfit::Stall, is_stalled.then(|| words.into()));
             self.known.lag.set_stalled(is_stalled);
@@ -349,9 +349,9 @@ impl Monitor {
         let draining = self.fitness.is_draining() || self.alarm.is_stopping();
         let has_leader = self.known.leader(GroupId::SYSTEM).is_some();
         let directory = match self.known.worker(GroupId::SYSTEM) {
-            None => Some("the directory has not started".to_owned()),
+            None => Some("the cluster directory has not started".to_owned()),
             Some(_) if !self.known.lag.has_begun() => {
-                Some("the directory has not caught up since the start".to_owned())
+                Some("the cluster directory has not caught up since the node started".to_owned())
             }
             Some(status) if status.state != WorkerState::Running => Some(describe(&status.state)),
             Some(status) => self.behind(&status),
@@ -359,11 +359,11 @@ impl Monitor {
         let mut checks = vec![
             check(
                 "draining",
-                unless(!draining, "the node hands its work over"),
+                unless(!draining, "the node is being drained"),
             ),
             check(
                 "leader",
-                unless(has_leader, "no leader of the directory is known"),
+                unless(has_leader, "no leader of the cluster directory is known"),
             ),
             check("directory", directory),
         ];
@@ -574,7 +574,7 @@ impl Monitor {
             .filter(|(feature, _)| can_enable(*feature));
         let findings = possible.map(|(feature, problem)| {
             let remedy = format!(
-                "once no node is to go back to an earlier release, run `coracle feature use {feature}`"
+                "when you no longer need to downgrade any node, run `coracle feature use {feature}`"
             );
             Finding::new(Condition::Healthy, problem, remedy)
         });

@@ -12,7 +12,7 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeptFileError {
     /// An I/O error occurred.
-    #[error("cannot read {name} in the data folder: {source}")]
+    #[error("cannot read {name} in the data directory: {source}")]
     Read {
         /// The file name.
         name: &'static str,
@@ -20,7 +20,7 @@ pub(super) enum KeptFileError {
         source: io::Error,
     },
     /// The file is larger than any that a node writes.
-    #[error("{name} in the data folder has {bytes} bytes, at most {MAX_FILE_BYTES} are read")]
+    #[error("{name} in the data directory has {bytes} bytes, which exceeds the limit of {MAX_FILE_BYTES}")]
     TooLarge {
         /// The file name.
         name: &'static str,
@@ -28,7 +28,7 @@ pub(super) enum KeptFileError {
         bytes: u64,
     },
     /// The file's contents are invalid.
-    #[error("{name} in the data folder is damaged, correct or remove it: {reason}")]
+    #[error("{name} in the data directory is damaged; correct or remove the file: {reason}")]
     Damaged {
         /// The file name.
         name: &'static str,

@@ -482,7 +482,7 @@ impl Leaderships {
 /// Fails unless `node` is a voter of the configuration and not a witness.
 fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result<(), Failure> {
     let Some(set) = configuration else {
-        let words = "this node does not have that group";
+        let words = "this node has no replica of that group";
         return Err(Failure::not_applied(Code::Conflict, words));
     };
     let able: Vec<u64> = set

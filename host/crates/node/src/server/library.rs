@@ -185,8 +185,8 @@ impl Library {
         match removed.await {
             // The file may have been requested but never received.
             Ok(None | Some(0)) => {}
-            Ok(Some(bytes)) => info!(%what, bytes, "removed: nothing names it any more"),
-            Err(reason) => warn!(%what, reason, "could not be removed; the next start tries again"),
+            Ok(Some(bytes)) => info!(%what, bytes, "removed an unreferenced file"),
+            Err(reason) => warn!(%what, reason, "cannot remove an unreferenced file; will retry at the next start"),
         }
     }
 
@@ -254,7 +254,7 @@ impl Library {
             Failure::from(Why::CannotStage { node, why })
         })?;
         for reason in self.check_copies(asked, group, &format!("plugin {digest}"))? {
-            warn!(%digest, reason, "a node has not staged the plugin; it fetches it when it is back");
+            warn!(%digest, reason, "a node has not staged the plugin, and will fetch it after reconnecting");
         }
         Ok(plugin)
     }

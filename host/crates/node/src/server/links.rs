@@ -98,7 +98,7 @@ impl Links {
             self.remove(name, (sender, route), give_up, deadline)
                 .await?;
         } else if !self.end(group, name.sender(), deadline).await? {
-            let hint = format!("`coracle fsm links {fsm}` shows those that lead there");
+            let hint = format!("`coracle fsm links {fsm}` lists the incoming links");
             return Err(LinkError::Missing.of(name).with_hint(hint));
         }
         Ok(self.reader.show(fsm, group, deadline).await.0)

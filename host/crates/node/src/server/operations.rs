@@ -124,7 +124,7 @@ impl Operations {
         let operation = self.recorded(id)?;
         if operation.is_active() {
             return Err(Failure::unknown(format!(
-                "{}; it continues without this request: see `coracle status`",
+                "{}; the operation continues in the background: see `coracle status`",
                 describe(&operation)
             )));
         }
@@ -137,7 +137,7 @@ impl Operations {
         let operation = self.known.directory().operation(id).cloned();
         operation.ok_or_else(|| {
             Failure::unknown(format!(
-                "operation {id} has ended, and its outcome is no longer kept"
+                "operation {id} has ended, and its outcome is no longer retained"
             ))
         })
     }
@@ -218,8 +218,8 @@ impl Operations {
             .ok()
             .filter(|operation| check_role(caller, Role::Read, operation).is_ok());
         found.ok_or_else(|| {
-            ApiError::new(Code::NotFound, format!("there is no operation {id}"))
-                .with_hint("`GET /v1/operations` lists those that the cluster remembers")
+            ApiError::new(Code::NotFound, format!("operation {id} does not exist"))
+                .with_hint("`GET /v1/operations` lists current and recent operations")
         })
     }
 

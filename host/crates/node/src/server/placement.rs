@@ -124,7 +124,8 @@ impl Placements {
         let (nodes, zones) = (nodes.len(), self.settings.get().raft.commit_zones as usize);
         let words = match usize::from(count) {
             count if count > nodes => format!(
-                "{count} replicas need as many nodes that run fsms, and the cluster has {nodes}: ask for fewer, or let nodes join"
+                "{count} replicas require as many nodes that run fsms, but the cluster has {nodes}: request fewer \
+                 replicas, or add nodes"
             ),
             count if count < zones => format!(
                 "commits wait for {zones} zones, so an fsm needs at least as many replicas, not {count}"

@@ -123,7 +123,7 @@ impl Handler for Responder {
                 }
                 (None, _) => Err(Why::Stopping.into()),
                 (_, Err(reason)) => {
-                    let detail = format!("a call of {from}: {reason}");
+                    let detail = format!("invalid request from {from}: {reason}");
                     Err(Failure::not_applied(Code::BadRequest, detail))
                 }
             };
@@ -160,7 +160,7 @@ impl Handler for Responder {
                 | Bulk::Newest { .. }
                 | Bulk::Image { .. }
                 | Bulk::RollbackState { .. }
-                | Bulk::RollbackEntries { .. } => Err("this is fetched, not sent".to_owned()),
+                | Bulk::RollbackEntries { .. } => Err("this kind of data must be fetched, and cannot be pushed".to_owned()),
             }
         })
     }
@@ -195,7 +195,7 @@ impl Handler for Responder {
                     blocking(move || give_entries(&owners.parts, GroupId(group), upgrade, first))
                         .await
                 }
-                Bulk::Snapshot(_) => Err("snapshots are sent, not fetched".to_owned()),
+                Bulk::Snapshot(_) => Err("a snapshot offer must be pushed, and cannot be fetched".to_owned()),
             }
         })
     }

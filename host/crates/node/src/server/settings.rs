@@ -42,7 +42,7 @@ impl LogControl {
 
     /// Creates a control that rejects changes, for a process whose logging the node does not own.
     pub fn none() -> Self {
-        Self::new(|_| Err("the log of this process is not the node's to change".to_owned()))
+        Self::new(|_| Err("cannot change the log level: the node does not control this process's logging".to_owned()))
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) enum ChangeError {
         reason: String,
     },
     /// The change could not be persisted.
-    #[error("the change could not be kept in {FILE}: {0}")]
+    #[error("cannot save the change in {FILE}: {0}")]
     NotKept(io::Error),
 }
 
@@ -104,7 +104,7 @@ impl Settings {
     ) -> anyhow::Result<Self> {
         let changes = kept.contents().changes;
         let current = merge(&file, &changes)
-            .with_context(|| format!("{FILE} in the data folder: correct or remove it"))?;
+            .with_context(|| format!("invalid {FILE} in the data directory: correct or remove the file"))?;
         if current.log.level != file.log.level {
             // This fails harmlessly if the node does not own the process's logging.
             let _ = (log.set)(&current.log.level);

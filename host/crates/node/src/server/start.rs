@@ -267,7 +267,7 @@ impl Handle {
             owners.parts.inbox.abandon();
         });
         if let Err(error) = stopped.await {
-            error!(%error, "stopping the node's threads panicked");
+            error!(%error, "a panic occurred while stopping the node's threads");
         }
         // Aborted connections and running compilations finish asynchronously.
         let released = async {
@@ -276,7 +276,7 @@ impl Handle {
             }
         };
         if tokio::time::timeout(RELEASE, released).await.is_err() {
-            warn!("a task outlives its node and keeps the data folder locked");
+            warn!("a task is still running after shutdown, and keeps the data directory locked");
         }
     }
 }

@@ -105,7 +105,8 @@ impl Poller {
             self.peers.transport.require(&directory.features);
             let marked = required.add(&directory.features);
             if let (Err(error), false) = (&marked, is_unmarked) {
-                tracing::warn!(%error, "the data folder cannot be closed to older releases yet");
+                tracing::warn!(%error, "cannot record the required features in the data directory, so older \
+                     releases can still open it");
             }
             is_unmarked = marked.is_err();
             // After a restart, `required` has the feature before the cluster directory is loaded.
@@ -212,14 +213,14 @@ impl Poller {
             ReconcileAction::Tell(Event::SetPriority(_)) if self.fitness.is_draining() => {}
             ReconcileAction::Tell(event) => {
                 match &event {
-                    Event::Remove { group, .. } => info!(%group, "its replica here is removed"),
-                    event => debug!(?event, "for the node"),
+                    Event::Remove { group, .. } => info!(%group, "removing this node's replica of the group"),
+                    event => debug!(?event, "sending a reconciler event to consensus"),
                 }
                 self.inbox.push(event);
             }
             ReconcileAction::Retry(group) => self.executor.retry(group),
             ReconcileAction::Disconnect(node) => {
-                info!(%node, "a removed node is disconnected");
+                info!(%node, "disconnecting a removed node");
                 book.forget(node);
                 self.peers.transport.drop_peer(node);
             }
@@ -279,8 +280,8 @@ impl Errands {
             return;
         };
         match before.is_some_and(|(_, before)| before == reason) {
-            true => debug!(?errand, reason, "is wanted again"),
-            false => warn!(?errand, reason, "is wanted again"),
+            true => debug!(?errand, reason, "a reconciler task failed; will retry"),
+            false => warn!(?errand, reason, "a reconciler task failed; will retry"),
         }
         self.failed.push_back((errand.clone(), reason));
         if self.failed.len() > MAX_FAILED {

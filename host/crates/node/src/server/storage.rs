@@ -52,9 +52,9 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
     super::failpoints::announce()?;
     let folder = &config.data_dir;
     create_private_folder(folder)
-        .with_context(|| format!("cannot create the data folder {}", folder.display()))?;
+        .with_context(|| format!("cannot create the data directory {}", folder.display()))?;
     let disk = RealDisk::open(folder)
-        .with_context(|| format!("cannot use the data folder {}", folder.display()))?;
+        .with_context(|| format!("cannot use the data directory {}", folder.display()))?;
     let disk = MeteredDisk::new(disk, metrics);
     #[cfg(feature = "failpoints")]
     let disk = super::failpoints::FailingDisk(disk);
@@ -65,12 +65,12 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
         error => anyhow::anyhow!("{}: {error}", folder.display()),
     })?;
     let first_start = FirstStart::find(config);
-    let fresh = !Store::has_state(disk.as_ref()).context("cannot look for the log")?;
+    let fresh = !Store::has_state(disk.as_ref()).context("cannot check whether the log exists")?;
     if fresh && !first_start.is_there() {
         bail!(
-            "the data folder {} is empty, but this node has run before: its data is lost. \
-             Bring the folder back; if it is gone, this node must not come back under the id {1}, \
-             because it no longer knows what it has voted for and acknowledged. {2}",
+            "the data directory {} is empty, but this node has run before: its data is lost. Put the original \
+             directory back; if it is gone, this node must not rejoin with the id {1}, because it no longer knows \
+             which votes it cast and which entries it acknowledged. {2}",
             folder.display(),
             config.node,
             another_instead(config.node),
@@ -82,7 +82,7 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
             .map_err(|error| advise(error, config.node))?;
         info!("the log file was rewritten");
     }
-    info!(folder = %folder.display(), "opening the log; after a crash it is read in full");
+    info!(folder = %folder.display(), "opening the log; after a crash, this reads the entire log");
     let (mut store, reader, recovered) =
         Store::open(Arc::clone(&disk), options).map_err(|error| advise(error, config.node))?;
     first_start.use_up(!recovered.groups.is_empty())?;
@@ -115,7 +115,7 @@ pub(super) fn sound_floor(files: &SnapshotFiles, group: GroupId, floor: &Floor) 
         && let Err(error @ (SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })) =
             files.verify(group, snapshot.last, &snapshot.digest)
     {
-        warn!(%group, %error, "the rows are made again from the log");
+        warn!(%group, %error, "cannot use the snapshot; rebuilding the tables from the log");
         sound.snapshot = None;
     }
     sound
@@ -128,15 +128,15 @@ fn close_to_others(folder: &Path) {
         fs::File::open(folder).and_then(|opened| match opened.metadata()?.mode() & STICKY {
             0 => make_private(&opened),
             _ => Err(std::io::Error::other(
-                "it is shared by all users, like /tmp",
+                "the directory is shared by all users, like /tmp",
             )),
         });
     let folder = folder.display();
     match closed {
         Ok(false) => {}
-        Ok(true) => info!(%folder, "the data folder is for its owner only from now on"),
+        Ok(true) => info!(%folder, "restricted access to the data directory to its owner"),
         Err(error) => {
-            warn!(%folder, %error, "other users can enter the data folder: use one of mode 700")
+            warn!(%folder, %error, "other users can access the data directory: use a directory with mode 700")
         }
     }
 }
@@ -144,8 +144,8 @@ fn close_to_others(folder: &Path) {
 /// Returns instructions for replacing a node that must not rejoin.
 fn another_instead(node: u64) -> String {
     format!(
-        "Let a new one join: `coracle ticket create --role learner` on another node, `coracle \
-         start NEW_FOLDER --join TICKET`, then `coracle members replace n{node} NEW`"
+        "To replace the node, run `coracle ticket create --role learner` on another node, `coracle start \
+         NEW_FOLDER --join TICKET`, then `coracle members replace n{node} NEW`"
     )
 }
 
@@ -153,9 +153,9 @@ fn another_instead(node: u64) -> String {
 fn advise(error: LogError, node: u64) -> anyhow::Error {
     let remedy = match &error {
         LogError::Lost { .. } | LogError::Damaged { .. } => format!(
-            ". This node must not go on under its id. While a majority of the others runs another \
-             can take its place. {}. Keep this folder until `coracle health` shows that every fsm serves without it. \
-             If no majority can be started: `coracle recover`",
+            ". This node must not rejoin with the same id, but can be replaced while a majority of the cluster is \
+             running. {}. Keep this directory until `coracle health` shows that every fsm is available without \
+             it. If no majority can be started, see `coracle recover`",
             another_instead(node)
         ),
         LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => {

@@ -17,8 +17,8 @@ const FEW_MEMORIES: u64 = 4096;
 /// The minimum resource limits. Below these, thread creation fails or the kernel kills the node without a message.
 /// Images are stored in one sparse file of many terabytes.
 const LEAST: [(Resource, u64, &str, &str); 3] = [
-    (Resource::Fsize, 1 << 40, "the size of files", "-f"),
-    (Resource::Data, 256 << 20, "memory, with all stacks,", "-d"),
+    (Resource::Fsize, 1 << 40, "file size", "-f"),
+    (Resource::Data, 256 << 20, "memory, including thread stacks,", "-d"),
     (Resource::As, 2 << 30, "address space", "-v"),
 ];
 
@@ -47,17 +47,18 @@ pub(super) fn check(config: &Config) -> anyhow::Result<()> {
         _ if config.for_author => {}
         (Ok(()), _) => {}
         (Err(error), true) => {
-            warn!(%error, "there is no seccomp: a plugin that takes its compiler over has the rights of this node")
+            warn!(%error, "seccomp is unavailable: a plugin that exploits the compiler would gain this node's \
+                 privileges")
         }
         (Err(error), false) => bail!(
-            "there is no seccomp here ({error}), so the process that compiles plugins cannot give up its rights. Allow \
-             the system call, or if you trust all plugins, set compiler.allow_without_seccomp = true"
+            "seccomp is unavailable ({error}), so the process that compiles plugins cannot drop its privileges. \
+             Allow the system call, or if you trust all plugins, set compiler.allow_without_seccomp = true"
         ),
     }
     if let Some(seconds) = getrlimit(Resource::Cpu).current {
         warn!(
             seconds,
-            "processor time is limited (ulimit -t): the kernel ends the node when it has used so much"
+            "CPU time is limited (ulimit -t): the kernel will kill the node when it reaches the limit"
         );
     }
     Ok(())
@@ -70,7 +71,7 @@ pub(super) fn memory(config: &Config) -> Memory {
     if data < limit {
         warn!(
             bytes = data,
-            "memory is limited (ulimit -d), and the stacks of all threads count: prefer a cgroup"
+            "memory is limited (ulimit -d), and all thread stacks count toward the limit: use a cgroup instead"
         );
     }
     let with_compilers = limit - limit / 4;
@@ -78,14 +79,15 @@ pub(super) fn memory(config: &Config) -> Memory {
         0 => limit.min(data) / 2,
         bytes => bytes,
     };
-    info!(limit, guests, with_compilers, "bytes of memory");
+    info!(limit, guests, with_compilers, "available bytes of memory");
     if guests > with_compilers {
         warn!(
-            "limits.guest_memory_bytes is more than 3/4 of the memory of the machine or cgroup: the kernel may end the node"
+            "limits.guest_memory_bytes is more than 3/4 of the memory of the host or cgroup: the kernel may kill \
+             the node"
         );
     } else if limit < SMALL_BYTES {
         warn!(
-            "the machine or cgroup has less than {} MiB of memory: lower storage.cache_bytes",
+            "the host or cgroup has less than {} MiB of memory: lower storage.cache_bytes",
             SMALL_BYTES >> 20
         );
     }
@@ -100,16 +102,19 @@ pub(super) fn report(engine: &Engine) {
     match engine.paging() {
         Paging::Tracked => {}
         Paging::Shared => info!(
-            "large fsms pause longer than they need to: the kernel does not track their writes, which takes Linux 6.7 and the system call userfaultfd"
+            "large fsms will pause longer for snapshots: tracking their memory writes requires Linux 6.7 and the \
+             userfaultfd system call"
         ),
         Paging::Copied => warn!(
-            "large fsms are slow: their images cannot share pages, which takes Linux 5.14, pages of 4 KiB, /proc, and fallocate that punches holes"
+            "large fsms will be slow: sharing pages between their memory images requires Linux 5.14, 4 KiB pages, \
+             /proc, and an fallocate that punches holes"
         ),
     }
     let memories = engine.memories();
     if memories < FEW_MEMORIES {
         warn!(
-            "there is little address space (ulimit -v): it is enough for {memories} memories of 4 GiB, and an fsm that is queried needs two. Other fsms wait"
+            "there is little address space (ulimit -v): only {memories} guest memories of 4 GiB fit, and an fsm \
+             that serves queries needs two. Fsms that do not fit will wait"
         );
     }
 }

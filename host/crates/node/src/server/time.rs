@@ -99,18 +99,19 @@ impl fmt::Display for Reading {
         };
         match self.standing {
             ClockStatus::Comparing => f.write_str(
-                "its clock is not compared yet: no other voter answers. If they run, check the clock: \
-                 one that is days wrong finds their certificates invalid",
+                "the node's clock has not been checked yet, because no other voter is reachable. If the voters \
+                 are running, check the clock: an error of several days makes their certificates appear invalid",
             ),
-            ClockStatus::Trusted => f.write_str("nothing speaks against its clock"),
+            ClockStatus::Trusted => f.write_str("no problem was detected with the node's clock"),
             ClockStatus::Wrong => write!(
                 f,
-                "its clock is {seconds:.0} s {way} those of a majority, whose time it goes by; set the clock"
+                "the node's clock is {seconds:.0} s {way} those of a majority, so the node is using the \
+                 majority's time; correct the system clock"
             ),
             ClockStatus::Held => write!(
                 f,
-                "its clock is {seconds:.0} s {way} the time that it keeps to, and no majority can tell which \
-                 is right; set the clock, or if it is right, run `coracle time accept`"
+                "the node's clock is {seconds:.0} s {way} the time that the node is using, and no majority can \
+                 confirm either; correct the system clock, or run `coracle time accept` if the clock is correct"
             ),
         }
     }

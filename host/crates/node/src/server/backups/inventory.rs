@@ -64,7 +64,7 @@ impl Inventories {
             Scope::Fsm(name) => directory.fsm(name).is_some_and(is_saved),
         };
         if !exists {
-            let detail = format!("there is no {}", scope_of(&scope));
+            let detail = format!("{} does not exist", scope_of(&scope));
             return Err(ApiError::new(Code::NotFound, detail).with_hint("see `coracle fsm list`"));
         }
         let fsms = directory.fsms.iter();
@@ -156,7 +156,7 @@ fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
         _ => {
             return Err(ApiError::new(
                 Code::BadRequest,
-                "name a tenant or an fsm, not both",
+                "specify a tenant or an fsm, not both",
             ));
         }
     };
@@ -170,8 +170,8 @@ fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
     }
     let (of, role) = (scope_of(&scope), role.word());
     let detail =
-        format!("a backup of {of} takes the role {role} there, and the token has only {access}");
-    Err(ApiError::new(Code::Forbidden, detail).with_hint("name a tenant or an fsm that is yours"))
+        format!("a backup of {of} requires the role {role}, but the token has only {access}");
+    Err(ApiError::new(Code::Forbidden, detail).with_hint("specify a tenant or an fsm that the token can access"))
 }
 
 /// Whether the state of an fsm may have delivery settings, which older programs cannot read.

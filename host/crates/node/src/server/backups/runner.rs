@@ -132,7 +132,7 @@ impl Runner {
             }
         };
         in_directory.unwrap_or_else(|error| {
-            warn!(%error, "a run of the backup schedule was not recorded; the leader repeats it");
+            warn!(%error, "cannot record a scheduled backup run; the leader will repeat the run");
             Report::Failed(error.to_string())
         })
     }
@@ -179,7 +179,7 @@ impl Runner {
             Err(error) => return Report::Failed(short(&error.to_string())),
         };
         for digest in &taken.lost_plugins {
-            warn!(%digest, "no node has a sound file of a plugin, so backups lack it: upload it again");
+            warn!(%digest, "no node has an intact copy of a plugin, so backups omit it: upload the plugin again");
         }
         Report::Taken(BackupOutcome {
             fsms: taken.manifest.states.len() as u64,

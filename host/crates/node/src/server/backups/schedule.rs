@@ -88,7 +88,7 @@ impl Schedules {
     pub(crate) async fn want(&self, deadline: Instant) -> Result<BackupStatus, ApiError> {
         self.router.catch_up(deadline).await?;
         if self.known.directory().backups.is_none() {
-            let error = ApiError::new(Code::Conflict, "the cluster has no schedule of backups");
+            let error = ApiError::new(Code::Conflict, "the cluster has no backup schedule");
             return Err(error.with_hint("set one with `coracle backup schedule`"));
         }
         self.record(BackupStep::Want, deadline).await
@@ -146,7 +146,7 @@ fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError
     let location = wanted.to.parse::<Location>();
     let location = location.map_err(|it| bad_request(format!("to: {it}")))?;
     if matches!(&location, Location::Folder(it) if it.is_relative()) {
-        let words = format!("{location} is a folder on the nodes: give its whole path, from /");
+        let words = format!("{location} is a relative path: specify the absolute path of a directory on the nodes");
         return Err(bad_request(words));
     }
     // The error leaves the value out, since that may be the key itself.
@@ -155,7 +155,7 @@ fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError
         .as_ref()
         .is_some_and(|it| Path::new(it).is_relative())
     {
-        let words = "the key is a file on the nodes: give its whole path, from /";
+        let words = "the key file has a relative path: specify the absolute path of a file on the nodes";
         return Err(bad_request(words));
     }
     for (name, seconds) in [
@@ -163,14 +163,14 @@ fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError
         ("verify every", wanted.verify_every_seconds),
     ] {
         if let Some(seconds) = seconds.filter(|it| !(1..=MAX_EVERY_SECONDS).contains(it)) {
-            let words = format!("{name} {seconds} s: want 1 to {MAX_EVERY_SECONDS}");
+            let words = format!("invalid interval `{name}` of {seconds} s: expected 1 to {MAX_EVERY_SECONDS}");
             return Err(bad_request(words));
         }
     }
     Ok(directory::BackupSchedule {
         to: location.to_string(),
         every_seconds: wanted.every_seconds,
-        keep: NonZeroU32::new(wanted.keep).ok_or_else(|| bad_request("keep: want 1 or more"))?,
+        keep: NonZeroU32::new(wanted.keep).ok_or_else(|| bad_request("invalid value for `keep`: expected 1 or more"))?,
         key_file,
     })
 }

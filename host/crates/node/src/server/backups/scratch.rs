@@ -68,7 +68,7 @@ pub(super) async fn verify(
     let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
         let _turn = turn;
         if let Err(error) = Urgency::Background.apply() {
-            warn!(%error, "the urgency of a thread cannot be changed");
+            warn!(%error, "cannot change the thread priority");
         }
         let mut verifier = Verifier {
             contents: &contents,

@@ -71,9 +71,9 @@ impl Source for Local {
 
     async fn found_plugin(&self, digest: Hash, file: Bytes) {
         match self.library.add_plugin(Digest(digest.0), file, None).await {
-            Ok(_) => info!(%digest, "a plugin was taken from an earlier backup"),
+            Ok(_) => info!(%digest, "recovered a missing plugin from an earlier backup"),
             Err(error) => {
-                warn!(%digest, %error, "a plugin of an earlier backup could not be stored here")
+                warn!(%digest, %error, "cannot store a plugin from an earlier backup on this node")
             }
         }
     }

@@ -438,7 +438,7 @@ impl States {
             .name("backup".into())
             .spawn(move || {
                 if let Err(error) = Urgency::Background.apply() {
-                    warn!(%error, "the urgency of a thread cannot be changed");
+                    warn!(%error, "cannot change the thread priority");
                 }
                 let mut pace = Pace::begin(commits.get());
                 let whole = Whole::of(layers, states.library.plugins.engine.store());

@@ -105,7 +105,7 @@ impl Rewinds {
             .time
             .with(|keeper, now| (!back_only || now.wall < keeper.time(now)) && keeper.accept(now));
         if was_held {
-            warn!("an operator has accepted the clock of this node");
+            warn!("an operator accepted this node's clock jump");
         }
         WasHeld(was_held)
     }
@@ -141,7 +141,7 @@ impl Rewinds {
                     .use_feature(Feature::Operations, deadline)
                     .await
             {
-                tracing::warn!(%failure, "the histories of fsms keep their wrong times");
+                tracing::warn!(%failure, "cannot correct the timestamps in fsm histories");
             }
             let command = DirectoryCommand::RewindTokens { from, to };
             self.router.record(command, deadline).await?;
@@ -245,12 +245,13 @@ impl Rewinds {
         self.replicas
             .revision_entry(group, Body::Rewind, seen, deadline)
             .await?;
-        warn!(%group, "an operator has brought its time back");
+        warn!(%group, "an operator rewound the group's time");
         if !is_prepared && let Some(entry) = before.or_else(look) {
             let retried = self.replicas.host_entry(group, Body::Link(entry), deadline);
             // Only warn: the time is now correct, so repeating the command would not help.
             if let Err(failure) = retried.await {
-                warn!(%group, %failure, "timers may stay dormant until `coracle fsm link --retry`");
+                warn!(%group, %failure, "cannot retry failed timers; they may stay dormant until you run `coracle \
+                     fsm link --retry`");
             }
         }
         Ok(())
@@ -259,11 +260,11 @@ impl Rewinds {
     fn unfinished(&self, failed: &[(GroupId, Failure)]) -> Failure {
         let directory = self.known.directory();
         let named = failed.iter().take(MAX_NAMED).map(|(group, failure)| {
-            let name = directory.fsm_of(*group).map_or("the directory", |it| it.0);
+            let name = directory.fsm_of(*group).map_or("the cluster directory", |it| it.0);
             format!("{name}: {failure}")
         });
         let words = format!(
-            "time is right in all groups but perhaps {}; mend those and repeat the command: {}",
+            "the time may still be wrong in {} of the groups; fix these errors and repeat the command: {}",
             failed.len(),
             named.collect::<Vec<_>>().join("; ")
         );

@@ -62,7 +62,7 @@ impl EventTrace {
             && let Err(error) = self.file.write_all(self.lines.as_bytes())
         {
             self.failed = true;
-            error!(%error, "the trace of events ends here");
+            error!(%error, "cannot write the event trace; tracing has stopped");
         }
         self.lines.clear();
     }

@@ -35,8 +35,8 @@ impl Fitness {
             let (reason, on) = (why.name(), detail.is_some());
             if on != reasons.contains_key(&why) {
                 match &detail {
-                    Some(detail) => warn!(reason, "this node gives its leaderships up: {detail}"),
-                    None => info!(reason, "this no longer keeps the node from leading"),
+                    Some(detail) => warn!(reason, "this node is giving up leadership of its groups: {detail}"),
+                    None => info!(reason, "a condition that prevented this node from leading has cleared"),
                 }
                 self.inbox.push(Event::Unfit(why, on));
             }

@@ -132,7 +132,7 @@ fn run<S: Store>(
 ) {
     let queue = &backlog.queue;
     let fail = |error: LogError| {
-        error!(%error, "the log failed: the node stops");
+        error!(%error, "the log failed: stopping the node");
         queue.abandon();
         alarm.raise(error.to_string());
     };
@@ -181,18 +181,18 @@ fn run<S: Store>(
         backlog.note_work(None);
     }
     if let Err(error) = store.close() {
-        error!(%error, "the log did not close cleanly; the next start repairs it");
+        error!(%error, "the log did not close cleanly; it will be repaired at the next start");
     }
 }
 
 fn report_room(room: Level, inbox: &Inbox, fitness: &Fitness, metrics: &Metrics) {
     let found = match room {
         Level::Ample | Level::Tight => None,
-        Level::Low => Some("its disk has less room than storage.low_water_bytes"),
-        Level::Exhausted => Some("its disk is full, so that its fsms fall behind"),
+        Level::Low => Some("the node's free disk space is below storage.low_water_bytes"),
+        Level::Exhausted => Some("the node's disk is full, so its replicas are falling behind"),
     };
     metrics.store.low.set(i64::from(found.is_some()));
     inbox.take_commands(room < Level::Exhausted);
-    let remedy = |found| format!("{found}; free some space, take a snapshot or remove an fsm");
+    let remedy = |found| format!("{found}; free disk space, take a snapshot or remove an fsm");
     fitness.set(Unfit::Disk, found.map(remedy));
 }

@@ -137,7 +137,7 @@ impl Carrier {
         sleep(REMOVAL_GRACE).await;
         for (link, route) in routes {
             if let Err(failure) = self.finish_removal(sender, &link, route).await {
-                debug!(group = %sender, link, %failure, "the route of a link without a queue stays");
+                debug!(group = %sender, link, %failure, "cannot remove the route of a link whose queue is gone");
             }
         }
         Completion::Removals

@@ -245,7 +245,7 @@ impl Poller {
             // Stop the node, or the action's link would stall for the rest of the term.
             Err(error) if error.is_panic() => {
                 let reason = format!(
-                    "the courier of group {} panicked: this is a bug",
+                    "the message delivery task of group {} panicked: this is a bug",
                     self.group
                 );
                 self.alarm.raise(reason);

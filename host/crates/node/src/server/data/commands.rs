@@ -166,7 +166,8 @@ impl Commands {
     ) -> Result<Answers, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         if sealed(caller, run.session) != run.session {
-            let words = "no such session was given to this caller: check its name, and use the token that has begun it";
+            let words = "no such session exists for this caller: check the session id, and use the token that \
+                 opened the session";
             return Err(Failure::not_applied(Code::BadRequest, words));
         }
         if group.0 != run.session.group {
@@ -276,7 +277,7 @@ impl Commands {
                 sleep(LEADERSHIP_LOOK_INTERVAL).await;
             }
             Failure::unknown(format!(
-                "{} has lost the lead before it knew the outcome",
+                "{} lost leadership before the command's outcome was known",
                 self.node
             ))
         };

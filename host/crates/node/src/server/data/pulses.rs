@@ -52,7 +52,7 @@ impl Pulses {
         let now = Instant::now();
         let silent_since = self.ask_if_due(status.group, now);
         if let Some(behind) = self.known.lag.lags(status, now) {
-            let words = format!("the replica on {} cannot serve: {behind}", self.known.node);
+            let words = format!("the replica on {} cannot serve requests: {behind}", self.known.node);
             return Err(Failure::not_applied(Code::Unavailable, words));
         }
         match silent_since.is_none_or(|it| now - it < LEADER_SILENCE_TIMEOUT) {

@@ -30,7 +30,7 @@ const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(600);
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-const HAS_STATE: &str = "it waits for no restore";
+const HAS_STATE: &str = "it is not waiting for a restore";
 
 /// Cancels the restores for which new fsms wait.
 #[derive(Debug)]
@@ -154,7 +154,7 @@ impl Cancellations {
         match timeout_at(deadline, task).await {
             Ok(Ok(cancelled)) => cancelled,
             _ => Err(Failure::unknown(
-                "the cancellation is still under way".to_owned(),
+                "the cancellation is still in progress".to_owned(),
             )),
         }
     }
@@ -192,6 +192,6 @@ impl Cancellations {
 }
 
 fn refusal(reason: &str) -> Failure {
-    let words = format!("the fsm stays, since {reason}: see `coracle fsm remove`");
+    let words = format!("the fsm was not removed, because {reason}: see `coracle fsm remove`");
     Failure::not_applied(Code::Conflict, words)
 }

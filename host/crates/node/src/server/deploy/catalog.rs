@@ -193,8 +193,8 @@ impl Catalog {
         let tenant = caller.access.scope.tenant();
         if tenant.is_some_and(|tenant| !self.known.directory().owns(tenant, &id)) {
             let text =
-                format!("plugin {id} was uploaded for all tenants, who may run it but not read it");
-            let hint = "use a token of the role `deploy` on the whole cluster";
+                format!("plugin {id} is shared by all tenants, who may run it but not download it");
+            let hint = "use a token with the role `deploy` on the whole cluster";
             return Err(ApiError::new(Code::Forbidden, text).with_hint(hint));
         }
         let _held = self.library.uses.hold(Attachment::Plugin(id)).await;

@@ -182,7 +182,8 @@ impl Creator {
         if request.more.len() >= MAX_CREATED_FSMS
             || request.names().any(|it| tenant_of(it) != tenant)
         {
-            let words = format!("a batch has at most {MAX_CREATED_FSMS} fsms, of one tenant");
+            let words = format!("a batch may contain at most {MAX_CREATED_FSMS} fsms, which must belong to the \
+                 same tenant");
             return Err(Failure::not_applied(Code::BadRequest, words));
         }
         let allowed = self.settings.file.check_limits(&fsm.limits, None);
@@ -271,7 +272,8 @@ impl Creator {
         };
         if zones.are_awaited() && !chosen.iter().all(spans) {
             let words = format!(
-                "commits wait for {} zones, and {count} replicas on the nodes that are ready would stand in fewer: ask for more, or bring a zone back",
+                "commits wait for {} zones, but {count} replicas on the ready nodes would span fewer zones: \
+                 request more replicas, or restart the nodes of an unavailable zone",
                 zones.needed()
             );
             return Err(Failure::not_applied(Code::Conflict, words));

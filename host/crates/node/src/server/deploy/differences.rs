@@ -90,8 +90,9 @@ pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
         .deliveries
         .map(|it| format!("outcomes of messages received would differ: {it}"));
     let all = Vec::from_iter(sends.chain(deliveries)).join("; ");
-    let hint = "`coracle fsm history` shows whether `--code` is open";
-    (!all.is_empty()).then(|| format!("{all}; others may have acted on them; {hint}"))
+    let hint = "`coracle fsm history` shows whether a rollback with `--code` is available";
+    (!all.is_empty()).then(|| format!("{all}; other fsms or webhooks may already have acted on the originals; \
+         {hint}"))
 }
 
 pub(super) fn loss(what: &str, found: &Differences) -> Option<String> {
@@ -133,7 +134,7 @@ fn message(message: &Message) -> String {
 fn timer(state: &TimerState) -> String {
     match state {
         TimerState::Due(time) => format!("due at {} ms", time / NANOS_PER_MILLI),
-        TimerState::Stranded => "dormant, since it has no method".to_owned(),
+        TimerState::Stranded => "dormant, because its method does not exist".to_owned(),
         _ => "dormant".to_owned(),
     }
 }

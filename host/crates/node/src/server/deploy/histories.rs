@@ -29,7 +29,8 @@ use crate::server::time::NANOS_PER_MILLI;
 const KEEPERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason shown for a rollback option that has not been tested.
-const UNTRIED: &str = "there was no time or no node for a trial; `coracle fsm rollback` makes one";
+const UNTRIED: &str = "the dry run timed out or no node could run it; `coracle fsm rollback` performs its own dry \
+     run";
 
 impl From<RollbackUnavailable> for Failure {
     fn from(closed: RollbackUnavailable) -> Self {

@@ -171,7 +171,7 @@ impl Lifecycle {
         options: CreateOptions,
         deadline: Instant,
     ) -> Result<request::CreateFsms, ApiError> {
-        let nameless = || ApiError::new(Code::BadRequest, "name at least one fsm");
+        let nameless = || ApiError::new(Code::BadRequest, "specify at least one fsm");
         let (name, more) = names.split_first().ok_or_else(nameless)?;
         let on = |built_in| self.limits_on(built_in, spec);
         let usual = on(self.built_in_limits(name, spec, deadline).await?)?;

@@ -25,7 +25,7 @@ impl<'a> Outlook<'a> {
         let values = tables
             .closed_by_values
             .iter()
-            .map(|reason| format!("a row does not fit: {reason}"));
+            .map(|reason| format!("a row does not match the old schema: {reason}"));
         let timers = self.new_timers().filter(|method| !may_be_callback(method));
         let timers =
             timers.map(|method| format!("the pending timers of `{}` are dropped", method.name));

@@ -136,7 +136,7 @@ impl Plans {
         let new = self.schema(plugin).await?;
         if let (None, timers @ 1..) = (new, self.timers(group)) {
             plan.refusal.get_or_insert(format!(
-                "the plugin has no methods, and the fsm has {timers} timers"
+                "the new plugin declares no methods, but the fsm has {timers} timers"
             ));
         }
         if let Some(why) = self
@@ -160,7 +160,8 @@ impl Plans {
             .and_then(|it| Some(it.rows.as_ref()?.bytes()));
         if let Some(rows) = rows.filter(|it| *it > runs.limits.store_bytes) {
             let most = runs.limits.store_bytes;
-            plan.refusal.get_or_insert(format!("the tables have {rows} bytes, and `store_bytes` is {most}: raise it with `coracle fsm limits`"));
+            plan.refusal.get_or_insert(format!("the tables use {rows} bytes, but `store_bytes` is {most}: raise \
+                 the limit with `coracle fsm limits`"));
         }
         let tried = self.there_and_back(name, plugin, deadline).await?;
         plan.refusal = plan.refusal.or(tried.refusal);
@@ -272,7 +273,7 @@ impl Plans {
             _ => None,
         };
         let no_way_back = match (back, self.known.directory().check_upgrade(name, old)) {
-            _ if old == new => Some("the fsm runs this plugin already".to_owned()),
+            _ if old == new => Some("the fsm already runs this plugin".to_owned()),
             (_, Err(refusal)) => Some(refusal.to_string()),
             (Err(objection), _) => Some(objection.to_string()),
             (Ok(back), _) => lost_for_good(&back.added),
@@ -404,7 +405,7 @@ pub(super) fn is_sampled(handover: &StateChanges) -> bool {
 pub(super) fn lost_for_good(reset: &[String]) -> Option<String> {
     (!reset.is_empty()).then(|| {
         format!(
-            "the old plugin would not get back its fields {}",
+            "a rollback would not recover these fields of the old plugin: {}",
             reset.join(", ")
         )
     })

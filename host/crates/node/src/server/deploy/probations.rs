@@ -122,7 +122,7 @@ impl Probations {
                 let step = HistoryStep::EndProbation(upgrade, end.clone());
                 self.revisions.note(group, step).await?;
                 if matches!(end, ProbationEnd::Failed(_)) {
-                    error!(%group, upgrade, "a probation cannot go back: `coracle fsm history` says why");
+                    error!(%group, upgrade, "the automatic rollback failed: `coracle fsm history` shows the reason");
                 }
             }
         }

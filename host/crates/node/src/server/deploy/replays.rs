@@ -137,7 +137,7 @@ impl Replays {
                 // Without a pause, the rollback still succeeds if the fsm is idle.
                 match runtime.block_on(this.pauses.begin(group, deadline)) {
                     Ok(begun) => pause = Some(begun),
-                    Err(failure) => warn!(%group, %failure, "a rollback cannot pause the writes"),
+                    Err(failure) => warn!(%group, %failure, "cannot pause writes for a rollback"),
                 }
                 run.advance(this.applied(group), None)?;
             }
@@ -201,7 +201,7 @@ impl Replays {
     /// Finds the earliest start that no successful upgrade or restore follows: a snapshot, or the fsm's creation.
     fn beginning(&self, group: GroupId, runs: Digest, through: Index) -> anyhow::Result<Start<'_>> {
         let (files, kept) = (&self.library.files, &self.library.kept);
-        let floor = self.library.log.floor(group).context("the fsm is gone")?;
+        let floor = self.library.log.floor(group).context("the fsm was removed")?;
         let (mut after, mut base) = (floor.last.index, floor.base());
         read_log(&self.library.log, group, (after, through), |entry| {
             match body(entry) {
@@ -239,7 +239,7 @@ impl Replays {
         let place = places.iter().find(|it| it.0 >= after).or(places.last());
         place
             .cloned()
-            .context("it has no snapshot of the plugin that runs")
+            .context("the node has no snapshot of the running plugin")
     }
 
     fn begin<'a, 'b: 'a>(
@@ -303,7 +303,7 @@ pub(super) fn read_log(
 ) -> anyhow::Result<()> {
     while after < through {
         let entries = log.entries(group, after + 1, through, PIECE_BYTES)?;
-        after = entries.last().context("the log has lost entries")?.index;
+        after = entries.last().context("the log no longer contains the required entries")?.index;
         for entry in &entries {
             if !take(entry)? {
                 return Ok(());

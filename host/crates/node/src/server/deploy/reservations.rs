@@ -51,7 +51,7 @@ impl Reservations {
                 if self.known.leads(group)
                     && let Err(failure) = self.release(group).await
                 {
-                    debug!(%group, %failure, "a reservation is released later");
+                    debug!(%group, %failure, "cannot release a reservation; will retry");
                 }
             }
         }

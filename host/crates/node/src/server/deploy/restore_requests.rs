@@ -267,7 +267,7 @@ impl RestoreRequests {
         let group = self.router.group_of(name, deadline).await?;
         if let Some(expected) = wanted.group.filter(|expected| *expected != group.0) {
             let detail = format!(
-                "{name} has group {}, not {expected}: it is another fsm of that name",
+                "{name} has group id {}, not {expected}: the name now belongs to a different fsm",
                 group.0
             );
             return Err(ApiError::new(Code::Conflict, detail)
@@ -284,7 +284,7 @@ impl RestoreRequests {
         {
             return Err(ApiError::new(
                 Code::Unavailable,
-                format!("{name} does not answer: {failure}"),
+                format!("fsm {name} does not respond: {failure}"),
             ));
         }
         Ok(RestoreTarget::Existing { group, fresh })

@@ -378,7 +378,7 @@ impl Restores {
             .converter
             .convert(conversion, turn, deadline)
             .await?;
-        info!(%group, %image, %plugin, %converted, "an image was converted for another plugin");
+        info!(%group, %image, %plugin, %converted, "converted a memory image for use with another plugin");
         Ok((converted, turn))
     }
 }

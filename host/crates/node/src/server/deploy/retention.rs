@@ -77,7 +77,7 @@ impl Retention {
                 .poll(time, &directory, |it| known.replica(it), &here);
             for chore in chores {
                 if let Err(failure) = self.carry_out(chore).await {
-                    debug!(%failure, "what is kept for a rollback has to wait");
+                    debug!(%failure, "cannot update the retained rollback data; will retry");
                 }
             }
             self.measure_tables(&here).await;
@@ -107,7 +107,7 @@ impl Retention {
                     self.compared.insert((group, upgrade), newest);
                     self.keeper.measured_tables(group, upgrade, bytes);
                 }
-                Err(reason) => debug!(%group, reason, "the kept tables could not be measured"),
+                Err(reason) => debug!(%group, reason, "cannot measure the tables retained for a rollback"),
             }
         }
     }
@@ -131,7 +131,8 @@ impl Retention {
             RetentionTask::Remove(group, index) => {
                 let (kept, inbox) = (Arc::clone(&self.library.kept), self.inbox.clone());
                 if let Err(reason) = blocking(move || kept.remove(group, index, &inbox)).await {
-                    warn!(%group, reason, "a state that was kept for a rollback stays until the next start");
+                    warn!(%group, reason, "cannot delete a snapshot retained for a rollback; will retry at the \
+                         next start");
                 }
             }
         }

@@ -70,7 +70,8 @@ impl Revisions {
             && self.settings.file.snapshot.rollback_ms > 0
             && let Err(failure) = self.features.use_feature(Feature::History, deadline).await
         {
-            warn!(%failure, "an fsm is changed without a history or a way back");
+            warn!(%failure, "cannot enable fsm histories, so this change will not be recorded and cannot be \
+                 rolled back");
         }
         self.known.directory().uses(Feature::History)
     }
@@ -219,7 +220,7 @@ impl Revisions {
         // Leave time for the refusal to reach the client.
         let until = halfway(deadline).min(Instant::now() + NOTE_TIMEOUT);
         if is_refused && let Err(failure) = self.withdraw_plan(group, plugin, until).await {
-            warn!(%group, %plugin, %failure, "the plugin of a refused change is released later");
+            warn!(%group, %plugin, %failure, "cannot release the plugin of a rejected change; will retry");
         }
         changed
     }
@@ -366,7 +367,7 @@ impl Revisions {
         if let Some(step) = revising.end(fate, self.known.time.now())
             && let Err(failure) = self.note(group, step).await
         {
-            warn!(%group, %failure, "the history of an fsm is completed later");
+            warn!(%group, %failure, "cannot update the fsm's history; will retry");
         }
         entered
     }

@@ -176,11 +176,11 @@ impl Rollbacks {
         if !plan.losses.is_empty() && !order.accept_losses {
             let error = ApiError::new(
                 Code::Conflict,
-                "this way back has losses; everything is as before",
+                "this rollback would lose data; nothing was changed",
             );
             return Err(error
                 .with_details(plan.losses)
-                .with_hint("accept them with `--yes`, or `accept_losses`"));
+                .with_hint("accept the losses with `--yes`, or with `accept_losses` in the API"));
         }
         if let Some(why) = lost_for_good(&plan.reset_fields).filter(|_| by == Author::Probation) {
             return Err(ApiError::new(Code::Conflict, why));
@@ -400,7 +400,7 @@ impl Rollbacks {
             return RollbackUnavailable::Nowhere.into();
         }
         let words = format!(
-            "{} lacks the state from before the upgrade: ask {}",
+            "{} lacks the state from before the upgrade: send the request to {}",
             self.known.node,
             nodes.join(" or ")
         );
@@ -541,8 +541,8 @@ fn with_remedy(error: ApiError, name: &str, order: &Order) -> ApiError {
     error.with_hint(match order.through {
         Some(_) => "the accepted plan is outdated: `--yes`, or a request without `through`, also replays the later \
                     commands and accepts their losses".to_owned(),
-        None => format!("the leader could not keep the writes paused: stop the writers before you try again, \
-             or see whether `coracle fsm history {name}` lists another way back"),
+        None => format!("the leader could not keep writes paused: stop the clients that write and retry, or check \
+             `coracle fsm history {name}` for another rollback option"),
     })
 }
 
@@ -567,7 +567,7 @@ fn losses(plan: &RollbackPlan) -> Vec<String> {
     let reset = plan
         .reset_fields
         .iter()
-        .map(|it| format!("the field {it} begins anew, with its default"));
+        .map(|it| format!("the field {it} is reset to its default"));
     let timers = plan.dropped_timers.iter();
     let timers = timers
         .map(|(method, count)| format!("the timers of `{}` are dropped: {count}", short(method)));

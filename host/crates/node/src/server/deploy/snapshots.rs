@@ -175,7 +175,8 @@ impl Snapshots {
         page.map(|entries| recording::encode(&entries).into())
             .map_err(|first| {
                 let text = format!(
-                    "the log of {fsm} begins at entry {first} on this node: what came before is only in snapshots"
+                    "the log of {fsm} begins at entry {first} on this node: earlier entries were compacted into \
+                     snapshots"
                 );
                 Failure::not_applied(Code::NotFound, text)
             })

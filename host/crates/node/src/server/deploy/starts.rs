@@ -137,7 +137,8 @@ impl Starts {
             if self.router.awaits_restore(group, deadline).await {
                 let name = self.known.name_of(group).unwrap_or_default();
                 let words = format!(
-                    "there is an fsm {name} that waits for its restore: run that again, or remove the fsm first"
+                    "there is an fsm {name} that is waiting for a restore: repeat the restore, or remove the fsm \
+                     first"
                 );
                 each.push(Err(Failure::not_applied(Code::Conflict, words)));
                 continue;

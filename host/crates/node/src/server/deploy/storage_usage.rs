@@ -53,7 +53,7 @@ impl StorageReporter {
             watched.extend(directory.measured_groups());
             for &group in &watched {
                 if let Err(failure) = self.report(group).await {
-                    debug!(%group, %failure, "the storage of an fsm could not be reported");
+                    debug!(%group, %failure, "cannot report the fsm's storage usage");
                     break;
                 }
             }

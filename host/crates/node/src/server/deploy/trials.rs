@@ -27,7 +27,7 @@ use crate::server::rpc::{Failure, request};
 const TRIAL_TIME: Duration = Duration::from_secs(5);
 
 /// The text that replaces the guest's error message for callers with only read access.
-const FAILS: &str = "it fails on a copy; the reason requires the role `deploy`";
+const FAILS: &str = "the dry run failed; viewing the reason requires the role `deploy`";
 
 const SAMPLED: &str = "a sample of the rows passed, but only the rollback itself checks all rows";
 

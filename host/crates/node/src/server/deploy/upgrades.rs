@@ -148,7 +148,8 @@ impl Upgrades {
         let most = self.settings.file.snapshot.rollback_ms;
         if percent >= 100 || !(1..=most).contains(&duration_ms) {
             let words = format!(
-                "a probation of {percent}% for {duration_ms} ms: want 0 to 99%, and 1 to {most} ms (`snapshot.rollback_ms`)"
+                "invalid probation of {percent}% for {duration_ms} ms: expected 0 to 99%, and 1 to {most} ms \
+                 (`snapshot.rollback_ms`)"
             );
             return Err(Failure::not_applied(Code::BadRequest, words));
         }
@@ -157,7 +158,8 @@ impl Upgrades {
             .there_and_back(&upgrade.name, upgrade.plugin, deadline);
         if let Some(why) = tried.await?.no_way_back {
             let words = format!(
-                "the probation is refused, because its way back fails the rehearsal: {why}; everything is as before"
+                "cannot upgrade with a probation, because the rollback fails its dry run: {why}; nothing was \
+                 changed"
             );
             return Err(Failure::not_applied(Code::Conflict, words));
         }
@@ -312,7 +314,7 @@ impl Upgrades {
                 .use_feature(Feature::Operations, deadline)
                 .await
         {
-            warn!(%group, %failure, "kept states may be released even if the new limits are refused");
+            warn!(%group, %failure, "rollback data may be deleted even if the new limits are rejected");
         }
         // Charge the tenant for the larger of the old and new limits until the outcome is known.
         let either = Limits {
@@ -346,7 +348,8 @@ impl Upgrades {
         if (has != either || may_release)
             && let Err(failure) = note(has, decided).await
         {
-            warn!(%group, %failure, "the directory has limits of an fsm that it had for a moment");
+            warn!(%group, %failure, "cannot update the cluster directory, which still lists the fsm's temporary \
+                 limits");
         }
         // The replacement of a halted fsm copies the limits from the directory, before or after the notes above.
         self.router
@@ -355,7 +358,7 @@ impl Upgrades {
             .map_err(Failure::in_doubt)?;
         if self.known.directory().is_superseded(&name, group) {
             return Err(Failure::unknown(format!(
-                "a restore replaces fsm {name}: check `coracle fsm limits {name}` when the restore has ended"
+                "a restore is replacing fsm {name}: check `coracle fsm limits {name}` when the restore has ended"
             )));
         }
         activated

@@ -24,12 +24,13 @@ use crate::server::rpc::hints::near;
 use crate::server::rpc::{Failure, Hints, Why};
 
 const FORCE_SAVE: &str =
-    "`coracle snapshot save --force` saves the state all the same, for a build that can read it";
+    "`coracle snapshot save --force` saves the state anyway, for use with a plugin build that can read it";
 const FORCE_UPGRADE: &str =
-    "`coracle upgrade --force` goes on with what the plugin makes of the state";
+    "`coracle upgrade --force` upgrades anyway, and keeps the state as the new plugin restores it";
 
 const REHEARSE_ELSEWHERE: &str =
-    "ask a node on which it runs, or its leader; `coracle upgrade --force` needs no rehearsal";
+    "send the request to the fsm's leader or another node that runs the fsm; `coracle upgrade --force` skips the \
+     dry run";
 
 /// The result of the check before an export.
 #[derive(Debug)]
@@ -104,7 +105,7 @@ impl Verifier {
             return Ok(());
         }
         let why = self.replicas.not_hosted(group);
-        let text = format!("no upgrade of {name} can be rehearsed here: {why}");
+        let text = format!("cannot perform a dry run of the upgrade of {name} on this node: {why}");
         Err(ApiError::new(Code::Unavailable, text).with_hint(REHEARSE_ELSEWHERE))
     }
 
@@ -199,7 +200,7 @@ impl Verifier {
         let may_pass = || successor.is_none() || self.known.leader(group) == Some(self.node);
         let elsewhere = |why: String| {
             let words = format!(
-                "no upgrade can be rehearsed on {}: {why}; {REHEARSE_ELSEWHERE}",
+                "cannot perform a dry run of the upgrade on {}: {why}; {REHEARSE_ELSEWHERE}",
                 self.node
             );
             Failure::not_applied(Code::Unavailable, words)
@@ -252,7 +253,7 @@ impl Verifier {
 
 /// Returns the verification result for a check that the client chose to skip.
 pub(super) fn forced() -> Verification {
-    Verification::not_verified("it was forced")
+    Verification::not_verified("the check was skipped with `--force`")
 }
 
 fn unchecked(failure: &Failure) -> RoundTripError {
@@ -274,7 +275,7 @@ fn judge(finding: Finding) -> Result<Verification, Failure> {
         }),
         Err(differs @ RoundTripError::Differs { .. }) => Err(Failure::not_applied(
             Code::RestoreFailed,
-            format!("{differs}; everything is as before"),
+            format!("{differs}; nothing was changed"),
         )),
     }
 }

@@ -71,7 +71,7 @@ impl WritePauses {
             is_paused =
                 timeout(RENEW_INTERVAL, &mut dropped).await.is_err() && Instant::now() < end;
             if let Err(failure) = self.ask(group, id, is_paused).await {
-                debug!(%group, %failure, "a write pause was not updated");
+                debug!(%group, %failure, "cannot update a write pause");
             }
         }
     }

@@ -23,7 +23,7 @@ pub(super) use log::FailingLog;
 pub(super) use machines::FailingMachines;
 
 #[cfg(not(debug_assertions))]
-compile_error!("failpoints are for tests: no release may have them");
+compile_error!("failpoints are for tests only, and must not be enabled in a release build");
 
 /// The environment variable that names the control file.
 const VARIABLE: &str = "CORACLE_FAILPOINTS";

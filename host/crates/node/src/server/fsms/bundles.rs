@@ -51,7 +51,7 @@ impl Bundles {
         let plugin = status
             .spec
             .as_ref()
-            .context("the fsm never started here")?
+            .context("the fsm never started on this node")?
             .plugin;
         let (snapshot, entries) = self.history(status.group, plugin, quarantine.through)?;
         let (entries, plugin) = (recording::encode(&entries), self.plugins.read(plugin)?);
@@ -85,7 +85,7 @@ impl Bundles {
         plugin: Digest,
         through: Index,
     ) -> anyhow::Result<(Option<SnapshotInfo>, Vec<Entry>)> {
-        let floor = self.log.floor(group).context("the fsm is gone")?;
+        let floor = self.log.floor(group).context("the fsm was removed")?;
         let (base, floor) = (floor.base().unwrap_or(0), floor.last.index);
         let is_its = |it: &SnapshotInfo| {
             SnapshotHeader::decode(&it.header).is_ok_and(|header| header.spec.plugin == plugin)
@@ -111,7 +111,7 @@ impl Bundles {
             // If no snapshot follows, that upgrade or restore has failed.
             newest = Some((begin, entries));
         }
-        newest.context("no snapshot of its plugin is here")
+        newest.context("this node has no snapshot written by the fsm's plugin")
     }
 
     fn report(&self, quarantine: &Quarantine, trail: &[ChainHead]) -> Report {

@@ -198,7 +198,7 @@ impl Checks {
         let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
             let _held = held;
             if let Err(error) = Urgency::Background.apply() {
-                warn!(%error, "the urgency of a thread cannot be changed");
+                warn!(%error, "cannot change the thread priority");
             }
             let done = checks.run((group, &published), work, || answer.is_closed());
             // Charge one unit of fuel per nanosecond, as a worker does.
@@ -292,7 +292,7 @@ impl Checks {
 
     fn tell(&self, group: GroupId, news: Newer) {
         if let Newer::FsmUnexportable { index, .. } = news {
-            warn!(%group, index, "an fsm cannot be exported: `coracle status` says why");
+            warn!(%group, index, "an fsm cannot be exported: `coracle status` shows the reason");
         }
         let directory = self.known.directory();
         let fsm = directory.fsm_of(group).map(|(name, _)| name.to_owned());

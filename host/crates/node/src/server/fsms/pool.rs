@@ -339,7 +339,7 @@ impl<A: Actor> Turns<A> {
         };
         if *current != Some(urgency) {
             if let Err(error) = urgency.apply() {
-                warn!(%error, ?urgency, "the urgency of a thread cannot be changed");
+                warn!(%error, ?urgency, "cannot change the thread priority");
             }
             *current = Some(urgency);
         }

@@ -31,7 +31,8 @@ impl Quarantines {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
             };
-            let remedy = "if you remove it, the replica serves until it is compared again";
+            let remedy = "if you remove the file, the replica serves requests until it is next compared with the \
+                 other replicas";
             found.insert(
                 group,
                 read.with_context(|| format!("cannot read {} ({remedy})", path.display()))?,

@@ -168,7 +168,7 @@ impl WorkerActor {
             _ => reports.quarantines.forget(group),
         };
         if let Err(error) = kept {
-            error!(%group, %error, "a restart will not know what has become of a quarantine");
+            error!(%group, %error, "cannot persist a quarantine change; the change will be lost at a restart");
         }
         let Some(is) = is else {
             info!(%group, "the quarantine of an fsm has ended");
@@ -180,7 +180,7 @@ impl WorkerActor {
                 Ok(path) => {
                     warn!(%group, "`coracle replay {}` shows where the fsm has diverged", path.display())
                 }
-                Err(error) => warn!(%group, "no bundle is left of the divergence: {error:#}"),
+                Err(error) => warn!(%group, "cannot write the diagnostic bundle of the diverged replica: {error:#}"),
             }
         }
         self.tell(Happening::FsmQuarantined {
@@ -196,7 +196,8 @@ impl WorkerActor {
             && let Some(name) = self.reports.known.name_of(self.group)
             && let Err(error) = self.reports.removed_fsms.note(&name, now.applied)
         {
-            warn!(fsm = name, %error, "a restart will not know where a removed fsm has ended");
+            warn!(fsm = name, %error, "cannot persist the last log index of a removed fsm; the index will be lost \
+                 at a restart");
         }
     }
 
@@ -215,7 +216,7 @@ impl WorkerActor {
             if let Report::Progress(Progress::Checkpointed(snapshot)) = report
                 && let Err(error) = to.kept.note(group, snapshot, &to.inbox)
             {
-                warn!(%group, %error, "this node cannot keep a state for a rollback");
+                warn!(%group, %error, "cannot retain a snapshot for rollback on this node");
             }
         }
     }
@@ -252,7 +253,8 @@ impl WorkerActor {
                     }
                     Progress::Quarantined(why) => error!(%group, "an fsm is quarantined: {why}"),
                     Progress::CheckpointFailed { tail } => {
-                        warn!(%group, tail, "an fsm could not be saved: `coracle snapshot take` says why");
+                        warn!(%group, tail, "cannot take a snapshot of an fsm: `coracle snapshot take` shows the \
+                             reason");
                     }
                     Progress::Checkpointed(snapshot) => {
                         self.tell(Happening::SnapshotTaken {
@@ -441,12 +443,12 @@ impl Actor for WorkerActor {
         if let WorkerState::WaitingForSnapshot { reason, .. } = &status.state
             && turned
         {
-            error!(group = %self.group, reason, "an fsm waits for a snapshot of another node");
+            error!(group = %self.group, reason, "an fsm is waiting for a snapshot from another node");
         }
         if let WorkerState::WaitingForRoom { reason } = &status.state
             && turned
         {
-            error!(group = %self.group, reason, "an fsm waits for room on this node");
+            error!(group = %self.group, reason, "an fsm is waiting for memory or disk space on this node");
         }
         let changed = turned || self.group == GroupId::SYSTEM;
         self.count(before.as_deref(), &status, (began, took));
@@ -477,7 +479,7 @@ impl Actor for WorkerActor {
 
     fn end(&mut self, mailbox: VecDeque<Mail>) {
         if let Err(error) = self.reports.quarantines.forget(self.group) {
-            warn!(group = %self.group, %error, "the quarantine of a removed fsm stays on the disk");
+            warn!(group = %self.group, %error, "cannot delete the quarantine file of a removed fsm");
         }
         for mail in mailbox {
             if let Mail::Task(task) = mail {

@@ -41,14 +41,14 @@ pub(super) enum Lack {
 impl Lack {
     pub(super) fn problem(self) -> &'static str {
         match self {
-            Self::Majority => "no majority of the voters answers",
-            Self::Room => "too few voters have room on their disks",
-            Self::Restore => "waiting for a restore to give it its state",
-            Self::Replica => "no replica serves",
-            Self::Zones => "the voters that answer stand in fewer zones than commits wait for",
+            Self::Majority => "no majority of the voters is reachable",
+            Self::Room => "too few voters have enough free disk space",
+            Self::Restore => "waiting for a restore to provide the initial state",
+            Self::Replica => "no replica can serve requests",
+            Self::Zones => "the reachable voters span fewer zones than commits wait for",
             Self::Leader => "there is no leader",
             Self::Directory => {
-                "no node accepts requests, because none has a current copy of the directory"
+                "no node accepts requests, because none has a current copy of the cluster directory"
             }
             Self::Progress => "commands make no progress",
         }
@@ -57,21 +57,22 @@ impl Lack {
     pub(super) fn remedy(self) -> &'static str {
         match self {
             Self::Majority => {
-                "start the nodes that are down; only if they are lost for good, see `coracle recover --help`"
+                "start the nodes that are down; only if they are permanently lost, see `coracle recover --help`"
             }
             Self::Room => {
-                "free some space, start the nodes that are down, or take a snapshot so that the log shrinks"
+                "free disk space, start the nodes that are down, or take a snapshot so that the log shrinks"
             }
             Self::Restore => {
-                "if none is under way, run `coracle restore LOCATION --fsm FSM`. It has no state to lose, so without a \
-                 backup, remove it and create it again"
+                "if no restore is in progress, run `coracle restore LOCATION --fsm FSM`. If you have no backup, \
+                 remove the fsm, which is empty, and create it again"
             }
-            Self::Replica => "see what is said of each node",
+            Self::Replica => "see the findings for each node",
             Self::Zones => {
-                "bring the zone back, or run `coracle config set raft.commit_zones 0 --all-nodes`"
+                "restart the nodes of the unavailable zone, or run `coracle config set raft.commit_zones 0 \
+                 --all-nodes`"
             }
             Self::Leader => {
-                "wait a few seconds; if it lasts, see that the nodes reach each other over UDP"
+                "wait a few seconds; if the problem persists, check that the nodes can reach each other over UDP"
             }
             Self::Directory => {
                 "start the nodes that are down, and check that the nodes reach each other over UDP"
@@ -126,7 +127,7 @@ impl Voters {
             Ok(_) if working.iter().all(|report| report.is_incomplete) => (
                 Availability::Unknown,
                 Some(
-                    "the nodes of the fsm are catching up, or run a release that reports no health"
+                    "the fsm's nodes are catching up, or run a release that does not report health"
                         .to_owned(),
                 ),
             ),

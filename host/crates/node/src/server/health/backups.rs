@@ -16,7 +16,8 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
             Finding::new(
                 Condition::Healthy,
                 "the cluster was restored from a scheduled backup, and takes no backups itself",
-                "set a schedule with `coracle backup schedule LOCATION`, or end this notice with `coracle backup schedule --off`",
+                "set a schedule with `coracle backup schedule LOCATION`, or dismiss this notice with `coracle \
+                 backup schedule --off`",
             )
         }));
         return;
@@ -27,7 +28,8 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
     findings.extend(directory.needs_backup_review().then(|| {
         Finding::new(
             Condition::Degraded,
-            "pruning is suspended since a recovery or the removal of an unavailable fsm, because older backups may have data that the cluster has lost",
+            "pruning is suspended after a recovery or the removal of an unavailable fsm, because older backups \
+             may contain data that the cluster has lost",
             "restore what is missing; then `coracle backup status` shows the command that resumes pruning",
         )
         .with_lasting(true)
@@ -36,8 +38,8 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
         true => findings.extend(of_verification(backups, verification, verification.age(directory, now))),
         false => findings.push(Finding::new(
             Condition::Healthy,
-            "the cluster does not record when a backup was last restored on trial",
-            format!("once no node is to go back to an earlier release, run `coracle feature use {feature}`"),
+            "the cluster does not record when a backup was last verified by a test restore",
+            format!("when you no longer need to downgrade any node, run `coracle feature use {feature}`"),
         )),
     }
     for finding in findings {
@@ -57,24 +59,29 @@ fn of_verification(
         let age = humantime::format_duration(Duration::from_secs(age));
         Finding::new(
             Condition::Degraded,
-            format!("no backup of the last {age} is known to restore"),
-            "see `coracle backup status`; if the nodes lack the memory to verify one, run `coracle backup verify` on another machine",
+            format!("no backup from the last {age} has been verified by a test restore"),
+            "see `coracle backup status`; if the nodes lack the memory to verify a backup, run `coracle backup \
+             verify` on another host",
         )
     });
     let hurt = (found.hurt > 0).then(|| {
         let problem = match found.hurt {
-            1 => "a backup is hurt, and does not restore".to_owned(),
-            count => format!("{count} backups are hurt, and do not restore"),
+            1 => "a backup is damaged and cannot be fully restored".to_owned(),
+            count => format!("{count} backups are damaged and cannot be fully restored"),
         };
-        let remedy = "`coracle backup verify --all` says which and why; run `coracle backup schedule --now`, which rewrites damaged files that are still in use. A hurt backup may still restore its other fsms, so remove it with `coracle backup prune LOCATION --id ID` only once a newer one is verified";
+        let remedy = "`coracle backup verify --all` lists the damage; run `coracle backup schedule --now`, which \
+             rewrites damaged files that are still in use. The intact fsms of a damaged backup can still be \
+             restored, so remove it with `coracle backup prune LOCATION --id ID` only after a newer backup is \
+             verified";
         Finding::new(Condition::Degraded, problem, remedy)
     });
     let unpruned = found.may_not_delete.then(|| {
-        let problem = "the schedule prunes nothing, since its credentials may not delete";
+        let problem = "the backup schedule prunes nothing, because its credentials may not delete files";
         Finding::new(
             Condition::Healthy,
             problem,
-            "run `coracle backup prune` now and then, with a key that may; `--dry-run` lists what it would remove",
+            "run `coracle backup prune` periodically with credentials that allow deletion; `--dry-run` lists what \
+             would be removed",
         )
     });
     [overdue, hurt, unpruned]
@@ -94,9 +101,9 @@ fn of_runs(backups: &Backups, now: u64) -> Option<Finding> {
     };
     let age = humantime::format_duration(Duration::from_secs(age));
     let problem = match backups.last_good {
-        Some(_) => format!("{problem}; the last good one is {age} old"),
-        None => format!("{problem}; there is no good one yet"),
+        Some(_) => format!("{problem}; the last successful backup is {age} old"),
+        None => format!("{problem}; no backup has succeeded yet"),
     };
-    let remedy = "`coracle backup status` says why; once that is mended, run `coracle backup schedule --now`";
+    let remedy = "`coracle backup status` shows the cause; fix it, then run `coracle backup schedule --now`";
     Some(Finding::new(Condition::Degraded, problem, remedy))
 }

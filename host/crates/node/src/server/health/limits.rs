@@ -98,11 +98,11 @@ fn of_commands(fsm: &str, last: LastCommands, limits: &Limits, hints: &Hints) ->
         ),
         None => (
             "the stack".into(),
-            "no limit gives it more: upgrade to a plugin that recurses less".into(),
+            "the stack size cannot be raised: upgrade to a plugin that recurses less".into(),
         ),
     };
     let problem = format!(
-        "{fsm}: {ended} of its last {all} commands have ended at a limit, the last at {limit}"
+        "{fsm}: {ended} of its last {all} commands exceeded a limit, most recently {limit}"
     );
     Some(Finding::new(Condition::Degraded, problem, remedy))
 }
@@ -118,7 +118,8 @@ fn of_state(fsm: &str, needs: RequiredLimits, limits: &Limits, hints: &Hints) ->
         false => "has reached",
     };
     let problem = format!(
-        "{fsm}: its state {size} the size at which it cannot be upgraded: to save and restore it takes {shares}"
+        "{fsm}: its state {size} the size at which it cannot be upgraded: saving and restoring the state takes \
+         {shares}"
     );
     (!shares.is_empty()).then(|| {
         Finding::new(

@@ -82,20 +82,21 @@ fn of_queue(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
         // In a copy, linking by the name alone would lead to the original's receiver.
         let remedy = match link.to.is_none() && link.origin.is_none() {
             true => format!(
-                "name its receiver with --to or --url of `coracle fsm link {fsm} {name}`, or unlink it"
+                "specify the receiver with --to or --url of `coracle fsm link {fsm} {name}`, or remove the link"
             ),
             false => relinking(fsm, name),
         };
         ("is held", remedy)
     } else if link.full {
         let remedy = format!(
-            "commands that send on it have to wait; `coracle fsm links {fsm}` shows whether it drains, and `--queue-bytes` of \
-             `coracle fsm link` makes room"
+            "commands that send on this link must wait; `coracle fsm links {fsm}` shows whether the queue is \
+             draining, and `--queue-bytes` of `coracle fsm link` enlarges it"
         );
         ("has a full queue", remedy)
     } else if is_stuck(link) {
         let remedy = format!(
-            "see to its receiver, and run `coracle fsm link {fsm} {name} --retry`; `--give-up` answers its messages `unknown`"
+            "fix the receiver, then run `coracle fsm link {fsm} {name} --retry`; `--give-up` abandons the queued \
+             messages with the outcome `unknown`"
         );
         ("is behind", remedy)
     } else {
@@ -120,7 +121,8 @@ fn of_answers(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
     (count > 0).then(|| {
         finding(
             format!("{fsm}: its link {name} has dormant answers: {count}"),
-            format!("`coracle fsm show {fsm}` says why; mend that, and run `coracle fsm link {fsm} {name} --retry`"),
+            format!("`coracle fsm show {fsm}` shows why the callbacks failed; fix the cause, then run `coracle \
+                 fsm link {fsm} {name} --retry`"),
         )
     })
 }
@@ -131,7 +133,8 @@ fn of_receiver(fsm: &str, link: &IncomingLink) -> Option<Finding> {
         finding(
             format!("{fsm}: the link {name} from {sender} is held"),
             format!(
-                "{}; in a copy, `coracle fsm unlink {fsm} {name} --from {sender}` ends it",
+                "{}; if this fsm is a restored copy, `coracle fsm unlink {fsm} {name} --from {sender}` removes \
+                 the link",
                 relinking(sender, name)
             ),
         )
@@ -139,7 +142,7 @@ fn of_receiver(fsm: &str, link: &IncomingLink) -> Option<Finding> {
 }
 
 fn relinking(fsm: &str, link: &str) -> String {
-    format!("`coracle fsm link {fsm} {link}` lets it go on, or says what may be lost or doubled")
+    format!("`coracle fsm link {fsm} {link}` resumes the link, or reports which messages may be lost or duplicated")
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ impl Situation {
     }
 
     fn finding(&self, directory: &DirectoryState, names: &[&str]) -> Finding {
-        const NO_MAJORITY: &str = "no majority of the voters answers";
+        const NO_MAJORITY: &str = "no majority of the voters is reachable";
         let name = match names {
             [name] => *name,
             _ => "FSM",
@@ -119,7 +119,7 @@ impl Situation {
             Outlook::Recovering(source) => (
                 Condition::Unavailable,
                 format!("being recovered from the replica on {source}"),
-                "wait; if that replica halts, the node's log says why".to_owned(),
+                "wait; if that replica halts, the node's log shows the reason".to_owned(),
             ),
             Outlook::Survivors(nodes) => (
                 Condition::Unavailable,
@@ -130,7 +130,7 @@ impl Situation {
             ),
             Outlook::Lost(Some(backup)) => (
                 Condition::Unavailable,
-                format!("{NO_MAJORITY}, and no usable replica does"),
+                format!("{NO_MAJORITY}, and no usable replica is reachable"),
                 format!(
                     "check its newest scheduled backup with `coracle backup verify LOCATION --id {backup} --fsm {name}`. \
                      If that succeeds, run `coracle fsm remove {name}` and `coracle restore LOCATION --id {backup} --fsm {name}`"
@@ -139,7 +139,7 @@ impl Situation {
             Outlook::Lost(None) => (
                 Condition::Unavailable,
                 format!(
-                    "{NO_MAJORITY}, no usable replica does, and the cluster knows of no backup"
+                    "{NO_MAJORITY}, no usable replica is reachable, and the cluster knows of no backup"
                 ),
                 format!(
                     "check any backup of your own with `coracle backup verify LOCATION --fsm {name}`. Then run \
@@ -149,7 +149,7 @@ impl Situation {
             ),
             Outlook::Retiring => (
                 Condition::Degraded,
-                format!("the removal waits, because {NO_MAJORITY}"),
+                format!("the removal is waiting, because {NO_MAJORITY}"),
                 "wait 30 seconds for the removal to finish".to_owned(),
             ),
         };
@@ -170,14 +170,14 @@ impl Situation {
         }
         if !self.down.is_empty() {
             steps += &format!(
-                "start {}, which loses nothing. Only if that is impossible for good, ",
+                "start {}, which loses nothing. Only if that is permanently impossible, ",
                 node_list(&self.down)
             );
         }
         if !self.to_salvage.is_empty() {
             steps += &format!(
-                "keep the data folder of {}, which may hold the only current copy, and follow \"Salvage an fsm\" in \
-                 docs/operators/placement.md. Only if that data is gone, ",
+                "keep the data directory of {}, which may hold the only current copy, and follow \"Salvage an \
+                 fsm\" in docs/placement.md. Only if that data is gone, ",
                 node_list(&self.to_salvage)
             );
         }

@@ -53,28 +53,28 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
         }
     }
     for (topic, names) in topics {
-        const SHORT: &str = "there are fewer replicas than were asked for";
+        const SHORT: &str = "there are fewer replicas than requested";
         const WAIT: &str = "wait; `coracle placement show` lists the moves";
         let (condition, what, remedy) = match topic {
             Topic::Short { lacks_nodes: true } => (
                 Degraded,
                 SHORT.into(),
-                "let nodes join, or ask for fewer with `coracle fsm place`",
+                "add nodes, or request fewer replicas with `coracle fsm place`",
             ),
             Topic::Short { lacks_nodes: false } => (Degraded, SHORT.into(), WAIT),
             Topic::Stranded => (
                 Degraded,
                 SHORT.into(),
-                "no node that could take one answers: start those that are down, or let another join",
+                "no node that could host another replica is reachable: start those that are down, or add a node",
             ),
             Topic::Held => (
                 Degraded,
-                "a replica is to move to a node that does not answer".into(),
-                "start that node, or wait until another is chosen",
+                "a replica is waiting to move to an unreachable node".into(),
+                "start that node, or wait until the cluster selects another node",
             ),
             Topic::Moves(reason) => (
                 Healthy,
-                format!("a replica moves, for the reason `{}`", reason.word()),
+                format!("a replica is moving (reason: `{}`)", reason.word()),
                 WAIT,
             ),
         };

@@ -39,22 +39,25 @@ impl Topic {
             Self::Unexportable => (
                 Degraded,
                 "an upgrade or an export would be refused".into(),
-                "`coracle status` says why",
+                "`coracle status` shows the reason",
             ),
             Self::Dormant => (
                 Degraded,
                 "timers have failed, and are dormant".into(),
-                "`coracle fsm show` says why; an upgrade, a rollback or a change of limits wakes them",
+                "`coracle fsm show` shows the reason; the timers are retried after an upgrade, a rollback or a \
+                 change of limits",
             ),
             Self::Probation(AutomaticRollback::Done) => (
                 Degraded,
                 "an upgrade has failed its probation, and was rolled back".into(),
-                "see `coracle fsm history`; the next upgrade ends this warning, also one to the plugin that runs",
+                "see `coracle fsm history`; the next upgrade clears this warning, even an upgrade to the current \
+                 plugin",
             ),
             Self::Probation(AutomaticRollback::Failed) => (
                 Degraded,
                 "an upgrade has failed its probation, and could not be rolled back".into(),
-                "`coracle fsm history` says why and lists any open rollback; otherwise upgrade to a fixed plugin",
+                "`coracle fsm history` shows the reason and any available rollback option; otherwise upgrade to a \
+                 fixed plugin",
             ),
         };
         Finding::new(condition, format!("{}: {what}", listed(names)), remedy)
@@ -73,13 +76,14 @@ pub(super) fn listed(names: &[&str]) -> String {
 
 impl Trouble {
     fn words(self) -> (&'static str, &'static str) {
-        const WAIT: &str = "wait, and stop no other node meanwhile";
+        const WAIT: &str = "wait, and do not stop another node in the meantime";
         match self {
             Self::Starting => ("starting, or compiling the plugin,", WAIT),
             Self::Behind => ("catching up", WAIT),
             Self::Quarantined => (
                 "quarantined",
-                "it heals by itself; replay its bundle with `coracle replay`",
+                "the replica is repaired automatically; to find the cause, run `coracle replay` on its diagnostic \
+                 bundle",
             ),
             Self::Diverged => (
                 "diverged",
@@ -87,23 +91,24 @@ impl Trouble {
             ),
             Self::Suspended => (
                 "suspended",
-                "lift that with `coracle snapshot take`, then upgrade the plugin",
+                "resume the fsm with `coracle snapshot take`, then upgrade the plugin",
             ),
             Self::NoPlugin => (
-                "without the file of its plugin",
-                "it comes from another node; if none has it, upload it again with `coracle plugin add`",
+                "missing its plugin file",
+                "the plugin is fetched from another node automatically; if no node has it, upload it again with \
+                 `coracle plugin add`",
             ),
             Self::NoSnapshot => (
-                "without a sound snapshot",
-                "it comes from another replica; if none has one, restart the node, which then goes by its log. \
-                 Only if that does not help, run `coracle restore LOCATION --fsm FSM --replace`, which loses what is \
-                 newer than the backup",
+                "missing an intact snapshot",
+                "a snapshot is fetched from another replica automatically; if no replica has one, restart the \
+                 node to rebuild the state from its log. Only if that fails, run `coracle restore LOCATION --fsm \
+                 FSM --replace`, which loses all changes since the backup",
             ),
             Self::Stuck => (
                 "halted or waiting",
-                "the node's log says why: remove the cause and restart the node. Damaged files heal from another replica. \
-                 If an entry stops it on all nodes, skipping loses only that entry: see `coracle fsm skip --help`. \
-                 The last resort is `coracle restore LOCATION --fsm FSM --replace`",
+                "the node's log shows the cause: fix it and restart the node. Damaged files are repaired from \
+                 another replica. If an entry halts the fsm on all nodes, skipping loses only that entry: see \
+                 `coracle fsm skip --help`. The last resort is `coracle restore LOCATION --fsm FSM --replace`",
             ),
         }
     }
@@ -200,7 +205,8 @@ fn judge_groups<'a>(
 fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
     let Some(report) = survey.get(&node) else {
         let remedy = format!(
-            "start it, or see to its network, clock and log; if it is lost for good, `coracle members remove {node}` and let another join"
+            "start the node, or check its network, clock and log; if it is permanently lost, run `coracle members \
+             remove {node}` and add a new node"
         );
         return vec![Finding::new(
             Degraded,
@@ -210,11 +216,11 @@ fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
     };
     let findings = report.failing.iter().map(|check| {
         let remedy = match check.name.as_str() {
-            "draining" => "restart it, or run `coracle node undrain` with its --endpoint",
+            "draining" => "restart the node, or run `coracle node undrain` with its --endpoint",
             "leader" | "directory" => {
-                "wait; if it lasts, see that it reaches the other nodes over UDP"
+                "wait; if the problem persists, check that the node can reach the other nodes over UDP"
             }
-            _ => "put that right on its machine; its log says more",
+            _ => "fix the problem on that node's host; the node's log has details",
         };
         let detail = check.detail.as_deref().unwrap_or(&check.name);
         Finding::new(Degraded, format!("{node} is not ready: {detail}"), remedy)
@@ -222,13 +228,13 @@ fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
     let time = report.time.map(|trouble| match trouble {
         TimeTrouble::Held => Finding::new(
             Degraded,
-            format!("{node} holds a jump of its clock back"),
-            "set the clock, or if it is right, run `coracle time accept`",
+            format!("{node} is ignoring a jump of its system clock"),
+            "correct the system clock, or run `coracle time accept` if the new time is correct",
         ),
         TimeTrouble::Ahead => Finding::new(
             Degraded,
             format!(
-                "{node} finds the time of a group ahead of the clocks, so that it stands still"
+                "{node} reports that the time of a group is ahead of the system clocks and has stopped advancing"
             ),
             "see `coracle time rewind`",
         ),

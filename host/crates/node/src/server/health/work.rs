@@ -122,7 +122,8 @@ impl<'a> WorkProblems<'a> {
                 "messages or timers were dropped in the last {} minutes, without a callback",
                 DROP_REPORT_PERIOD.as_secs() / 60
             ),
-            "`coracle fsm show FSM` and the log of the fsm's leader say why. Repeat the work if it is still needed",
+            "`coracle fsm show FSM` and the log of the fsm's leader show the reason. Repeat the work if it is \
+             still needed",
         );
         let mut by_reason = BTreeMap::<&str, BTreeSet<&str>>::new();
         for (&fsm, &reason) in &self.moves {

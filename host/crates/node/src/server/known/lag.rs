@@ -40,15 +40,15 @@ struct Replica {
 /// Why a replica counts as behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Behind {
-    #[error("it has not run since the start: its plugin is compiled, or its state is loaded")]
+    #[error("the replica is still compiling its plugin or loading its state")]
     Loading,
-    #[error("since the start its leader has not said how far it is")]
+    #[error("the replica has not received the leader's log position since the node started")]
     Unconfirmed,
     #[error(
-        "it is behind: it has applied entry {applied} of at least {wanted}, and catches up by the log or a snapshot"
+        "the replica is behind: it has applied entry {applied} of at least {wanted}, and is catching up"
     )]
     Lacks { applied: Index, wanted: Index },
-    #[error("a write to the log of its node does not end")]
+    #[error("a log write is blocked on the replica's node")]
     Stalled,
 }
 

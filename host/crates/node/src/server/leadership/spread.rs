@@ -82,7 +82,7 @@ impl Spreader {
         let moves = steward::spread(&directory, &drained, &led);
         let (moves, early): (Vec<_>, Vec<_>) = moves.into_iter().partition(is_ready);
         let early = early.into_iter().map(|step| NotMoved {
-            reason: format!("{} is not ready to lead it", step.to),
+            reason: format!("{} is not ready to lead the fsm", step.to),
             fsm: step.fsm,
         });
         let mut spread = Spread {
@@ -94,7 +94,7 @@ impl Spreader {
             if Instant::now() + SHORTEST_TRANSFER >= deadline {
                 spread.failed.extend(few.iter().map(|step| NotMoved {
                     fsm: step.fsm.clone(),
-                    reason: "the time was up: spread the leaders again".to_owned(),
+                    reason: "timed out before this transfer: spread the leaders again".to_owned(),
                 }));
                 continue;
             }
@@ -256,7 +256,8 @@ impl Spreader {
                         .leaderships
                         .transfer_here(group, Some(to), Instant::now() + ROUND_TIME)
                         .await;
-                    info!(%group, %to, done = handed.is_ok(), "handing over: the plugin is not compiled here yet");
+                    info!(%group, %to, done = handed.is_ok(), "transferring leadership: the plugin is not \
+                         compiled on this node yet");
                 }
             }
         }

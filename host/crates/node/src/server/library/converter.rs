@@ -82,7 +82,7 @@ impl Converter {
         let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
             let _place = place;
             if let Err(error) = Urgency::Background.apply() {
-                warn!(%error, "the urgency of a thread cannot be changed");
+                warn!(%error, "cannot change the thread priority");
             }
             let _gone = answer.send((converter.run(conversion), turn));
         });

@@ -147,8 +147,8 @@ impl Library {
             return Ok(());
         }
         let detail = format!(
-            "the snapshot has {length} bytes or more, the most is {most} for a state of {state} \
-             (`ceilings.snapshot_bytes`) and rows of {rows} (`ceilings.store_bytes`)"
+            "the snapshot has at least {length} bytes, which exceeds the limit of {most} for {state} bytes of \
+             state (`ceilings.snapshot_bytes`) and {rows} bytes of rows (`ceilings.store_bytes`)"
         );
         Err(Failure::not_applied(Code::TooLarge, detail))
     }
@@ -265,7 +265,7 @@ impl Library {
         let asked = self.peers.ask_all(&nodes, stage, deadline, |_| false).await;
         let asked = asked.map_err(|(_, failure)| failure)?;
         for reason in self.check_copies(asked, Some(group), &format!("the upload {image}"))? {
-            warn!(%image, reason, "a node has no copy of the upload; it fetches one when it is back");
+            warn!(%image, reason, "a node has no copy of the upload, and will fetch it after reconnecting");
         }
         Ok(())
     }

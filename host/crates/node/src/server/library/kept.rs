@@ -265,9 +265,10 @@ impl KeptStates {
                 )
         });
         for index in damaged.iter().map(|it| it.last.index) {
-            warn!(%group, index, "a state that was kept for a rollback is damaged on this disk, and is given up");
+            warn!(%group, index, "a snapshot retained for rollback is damaged on this disk, and is discarded");
             if let Err(error) = self.remove(group, index, inbox) {
-                warn!(%group, index, %error, "its file stays until the next start");
+                warn!(%group, index, %error, "cannot delete the damaged rollback snapshot; will retry at the next \
+                     start");
             }
         }
         !damaged.is_empty()

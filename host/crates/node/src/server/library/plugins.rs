@@ -255,7 +255,8 @@ impl Plugins {
         if actual == Some(digest) {
             return Ok(bytes);
         }
-        error!(file = %file.display(), ?actual, "a plugin's file is damaged and is removed; another node has it");
+        error!(file = %file.display(), ?actual, "removing a damaged plugin file; the plugin will be fetched from \
+             another node");
         let failed = |source| PluginError::Io {
             digest,
             context: "removing its damaged file",

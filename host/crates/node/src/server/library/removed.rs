@@ -31,7 +31,8 @@ impl RemovedFsms {
     /// Loads the file. An unreadable file does not prevent startup, because the other nodes have their own.
     pub(super) fn open(disk: Arc<dyn Disk>) -> Self {
         let read = kept_file::read(&*disk, FILE);
-        let bytes = read.inspect_err(|error| warn!(%error, "removed fsms are forgotten"));
+        let bytes = read.inspect_err(|error| warn!(%error, "cannot read the last log indexes of removed fsms; \
+             continuing without them"));
         let bytes = bytes.ok().flatten().unwrap_or_default();
         let all = Mutex::new(parse(&String::from_utf8_lossy(&bytes)));
         let writing = Mutex::default();

@@ -74,7 +74,7 @@ impl Segment {
         {
             true => Ok(entries),
             false => Err(damaged(
-                "the file holds other entries than its name says".into(),
+                "the entries in the file do not match its name".into(),
             )),
         }
     }

@@ -35,7 +35,8 @@ impl SkipHolds {
             .map(|bytes| decode(&bytes, Instant::now()))
             .transpose();
         let found = found.with_context(|| {
-            format!("{FILE} in the data folder is damaged: remove it once no skip is under way")
+            format!("{FILE} in the data directory is damaged: remove the file when no `coracle fsm skip` is in \
+                 progress")
         })?;
         Ok(Self {
             disk,

@@ -41,9 +41,9 @@ const DAMAGE_PAUSE: Duration = Duration::from_secs(1);
 /// Why a snapshot was not sent or received.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
-    #[error("a snapshot of {replica} came from {node}")]
+    #[error("received a snapshot of {replica} from the wrong node, {node}")]
     WrongSender { replica: ReplicaId, node: NodeId },
-    #[error("the snapshot at {0} is not wanted")]
+    #[error("the snapshot at {0} is not needed")]
     NotWanted(LogId),
     #[error("there is no snapshot of {0} here")]
     NoSnapshot(GroupId),
@@ -128,7 +128,7 @@ impl Transfers {
         let older = if keep.is_empty() { 0 } else { self.older };
         let retained = on_disk(move || files.retain(group, &keep, older)).await;
         if let Err(error) = retained {
-            warn!(%group, %error, "old snapshot files could not be removed");
+            warn!(%group, %error, "cannot remove old snapshot files");
         }
     }
 
@@ -148,7 +148,7 @@ impl Transfers {
                 self.known.tell(group, what);
             }
             Err(reason) => {
-                warn!(%group, %to, %reason, "snapshot not sent; it is tried again");
+                warn!(%group, %to, %reason, "snapshot not sent; will retry");
                 let file = (last, what.snapshot.digest);
                 if suspected.try_recv().is_ok() && self.finds_damage(group, file).await {
                     tokio::time::sleep(DAMAGE_PAUSE).await;
@@ -178,7 +178,7 @@ impl Transfers {
             ))
         );
         if is_damaged {
-            warn!(%group, %last, "the snapshot is damaged on this disk; a checkpoint follows");
+            warn!(%group, %last, "the snapshot is damaged on this disk; a new snapshot will be taken");
             self.inbox.push(Event::SnapshotDamaged { group, last });
         }
         is_damaged
@@ -306,7 +306,7 @@ impl Transfers {
         };
         let mut incoming = on_disk(move || incoming.check_room()).await?;
         if had > 0 {
-            info!(%group, %from, %last, had, total, "going on with a snapshot that broke off");
+            info!(%group, %from, %last, had, total, "resuming an interrupted snapshot transfer");
         }
         reader.resume_at(had).await?;
         loop {

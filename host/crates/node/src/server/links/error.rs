@@ -18,7 +18,7 @@ pub(super) enum Obstacle {
     /// The last error of the link's courier.
     #[error("{0}")]
     Courier(String),
-    #[error("the time of the request is over")]
+    #[error("the request timed out")]
     Timeout,
 }
 
@@ -33,49 +33,52 @@ impl From<Failure> for Obstacle {
 pub(super) enum LinkError {
     #[error("does not exist")]
     Missing,
-    #[error("leads to an fsm, so it takes no secret or retry period and is always in order")]
+    #[error("leads to an fsm, but the secret, retry period and ordering options apply only to webhooks")]
     NoHook,
-    #[error("cannot be made: {fsm} has no methods")]
+    #[error("cannot be created: {fsm} has no methods")]
     NoMethods { fsm: String },
-    #[error("cannot lead to {host}, which is not listed for the hooks of its tenant")]
+    #[error("cannot lead to {host}, which is not listed as an allowed webhook host of its tenant")]
     UnlistedHost { host: String },
     #[error(
-        "cannot use plain HTTP: no address with port {port} is listed for the hooks of its tenant"
+        "cannot use plain HTTP: no address with port {port} is listed as an allowed webhook host of its tenant"
     )]
     PlainHttp { port: u16 },
-    #[error("cannot shrink to {bytes} bytes: its backlog and answers take {used}")]
+    #[error("cannot shrink to {bytes} bytes: its backlog and answers use {used} bytes")]
     TooSmall { bytes: u64, used: u64 },
     #[error(
-        "cannot be made: {fsm} has {most} links in that direction, the most it may, with those that are held or have answers"
+        "cannot be created: {fsm} already has the maximum of {most} links in that direction, including links that \
+         are held or have pending answers"
     )]
     TooMany { fsm: String, most: usize },
-    #[error("has {} for another kind of receiver", messages(*.backlog))]
+    #[error("has {} queued for another kind of receiver", messages(*.backlog))]
     OtherKind { backlog: u64 },
-    #[error("stays held, and nothing is changed: {0}")]
+    #[error("stays held (paused), and nothing was changed: {0}")]
     Inexact(Risk),
-    #[error("is not created: {0}")]
+    #[error("was not created: {0}")]
     Gap(Gap),
     #[error(
-        "came with a restored state, and a copy must not send its messages to the original's receiver unasked"
+        "came with a restored state and needs an explicit receiver, so that a copy does not send to the \
+         original's receiver by accident"
     )]
     NoReceiver,
-    #[error("has a backlog of {}, so nothing is removed", messages(*.0))]
+    #[error("has a backlog of {}, so nothing was removed", messages(*.0))]
     Backlog(u64),
-    #[error("has just got a message or was changed, so it is not removed")]
+    #[error("was not removed, because a message was just queued or the link was changed")]
     InUse,
-    #[error("is not removed, but may be closed: {0}")]
+    #[error("was not removed, but may be closed: {0}")]
     MayBeClosed(String),
-    #[error("is closed, but its removal is not recorded: {0}")]
+    #[error("is closed, but its removal was not recorded: {0}")]
     HalfRemoved(String),
-    #[error("may have a backlog, so nothing is removed: {0}")]
+    #[error("may have a backlog, so nothing was removed: {0}")]
     UnknownBacklog(String),
     #[error(
-        "is recorded as you asked, but it is held: one end has changed meanwhile, or remembers other messages"
+        "was recorded, but it is held (paused): one end has changed meanwhile, or the ends disagree about past \
+         messages"
     )]
     HeldAgain,
-    #[error("is recorded as you asked, and goes on by itself, but it is not open yet: {0}")]
+    #[error("was recorded and will open automatically, but is not open yet: {0}")]
     NotOpen(Obstacle),
-    #[error("carries no more messages, but its queue is not removed yet: {0}")]
+    #[error("no longer delivers messages, but its queue has not been removed yet: {0}")]
     NotClosed(Obstacle),
 }
 
@@ -118,32 +121,38 @@ impl LinkError {
     fn hint(&self, name: LinkName<'_>) -> String {
         match self {
             Self::Missing | Self::NotOpen(_) => format!("see `coracle fsm links {}`", name.fsm),
-            Self::NoReceiver => "name the receiver with --to, or the hook with --url".into(),
-            Self::NoHook => "a hook needs --url".into(),
+            Self::NoReceiver => "specify the receiving fsm with --to, or a webhook with --url".into(),
+            Self::NoHook => "specify --url to create a webhook".into(),
             Self::NoMethods { .. } => "both ends need a plugin that declares methods".into(),
             Self::UnlistedHost { host } => {
-                format!("the cluster's admin lists it with `coracle tenant hooks {} --allow {host}`", tenant_of(name.fsm))
+                format!("a cluster admin can allow the host with `coracle tenant hooks {} --allow {host}`", tenant_of(name.fsm))
             }
             Self::PlainHttp { port } => {
                 format!("use https, or have the cluster's admin run `coracle tenant hooks {} --allow IP:{port}`", tenant_of(name.fsm))
             }
-            Self::TooSmall { .. } => "wait until it has drained, or give a larger --queue-bytes".into(),
-            Self::TooMany { fsm, .. } => format!("see `coracle fsm links {fsm}`, and unlink one or drop its answers"),
-            Self::OtherKind { .. } => "link it to the kind that it had, or add --give-up to answer them `unknown`".into(),
+            Self::TooSmall { .. } => "wait until the queue has drained, or specify a larger --queue-bytes".into(),
+            Self::TooMany { fsm, .. } => format!("see `coracle fsm links {fsm}`, and remove a link or drop its \
+                 answers"),
+            Self::OtherKind { .. } => "keep the previous kind of receiver (fsm or webhook), or add --give-up to \
+                 abandon the messages with the outcome `unknown`".into(),
             Self::Gap(_) => "reconcile the two fsms, then link with --resend, which discards nothing".into(),
-            Self::Inexact(_) => "add --resend to send its backlog all the same, or --give-up to answer that `unknown`".into(),
+            Self::Inexact(_) => "add --resend to send the backlog anyway, or --give-up to abandon it with the \
+                 outcome `unknown`".into(),
             Self::UnknownBacklog(_) => {
-                format!("try again when {0} has a leader; if it has lost its majority for good, `coracle fsm recover {0}` can keep its messages, and `coracle fsm unlink {name} --give-up` drops them", name.fsm)
+                format!("retry when {0} has a leader; if it has permanently lost its majority, `coracle fsm \
+                     recover {0}` can keep its messages, and `coracle fsm unlink {name} --give-up` drops them", name.fsm)
             }
             Self::Backlog(_) | Self::InUse => {
-                format!("wait until it is empty, or have it answered `unknown` with `coracle fsm unlink {name} --give-up`; a held link drains only after `coracle fsm link`")
+                format!("wait until the queue is empty, or run `coracle fsm unlink {name} --give-up` to abandon \
+                     its messages with the outcome `unknown`; a held link drains only after `coracle fsm link`")
             }
-            Self::MayBeClosed(_) => format!("try again, or use `coracle fsm unlink {name} --give-up`"),
-            Self::HeldAgain => format!("`coracle fsm link {name}` says what may be lost or doubled"),
+            Self::MayBeClosed(_) => format!("retry, or use `coracle fsm unlink {name} --give-up`"),
+            Self::HeldAgain => format!("`coracle fsm link {name}` reports which messages may be lost or duplicated"),
             Self::NotClosed(_) => {
-                format!("unlink it again if `coracle fsm links {0}` goes on showing it; if {0} has no majority, see `coracle health`", name.fsm)
+                format!("repeat the unlink if `coracle fsm links {0}` still shows the link; if {0} has no \
+                     majority, see `coracle health`", name.fsm)
             }
-            Self::HalfRemoved(_) => format!("unlink it again if `coracle fsm links {}` goes on showing it", name.fsm),
+            Self::HalfRemoved(_) => format!("repeat the unlink if `coracle fsm links {}` still shows the link", name.fsm),
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::server::couriers::ends::Ends;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Gap {
     #[error(
-        "the receiver went back to a state with {} of an earlier link, and has lost any that arrived later",
+        "the receiver reverted to a state with {} of an earlier link, and has lost any messages that arrived later",
         messages(*.applied)
     )]
     Receiver { applied: u64 },

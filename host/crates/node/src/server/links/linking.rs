@@ -175,7 +175,7 @@ impl Links {
         caller.check_receiver(&to)?;
         let Some(receiver) = directory.fsm(&to) else {
             let error = ApiError::from(Failure::from(Why::NoFsm { name: to }));
-            return Err(error.with_hint("name the receiver with --to, or a hook with --url"));
+            return Err(error.with_hint("specify the receiving fsm with --to, or a webhook with --url"));
         };
         match had.is_none_or(|it| it == Receiver::Fsm(receiver.group)) {
             true => Ok((LinkTarget::Fsm(receiver.group), Some(to))),
@@ -188,7 +188,7 @@ impl Links {
             && Duration::from_millis(millis) > HOOK_EXPIRY
         {
             let detail =
-                format!("a hook cannot retry for {millis} ms: choose a period of at most 3d");
+                format!("a webhook cannot retry for {millis} ms: choose a period of at most 3d");
             return Err(ApiError::new(Code::BadRequest, detail));
         }
         let url: Option<HookUrl> = parse(wanted.url.as_deref())?;

@@ -276,7 +276,8 @@ pub(crate) fn after_closing(error: ApiError, fsm: &str, closed: usize) -> ApiErr
     match closed {
         0 => error,
         _ => error.with_outcome(Outcome::Unknown).with_hint(format!(
-            "links of {fsm} are closed by now: remove it again, or make them anew with `coracle fsm link`"
+            "some links of {fsm} are already closed: repeat the removal, or recreate the links with `coracle fsm \
+             link`"
         )),
     }
 }

@@ -53,7 +53,7 @@ impl fmt::Display for Risk {
             Self::Unknown { backlog } => {
                 write!(
                     f,
-                    "{} may be doubled, and the receiver cannot say what it has had",
+                    "{} may be duplicated, and the receiver cannot report which messages it has applied",
                     messages(backlog)
                 )
             }
@@ -64,18 +64,18 @@ impl fmt::Display for Risk {
             } => {
                 write!(
                     f,
-                    "{} may be doubled, the receiver has lost {lost}, and it has {fewest}",
+                    "{} may be duplicated, the receiver has lost {lost}, and it has applied {fewest}",
                     messages(doubled)
                 )?;
                 if most > fewest {
                     write!(f, " to {most}")?;
                 }
-                f.write_str(" that the sender has forgotten")
+                f.write_str(" that the sender has no record of")
             }
             Self::OtherHistory { settled, applied } => write!(
                 f,
-                "its ends remember different messages, so the receiver may have lost up to {settled}, and may have up to \
-                 {applied} that the sender has forgotten"
+                "the two ends disagree about past messages, so the receiver may have lost up to {settled}, and \
+                 may have applied up to {applied} that the sender has no record of"
             ),
         }
     }

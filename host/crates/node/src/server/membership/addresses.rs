@@ -63,8 +63,8 @@ pub(super) async fn check_family(state: &DirectoryState, new: &Address) -> Resul
             && own.is_disjoint(&theirs)
         {
             let words = format!(
-                "{id} at {at} could never reach the new node at {new}, which is of another address family \
-                 ({its}): give it an {other} address with --quic or --announce"
+                "{id} at {at} cannot reach the new node at {new}, which uses another address family ({its}): give \
+                 the new node an {other} address with --quic or --announce"
             );
             return Err(Failure::not_applied(Code::Conflict, words));
         }

@@ -89,7 +89,7 @@ impl Joins {
         if let Err(refused) = &answer {
             warn!(
                 reason = refused.message,
-                "a node that wants to join is refused"
+                "rejected a node that wants to join"
             );
         }
         self.metrics.net.joined(match &answer {
@@ -118,7 +118,7 @@ impl Joins {
         let fields = request.fields().map_err(bad)?;
         let exporter = exporter
             .try_into()
-            .map_err(|_| bad("malformed call".into()))?;
+            .map_err(|_| bad("malformed join request".into()))?;
         let state = self.known.directory();
         if let Some(token) = state.members.tokens.get(&fields.token)
             && !request.is_proven(&token.verifier, exporter)
@@ -158,7 +158,7 @@ impl Joins {
         let certificate = authority
             .sign_csr_for(node, &fields.csr, &hosts(Some(&http)))
             .map_err(|error| bad(error.to_string()))?;
-        info!(%node, quic = fields.quic, version = fields.version, "a new node joins");
+        info!(%node, quic = fields.quic, version = fields.version, "a new node is joining");
         Ok(Admission {
             node: node.0,
             certificate,
@@ -189,8 +189,8 @@ fn check_features(state: &DirectoryState, fields: &Fields) -> Result<(), Failure
         return Ok(());
     };
     let words = format!(
-        "the version that the new node runs lacks the feature {feature}, which the cluster uses: start it \
-         with the release that the other nodes run"
+        "the new node's release lacks the feature {feature}, which the cluster uses: start it with the release \
+         that the other nodes run"
     );
     Err(Failure::not_applied(Code::Conflict, words))
 }

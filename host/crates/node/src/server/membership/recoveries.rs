@@ -89,7 +89,7 @@ impl Recoveries {
         };
         if self.known.until(deadline, has_ended).await.is_none() {
             let message = format!(
-                "the recovery of {name} is recorded and continues by itself: see `coracle health`"
+                "the recovery of {name} was recorded and continues in the background: see `coracle health`"
             );
             return Err(Failure::unknown(message).into());
         }
@@ -179,7 +179,7 @@ impl Recoveries {
                 Ok(replica) => drop(survey.insert(node, replica)),
                 Err(failure) if is_connected(&node) => {
                     let message =
-                        format!("{node} has not described its replica, so try again: {failure}");
+                        format!("{node} did not report the state of its replica; retry the recovery: {failure}");
                     return Err(Failure::not_applied(Code::Unavailable, message));
                 }
                 Err(_) => {}
@@ -216,18 +216,19 @@ fn refusal(directory: &DirectoryState, name: &str, error: &PlanError) -> ApiErro
             });
             let removals = Vec::from_iter(removals).join(" and ");
             format!(
-                "start them, which loses nothing; only if they are lost for good, run {removals} first"
+                "start those nodes, which loses nothing; only if they are permanently lost, run {removals} first"
             )
         }
         PlanError::NoSurvivor => {
-            "start its nodes, and restart any on which it is halted; otherwise it needs a backup"
+            "start the fsm's nodes, and restart any node on which it is halted; otherwise restore the fsm from a \
+             backup"
                 .to_owned()
         }
         PlanError::Retiring | PlanError::HasMajority => "see `coracle health`".to_owned(),
     };
     let failure = Failure::not_applied(
         Code::Conflict,
-        format!("fsm {name} is not recovered: {error}"),
+        format!("cannot recover fsm {name}: {error}"),
     );
     ApiError::from(failure).with_hint(hint)
 }

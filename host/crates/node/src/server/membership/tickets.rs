@@ -66,8 +66,8 @@ impl Tickets {
         let expires = Duration::from_nanos(self.known.time.now()) + ttl;
         let directory = self.known.worker(GroupId::SYSTEM);
         if directory.is_some_and(|it| Duration::from_nanos(it.totals.time) >= expires) {
-            let words = "the ticket would have expired already: the time of the directory is ahead of the clocks; see \
-                         `coracle time rewind`";
+            let words = "the ticket would already be expired, because the cluster directory's time is ahead of \
+                 the system clocks: see `coracle time rewind`";
             return Err(Failure::not_applied(Code::Conflict, words));
         }
         let command = DirectoryCommand::CreateToken {
@@ -132,7 +132,7 @@ impl Tickets {
         self.router.catch_up(deadline).await?;
         let token = format!("{id:016x}");
         if !self.known.directory().members.tokens.contains_key(&id) {
-            let detail = format!("there is no ticket {token}; see `coracle ticket list`");
+            let detail = format!("ticket {token} does not exist; see `coracle ticket list`");
             return Err(ApiError::new(Code::NotFound, detail));
         }
         let command = DirectoryCommand::RevokeToken { id };

@@ -59,8 +59,8 @@ pub(super) async fn check_zones(
         return Ok(());
     }
     let words = format!(
-        "the voters would stand in fewer than {} zones, for which commits wait: keep or add a voter in \
-         another zone, or first run `coracle config set raft.commit_zones 0 --all-nodes`",
+        "the voters would span fewer than {} zones, which commits require: keep or add a voter in another zone, \
+         or first run `coracle config set raft.commit_zones 0 --all-nodes`",
         zones.needed()
     );
     Err(Failure::not_applied(Code::Conflict, words))

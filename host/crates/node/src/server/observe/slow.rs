@@ -117,7 +117,8 @@ impl SlowLog {
                 1.. = noticed.recv_many(&mut round, MAX_UNRECORDED) => {}
                 _ = periods.tick() => {
                     if lately > MAX_LOGGED {
-                        warn!(count = lately - MAX_LOGGED, "more commands were slow: see `coracle slow`");
+                        warn!(count = lately - MAX_LOGGED, "further slow commands were not logged: see `coracle \
+                             slow`");
                     }
                     lately = 0;
                     self.forget_removed();

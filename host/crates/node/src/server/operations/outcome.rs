@@ -42,7 +42,8 @@ pub(crate) fn failure_of(operation: &Operation) -> Option<Failure> {
     }
     let (id, fsm) = (operation.id, failed_fsm(operation)?);
     Some(Failure::unknown(format!(
-        "operation {id} was committed, but {fsm} was removed or recovered before it had its state: restore again"
+        "operation {id} was committed, but {fsm} was removed or recovered before it loaded the restored state: \
+         restore again"
     )))
 }
 

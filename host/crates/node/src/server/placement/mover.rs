@@ -138,8 +138,9 @@ impl Mover {
     async fn propose(&self, command: &DirectoryCommand) {
         let deadline = Instant::now() + DIRECTORY_TIMEOUT;
         match self.replicas.directory_here(command, deadline).await {
-            Ok(_) => info!(?command, "a replica is to move"),
-            Err(failure) => debug!(?command, %failure, "a move is decided anew"),
+            Ok(_) => info!(?command, "scheduled a replica move"),
+            Err(failure) => debug!(?command, %failure, "cannot record a replica move; the move will be planned \
+                 again"),
         }
     }
 

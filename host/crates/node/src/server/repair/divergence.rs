@@ -178,9 +178,9 @@ impl Divergence {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let follows = match ruling.finding {
-            Finding::Right | Finding::Reinstated => "may go on",
+            Finding::Right | Finding::Reinstated => "may continue",
             Finding::Outvoted(_) => "is outvoted",
-            Finding::Undecided => "has to stop",
+            Finding::Undecided => "must stop its replica",
         };
         warn!(%group, index = ruling.index, "the replicas of an fsm have diverged, and {node} {follows}");
         match node == self.node {
@@ -206,7 +206,7 @@ impl Divergence {
         let overruled = || {
             Failure::not_applied(
                 Code::Conflict,
-                "another state was chosen at the same time: see `coracle status`",
+                "a concurrent request chose to trust another replica's state: see `coracle status`",
             )
         };
         let ended = || match (

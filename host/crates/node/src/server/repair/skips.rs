@@ -178,7 +178,8 @@ impl Skips {
                 }
                 let holds = Arc::clone(&self.holds);
                 if let Err(reason) = blocking(move || holds.remove(group, since)).await {
-                    warn!(%group, reason, "a finished skip stays recorded, which may delay the fsm after a restart");
+                    warn!(%group, reason, "cannot delete the record of a finished skip, which may delay the fsm \
+                         after a restart");
                 }
             }
         }

@@ -183,7 +183,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
             postcard::from_bytes(rest).map_err(|error| format!("malformed header: {error}"))
         }
         Some((version, _)) => Err(format!(
-            "bulk headers of version {version} are not known here (this is {VERSION})"
+            "unsupported bulk header version {version}: this node supports version {VERSION}"
         )),
         None => Err("empty header".to_owned()),
     }

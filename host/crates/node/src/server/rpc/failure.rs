@@ -108,7 +108,7 @@ pub(crate) enum Why {
     DiskFull,
     #[error("the command has {bytes} bytes, the limit is {limit}")]
     TooLarge { bytes: u64, limit: u64 },
-    #[error("the idempotency key was used before with another body")]
+    #[error("the idempotency key was already used with another body")]
     KeyReused,
     #[error("the fsm is suspended until its next checkpoint (`coracle snapshot take`): {cause}")]
     Suspended { cause: String },
@@ -149,7 +149,7 @@ pub(crate) enum Why {
     Behind { index: Index },
     #[error("this node applied up to {applied} and no further: {cause}")]
     Stuck { applied: Index, cause: String },
-    #[error("the state here is {}, and no more than {most} ms are allowed{}", old(*.age), because(.why))]
+    #[error("this replica's state is {}, but at most {most} ms are allowed{}", old(*.age), because(.why))]
     TooStale {
         /// The age of the state, in milliseconds.
         age: Option<u64>,
@@ -207,12 +207,12 @@ pub(crate) enum Why {
         #[serde(with = "inner")]
         why: Box<Self>,
     },
-    #[error("imports what a state machine may not use: {}", .imports.join(", "))]
+    #[error("the plugin has imports that a state machine may not use: {}", .imports.join(", "))]
     Imports { imports: Vec<String> },
 
-    #[error("there is no voter that leadership could be handed over to")]
+    #[error("there is no voter to which leadership can be transferred")]
     NoTarget,
-    #[error("the node did not take leadership over in time; the leader is as before")]
+    #[error("the leadership transfer timed out; the leader is unchanged")]
     NotTakenOver,
     #[error("{} {}", names(&[*.node]), cannot_lead(*.witness, .able))]
     CannotLead {
@@ -221,11 +221,11 @@ pub(crate) enum Why {
         able: Vec<u64>,
     },
     #[error(
-        "this node was not elected: it may be behind, or a majority follows a leader that it hears; \
-         a leader hands over to it with `coracle leader transfer`"
+        "this node was not elected: its log may be behind, or a majority still follows the current leader; use \
+         `coracle leader transfer` to move leadership to this node"
     )]
     NotElected,
-    #[error("this node leads the group: there is nobody to forget; see `coracle leader step-down`")]
+    #[error("this node is the leader, so it cannot forget the leader; see `coracle leader step-down`")]
     Leads,
 
     #[error("plugin {plugin} is not known: upload it first")]
@@ -236,15 +236,15 @@ pub(crate) enum Why {
     HaltedAtOnce { cause: String },
     #[error("fsm {fsm} has not started yet")]
     Starting { fsm: String },
-    #[error("this is for peers only")]
+    #[error("only cluster nodes may send this request")]
     ForPeers,
 
-    #[error("the members are not known yet: this node has only begun to lead")]
+    #[error("the members are not known yet, because this node has just become the leader")]
     NoMembers,
     #[error(
-        "would leave {alive} of {voters} voters that answer, a majority is {majority}; silent: {}. \
-         Bring them back or remove them first; `coracle members remove --force` records a removal, which is \
-         carried out as soon as a majority answers",
+        "the change would leave {alive} of {voters} voters reachable, but a majority is {majority}; unreachable: \
+         {}. Restart or remove those nodes first; `coracle members remove --force` records a removal that takes \
+         effect as soon as a majority is reachable",
         names(.silent)
     )]
     NoQuorum {
@@ -253,18 +253,18 @@ pub(crate) enum Why {
         majority: u64,
         silent: Vec<u64>,
     },
-    #[error("{text:?} is no address to dial: want HOST:PORT, as db4:7400 or 10.0.0.4:7400")]
+    #[error("invalid address {text:?}: expected HOST:PORT, such as db4:7400 or 10.0.0.4:7400")]
     NoAddress { text: String },
-    #[error("{name:?} reads like the id of a node: choose another with --name")]
+    #[error("the name {name:?} looks like a node id: choose another with --name")]
     NameLikeId { name: String },
     #[error(
-        "the ticket's secret is wrong: copy the ticket again, whole, or make a new \
-         one with `coracle ticket create`"
+        "the ticket's secret is wrong: copy the complete ticket again, or create a new ticket with `coracle \
+         ticket create`"
     )]
     BadProof,
-    #[error("{} is no voter: it gets no key of the authority", names(&[*.node]))]
+    #[error("{} is not a voter, so it may not receive the certificate authority's key", names(&[*.node]))]
     NoVoter { node: u64 },
-    #[error("a token is good for at most {most} s, and for more than nothing")]
+    #[error("invalid token lifetime: expected more than 0 s and at most {most} s")]
     BadTtl { most: u64 },
 
     /// A free-form error, such as one from the disk, a compiler, a parser or the transport.
@@ -273,7 +273,7 @@ pub(crate) enum Why {
 
     #[error("an operator had it skipped, because the fsm stood still at it; it has no effect")]
     Skipped,
-    #[error("entry {index} is not skipped: {}", stands(*.applied, *.stuck))]
+    #[error("cannot skip entry {index}: {}", stands(*.applied, *.stuck))]
     NotStuck {
         index: Index,
         applied: Index,
@@ -281,14 +281,15 @@ pub(crate) enum Why {
         stuck: Option<Index>,
     },
     #[error(
-        "entry {index} is not skipped: {} has applied it, and clients may have seen that. Let that node \
-         lead (`coracle leader transfer`); the others go on from its next snapshot",
+        "cannot skip entry {index}: {} has applied it, and clients may have seen its effect. Make that node the \
+         leader (`coracle leader transfer`); the other replicas then recover from its next snapshot",
         names(.nodes)
     )]
     Passed { index: Index, nodes: Vec<u64> },
     #[error(
-        "entry {index} is not skipped: clients may have seen its effect on {}. A node that does not answer may do \
-         so later; one that was restarted since does not know. With --force the entry is undone there",
+        "cannot skip entry {index}: clients may have seen its effect on {}. An unreachable node may have applied \
+         the entry, and a restarted node cannot tell whether it did. --force skips the entry anyway and undoes it \
+         on those nodes",
         names(.nodes)
     )]
     MayPass { index: Index, nodes: Vec<u64> },
@@ -305,10 +306,11 @@ pub(crate) enum Why {
         /// The retry delay, in seconds.
         wait: u64,
     },
-    #[error("an earlier command of the session has not been applied: send that one first")]
+    #[error("an earlier command of the session has not been applied: send that command first")]
     OutOfOrder,
     #[error(
-        "one of its commands failed, it had to make room for newer sessions, or it belongs to another fsm"
+        "one of the session's commands failed, the session was evicted by newer sessions, or it belongs to \
+         another fsm"
     )]
     SessionEnded,
     #[error("not yet: the call waits for an event on the topic {topic:?}")]
@@ -318,12 +320,13 @@ pub(crate) enum Why {
     #[error("this fsm has no methods, and so no schema, timers or events: use `apply` and `query`")]
     NoMethods,
     #[error(
-        "the fsm's history is not the one that this cursor or index is of: it was restored or replaced, or a replica \
-         had diverged. Query again, and watch from the index of that"
+        "this cursor or index does not belong to the fsm's current history: the fsm was restored or replaced, or \
+         a replica diverged. Query again, and watch from the index of the query result"
     )]
     Reset,
     #[error(
-        "the next events are no longer kept (`event_bytes`): query again, and watch from the index of that"
+        "the next events are no longer retained (`event_bytes`): query again, and watch from the index of the \
+         query result"
     )]
     Compacted,
     /// Wraps a reason that would otherwise imply that nothing was applied.
@@ -659,10 +662,10 @@ fn how(class: FailureClass) -> &'static str {
 
 fn stands(applied: Index, stuck: Option<Index>) -> String {
     match stuck {
-        Some(stuck) => format!("the fsm stands still at entry {stuck}"),
+        Some(stuck) => format!("the fsm is stuck at entry {stuck}"),
         None => format!(
-            "the leader's state machine has applied entry {applied}, and does not stand still at an \
-             entry that can be skipped"
+            "the leader's state machine has applied entry {applied}, and is not stuck at an entry that can be \
+             skipped"
         ),
     }
 }
@@ -714,14 +717,14 @@ fn old(age: Option<u64>) -> String {
 fn because(why: &Option<Box<Why>>) -> String {
     let why = why.as_ref();
     why.map_or_else(String::new, |why| {
-        format!("; the leader could not be asked: {why}")
+        format!("; the request to the leader failed: {why}")
     })
 }
 
 fn cannot_lead(witness: bool, able: &[u64]) -> String {
     let why = match witness {
-        true => "is a witness there and never leads",
-        false => "has no vote there",
+        true => "is a witness in that group and cannot lead",
+        false => "is not a voter in that group",
     };
     format!("{why}; {} can lead", names(able))
 }

@@ -80,7 +80,7 @@ impl Hints {
             }
         }
         if !raised.is_empty() {
-            hints.insert(0, format!("give it more with {}", command(fsm, &raised)));
+            hints.insert(0, format!("raise the limit with {}", command(fsm, &raised)));
         }
         hints.join("; ")
     }
@@ -90,7 +90,8 @@ impl Hints {
         let [fuel, memory, tables] = ["start_fuel", "memory_bytes", "table_elements"]
             .map(|name| format!("`--limit {name}={}`", self.most(name)));
         format!(
-            "if it has ended at a limit, `coracle fsm create` gives it the most that this cluster allows with {fuel}, {memory} or {tables}"
+            "if the plugin exceeded a limit, pass this cluster's maximum to `coracle fsm create` with {fuel}, \
+             {memory} or {tables}"
         )
     }
 
@@ -98,11 +99,11 @@ impl Hints {
         let (most, highest, name) = (self.most(name), highest(name), Limits::public_name(name));
         match most < highest {
             true => format!(
-                "this cluster allows no `{name}` above {most}: have the machine do with less, or raise `ceilings.{name}` \
-                 in the configuration of the nodes, to {highest} at most"
+                "this cluster allows no `{name}` above {most}: reduce the plugin's usage, or raise \
+                 `ceilings.{name}` in the nodes' configuration, up to {highest}"
             ),
             false => {
-                format!("no cluster allows a `{name}` above {most}: have the machine do with less")
+                format!("no cluster allows a `{name}` above {most}: reduce the plugin's usage")
             }
         }
     }
@@ -114,7 +115,7 @@ impl Hints {
 
 fn the_most(fsm: &str, limits: &[(&str, u64)]) -> String {
     format!(
-        "give it the most that this cluster allows with {}",
+        "raise the limit to this cluster's maximum with {}",
         command(fsm, limits)
     )
 }

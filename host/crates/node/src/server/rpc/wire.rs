@@ -66,11 +66,11 @@ impl Call {
                 *body = bytes.slice_ref(rest);
                 *caller = name;
             }
-            _ if name.is_some() => return Err("a name before a call that has none".to_owned()),
+            _ if name.is_some() => return Err("unexpected caller name for this kind of request".to_owned()),
             Self::Run(Run { bodies, .. }) => {
                 let places = read_commands(rest).map_err(|error| error.to_string())?;
                 if !(1..=MAX_GROUP_COMMANDS).contains(&places.len()) {
-                    return Err(format!("a run of {} commands", places.len()));
+                    return Err(format!("invalid batch of {} commands", places.len()));
                 }
                 *bodies = places
                     .into_iter()
@@ -78,7 +78,7 @@ impl Call {
                     .collect();
             }
             _ if rest.is_empty() => {}
-            _ => return Err(format!("{} bytes follow a call", rest.len())),
+            _ => return Err(format!("{} unexpected bytes after the request", rest.len())),
         }
         Ok(call)
     }

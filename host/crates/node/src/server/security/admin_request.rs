@@ -102,14 +102,14 @@ impl AdminRequests {
             let refusal = match self.grant(token).await {
                 Ok(()) => None,
                 Err(failure) if failure.code().retryable() => {
-                    debug!(%failure, "the request for an admin's token is tried again");
+                    debug!(%failure, "cannot create the requested admin token; will retry");
                     continue;
                 }
                 Err(failure) => Some(failure.to_string()),
             };
             warn!(
                 id = access::id(&token),
-                refusal, "somebody with this node's folder has asked for an admin's token"
+                refusal, "an admin token was requested through this node's data directory"
             );
             // Another request may have taken its place.
             if asked(data) == Some(token) {
@@ -118,7 +118,8 @@ impl AdminRequests {
                 });
                 if let Err(error) = told.and_then(|()| fs::remove_file(request(data, &token))) {
                     // Stop, because the leftover file would recreate the token after a revocation.
-                    return warn!(%error, "remove {REQUEST}{token} from the data folder; no further request is served");
+                    return warn!(%error, "remove {REQUEST}{token} from the data directory; further admin token \
+                         requests are ignored");
                 }
             }
         }

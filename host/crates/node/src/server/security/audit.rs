@@ -130,7 +130,7 @@ impl Audit {
                 let folder = folder.clone();
                 let written = tokio::task::spawn_blocking(move || append(&folder, &news)).await;
                 if let Ok(Err(error)) = written {
-                    warn!(%error, file = FILE, "a part of the audit trail is not in the file");
+                    warn!(%error, file = FILE, "cannot write audit records to the file");
                 }
             }
             if changes.changed().await.is_err() {

@@ -72,7 +72,7 @@ impl Certificates {
         loop {
             let failure = self.stay_valid(&mut shown).err();
             if let Some(failure) = failure.as_ref().filter(|_| failure != said) {
-                warn!(reason = %failure, "no other node takes the certificate of this one");
+                warn!(reason = %failure, "other nodes will reject this node's certificate");
             }
             said = failure;
             // A node with a stale directory would trust replaced CAs again.
@@ -90,7 +90,7 @@ impl Certificates {
             let pause = match self.renew(&wanted).await {
                 Ok(()) => LOOK,
                 Err(failure) => {
-                    warn!(reason = %failure, "the certificate of this node cannot be renewed now");
+                    warn!(reason = %failure, "cannot renew this node's certificate; will retry");
                     RETRY
                 }
             };
@@ -155,12 +155,12 @@ impl Certificates {
             self.check_clock(&[ClockStatus::Wrong])?;
             certificate = Renewal::of(config).run(now).map_err(|error| {
                 internal(format!(
-                    "it is not valid by the clock of this node, and cannot be renewed here ({error}): set the \
-                     clock, or see `coracle authority renew --help`"
+                    "the certificate is not valid according to this node's clock, and cannot be renewed locally \
+                     ({error}): correct the system clock, or see `coracle authority renew --help`"
                 ))
             })?;
             warn!(
-                "the certificate of this node was not valid by its clock: it has signed a new one"
+                "this node's certificate was not valid according to its clock, so it has signed a new one"
             );
         }
         if *before != certificate {
@@ -176,8 +176,8 @@ impl Certificates {
         let path = self.settings.file.authority_key();
         let keys = crate::text::read(&path).map_err(|error| {
             let detail = format!(
-                "the leader has no key to sign with, {} ({error}): copy `ca.key` of the folder that \
-                 `coracle init` made there, for its owner only",
+                "the leader cannot read the certificate authority's key {} ({error}): copy `ca.key` to that path \
+                 from the directory that `coracle init` created, and make it readable only by its owner",
                 path.display()
             );
             Failure::not_applied(Code::Internal, detail)
@@ -226,7 +226,7 @@ impl Certificates {
         if trust != before.trusted.concat() {
             replace(&tls.ca, &trust, PUBLIC_FILE).map_err(internal)?;
             self.trust(&own, &trust)?;
-            info!("the cluster's authorities have changed");
+            info!("the cluster's trusted certificate authorities have changed");
         }
         if self.is_fresh(own.cert_pem(), &self.signer()?) && self.serves_clients(own.cert_pem()) {
             return Ok(());
@@ -236,7 +236,7 @@ impl Certificates {
         let own = request.complete(&certificate).map_err(internal)?;
         if !self.is_fresh(own.cert_pem(), &self.signer()?) {
             // The leader has not heard yet which authority signs.
-            let detail = "the leader does not know yet which authority signs";
+            let detail = "the leader does not know yet which certificate authority to sign with";
             return Err(Failure::not_applied(Code::Unavailable, detail));
         }
         self.trust(&own, &trust)?;
@@ -279,7 +279,7 @@ impl Certificates {
         let authority = self.signing_authority()?;
         let refused =
             |error: IdentityError| Failure::not_applied(Code::BadRequest, error.to_string());
-        info!(peer = %node, "it gets a new certificate");
+        info!(peer = %node, "issuing a new certificate to a peer");
         let signed = authority.sign_csr_for(node, csr, &self.hosts_of(node));
         signed.map_err(refused)
     }
@@ -306,7 +306,7 @@ impl Certificates {
             return Err(Why::NoVoter { node: from.0 }.into());
         }
         let keys = crate::text::read(&self.settings.file.authority_key()).map_err(internal)?;
-        info!(peer = %from, "it gets the key of the cluster's authority");
+        info!(peer = %from, "sending the certificate authority's key to a peer");
         Ok(Hidden(keys.into_bytes()))
     }
 
@@ -318,7 +318,7 @@ impl Certificates {
             .ask(peer, request::AuthorityKey, deadline)
             .await?;
         self.keep_authority_keys(&self.trusted()?, &String::from_utf8_lossy(&key))?;
-        info!("this node votes: it keeps the key of the cluster's authority");
+        info!("stored the certificate authority's key, because this node is a voter");
         Ok(())
     }
 
@@ -328,7 +328,7 @@ impl Certificates {
         if !bad.contains(&reading.standing) {
             return Ok(());
         }
-        let words = format!("{} issues no certificate: {reading}", self.node);
+        let words = format!("{} cannot issue certificates: {reading}", self.node);
         Err(Failure::not_applied(Code::Unavailable, words))
     }
 }

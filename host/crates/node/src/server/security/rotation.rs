@@ -158,7 +158,7 @@ impl Rotation {
             .await?;
         }
         self.step(AuthorityStep::Finish, deadline).await?;
-        info!("the old authority is trusted no more");
+        info!("the old certificate authority is no longer trusted");
         Ok(())
     }
 
@@ -183,7 +183,7 @@ impl Rotation {
         let new = certificate.clone();
         self.step(AuthorityStep::Trust { old, new }, deadline)
             .await?;
-        info!("the cluster gets another authority");
+        info!("rotating the cluster's certificate authority");
         Ok(certificate)
     }
 
@@ -242,8 +242,8 @@ fn is_ready(votes: bool, identity: &Identity, authority: &String) -> bool {
 fn are_behind(nodes: &[NodeId]) -> Failure {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let detail = format!(
-        "these nodes do not answer, or have no certificate of the new authority yet: {}. Start them and try again, or \
-         remove them with `coracle members remove`",
+        "these nodes are unreachable, or have no certificate from the new certificate authority yet: {}. Start \
+         them and retry, or remove them with `coracle members remove`",
         nodes.join(", ")
     );
     Failure::not_applied(Code::Conflict, detail)

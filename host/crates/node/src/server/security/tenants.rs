@@ -109,7 +109,7 @@ impl Tenants {
             let decoded = HEXLOWER.decode(key.as_bytes()).ok();
             let signer = decoded.and_then(|key| key.try_into().ok()).map(Signer);
             signer.ok_or_else(|| {
-                let detail = format!("{key:?} is no public ed25519 key: want 64 hex digits");
+                let detail = format!("invalid ed25519 public key {key:?}: expected 64 hex digits");
                 ApiError::new(Code::BadRequest, detail)
             })
         });
@@ -239,15 +239,15 @@ pub(super) fn is_known(directory: &DirectoryState, tenant: &str) -> bool {
 pub(crate) fn name_is_taken(name: &str) -> ApiError {
     ApiError::new(
         Code::Conflict,
-        format!("another tenant has the name {name} now"),
+        format!("the name {name} now belongs to another tenant"),
     )
     .with_hint(format!(
-        "if that tenant may have the data, restore with `--tenant {name}`"
+        "to give the data to that tenant, restore with `--tenant {name}`"
     ))
 }
 
 fn unknown(name: &str) -> ApiError {
-    let detail = format!("there is no tenant {name:?}");
+    let detail = format!("tenant {name:?} does not exist");
     ApiError::new(Code::NotFound, detail).with_hint("see `coracle tenant list`")
 }
 
@@ -266,7 +266,7 @@ fn read(words: &BTreeMap<String, u64>) -> Result<Quotas, ApiError> {
     let quotas = words.iter().map(|(word, most)| {
         let quota = Quota::from_word(word).ok_or_else(|| {
             let known = Vec::from_iter(Quota::all().map(Quota::word)).join(", ");
-            let detail = format!("{word:?} is no quota: want {known}");
+            let detail = format!("unknown quota {word:?}: expected {known}");
             ApiError::new(Code::BadRequest, detail)
         })?;
         Ok((quota, *most))

@@ -49,8 +49,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 const STEP: Duration = Duration::from_secs(1);
 
 /// Instructions for gaining access to a cluster that has no token.
-const REMEDY: &str = "draw a token with `T=cra1$(openssl rand -hex 16)`, set `admin` under `[access]` in the \
-     configuration of every node to what `printf %s $T | sha256sum` prints, start the nodes again, and set \
+const REMEDY: &str = "generate a token with `T=cra1$(openssl rand -hex 16)`, set `admin` under `[access]` in \
+     every node's configuration to the output of `printf %s $T | sha256sum`, restart the nodes, and set \
      CORACLE_TOKEN=$T";
 
 /// Whether the data directory was created by a migration.
@@ -134,14 +134,15 @@ impl Tokenless {
                 .await;
         }
         match (self.entry(), current) {
-            (Entry::Tokens, _) => Err(unauthorized("no access token came")),
+            (Entry::Tokens, _) => Err(unauthorized("the request has no access token")),
             (_, Err(_)) => Err(ApiError::new(
                 Code::Unavailable,
-                "no access token came, and this node hears from no majority that could say whether one is needed",
+                "the request has no access token, and this node cannot reach a majority to check whether a token \
+                 is required",
             )
-            .with_hint("start a majority of the nodes; /readyz shows what this one lacks")),
+            .with_hint("start a majority of the nodes; /readyz shows why this node is not ready")),
             (Entry::Nobody, Ok(())) => {
-                Err(unauthorized("no access token came, and the cluster has none").with_hint(REMEDY))
+                Err(unauthorized("the request has no access token, and the cluster has no tokens configured").with_hint(REMEDY))
             }
             // Idempotency keys and sessions carry over to the first token.
             (Entry::Tokenless, Ok(())) => Ok(Caller {
@@ -187,7 +188,7 @@ impl Tokenless {
         deadline: Instant,
     ) -> Result<TokensEnabled, ApiError> {
         if !access::is_token(token) {
-            let detail = "the token must be `cra1` and 32 random hex digits";
+            let detail = "invalid token: expected `cra1` followed by 32 random hex digits";
             return Err(ApiError::new(Code::BadRequest, detail));
         }
         let token = access::digest(token);
@@ -199,9 +200,9 @@ impl Tokenless {
         if !found.is_some_and(|it| it.allows(Role::Admin, &Scope::Cluster)) {
             let error = ApiError::new(
                 Code::Conflict,
-                "tokens are on already, and this is no admin's",
+                "access tokens are already enabled, and the given token is not an admin token",
             );
-            return Err(error.with_hint("`coracle token create access` makes others"));
+            return Err(error.with_hint("create further tokens with `coracle token create access`"));
         }
         sleep(2 * LEASE).await;
         Ok(TokensEnabled::new(access::id(&token)))
@@ -213,7 +214,7 @@ impl Tokenless {
         let mut said: Option<(Entry, bool)> = None;
         while self.known.directory().access.is_empty() {
             if let Err(failure) = self.record_migration().await {
-                debug!(%failure, "the migration is not recorded yet");
+                debug!(%failure, "cannot record the cluster's migration yet");
             }
             let now = (self.entry(), self.known.is_in_touch());
             let is_news = said.is_none_or(|(entry, sure)| entry != now.0 || now.1 && !sure);
@@ -224,7 +225,7 @@ impl Tokenless {
             sleep(PAUSE).await;
         }
         if said.is_some_and(|(entry, _)| entry != Entry::Tokens) {
-            info!("the cluster has access tokens: every request needs one");
+            info!("access tokens are enabled: every request requires a token");
         }
     }
 
@@ -269,16 +270,16 @@ fn announce((entry, sure): (Entry, bool)) {
     match (entry, sure) {
         (Entry::Tokens, _) => {}
         (Entry::Tokenless, _) => warn!(
-            "access tokens are off, because this cluster was migrated from 461fb13: every program on this machine \
-             may do everything. `coracle token enable` turns them on for good"
+            "access tokens are off, because this cluster was migrated from 461fb13: every program on this host \
+             has full access. `coracle token enable` enables tokens permanently"
         ),
         (Entry::Nobody, true) => warn!(
-            "nobody can get in: the cluster has no access token, and the configuration has no access.admin. To \
-             get in, {REMEDY}"
+            "no client can authenticate: the cluster has no access token, and the configuration has no \
+             access.admin. To gain access, {REMEDY}"
         ),
         (Entry::Nobody, false) => warn!(
-            "nobody can get in yet: this node knows no access token, has no access.admin, and waits for a majority. \
-             If the cluster neither has a token nor came by migration, {REMEDY}"
+            "no client can authenticate yet: this node knows no access token, has no access.admin, and is waiting \
+             for a majority. If the cluster has no token and was not migrated, {REMEDY}"
         ),
     }
 }

@@ -87,13 +87,14 @@ impl Tokens {
             let id = access::id(&token);
             match self.known.is_in_touch() {
                 true => unauthorized(&format!(
-                    "the access token {id} is unknown here, or was revoked"
+                    "the access token {id} is unknown to this node, or was revoked"
                 )),
                 false => ApiError::new(
                     Code::Unavailable,
-                    format!("this node has not heard from a majority of the cluster, and does not know the access token {id} yet"),
+                    format!("this node cannot reach a majority of the cluster, and does not know the access token \
+                         {id} yet"),
                 )
-                .with_hint("start the other nodes, or ask one of them"),
+                .with_hint("start the other nodes, or send the request to another node"),
             }
         })?;
         if alone
@@ -103,7 +104,7 @@ impl Tokens {
             return Err(cut_off());
         }
         match access.expires.is_some() && access.has_ended(self.known.time.now()) {
-            true => Err(unauthorized("the access token has ended")),
+            true => Err(unauthorized("the access token has expired")),
             false => Ok(Caller {
                 token,
                 access: Arc::new(access),
@@ -119,7 +120,7 @@ impl Tokens {
     ) -> Result<AccessCreated, ApiError> {
         if caller.token == Caller::LOCAL {
             let error = ApiError::new(Code::Conflict, "access tokens are off in this cluster");
-            return Err(error.with_hint("turn them on first, with `coracle token enable`"));
+            return Err(error.with_hint("enable tokens first with `coracle token enable`"));
         }
         if wanted
             .ttl_seconds
@@ -130,7 +131,7 @@ impl Tokens {
         let (role, scope) = (role(wanted.role)?, scope(wanted.fsm, wanted.tenant)?);
         if role == Role::Monitor {
             if scope != Scope::Cluster {
-                let detail = "the role monitor is for the whole cluster: name no fsm and no tenant";
+                let detail = "the role monitor applies to the whole cluster: do not specify an fsm or a tenant";
                 return Err(ApiError::new(Code::BadRequest, detail));
             }
             // An unauthorized request must not enable the feature, which would prevent a downgrade.
@@ -196,7 +197,7 @@ impl Tokens {
         let tokens = self.revocable(&caller, deadline).await?;
         let found = tokens.iter().find(|(digest, _)| access::id(digest) == id);
         let Some((digest, _)) = found else {
-            let detail = format!("there is no access token {id:?} that you may revoke");
+            let detail = format!("access token {id:?} does not exist, or you may not revoke it");
             let error = ApiError::new(Code::NotFound, detail);
             return Err(error.with_hint("see `coracle token list`"));
         };
@@ -266,10 +267,9 @@ fn malformed(error: &IdentityError) -> ApiError {
 fn cut_off() -> ApiError {
     ApiError::new(
         Code::Unavailable,
-        "this node has not heard from a majority of the cluster, so it does not know which access tokens \
-         were revoked",
+        "this node cannot reach a majority of the cluster, so it does not know which access tokens were revoked",
     )
-    .with_hint("ask another node; `coracle status` shows what this one sees")
+    .with_hint("send the request to another node; `coracle status` shows this node's view of the cluster")
 }
 
 fn scope(fsm: Option<String>, tenant: Option<String>) -> Result<Scope, ApiError> {
@@ -279,7 +279,7 @@ fn scope(fsm: Option<String>, tenant: Option<String>) -> Result<Scope, ApiError>
         (None, Some(tenant)) => Ok(Scope::Tenant(tenant)),
         (Some(_), Some(_)) => Err(ApiError::new(
             Code::BadRequest,
-            "a token is good for an fsm or for a tenant: name one of them",
+            "a token can be restricted to an fsm or to a tenant, not both",
         )),
     }
 }
@@ -310,5 +310,5 @@ fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
 /// Converts an API role to a directory role.
 fn role(role: AccessRole) -> Result<Role, ApiError> {
     let found = Role::ALL.into_iter().find(|it| it.word() == role.word());
-    found.ok_or_else(|| ApiError::new(Code::BadRequest, format!("there is no role {role} here")))
+    found.ok_or_else(|| ApiError::new(Code::BadRequest, format!("this node does not support the role {role}")))
 }

@@ -21,7 +21,8 @@ impl RequiredFeatures {
         let features = file.contents().features;
         if let Some(feature) = features.difference(&Feature::names()).next() {
             anyhow::bail!(
-                "the data folder needs the feature {feature:?}, which this release lacks: start the newer release again"
+                "the data directory needs the feature {feature:?}, which this release lacks: start the newer \
+                 release again"
             );
         }
         Ok(Self { file, features })

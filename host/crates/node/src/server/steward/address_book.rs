@@ -52,7 +52,7 @@ impl BookKeeper {
         for (node, address) in peers.take_told() {
             let address = address.to_string();
             if !self.book.addresses(node).contains(&address.as_str()) {
-                info!(peer = %node, address, "it has moved");
+                info!(peer = %node, address, "a peer's address has changed");
             }
             self.book.told(node, address);
         }
@@ -82,7 +82,7 @@ impl BookKeeper {
         }
         match write(&*self.disk, kept) {
             Ok(()) => self.written = kept.clone(),
-            Err(error) => warn!(%error, "the addresses of the nodes could not be kept"),
+            Err(error) => warn!(%error, "cannot save the peer addresses"),
         }
     }
 }

@@ -121,7 +121,7 @@ impl OwnCopies {
         let stops = async { worker.wait_for(|it| stands_still(it)).await.is_ok() };
         let taken = tokio::select! {
             taken = self.replicas.host_entry(group, Body::Checkpoint, deadline) => taken,
-            _ = stops => Err(unverified("it stands still")),
+            _ = stops => Err(unverified("the replica is stuck")),
         };
         let index = match taken {
             Ok(entered) => entered.index,
@@ -136,7 +136,7 @@ impl OwnCopies {
             }
             sleep(LOOK_INTERVAL).await;
         }
-        Err(unverified("its snapshot is not written yet"))
+        Err(unverified("the snapshot has not been written yet"))
     }
 
     /// Reads the newest snapshot with its layers and tables. Later ones add only files that are newly written.
@@ -205,7 +205,7 @@ impl OwnCopies {
         let limit = READ_TIMEOUT + disk_time(bytes) * BUSY_DISK_FACTOR;
         let late = || {
             unverified(&format!(
-                "its {file} could not be read within {} s; check the disk",
+                "cannot read the {file} within {} s; check the disk",
                 limit.as_secs()
             ))
         };
@@ -214,7 +214,7 @@ impl OwnCopies {
 
     async fn status(&self, group: GroupId) -> Result<GroupStatus, Failure> {
         let status = self.inbox.status(group).await;
-        status.ok_or_else(|| unverified("it is gone, or the node is busy"))
+        status.ok_or_else(|| unverified("the replica was removed, or the node is busy"))
     }
 
     fn sound(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Index, Instant)>> {
@@ -242,7 +242,7 @@ async fn within<T: Send + 'static>(
 }
 
 fn unverified(reason: &str) -> Failure {
-    let words = format!("the other replicas stay until the one here is found sound: {reason}");
+    let words = format!("the other replicas are kept until the leader's replica is verified: {reason}");
     Failure::not_applied(Code::Unavailable, words)
 }
 

@@ -83,7 +83,7 @@ impl RollbackGuard {
             );
             return Ok(());
         }
-        let words = format!("the old replica of {name} stays until its rollback data is copied");
+        let words = format!("the old replica of {name} is kept until its rollback data is copied");
         Err(Failure::not_applied(Code::Unavailable, words))
     }
 

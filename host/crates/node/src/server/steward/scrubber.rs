@@ -79,7 +79,7 @@ impl Scrubber {
         {
             return;
         }
-        warn!(%group, %error, "scrubbing has found a damaged snapshot");
+        warn!(%group, %error, "a background integrity check found a damaged snapshot");
         self.inbox.push(Event::SnapshotDamaged {
             group,
             last: newest.last,

@@ -99,7 +99,7 @@ impl SuccessorGuard {
         if let Some((&index, _)) = last
             && self.poll_applied(group, node, index).await < index
         {
-            let words = format!("{node} gets a vote once it has applied entry {index}");
+            let words = format!("{node} can vote once it has applied entry {index}");
             return Err(Failure::not_applied(Code::Unavailable, words));
         }
         Ok(())

@@ -111,13 +111,13 @@ impl Executor {
                     // Verification can be slow, so let the steward check that the change is still needed.
                     return Ok(());
                 }
-                info!(%group, %change, "changing the members");
+                info!(%group, %change, "changing the group's members");
                 self.change_members(group, change, deadline).await
             }
             ReconcileTask::HandOver { group, to } => {
                 let to = self.successor(group, to).await?;
                 self.successor_guard.check(group, to).await?;
-                info!(%group, %to, "handing over: this node is to lose its vote");
+                info!(%group, %to, "transferring leadership: this node is about to stop being a voter");
                 let _guard = self
                     .couriers
                     .drain(group, Instant::now() + FULL_DRAIN)
@@ -133,7 +133,7 @@ impl Executor {
                 retired.await.map(drop)
             }
             ReconcileTask::Epoch { group, epoch } => {
-                info!(%group, epoch, "an fsm moves to a newer engine epoch");
+                info!(%group, epoch, "moving an fsm to a newer engine epoch");
                 // Compile first: the fsm keeps serving now, but would stall if the entry had to wait for the compiler.
                 if let Some(spec) = self.known.worker(group).and_then(|it| it.spec.clone()) {
                     self.library.stage_here(spec.plugin, &[]).await?;
@@ -179,7 +179,8 @@ impl Executor {
             }
         }
         let words = format!(
-            "{name} stands still on {chosen}, which is to lead it: see `coracle health`, or place it on other nodes"
+            "{name} is stuck on {chosen}, its intended leader: see `coracle health`, or place the fsm on other \
+             nodes"
         );
         Err(Failure::not_applied(Code::Conflict, words))
     }
@@ -295,13 +296,12 @@ fn nobody() -> Failure {
 pub(crate) fn removed_message(node: NodeId, stop: Stop) -> String {
     let said = match stop {
         Stop::Removed => String::new(),
-        Stop::RefusedBy(peer) => format!(", says {peer}"),
+        Stop::RefusedBy(peer) => format!(" (reported by {peer})"),
     };
     format!(
-        "{node} was removed from the cluster{said}, for good: keep its data folder until `coracle health` \
-         reports no unavailable fsm, because the folder may hold an fsm's only copy (see \"Salvage an fsm\" in \
-         docs/operators/placement.md). To use \
-         this machine again, join as a new node: `coracle ticket create` on a member, then \
-         `coracle start NEW_FOLDER --join TICKET` here"
+        "{node} was removed from the cluster{said} and cannot rejoin: keep its data directory until `coracle \
+         health` reports no unavailable fsm, because the directory may hold an fsm's only copy (see \"Salvage an \
+         fsm\" in docs/placement.md). To reuse this host, join as a new node: run `coracle ticket create` on a \
+         member, then `coracle start NEW_FOLDER --join TICKET` here"
     )
 }

@@ -16,21 +16,21 @@ pub(super) enum InspectionError {
         key: String,
         form: String,
     },
-    #[error("`{text}` is not a key: write its parts as JSON, such as `\"ann\", 7`; {form}")]
+    #[error("invalid key `{text}`: write its parts as JSON, such as `\"ann\", 7`; {form}")]
     BadKey { text: String, form: String },
     #[error("the fsm is not running on its leader: `coracle status` shows why")]
     NotRunning,
     #[error("the leader {0} runs a release that cannot show rows or timers: upgrade that node")]
     OldLeader(NodeId),
-    #[error("the view has expired, or its node has restarted: start again from the first page")]
+    #[error("the table view has expired, or its node has restarted: start again from the first page")]
     ViewExpired,
     #[error(
-        "the view is on {0}, which cannot be reached: retry, or start again from the first page"
+        "the table view is on {0}, which is unreachable: retry, or start again from the first page"
     )]
     ViewUnreachable(NodeId),
     #[error("too many tables are being exported: retry when an export has finished")]
     TooManyViews,
-    #[error("cannot open a view: {0}")]
+    #[error("cannot open a table view: {0}")]
     NoRandomness(anyhow::Error),
     #[error("cannot read the rows: {0}")]
     Store(#[from] StoreError),

@@ -111,14 +111,14 @@ impl Backfills {
         let (code, deadline) = (failure.code(), Instant::now() + NOTE_TIMEOUT);
         // A probation does not repeat an aborted rollback, so a rollback waits for disk space.
         if is_transient(&failure) || (operation.is_rollback && code == Code::DiskFull) {
-            return debug!(%group, id, ?code, "a table conversion is interrupted");
+            return debug!(%group, id, ?code, "a table conversion was interrupted");
         }
         if migrations
             .abort(group, id, reason_of(&failure), deadline)
             .await
             .is_ok()
         {
-            warn!(%group, id, %plugin, ?code, "a table conversion was aborted: `coracle fsm show` says why");
+            warn!(%group, id, %plugin, ?code, "a table conversion was aborted: `coracle fsm show` shows the reason");
         }
         let _logged = migrations
             .revisions
@@ -269,7 +269,7 @@ impl Backfills {
             .change(group, &name, deadline, release)
             .await
         {
-            debug!(%group, code = ?failure.code(), "the retained tables are not released yet");
+            debug!(%group, code = ?failure.code(), "cannot release the retained tables yet");
         }
     }
 }

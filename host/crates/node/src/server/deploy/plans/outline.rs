@@ -67,7 +67,7 @@ impl Plans {
         let after = self.catalog_under(group, plugin, deadline).await?;
         plan.way_back = outlook.code(&before, after.as_ref().unwrap_or(&before));
         (plan.way_back.open, plan.way_back.untried) = (false, true);
-        plan.way_back.reason = Some("an outline has no rehearsal".to_owned());
+        plan.way_back.reason = Some("an outline does not include a dry run of the rollback".to_owned());
         plan.way_back_by_replay =
             (runs.plugin != plugin).then(|| outlook.replay(directory.is_linked(group)));
         Ok(plan)

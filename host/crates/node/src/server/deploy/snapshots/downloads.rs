@@ -120,7 +120,8 @@ impl Downloads {
                         true => Failure::not_applied(
                             Code::Unavailable,
                             format!(
-                                "the snapshot is damaged on this node: try again when it has healed, or ask another one ({reason})"
+                                "the snapshot is damaged on this node: retry after the automatic repair, or use \
+                                 another node ({reason})"
                             ),
                         ),
                         false => internal(reason),
@@ -130,7 +131,7 @@ impl Downloads {
             this.kept(place, source).await
         });
         let found = written.await.map_err(|it| internal(it.to_string()))??;
-        found.ok_or_else(|| internal("it has gone meanwhile".into()))
+        found.ok_or_else(|| internal("the copy was deleted before it could be opened".into()))
     }
 
     fn make_room(&self, bytes: u64) -> Result<(), Failure> {
@@ -187,6 +188,6 @@ impl Downloads {
 fn internal(reason: String) -> Failure {
     Failure::not_applied(
         Code::Internal,
-        format!("no whole copy of the snapshot was made: {reason}"),
+        format!("cannot create a self-contained copy of the snapshot: {reason}"),
     )
 }
