@@ -75,10 +75,10 @@ impl Histories {
         shown.changes = history
             .revisions
             .iter()
-            .map(|it| change(&directory, it, may_deploy))
+            .map(|revision| change(&directory, revision, may_deploy))
             .collect();
         let [code, mut replay] =
-            [Way::Code, Way::Replay].map(|it| undoable(&directory, group, way_of(it), None).err());
+            [Way::Code, Way::Replay].map(|way| undoable(&directory, group, way_of(way), None).err());
         if let Some((upgrade, kept)) = history.upgrade().zip(history.kept) {
             let (state, limits) = (
                 shown.kept.insert(KeptState::default()),
@@ -133,10 +133,10 @@ fn soon(deadline: Instant) -> Instant {
 }
 
 /// Converts a rollback option to the driver's type.
-pub(super) fn way_of(way: Way) -> rollback::Way {
+pub(super) fn way_of(way: Way) -> rollback::RollbackOption {
     match way {
-        Way::Replay => rollback::Way::Replay,
-        _ => rollback::Way::Code,
+        Way::Replay => rollback::RollbackOption::Replay,
+        _ => rollback::RollbackOption::Code,
     }
 }
 
@@ -167,14 +167,14 @@ fn change(directory: &DirectoryState, revision: &Revision, may_deploy: bool) -> 
     shown.to = plugin_name(directory, revision.to);
     shown
         .dropped
-        .extend(revision.dropped.iter().map(|it| match it {
+        .extend(revision.dropped.iter().map(|dropped| match dropped {
             Dropped::Field(path) => format!("field {path}"),
             Dropped::Timers(method) => format!("timers of {method}"),
         }));
     shown.probation = revision
         .probation
         .as_ref()
-        .map(|it| probation(it, may_deploy));
+        .map(|record| probation(record, may_deploy));
     shown
 }
 

@@ -85,13 +85,13 @@ impl Trials {
         let directory = self.known.directory();
         let wanted = directory
             .fsm_of(group)
-            .map(|it| directory.wanted(it.1).voters);
+            .map(|entry| directory.wanted(entry.1).voters);
         let voter = wanted
             .into_iter()
             .flatten()
-            .find(|it| self.peers.reaches(*it));
-        for shown in history.ways.iter_mut().filter(|it| it.untried) {
-            let is_able = |it: &NodeId| shown.way == Way::Code || kept.nodes.contains(&it.0);
+            .find(|node| self.peers.reaches(*node));
+        for shown in history.ways.iter_mut().filter(|option| option.untried) {
+            let is_able = |node: &NodeId| shown.way == Way::Code || kept.nodes.contains(&node.0);
             let Some(node) = leader.filter(is_able).or(keeper).or(voter) else {
                 continue;
             };
@@ -161,15 +161,15 @@ impl Trials {
         let (began, directory) = (self.started.elapsed(), self.known.directory());
         let known = self.made().poll(began, &directory, trial);
         // Recheck the file behind a cached result, because it can become corrupt without any new entry.
-        let rests_on_file = way == rollback::Way::Replay
+        let rests_on_file = way == rollback::RollbackOption::Replay
             && matches!(known, Some(TrialResult::Open | TrialResult::OpenUntil(_)));
         if known.is_some() && !(rests_on_file && self.rollbacks.finds_damage(group).await) {
             return known;
         }
         self.known.usage.check(tenant_of(&name)).ok()?;
         let mut order = match way {
-            rollback::Way::Code => Rollback::new(Way::Code, true),
-            rollback::Way::Replay => Rollback::new(Way::Replay, true),
+            rollback::RollbackOption::Code => Rollback::new(Way::Code, true),
+            rollback::RollbackOption::Replay => Rollback::new(Way::Replay, true),
         };
         order.upgrade = Some(upgrade);
         let prepared = self
