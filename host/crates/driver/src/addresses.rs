@@ -81,7 +81,7 @@ impl AddressBook {
     pub fn peers(&self) -> BTreeSet<NodeId> {
         let known = self.kept.nodes.iter().map(|entry| NodeId(entry.id));
         let heard = self.told.keys().chain(self.callers.keys()).copied();
-        known.chain(heard).filter(|it| *it != self.node).collect()
+        known.chain(heard).filter(|peer| *peer != self.node).collect()
     }
 
     /// Returns the candidate addresses of `node`, most likely first.
@@ -89,7 +89,7 @@ impl AddressBook {
         let left = self.kept.left.get(&node.0);
         let sources = [
             self.told.get(&node),
-            find(&self.kept.nodes, node.0).filter(|it| Some(*it) != left),
+            find(&self.kept.nodes, node.0).filter(|entry| Some(*entry) != left),
             find(&self.kept.configured, node.0),
             self.callers.get(&node),
         ];
@@ -165,7 +165,7 @@ mod tests {
 
     const TWO: NodeId = NodeId(2);
 
-    /// Node 1 starts with a configuration that has the nodes 1, 2, ... there.
+    /// Starts node 1 with a configuration that lists nodes 1, 2, ... at the given addresses.
     fn start(kept: &StoredAddresses, configured: &[&str]) -> AddressBook {
         let entries = (1..).zip(configured).map(|(id, quic)| Entry {
             id,
@@ -175,7 +175,7 @@ mod tests {
         AddressBook::new(NodeId(1), kept.clone(), entries.collect())
     }
 
-    /// The nodes 1 and 2, with the second there.
+    /// Returns nodes 1 and 2, with node 2 at the given address.
     fn directory(index: Index, second: &str) -> ClusterMembers {
         let mut members = cluster(&[NodeRole::Voter; 2]).members;
         members.index = index;

@@ -73,7 +73,7 @@ pub(crate) fn mixed(digest: u64, parts: &[&[u8]]) -> u64 {
     parts.iter().fold(digest, |digest, part| {
         let begun = step(digest, part.len() as u64 + 1);
         part.iter()
-            .fold(begun, |it, byte| step(it, u64::from(*byte)))
+            .fold(begun, |hash, byte| step(hash, u64::from(*byte)))
     })
 }
 

@@ -110,7 +110,7 @@ impl Feature {
 
     /// Returns the feature names that this release advertises.
     pub fn names() -> BTreeSet<String> {
-        Self::ALL.iter().map(|it| it.name().to_owned()).collect()
+        Self::ALL.iter().map(|feature| feature.name().to_owned()).collect()
     }
 }
 
@@ -366,8 +366,8 @@ pub(crate) mod tests {
     #[test]
     fn names_are_short_words_and_differ() {
         assert_eq!(Feature::names().len(), Feature::ALL.len());
-        // The rest of a hello may take 256 of its 1024 bytes.
-        let bytes: usize = Feature::ALL.iter().map(|it| it.name().len() + 1).sum();
+        // The other fields of the handshake may use 256 of its 1024 bytes.
+        let bytes: usize = Feature::ALL.iter().map(|feature| feature.name().len() + 1).sum();
         assert!(bytes <= 768, "{bytes}");
     }
 }

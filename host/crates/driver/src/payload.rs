@@ -364,7 +364,7 @@ impl Batch {
 
     /// Removes keys and sessions, and keeps the commands and their callers.
     pub(crate) fn unkeyed(mut self) -> Self {
-        self.headers.iter_mut().for_each(|it| it.key = None);
+        self.headers.iter_mut().for_each(|header| header.key = None);
         (self.runs, self.tentative, self.delivery) = (Vec::new(), Vec::new(), None);
         self
     }

@@ -81,7 +81,7 @@ impl Placer {
     ) {
         self.observations.note(now, directory, reports);
         self.ledger
-            .weigh(reports.values().flat_map(|it| it.sizes.iter().copied()));
+            .weigh(reports.values().flat_map(|report| report.sizes.iter().copied()));
         self.capacities.observe(now, reports);
         let sites = self.sites(now, directory);
         self.pending = Round::new(now, directory, self, sites).pending();

@@ -41,7 +41,7 @@ pub enum RecordingError {
 
 /// Encodes consecutive entries as a recording.
 pub fn encode(entries: &[Entry]) -> Vec<u8> {
-    let payloads: usize = entries.iter().map(|it| HEAD + it.payload.len()).sum();
+    let payloads: usize = entries.iter().map(|entry| HEAD + entry.payload.len()).sum();
     let mut out = Vec::with_capacity(4 + payloads + DIGEST);
     out.put_u32_le(RECORDING_VERSION);
     for entry in entries {
@@ -91,7 +91,7 @@ fn take(rest: &mut Bytes) -> Option<Entry> {
     let (index, term) = (rest.get_u64_le(), rest.get_u64_le());
     let kinds = [EntryKind::Noop, EntryKind::Normal, EntryKind::Configuration];
     let kind = rest.get_u8();
-    let kind = kinds.into_iter().find(|it| *it as u8 == kind)?;
+    let kind = kinds.into_iter().find(|candidate| *candidate as u8 == kind)?;
     let length = rest.get_u32_le() as usize;
     let payload = (rest.len() >= length).then(|| rest.split_to(length))?;
     Some(Entry {

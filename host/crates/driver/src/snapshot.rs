@@ -27,7 +27,7 @@ impl Section {
     pub const ALL: [Self; 4] = [Self::Sessions, Self::Rows, Self::State, Self::Pages];
 
     pub fn is_before(self, other: Self) -> bool {
-        let place = |section| Self::ALL.iter().position(|it| *it == section);
+        let place = |section| Self::ALL.iter().position(|other| *other == section);
         place(self) < place(other)
     }
 }

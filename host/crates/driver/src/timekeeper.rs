@@ -146,7 +146,7 @@ impl Timekeeper {
     /// Updates the cluster view, and returns the nodes to ask for their time. Call at least every [`INTERVAL`].
     pub fn poll(&mut self, now: Clocks, company: ClockPeers) -> Vec<NodeId> {
         let voters = company.voters.intersection(&company.connected);
-        let asked = voters.filter(|it| **it != self.node && !company.older.contains(it));
+        let asked = voters.filter(|voter| **voter != self.node && !company.older.contains(voter));
         let asked: Vec<NodeId> = asked.copied().collect();
         self.samples.retain(|node, _| asked.contains(node));
         if company.has_leader {
@@ -189,7 +189,7 @@ impl Timekeeper {
     fn judge(&mut self, now: Clocks) {
         self.clock = offset(now.wall, now.monotonic);
         self.samples
-            .retain(|_, it| now.monotonic.since(it.at) <= SILENCE);
+            .retain(|_, sample| now.monotonic.since(sample.at) <= SILENCE);
         let is_first = self.standing == ClockStatus::Comparing;
         if is_first || self.is_near(self.clock, self.time, 0) {
             self.follow_clock();
@@ -217,7 +217,7 @@ impl Timekeeper {
         let ClockPeers { voters, older, .. } = &self.company;
         let mute = voters
             .iter()
-            .filter(|it| **it == self.node || older.contains(it));
+            .filter(|voter| **voter == self.node || older.contains(voter));
         !self.samples.is_empty()
             || mute.count() >= majority(voters.len())
             || self
@@ -261,18 +261,18 @@ impl Timekeeper {
         let is_possible = |time: &Offset| *time >= logged || self.is_near(*time, logged, 0);
         if !self.confirmed {
             // Time that stands still for a while does less harm than time that has run ahead.
-            let all = self.samples.values().map(|it| it.time);
+            let all = self.samples.values().map(|sample| sample.time);
             let earliest = all.chain([self.time, self.unjumped]).filter(is_possible);
-            let confirmed = self.samples.values().filter(|it| it.confirmed);
-            let better = confirmed.map(|it| it.time).min().or(earliest.min());
-            let error = self.samples.values().map(|it| it.error).max();
+            let confirmed = self.samples.values().filter(|sample| sample.confirmed);
+            let better = confirmed.map(|sample| sample.time).min().or(earliest.min());
+            let error = self.samples.values().map(|sample| sample.error).max();
             if let Some(time) =
-                better.filter(|it| !self.is_near(*it, self.time, error.unwrap_or(0)))
+                better.filter(|time| !self.is_near(*time, self.time, error.unwrap_or(0)))
             {
                 self.time = time;
             }
             // The jump preceded this node's restart, so rejoin a hold that other nodes still keep.
-            let holds = |it: &Sample| it.confirmed && it.clock.is_none();
+            let holds = |sample: &Sample| sample.confirmed && sample.clock.is_none();
             if self.samples.values().any(holds) && !self.is_near(self.clock, self.time, 0) {
                 (self.unjumped, self.confirmed) = (self.time, true);
             }
@@ -289,7 +289,7 @@ impl Timekeeper {
     fn votes(&self) -> impl Iterator<Item = (Offset, u128)> {
         let voters = self.samples.iter();
         let voters = voters.filter(|(node, _)| self.company.voters.contains(node));
-        voters.filter_map(|(_, it)| Some((it.clock?, it.error)))
+        voters.filter_map(|(_, sample)| Some((sample.clock?, sample.error)))
     }
 
     fn follow_clock(&mut self) {

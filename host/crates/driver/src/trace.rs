@@ -93,7 +93,7 @@ impl Tracer {
                 self.line(out, *group, what);
             }
             Event::Received(envelopes) => {
-                envelopes.iter().for_each(|it| self.hears(it, out));
+                envelopes.iter().for_each(|envelope| self.hears(envelope, out));
             }
             _ => {}
         }
@@ -131,8 +131,8 @@ impl Tracer {
             self.leadership(change, out);
         }
         let grants =
-            |it: &&Envelope| matches!(it.message, Message::ReadIndexReply { index: Some(_), .. });
-        for envelope in outbox.sends.iter().filter(|it| !grants(it)) {
+            |envelope: &&Envelope| matches!(envelope.message, Message::ReadIndexReply { index: Some(_), .. });
+        for envelope in outbox.sends.iter().filter(|envelope| !grants(envelope)) {
             self.send(envelope, out);
         }
         let changed = self.changes_members(outbox);
@@ -164,10 +164,10 @@ impl Tracer {
     fn changes_members(&self, outbox: &Outbox) -> BTreeSet<GroupId> {
         let changes = |write: &&Write| {
             matches!(&write.kind, WriteKind::Append { entries, .. }
-                if entries.iter().any(|it| it.kind == EntryKind::Configuration))
+                if entries.iter().any(|entry| entry.kind == EntryKind::Configuration))
         };
-        let groups = outbox.writes.iter().filter(changes).map(|it| it.group);
-        groups.filter(|it| self.leads.contains(it)).collect()
+        let groups = outbox.writes.iter().filter(changes).map(|write| write.group);
+        groups.filter(|group| self.leads.contains(group)).collect()
     }
 
     fn commits(&mut self, outbox: &Outbox, of: impl Fn(&GroupId) -> bool, out: &mut String) {

@@ -61,7 +61,7 @@ impl Wakeups {
 
     /// Schedules a waiter that missed an event before it was added.
     pub fn missed(&mut self, now: Instant, id: WaiterId) {
-        let topic = self.waiters.get(&id).map(|it| &it.topic);
+        let topic = self.waiters.get(&id).map(|waiter| &waiter.topic);
         let Some(queue) = topic.and_then(|topic| self.topics.get_mut(topic)) else {
             return;
         };
@@ -78,7 +78,7 @@ impl Wakeups {
         let Some(queue) = self.topics.get_mut(topic) else {
             return;
         };
-        let is_news = |id: &WaiterId| self.waiters.get(id).is_some_and(|it| it.since <= index);
+        let is_news = |id: &WaiterId| self.waiters.get(id).is_some_and(|waiter| waiter.since <= index);
         let news: Vec<_> = queue.idle.extract_if(.., is_news).collect();
         let before = queue.called.len();
         queue.called.extend(&news);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     fn woken(wakeups: &mut Wakeups, waves: u32) -> Vec<u64> {
-        wakeups.poll(after(waves)).iter().map(|it| it.0).collect()
+        wakeups.poll(after(waves)).iter().map(|waiter| waiter.0).collect()
     }
 
     #[test]

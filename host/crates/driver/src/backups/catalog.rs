@@ -93,7 +93,7 @@ impl Catalog {
             }
         }
         // The directory's index orders backups without a sequence, even across a time rewind.
-        listings.sort_by_key(|it| (it.index, it.time, it.is_copy));
+        listings.sort_by_key(|listing| (listing.index, listing.time, listing.is_copy));
         let mut highest = BTreeMap::<Identity, (Index, u64, u64)>::new();
         for mut listing in listings {
             let owner = catalog.owner_of(&listing);
@@ -107,8 +107,8 @@ impl Catalog {
             *so_far = listing.sequence.max(*so_far);
             catalog.backups.push(OwnedBackup { owner, listing });
         }
-        let place = |it: &Listing| (it.sequence, it.index, it.time, !it.is_copy, it.id.clone());
-        catalog.backups.sort_by_cached_key(|it| place(&it.listing));
+        let place = |listing: &Listing| (listing.sequence, listing.index, listing.time, !listing.is_copy, listing.id.clone());
+        catalog.backups.sort_by_cached_key(|backup| place(&backup.listing));
         catalog.backups.reverse();
         catalog
     }
@@ -119,14 +119,14 @@ impl Catalog {
     }
 
     pub fn get(&self, id: &str) -> Option<&OwnedBackup> {
-        self.backups.iter().find(|it| it.listing.id == id)
+        self.backups.iter().find(|backup| backup.listing.id == id)
     }
 
     /// Returns the sequence for a new backup: `time`, or one more than the highest existing sequence if that is
     /// greater.
     pub fn next_sequence(&self, cluster: &str, time: u64) -> u64 {
-        let same = self.backups.iter().find(|it| it.owner.cluster == cluster);
-        let highest = same.map_or(0, |it| it.listing.sequence);
+        let same = self.backups.iter().find(|backup| backup.owner.cluster == cluster);
+        let highest = same.map_or(0, |backup| backup.listing.sequence);
         time.max(highest.saturating_add(1))
     }
 
@@ -140,25 +140,25 @@ impl Catalog {
             sequence: restored.listing.sequence,
         };
         let earlier = self.lineages.get(&restored.owner);
-        let earlier = earlier.into_iter().flat_map(|it| it.ancestors.clone());
+        let earlier = earlier.into_iter().flat_map(|lineage| lineage.ancestors.clone());
         let all = [parting].into_iter().chain(earlier);
         all.take(MAX_ANCESTORS).collect()
     }
 
     /// Returns a cluster's ancestors, nearest first, each with the sequence of the backup that was restored.
     pub fn ancestors(&self, of: &Identity) -> Vec<(Identity, u64)> {
-        let Some(lineage) = self.lineages.get(of).filter(|it| !it.ancestors.is_empty()) else {
+        let Some(lineage) = self.lineages.get(of).filter(|lineage| !lineage.ancestors.is_empty()) else {
             // Release 0.2.0 records no ancestor, but its directory index approximates the time of the restore.
-            let index = self.of(of).map(|it| it.listing.index).min();
-            let parted = index.filter(|it| *it > RESTORED_ABOVE);
+            let index = self.of(of).map(|backup| backup.listing.index).min();
+            let parted = index.filter(|index| *index > RESTORED_ABOVE);
             return Vec::from_iter(parted.map(|at| (identity(&of.cluster, 0), at)));
         };
-        let resolve = |it: &Parting| match it.born {
-            0 | 1 => self.adopter(&it.cluster, (it.index, it.time), false),
-            born => identity(&it.cluster, born),
+        let resolve = |parting: &Parting| match parting.born {
+            0 | 1 => self.adopter(&parting.cluster, (parting.index, parting.time), false),
+            born => identity(&parting.cluster, born),
         };
         let partings = lineage.ancestors.iter();
-        partings.map(|it| (resolve(it), it.sequence)).collect()
+        partings.map(|parting| (resolve(parting), parting.sequence)).collect()
     }
 
     /// Returns the newest backup for which `fits` is true, if any.
@@ -168,18 +168,18 @@ impl Catalog {
     pub fn newest(&self, fits: impl Fn(&OwnedBackup) -> bool) -> Result<Option<&OwnedBackup>, DivergedBackups<'_>> {
         let mut heads = Vec::<&OwnedBackup>::new();
         // A copy may have come without its chunks.
-        let counts = |it: &Listing| !it.is_copy || it.soundness != VerificationStatus::Hurt;
-        for backup in self.backups.iter().filter(|it| counts(&it.listing)) {
-            if fits(backup) && heads.iter().all(|it| it.owner != backup.owner) {
+        let counts = |listing: &Listing| !listing.is_copy || listing.soundness != VerificationStatus::Hurt;
+        for backup in self.backups.iter().filter(|backup| counts(&backup.listing)) {
+            if fits(backup) && heads.iter().all(|head| head.owner != backup.owner) {
                 heads.push(backup);
             }
         }
         let follows = |head: &OwnedBackup, other: &Identity| {
             let (ancestors, last) = (self.ancestors(&head.owner), self.of(other).next());
-            let last = last.map_or(0, |it| it.listing.sequence);
-            head.owner == *other || ancestors.iter().any(|(it, at)| it == other && last <= *at)
+            let last = last.map_or(0, |backup| backup.listing.sequence);
+            head.owner == *other || ancestors.iter().any(|(ancestor, at)| ancestor == other && last <= *at)
         };
-        let follows_all = |head: &&OwnedBackup| heads.iter().all(|it| follows(head, &it.owner));
+        let follows_all = |head: &&OwnedBackup| heads.iter().all(|other| follows(head, &other.owner));
         match heads.iter().copied().find(follows_all) {
             None if !heads.is_empty() => Err(DivergedBackups(heads)),
             found => Ok(found),
@@ -189,13 +189,13 @@ impl Catalog {
     /// The backups of one cluster, the newest first.
     pub fn of<'a>(&'a self, owner: &Identity) -> impl Iterator<Item = &'a OwnedBackup> + use<'a> {
         let owner = owner.clone();
-        self.backups.iter().filter(move |it| it.owner == owner)
+        self.backups.iter().filter(move |backup| backup.owner == owner)
     }
 
     /// The identity of a cluster whose directory is at this index.
     pub fn identity_of(cluster: &str, lineage: Option<&Lineage>, index: Index) -> Identity {
         let without = u64::from(index > RESTORED_ABOVE);
-        identity(cluster, lineage.map_or(without, |it| it.time))
+        identity(cluster, lineage.map_or(without, |lineage| lineage.time))
     }
 
     fn owner_of(&self, backup: &Listing) -> Identity {
@@ -222,10 +222,10 @@ impl Catalog {
             fits && owner.cluster == cluster && is_restored(index) == is_restored(lineage.index)
         };
         let nearest = self.lineages.iter().filter(adopts);
-        let nearest = nearest.min_by_key(|(_, it)| it.time.abs_diff(time));
+        let nearest = nearest.min_by_key(|(_, lineage)| lineage.time.abs_diff(time));
         nearest.map_or_else(
             || Self::identity_of(cluster, None, index),
-            |it| it.0.clone(),
+            |entry| entry.0.clone(),
         )
     }
 }

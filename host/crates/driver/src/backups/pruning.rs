@@ -20,8 +20,8 @@ impl Catalog {
     /// Groups all backups except copies into series.
     pub fn series(&self) -> Vec<Series<'_>> {
         let mut all = Vec::<Series<'_>>::new();
-        for backup in self.backups().iter().filter(|it| !it.listing.is_copy) {
-            match all.iter_mut().find(|it| is_alike(it.newest(), backup)) {
+        for backup in self.backups().iter().filter(|backup| !backup.listing.is_copy) {
+            match all.iter_mut().find(|series| is_alike(series.newest(), backup)) {
                 Some(series) => series.0.push(backup),
                 None => all.push(Series(vec![backup])),
             }
@@ -31,7 +31,7 @@ impl Catalog {
 }
 
 fn is_alike(newer: &OwnedBackup, older: &OwnedBackup) -> bool {
-    let kind = |it: &Listing| (it.scope.clone(), it.is_scheduled, it.is_complete);
+    let kind = |listing: &Listing| (listing.scope.clone(), listing.is_scheduled, listing.is_complete);
     newer.owner == older.owner
         && kind(&newer.listing) == kind(&older.listing)
         && is_same_tenant(&newer.listing, &older.listing)
@@ -59,8 +59,8 @@ impl<'a> Series<'a> {
 
     /// Returns the undamaged backups, newest first.
     pub fn whole(&self) -> impl Iterator<Item = &'a Listing> {
-        let all = self.0.iter().map(|it| &it.listing);
-        all.filter(|it| it.soundness != VerificationStatus::Hurt)
+        let all = self.0.iter().map(|backup| &backup.listing);
+        all.filter(|listing| listing.soundness != VerificationStatus::Hurt)
     }
 
     /// Returns true if the series has backups beyond the newest `keep`.
@@ -76,7 +76,7 @@ impl<'a> Series<'a> {
         let known = self.position(VerificationStatus::Read);
         let spared = [known, self.position(VerificationStatus::Verified)];
         let is_doubted = |at| self.has_failed_before(known) && Some(at) < known;
-        let may_go = |(at, it): &(usize, &&OwnedBackup)| match it.listing.soundness {
+        let may_go = |(at, backup): &(usize, &&OwnedBackup)| match backup.listing.soundness {
             VerificationStatus::Failed => true,
             VerificationStatus::Hurt => known.is_some(),
             VerificationStatus::Untried => known.is_some() && !is_doubted(*at),
@@ -116,7 +116,7 @@ impl<'a> Series<'a> {
         every: u64,
         is_full: bool,
     ) -> Option<&'a Listing> {
-        let untried = |it: &&Listing| it.soundness == VerificationStatus::Untried;
+        let untried = |listing: &&Listing| listing.soundness == VerificationStatus::Untried;
         let newest = self.whole().next().filter(untried)?;
         let Some(at) = self.position(VerificationStatus::Read) else {
             return Some(newest);
@@ -124,7 +124,7 @@ impl<'a> Series<'a> {
         // Start times vary slightly, so verify in the run nearest to the due time.
         let early = (schedule.every_seconds / 2).min(every);
         let age = newest.time.checked_sub(self.0[at].listing.time);
-        let is_due = age.is_none_or(|it| it / MICROS >= every - early);
+        let is_due = age.is_none_or(|age| age / MICROS >= every - early);
         let is_in_the_way =
             at >= self.end_of(schedule.keep) && (is_full || newest.bytes <= SMALL_BYTES);
         (is_due || is_in_the_way || self.has_failed_before(Some(at))).then_some(newest)
@@ -132,23 +132,23 @@ impl<'a> Series<'a> {
 
     /// Returns the backups that are damaged or failed to restore.
     pub(super) fn hurt(&self) -> impl Iterator<Item = &'a Listing> {
-        let all = self.0.iter().map(|it| &it.listing);
-        all.filter(|it| it.soundness <= VerificationStatus::Failed)
+        let all = self.0.iter().map(|backup| &backup.listing);
+        all.filter(|listing| listing.soundness <= VerificationStatus::Failed)
     }
 
     fn position(&self, least: VerificationStatus) -> Option<usize> {
-        self.0.iter().position(|it| it.listing.soundness >= least)
+        self.0.iter().position(|backup| backup.listing.soundness >= least)
     }
 
     fn has_failed_before(&self, end: Option<usize>) -> bool {
         let mut newer = self.0.iter().take(end.unwrap_or(usize::MAX));
-        newer.any(|it| it.listing.soundness == VerificationStatus::Failed)
+        newer.any(|backup| backup.listing.soundness == VerificationStatus::Failed)
     }
 
     /// Returns the position after the newest `keep` undamaged backups.
     fn end_of(&self, keep: NonZeroU32) -> usize {
         let all = self.0.iter().enumerate();
-        let mut counted = all.filter(|(_, it)| it.listing.soundness > VerificationStatus::Hurt);
+        let mut counted = all.filter(|(_, backup)| backup.listing.soundness > VerificationStatus::Hurt);
         let last = counted.nth(keep.get() as usize - 1);
         last.map_or(self.0.len(), |(at, _)| at + 1)
     }

@@ -142,7 +142,7 @@ impl Scheduler {
     /// Returns true if the next run must wait, judging by the local time. After a clock was ahead, runs are dated in
     /// the future until a rewind, so their times cannot determine the schedule.
     fn rests(&self, backups: &Backups, now: u64) -> bool {
-        let is_ahead = backups.runs.front().is_some_and(|it| it.ended > now);
+        let is_ahead = backups.runs.front().is_some_and(|run| run.ended > now);
         let pause = match backups.failures {
             0 => backups.schedule.every_seconds,
             _ => backups.schedule.every_seconds.min(RETRY_SECONDS),
@@ -155,9 +155,9 @@ impl Scheduler {
 
     /// Returns true if another run has replaced this one, whose current step must then be cancelled.
     pub fn is_replaced(&self, directory: &DirectoryState) -> bool {
-        let running = directory.backups.as_ref().and_then(|it| it.running);
+        let running = directory.backups.as_ref().and_then(|backups| backups.running);
         !matches!(self.phase, Phase::Idle | Phase::CaughtUp)
-            && running.is_none_or(|it| it.index != self.run.began)
+            && running.is_none_or(|run| run.index != self.run.began)
     }
 
     /// Returns true if this node has no run, and is not about to begin one.
@@ -233,7 +233,7 @@ impl Scheduler {
         let counts = |_: &Series<'_>| !self.is_replaced(directory);
         let series = scheduled(catalog, own).filter(counts);
         series
-            .flat_map(|it| it.to_prune(backups.schedule.keep))
+            .flat_map(|series| series.to_prune(backups.schedule.keep))
             .collect()
     }
 
@@ -244,18 +244,18 @@ impl Scheduler {
         let newest = scheduled(catalog, own).next()?;
         let due = newest.to_verify(schedule, every, self.makes_room());
         due.filter(|_| !self.run.has_verified)
-            .map(|it| it.id.clone())
+            .map(|listing| listing.id.clone())
     }
 
     fn verified(&self, directory: &DirectoryState) -> Option<BackupStep> {
         let (catalog, own) = self.run.surveyed.as_ref()?;
         let all = Vec::from_iter(scheduled(catalog, own));
-        let complete = all.iter().find(|it| it.newest().listing.is_complete);
-        let newest = complete.and_then(|it| it.newest_with(VerificationStatus::Verified));
+        let complete = all.iter().find(|series| series.newest().listing.is_complete);
+        let newest = complete.and_then(|series| series.newest_with(VerificationStatus::Verified));
         let hurt = all.iter().flat_map(Series::hurt);
-        let hurt = hurt.filter(|it| !self.run.removed.contains(&it.id)).count();
+        let hurt = hurt.filter(|listing| !self.run.removed.contains(&listing.id)).count();
         let verified = Verified {
-            time: newest.map(|it| it.time / 1_000_000),
+            time: newest.map(|listing| listing.time / 1_000_000),
             hurt: catalog.unreadable.saturating_add(hurt as u32),
             may_not_delete: self.run.may_not_delete,
         };
@@ -282,5 +282,5 @@ impl Run {
 /// Returns the series of this cluster's scheduled backups, most recent first.
 fn scheduled<'a>(catalog: &'a Catalog, own: &'a Identity) -> impl Iterator<Item = Series<'a>> {
     let all = catalog.series().into_iter();
-    all.filter(move |it| it.newest().owner == *own && it.newest().listing.is_scheduled)
+    all.filter(move |series| series.newest().owner == *own && series.newest().listing.is_scheduled)
 }

@@ -1,4 +1,4 @@
-//! Catalogs by example. The simulator plays whole schedules.
+//! Tests of backup catalogs. The simulator tests complete schedules.
 
 use std::num::NonZeroU32;
 
@@ -43,14 +43,14 @@ fn born(mut listing: Listing, index: u64, time: u64) -> Listing {
 
 fn newest(all: &[Listing]) -> Result<String, Vec<String>> {
     let catalog = Catalog::new(all.to_vec());
-    let id = |it: &OwnedBackup| it.listing.id.clone();
+    let id = |backup: &OwnedBackup| backup.listing.id.clone();
     let found = catalog.newest(|_| true);
     found
-        .map(|it| it.map(id).unwrap())
+        .map(|newest| newest.map(id).unwrap())
         .map_err(|rivals| rivals.0.into_iter().map(id).collect())
 }
 
-/// The positions of those that go, of a series with the newest first.
+/// Returns the positions of the pruned backups in a series that is ordered newest first.
 fn going(series: &[VerificationStatus], keep: u32) -> String {
     let all = (0..).zip(series).map(|(at, soundness)| Listing {
         soundness: *soundness,
@@ -129,7 +129,7 @@ fn a_successor_follows_until_its_ancestor_writes_again() {
         born(listing("a2", 6, 20, 20), 2, 5),
     ];
     let catalog = Catalog::new(all.clone());
-    // Its clock is behind.
+    // This cluster's clock is behind.
     let mut successor = born(listing("b1", RESTORED, 8, 8), RESTORED, 7);
     successor.lineage.as_mut().unwrap().ancestors =
         catalog.ancestors_after(catalog.get("a1").unwrap());

@@ -61,7 +61,7 @@ impl Comparisons {
         led: impl IntoIterator<Item = &'a WorkerStatus>,
     ) -> Vec<(GroupId, Index)> {
         let (mut before, mut due) = (std::mem::take(&mut self.0), Vec::new());
-        for own in led.into_iter().filter(|it| it.group != GroupId::SYSTEM) {
+        for own in led.into_iter().filter(|status| status.group != GroupId::SYSTEM) {
             let mut comparison = before.remove(&own.group).unwrap_or_default();
             due.extend(comparison.due(now, own).map(|index| (own.group, index)));
             self.0.insert(own.group, comparison);
@@ -71,7 +71,7 @@ impl Comparisons {
 
     /// Schedules idle groups for another comparison, because the set of reachable peers has changed.
     pub fn peers_changed(&mut self) {
-        self.0.values_mut().for_each(|it| it.agreed = None);
+        self.0.values_mut().for_each(|comparison| comparison.agreed = None);
     }
 
     /// Records the replicas' reports. Returns true if the leader should propose a checkpoint.
@@ -85,24 +85,24 @@ impl Comparisons {
         let Some(comparison) = self.0.get_mut(&own.group) else {
             return false;
         };
-        let head = said.values().find_map(|it| it.head);
+        let head = said.values().find_map(|report| report.head);
         let agree = said
             .values()
-            .all(|it| it.head == head && it.quarantine.is_none());
-        if index == comparison.point.0 && said.values().all(|it| it.head.is_some()) {
+            .all(|report| report.head == head && report.quarantine.is_none());
+        if index == comparison.point.0 && said.values().all(|report| report.head.is_some()) {
             comparison.point.1 = 0;
         }
         comparison.agreed = agree.then_some((index, now));
-        let mut quarantines = said.values().filter_map(|it| it.quarantine);
-        let undecided = quarantines.clone().filter(|it| !it.is_outvoted());
+        let mut quarantines = said.values().filter_map(|report| report.quarantine);
+        let undecided = quarantines.clone().filter(|quarantine| !quarantine.is_outvoted());
         let disputed = undecided
-            .map(|it| it.ruling.index)
+            .map(|quarantine| quarantine.ruling.index)
             .filter(|at| *at < index)
             .max();
         let free = said
             .values()
-            .filter(|it| it.quarantine.is_none())
-            .map(|it| it.applied);
+            .filter(|report| report.quarantine.is_none())
+            .map(|report| report.applied);
         let behind = free.clone().filter(|at| (1..index).contains(at)).min();
         let kept = |at| match index - at > CHAIN_INTERVAL {
             true => at - at % CHAIN_INTERVAL,
@@ -110,7 +110,7 @@ impl Comparisons {
         };
         comparison.earlier = disputed.or(behind.map(kept));
         let can_be_cured = own.snapshot_index..=free.max().unwrap_or(0);
-        quarantines.any(|it| it.is_outvoted() && can_be_cured.contains(&it.through))
+        quarantines.any(|quarantine| quarantine.is_outvoted() && can_be_cured.contains(&quarantine.through))
             && comparison.may_cure(now)
     }
 }

@@ -30,7 +30,7 @@ pub fn compared_nodes(configuration: &Configuration) -> Vec<NodeId> {
     let members = configuration.members();
     members
         .difference(&configuration.witnesses)
-        .map(|it| it.node)
+        .map(|replica| replica.node)
         .collect()
 }
 
@@ -40,10 +40,10 @@ pub fn judge(
     configuration: &Configuration,
     said: &ChainReports,
 ) -> Vec<(NodeId, ChainVerdict)> {
-    let skipped = said.values().map(|it| it.skipped).max().unwrap_or(0);
-    let head = |it: &ChainReport| {
-        it.head
-            .filter(|_| it.skipped == skipped && !is_outvoted(it))
+    let skipped = said.values().map(|report| report.skipped).max().unwrap_or(0);
+    let head = |report: &ChainReport| {
+        report.head
+            .filter(|_| report.skipped == skipped && !is_outvoted(report))
     };
     let needed = majority(
         configuration
@@ -51,21 +51,21 @@ pub fn judge(
             .difference(&configuration.witnesses)
             .count(),
     );
-    let voters = || of_voters(configuration, said).map(|(_, it)| it);
+    let voters = || of_voters(configuration, said).map(|(_, report)| report);
     let votes: Vec<Digest> = voters().filter_map(head).collect();
-    let count = |vote: &Digest| votes.iter().filter(|it| *it == vote).count();
+    let count = |vote: &Digest| votes.iter().filter(|other| *other == vote).count();
     let right = votes.iter().copied().find(|vote| count(vote) >= needed);
     // A late learner must stop too, even if the voters have lost their chain heads in restarts.
-    let have_stopped = voters().filter(|it| it.quarantine.is_some()).count() >= needed
-        && voters().all(|it| it.quarantine.is_some());
+    let have_stopped = voters().filter(|report| report.quarantine.is_some()).count() >= needed
+        && voters().all(|report| report.quarantine.is_some());
     let is_disputed =
         right.is_none() && (have_stopped || votes.iter().any(|vote| *vote != votes[0]));
-    rulings(index, said, |_, it| match it.quarantine {
-        None if is_disputed => (it.applied >= index).then_some(Finding::Undecided),
-        None => (head(it)? != right?).then_some(Finding::Outvoted(right)),
+    rulings(index, said, |_, report| match report.quarantine {
+        None if is_disputed => (report.applied >= index).then_some(Finding::Undecided),
+        None => (head(report)? != right?).then_some(Finding::Outvoted(right)),
         // Agreement at an index before the dispute does not resolve it.
         Some(quarantine) if quarantine.is_outvoted() || index < quarantine.ruling.index => None,
-        Some(_) if head(it) == Some(right?) => Some(Finding::Right),
+        Some(_) if head(report) == Some(right?) => Some(Finding::Right),
         Some(_) => Some(Finding::Outvoted(right)),
     })
 }
@@ -90,21 +90,21 @@ pub fn trust(
         .ok_or(NotTrusted::Silent(chosen))?;
     let disputed = said
         .values()
-        .filter_map(|it| Some(it.quarantine?.ruling.index))
+        .filter_map(|report| Some(report.quarantine?.ruling.index))
         .min();
     let disputed = disputed.ok_or(NotTrusted::Undisputed)?;
-    let goes_on = |it: &ChainReport| it.quarantine.is_none() && it.applied >= disputed;
-    if let Some((other, _)) = voters.find(|(_, it)| !goes_on(its) && goes_on(it)) {
+    let goes_on = |report: &ChainReport| report.quarantine.is_none() && report.applied >= disputed;
+    if let Some((other, _)) = voters.find(|(_, report)| !goes_on(its) && goes_on(report)) {
         return Err(NotTrusted::Overtaken(other));
     }
     if said
         .values()
-        .filter_map(|it| it.quarantine)
-        .any(|it| it.through > its.committed)
+        .filter_map(|report| report.quarantine)
+        .any(|quarantine| quarantine.through > its.committed)
     {
         return Err(NotTrusted::Behind(chosen));
     }
-    let mut rulings = rulings(0, said, |node, it| match it.quarantine? {
+    let mut rulings = rulings(0, said, |node, report| match report.quarantine? {
         quarantine if node == chosen && quarantine.is_outvoted() => Some(Finding::Reinstated),
         _ if node == chosen => Some(Finding::Right),
         quarantine => (!quarantine.is_outvoted()).then_some(Finding::Outvoted(None)),
@@ -118,8 +118,8 @@ fn rulings(
     said: &ChainReports,
     find: impl Fn(NodeId, &ChainReport) -> Option<Finding>,
 ) -> Vec<(NodeId, ChainVerdict)> {
-    let rule = |(node, it): (&NodeId, &ChainReport)| {
-        let (own, finding) = (it.head, find(*node, it)?);
+    let rule = |(node, report): (&NodeId, &ChainReport)| {
+        let (own, finding) = (report.head, find(*node, report)?);
         Some((
             *node,
             ChainVerdict {
@@ -141,5 +141,5 @@ fn of_voters<'a>(
 }
 
 pub(super) fn is_outvoted(testimony: &ChainReport) -> bool {
-    testimony.quarantine.is_some_and(|it| it.is_outvoted())
+    testimony.quarantine.is_some_and(|quarantine| quarantine.is_outvoted())
 }

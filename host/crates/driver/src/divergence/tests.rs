@@ -1,4 +1,4 @@
-//! Rulings, for every way in which a few replicas can answer.
+//! Tests the chain verdicts for every combination of reports from a few replicas.
 
 use coracle_proto::Configuration;
 
@@ -10,7 +10,8 @@ fn voters(count: usize) -> Configuration {
     Configuration::initial((1..=count as u64).map(NodeId))
 }
 
-/// A letter is a head, and a capital one is in an undecided quarantine. `-` is silent, and `?` has not come so far.
+/// Builds one report per character. A letter is a chain head, in upper case if the replica is in an undecided
+/// quarantine. `-` is an unreachable replica, and `?` is a replica that has not reached the index.
 fn said(heads: &str) -> ChainReports {
     let testimony = |letter: u8| {
         let head = (letter != b'?').then(|| Digest([letter.to_ascii_lowercase(); 32]));
@@ -84,7 +85,7 @@ fn whoever_is_silent_or_stopped_no_replica_of_the_true_majority_is_ever_outvoted
             let holds = match ruling.finding {
                 Finding::Outvoted(_) => !could_win(own),
                 Finding::Right | Finding::Reinstated => lower.matches(own).count() >= 3,
-                Finding::Undecided => "abc".chars().all(|it| lower.matches(it).count() < 3),
+                Finding::Undecided => "abc".chars().all(|head| lower.matches(head).count() < 3),
             };
             assert!(holds, "{heads}: {node} {ruling:?}");
         }
@@ -103,7 +104,7 @@ fn learners_are_judged_and_have_no_say() {
 #[test]
 fn neither_a_skip_that_not_all_know_nor_an_earlier_agreement_decides_anything() {
     let mut skipping = said("abb");
-    skipping.entry(NodeId(1)).and_modify(|it| it.skipped = 4);
+    skipping.entry(NodeId(1)).and_modify(|report| report.skipped = 4);
     assert_eq!(judge(INDEX, &voters(3), &skipping), []);
     assert_eq!(judge(INDEX - 1, &voters(3), &said("AAA")), []);
 }
@@ -138,7 +139,7 @@ fn a_snapshot_is_confirmed_by_a_majority_or_by_all_available_voters() {
         ("ab-", Refuted),
         ("abb", Refuted),
         ("A--", Refuted),
-        // The source has healed since the snapshot was opened.
+        // The source replica was repaired after the snapshot was opened.
         ("?bb", Refuted),
     ] {
         let found = confirm(

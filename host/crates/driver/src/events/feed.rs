@@ -116,7 +116,7 @@ impl Feed {
                 digest: event.digest,
                 ..page.next
             };
-            if topics.is_empty() || topics.iter().any(|it| event.topic.starts_with(it)) {
+            if topics.is_empty() || topics.iter().any(|topic| event.topic.starts_with(topic)) {
                 bytes += event.size();
                 page.events.push((page.next, Arc::clone(event)));
             }
@@ -139,7 +139,7 @@ impl Shown {
             Start::Index(index) if index < marks.dropped.1 => return Err(FeedError::Compacted),
             Start::Index(_) if events.is_shelved => return Err(FeedError::Asleep),
             Start::Index(index) => {
-                let before = events.kept.partition_point(|it| it.index <= index);
+                let before = events.kept.partition_point(|event| event.index <= index);
                 (index, events.first() + before as u64)
             }
         };
@@ -170,7 +170,7 @@ impl Shown {
             })?;
         // Detect a cursor whose replica had applied the next event's entry without emitting that event.
         let next = events.kept.get((cursor.number - events.first()) as usize);
-        let has_missed = next.is_some_and(|it| it.index < cursor.index);
+        let has_missed = next.is_some_and(|event| event.index < cursor.index);
         match digest == cursor.digest && !has_missed {
             true => Ok(()),
             false => Err(FeedError::Reset),
@@ -185,7 +185,7 @@ impl Events {
             return Some(self.marks.digest);
         }
         match number.checked_sub(self.first())?.checked_sub(1) {
-            Some(last) => self.kept.get(last as usize).map(|it| it.digest),
+            Some(last) => self.kept.get(last as usize).map(|event| event.digest),
             None => Some(self.marks.dropped.0),
         }
     }

@@ -4,7 +4,7 @@ use super::*;
 
 const GROUP: GroupId = GroupId(7);
 
-/// One event for each of these entries, on the topic of its parity.
+/// Creates one event for each entry, on a topic that depends on whether the index is even or odd.
 fn emitted(entries: impl IntoIterator<Item = Index>) -> Events {
     let mut events = Events::default();
     for index in entries {
@@ -21,9 +21,9 @@ fn shown(events: &Events, applied: Index) -> Feed {
 }
 
 fn entries(feed: &Feed, start: Start, topics: &[&str]) -> Result<Vec<Index>, FeedError> {
-    let topics: Vec<_> = topics.iter().map(|it| (*it).to_owned()).collect();
+    let topics: Vec<_> = topics.iter().map(|topic| (*topic).to_owned()).collect();
     let page = feed.read(start, &topics)?;
-    Ok(page.events.iter().map(|(_, it)| it.index).collect())
+    Ok(page.events.iter().map(|(_, event)| event.index).collect())
 }
 
 fn end_of(events: &Events, applied: Index) -> Start {
@@ -78,7 +78,7 @@ fn a_feed_follows_step_by_step_and_pages_join_without_a_gap() {
         feed.publish(GROUP, index, Some(&events));
         while index.is_multiple_of(1500) && heard.last() != Some(&index) {
             let page = feed.read(start, &[]).expect("kept");
-            heard.extend(page.events.iter().map(|(_, it)| it.index));
+            heard.extend(page.events.iter().map(|(_, event)| event.index));
             start = Start::After(page.next);
         }
     }

@@ -174,7 +174,7 @@ impl Applier {
     }
 
     fn plugin(&self) -> Option<Digest> {
-        self.replicated.spec().map(|it| it.plugin)
+        self.replicated.spec().map(|spec| spec.plugin)
     }
 
     pub(super) fn is_stuck(&self) -> bool {
@@ -255,7 +255,7 @@ impl Applier {
         published.publish_links(
             self.replicated
                 .host_state()
-                .and_then(|it| it.link_view(self.applied())),
+                .and_then(|state| state.link_view(self.applied())),
         );
         // Readers must find the flag set for as long as they could reach a state that is being replaced.
         if self.replicated.is_frozen() {
@@ -329,7 +329,7 @@ impl Applier {
         let timers = self
             .replicated
             .host_state()
-            .map(|it| it.own_timers().count());
+            .map(|state| state.own_timers().count());
         match (self.guest.schema(), timers) {
             (None, Some(timers @ 1..)) => return Err(has_timers(timers)),
             (Some(_), Some(_)) | (None, None) => {}

@@ -135,7 +135,7 @@ impl Base {
         let mut reader = files.open(group, snapshot.last, &snapshot.digest)?;
         let header = SnapshotHeader::decode(reader.header()).ok();
         let no_image = || Stop::Gone(format!("snapshot {} has no image", snapshot.last));
-        let summary = header.and_then(|it| it.image).ok_or_else(no_image)?;
+        let summary = header.and_then(|header| header.image).ok_or_else(no_image)?;
         let rows = read_rows(machines.store(), reader.as_mut())?;
         let frozen = Frozen {
             image: load(

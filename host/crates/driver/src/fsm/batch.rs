@@ -67,7 +67,7 @@ impl Pass<'_> {
     /// Runs the commands in one call and returns true on success. A failure cannot be attributed to a command.
     fn call_together(&mut self, ordinals: &[usize]) -> Result<bool, Stop> {
         let called = self.guest.call(self.environment, self.batch, ordinals)?;
-        Ok(called.map(|it| self.effects.add(ordinals, it)).is_ok())
+        Ok(called.map(|output| self.effects.add(ordinals, output)).is_ok())
     }
 
     /// Runs one command and returns true if the call succeeded.

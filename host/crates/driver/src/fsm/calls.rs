@@ -59,7 +59,7 @@ impl Calls<'_> {
         batch: &Batch,
     ) -> Result<Applied, Stop> {
         let (mut plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
-        let guide = self.lockstep.as_mut().and_then(|it| it.guide.as_mut());
+        let guide = self.lockstep.as_mut().and_then(|lockstep| lockstep.guide.as_mut());
         if let Some(guide) = &guide {
             plan.withhold(&guide.withheld());
             if batch.delivery().is_some() {
@@ -117,10 +117,10 @@ impl Calls<'_> {
             firing::skip(environment, host_state.timers(), round)
         } else {
             let first = Configuration::initial(founders.iter().copied());
-            let logged = Some(self.replicated.configuration()).filter(|it| it.index > 0);
+            let logged = Some(self.replicated.configuration()).filter(|configuration| configuration.index > 0);
             let timers = (host_state, &spec.limits);
             let members = logged.unwrap_or(&first);
-            let before = self.lockstep.as_mut().and_then(|it| it.fired.take());
+            let before = self.lockstep.as_mut().and_then(|lockstep| lockstep.fired.take());
             firing::fire(self.guest, environment, timers, members, round, before)?
         };
         *self.has_chained |= effects.has_overdue();
@@ -131,7 +131,7 @@ impl Calls<'_> {
         let extra_bytes = effects
             .fired
             .iter()
-            .map(|it| size_of_val(it) + it.frame.len())
+            .map(|call| size_of_val(call) + call.frame.len())
             .sum();
         let call_record = CallRecord {
             fired: (!effects.fired.is_empty()).then(|| effects.fired.into()),
@@ -161,13 +161,13 @@ impl Calls<'_> {
     ) -> Result<Applied, Stop> {
         let closed = match entry {
             LinkEntry::Close { link, .. } | LinkEntry::CloseIfEmpty { link, .. } => {
-                self.replicated.host_state().and_then(|it| it.queue(link))
+                self.replicated.host_state().and_then(|state| state.queue(link))
             }
             _ => None,
         };
-        let was_full = closed.is_some_and(|it| it.is_full);
+        let was_full = closed.is_some_and(|queue| queue.is_full);
         let host_state = self.replicated.host_state_mut();
-        let outcome = host_state.map(|it| it.apply_link(position, environment.time, entry));
+        let outcome = host_state.map(|state| state.apply_link(position, environment.time, entry));
         let verdict = outcome.map_or_else(|| self.replicated.refusal(), Verdict::Applied);
         let mut applied = match entry {
             LinkEntry::Receipts { .. } => self.fire_timers(environment, &[], Round::Answers)?,
@@ -179,7 +179,7 @@ impl Calls<'_> {
         | LinkEntry::Close { link, .. }
         | LinkEntry::CloseIfEmpty { link, .. }
         | LinkEntry::DropAnswers { link } = entry
-            && let Some(limits) = self.replicated.spec().map(|it| it.limits)
+            && let Some(limits) = self.replicated.spec().map(|spec| spec.limits)
             && let Some(host_state) = self.replicated.host_state_mut()
         {
             match was_full && host_state.queue(link).is_none() {
@@ -195,7 +195,7 @@ impl Calls<'_> {
 
     /// Records an entry's effects in the host state and counts their cost.
     fn record_changes(&mut self, environment: &Environment, effects: &mut Effects) -> Applied {
-        let wasted = effects.spent.map_or(0, |it| it.wasted);
+        let wasted = effects.spent.map_or(0, |cost| cost.wasted);
         self.totals.fuel_of_failed += effects.fuel_of_failed;
         self.totals.fuel_of_undone += wasted;
         self.totals.undone += effects.undone.len() as u64;
@@ -205,7 +205,7 @@ impl Calls<'_> {
         let link = self.replicated.record_changes(environment, self.changes);
         Applied {
             link: Some(link.with_rows(self.guest.rows().map_or(0, Rows::sum))),
-            fuel: effects.spent.map(|it| it.kept),
+            fuel: effects.spent.map(|cost| cost.kept),
             ..Applied::default()
         }
     }

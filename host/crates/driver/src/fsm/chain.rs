@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use coracle_contract::FailureClass;
 
-    /// The head is the one that 461fb13 has for these links.
+    /// The expected head was computed by release 461fb13 for the same links.
     #[test]
     fn in_the_first_epoch_a_failed_step_is_hashed_by_its_name() {
         let mut chain = Chain::new();
@@ -281,7 +281,7 @@ mod tests {
         );
     }
 
-    /// Every kind of link, pinned: replicas of different builds compare their heads.
+    /// Pins the hash of every kind of link, because replicas of different builds compare their heads.
     #[test]
     fn the_chain_has_this_golden_head() {
         let mut chain = Chain::new();

@@ -119,7 +119,7 @@ impl Comparison {
             let fills = command == FILL_INDEXES && !matches!(both[1], Some(Outcome::Failed(_)));
             let is_same = matches!(both, [Some(was), Some(would_be)] if was.is_like(would_be));
             if !is_same && !fills {
-                let describe = || ((index, command.clone()), both.map(|it| it.cloned()));
+                let describe = || ((index, command.clone()), both.map(|timer| timer.cloned()));
                 self.timers.add(describe);
             }
         };
@@ -144,11 +144,11 @@ fn add_lists<T: Clone>(
     // Strip the common suffix, so that one added or removed item does not shift all later items.
     let ends = actual.iter().rev().zip(other.iter().rev());
     let same = ends.take_while(|&(one, other)| is_same(one, other)).count();
-    let both = [actual, other].map(|it| &it[..it.len() - same]);
+    let both = [actual, other].map(|list| &list[..list.len() - same]);
     for at in 0..both[0].len().max(both[1].len()) {
         let pair = both[0].get(at).zip(both[1].get(at));
         if !pair.is_some_and(|(one, other)| is_same(one, other)) {
-            tally.add(|| (index, both.map(|it| it.get(at).cloned())));
+            tally.add(|| (index, both.map(|list| list.get(at).cloned())));
         }
     }
 }
@@ -174,7 +174,7 @@ pub(super) fn set_timers(
     both: [(Option<&HostState>, Option<&Schema>); 2],
 ) -> DifferenceSummary<Bytes, TimerState> {
     let [mut actual, mut other] = both.map(|(host_state, _)| {
-        let all = host_state.into_iter().flat_map(|it| it.timers().all());
+        let all = host_state.into_iter().flat_map(|state| state.timers().all());
         let own = all.filter(|(command, ..)| !is_host_timer(command));
         let states = own.map(|(command, place, is_dormant)| match is_dormant {
             true => (command, TimerState::Dormant),
@@ -183,7 +183,7 @@ pub(super) fn set_timers(
         states.collect::<BTreeMap<_, _>>()
     });
     let [stranded, its] = both.map(|(host_state, schema)| {
-        let all = host_state.into_iter().flat_map(|it| it.stranded(schema));
+        let all = host_state.into_iter().flat_map(|state| state.stranded(schema));
         all.collect::<BTreeSet<_>>()
     });
     for command in its.difference(&stranded) {
@@ -212,10 +212,10 @@ mod tests {
             (r#"{"a":[2,1],"b":{"c":3,"d":4}}"#, false),
             (r#"{"a":[1.0,2],"b":{"c":3,"d":4}}"#, false),
         ] {
-            let answers = [was, would_be].map(|it| Outcome::Ok(it.into()));
+            let answers = [was, would_be].map(|reply| Outcome::Ok(reply.into()));
             assert_eq!(answers[0].is_like(&answers[1]), is_same, "{would_be}");
-            let [actual, other] = [was, would_be].map(|it| {
-                let (topic, data) = ("joined".into(), it.into());
+            let [actual, other] = [was, would_be].map(|payload| {
+                let (topic, data) = ("joined".into(), payload.into());
                 [Change::Effect(0, Effect::Emit { topic, data })]
             });
             let mut found = Comparison::default();

@@ -52,7 +52,7 @@ pub fn convert(
     let mut writer = create(&header.encode())?;
     copy_sections(reader, writer.as_mut(), &[Section::Sessions])?;
     let rows = read_rows(machines.store(), reader)?;
-    for chunk in rows.iter().flat_map(|it| it.plain()) {
+    for chunk in rows.iter().flat_map(|rows| rows.plain()) {
         writer.write(Section::Rows, &chunk.map_err(SnapshotError::from)?)?;
     }
     let (spec, environment) = (&header.spec, &header.environment);

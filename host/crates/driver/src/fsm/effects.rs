@@ -94,7 +94,7 @@ pub(super) struct Effects {
 impl Effects {
     pub(super) fn has_overdue(&self) -> bool {
         let mut changes = self.changes.iter();
-        changes.any(|it| matches!(it, Change::Overdue { .. }))
+        changes.any(|change| matches!(change, Change::Overdue { .. }))
     }
 
     /// Creates empty effects for a batch of `commands` commands.
@@ -143,7 +143,7 @@ impl Effects {
             self.verdicts[ordinal] = Some(Verdict::Applied((&returned.ending).into()));
             let effects = returned.effects.into_iter();
             self.changes
-                .extend(effects.map(|it| Change::Effect(ordinal, it)));
+                .extend(effects.map(|effect| Change::Effect(ordinal, effect)));
         }
     }
 

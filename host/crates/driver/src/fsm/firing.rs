@@ -85,7 +85,7 @@ pub(super) fn fire(
             .next_if(|(command, _)| firing.draft.has_changed(command))
             .is_some()
         {}
-        let overdue = firing.overdue.pop_before(table.peek().map(|it| it.1));
+        let overdue = firing.overdue.pop_before(table.peek().map(|timer| timer.1));
         let next = || {
             table
                 .next()
@@ -100,11 +100,11 @@ pub(super) fn fire(
             false => Call::of_timer(stream, place.due, &command),
         };
         let mut goes_on = false;
-        call.draws = before.as_mut().and_then(|it| it.take(&command));
+        call.draws = before.as_mut().and_then(|fired| fired.take(&command));
         if before.is_none() || call.draws.is_some() {
             goes_on = firing.fire(&command, place, call)? && !firing.is_full();
         }
-        if !goes_on && !before.as_ref().is_some_and(|it| it.has_more(stream)) {
+        if !goes_on && !before.as_ref().is_some_and(|fired| fired.has_more(stream)) {
             break;
         }
     }
@@ -165,7 +165,7 @@ impl Firing<'_> {
     }
 
     fn take(&mut self, ordinal: usize, timer: (&[u8], Place), call: Call, returned: Vec<Returned>) {
-        if let Some(undone) = returned.iter().find(|it| it.needs_undo) {
+        if let Some(undone) = returned.iter().find(|result| result.needs_undo) {
             self.attempts.undo();
             return self.effects.add_undone(ordinal, &undone.ending);
         }
@@ -173,7 +173,7 @@ impl Firing<'_> {
         self.effects.fired.push(call.clone());
         self.attempts.keep(call);
         self.draft.take(&returned);
-        let effects = returned.first().map_or(&[][..], |it| &it.effects);
+        let effects = returned.first().map_or(&[][..], |result| &result.effects);
         let overdue = self.overdue.take(timer, effects);
         self.effects.add_returned(&[ordinal], returned);
         self.effects.changes.extend(overdue);

@@ -43,8 +43,8 @@ impl<'a> Extents<'a> {
         let firsts = self
             .layers
             .iter()
-            .filter_map(|it| Some(it.next.as_ref()?.0));
-        let Some(first) = firsts.min().map(|it| it - it % EXTENT_PAGES) else {
+            .filter_map(|layer| Some(layer.next.as_ref()?.0));
+        let Some(first) = firsts.min().map(|page| page - page % EXTENT_PAGES) else {
             return Ok(None);
         };
         let mut is_used = [false; EXTENT_PAGES as usize];

@@ -224,7 +224,7 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
         |record| postcard::to_stdvec(record).expect("plain data encodes"),
         |bytes| postcard::from_bytes(bytes).expect("a record"),
     );
-    host_state.records().for_each(|it| restored.restore(it));
+    host_state.records().for_each(|record| restored.restore(record));
     assert!(!host_state.take_dropped().is_empty(), "a timer has refused");
     assert_eq!(restored, host_state);
 }
@@ -242,7 +242,7 @@ fn the_records_of_links_have_their_golden_bytes() {
         .records()
         .map(HostRecord::Link)
         .chain([blocked])
-        .map(|it| postcard::to_stdvec(&it).unwrap());
+        .map(|record| postcard::to_stdvec(&record).unwrap());
     let records = Vec::from_iter(names.split(' ').zip(encoded));
     check(
         "golden/link-records.v1.hex",

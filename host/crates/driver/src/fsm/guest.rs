@@ -109,8 +109,8 @@ impl Guest {
 
     /// The entry after which the next rebuild begins.
     pub(super) fn rebuilds_after(&self) -> Index {
-        let base = self.base().map_or(0, |it| it.from);
-        self.frozen.as_ref().map_or(base, |it| it.at)
+        let base = self.base().map_or(0, |base| base.from);
+        self.frozen.as_ref().map_or(base, |frozen| frozen.at)
     }
 
     /// Forgets the calls that no rebuild repeats, for a replica that never goes back to its base.
@@ -295,7 +295,7 @@ impl Guest {
             Some(frozen) => (frozen.fork(&*context.machines, &base.spec, false)?, None),
             None => base
                 .start(context, group, false)
-                .map(|(it, made)| (it, Some(made)))?,
+                .map(|(instance, made)| (instance, Some(made)))?,
         };
         if let Some((index, rows)) = self
             .replaced_rows
@@ -330,7 +330,7 @@ impl Guest {
         let base = self.base();
         let base = base.filter(|base| !self.context.machines.has(&base.spec.plugin));
         let snapshot = base.and_then(|base| base.snapshot.as_ref());
-        let digest = |it| StateSource::open(&self.context, self.group, it)?.finish();
+        let digest = |snapshot| StateSource::open(&self.context, self.group, snapshot)?.finish();
         snapshot.map(digest).transpose()
     }
 
@@ -381,7 +381,7 @@ impl Guest {
                 Ok(Ok((returned, fuel)))
             }
             Err(error) => {
-                let is_alone = read_commands(&call.frame).is_ok_and(|it| it.len() == 1);
+                let is_alone = read_commands(&call.frame).is_ok_and(|commands| commands.len() == 1);
                 self.output_mark.failed(index, first, is_alone);
                 match error {
                     StepError::Guest(failure) => self.lose(failure, fuel).map(Err),
@@ -489,7 +489,7 @@ impl Guest {
     /// Takes an image of the live instance between two entries.
     pub(super) fn freeze(&mut self) -> Result<Arc<dyn Image>, Stop> {
         let at = self.live_to("freeze")?.at();
-        if let Some(frozen) = self.frozen.as_ref().filter(|it| it.at == at) {
+        if let Some(frozen) = self.frozen.as_ref().filter(|frozen| frozen.at == at) {
             return Ok(Arc::clone(&frozen.image));
         }
         // Release the old image first, or every modified page would be copied for it.
@@ -515,7 +515,7 @@ impl Guest {
         let options = self.context.options.for_memory(live.memory_bytes());
         let options = options.backed_off(self.freezes_since_failure);
         // A flush that ran out of disk space waits for the next regular freeze.
-        let frozen_rows = self.frozen.as_ref().and_then(|it| it.image.rows());
+        let frozen_rows = self.frozen.as_ref().and_then(|frozen| frozen.image.rows());
         let is_put_off = frozen_rows.is_some_and(Rows::is_flush_due);
         if self.frozen.is_none()
             || options.freezes_after(&self.unfrozen)

@@ -79,21 +79,21 @@ impl HostState {
     /// The commands of the timers that the machine has set, and not the host.
     pub(super) fn own_timers(&self) -> impl Iterator<Item = &Bytes> {
         let all = self.timers.all().map(|(command, ..)| command);
-        all.filter(|it| !is_host_timer(it))
+        all.filter(|command| !is_host_timer(command))
     }
 
     /// The commands of the timers for which a plugin with this schema, or without one, has no method.
     pub(super) fn stranded(&self, schema: Option<&Schema>) -> impl Iterator<Item = &Bytes> {
         self.own_timers().filter(move |command| {
-            let method = schema.and_then(|it| it.method(method_of(command)));
-            method.is_none_or(|it| it.kind == MethodKind::Query)
+            let method = schema.and_then(|schema| schema.method(method_of(command)));
+            method.is_none_or(|method| method.kind == MethodKind::Query)
         })
     }
 
     /// Cancels the [stranded](Self::stranded) timers and returns their number.
     pub(super) fn drop_stranded(&mut self, schema: Option<&Schema>) -> usize {
         let stranded: Vec<_> = self.stranded(schema).cloned().collect();
-        stranded.iter().for_each(|it| self.timers.cancel(it));
+        stranded.iter().for_each(|command| self.timers.cancel(command));
         for command in &stranded {
             self.note_dropped_timer(command, "a rollback removed its method");
         }
@@ -160,7 +160,7 @@ impl HostState {
             .flat_map(|_| self.timers.answers().values());
         limits
             .timer_bytes
-            .saturating_add(answers.map(|it| it.bytes).sum())
+            .saturating_add(answers.map(|pending| pending.bytes).sum())
     }
 
     pub(super) fn draft(&self, limits: &Limits) -> Draft<'_> {
@@ -200,9 +200,9 @@ impl HostState {
             return counts;
         }
         let awaited = self.callbacks();
-        let timers = self.own_timers().map(|it| &it[..]);
-        let calls = awaited.chain(timers.filter(|it| answered_link(it).is_some()));
-        for call in calls.filter(|it| !takes_answers(schema, it)) {
+        let timers = self.own_timers().map(|command| &command[..]);
+        let calls = awaited.chain(timers.filter(|command| answered_link(command).is_some()));
+        for call in calls.filter(|call| !takes_answers(schema, call)) {
             *counts
                 .entry(String::from_utf8_lossy(method_of(call)).into_owned())
                 .or_default() += 1;
@@ -231,11 +231,11 @@ impl HostState {
                 self.timers.revive()
             }
             LinkEntry::DropAnswers { link } => {
-                let dormant = self.timers.dormant().map(|it| it.0.clone());
+                let dormant = self.timers.dormant().map(|timer| timer.0.clone());
                 let its: Vec<_> = dormant
-                    .filter(|it| answered_link(it) == Some(link))
+                    .filter(|command| answered_link(command) == Some(link))
                     .collect();
-                its.iter().for_each(|it| self.timers.cancel(it));
+                its.iter().for_each(|command| self.timers.cancel(command));
             }
             _ => {}
         }
@@ -301,7 +301,7 @@ impl HostState {
 
     /// Wakes the commands and timers that wait for a link, if the entry has freed space on it.
     pub(super) fn release(&mut self, entry: &Environment, link: &str, limits: &Limits) {
-        if self.links.as_mut().is_some_and(|it| it.release(link)) {
+        if self.links.as_mut().is_some_and(|links| links.release(link)) {
             self.wake(entry, link, limits);
         }
     }
@@ -366,7 +366,7 @@ impl HostState {
                     freed.extend(link.filter(|_| is_ok));
                 }
                 Change::Effect(_, Effect::Send(message)) => {
-                    let sent = self.links.as_mut().map_or(0, |it| it.send(entry, message));
+                    let sent = self.links.as_mut().map_or(0, |links| links.send(entry, message));
                     digest = mixed(digest, &[&sent.to_le_bytes()]);
                 }
                 Change::Effect(_, Effect::Emit { topic, data }) => {
@@ -429,7 +429,7 @@ impl HostState {
 
     /// Replaces the timers with those of a restored state. Events belong to the log, so they are reset instead.
     pub(super) fn replace(&mut self, index: Index, saved: Option<Self>) {
-        self.timers = saved.map(|it| it.timers).unwrap_or_default();
+        self.timers = saved.map(|state| state.timers).unwrap_or_default();
         // A saved membership call describes another time or another group.
         self.timers.cancel_method(ON_MEMBERS, false);
         self.timers.revive();
@@ -446,8 +446,8 @@ impl HostState {
         let waiting = self.timers.blocked().filter(|_| is_prepared);
         let waiting =
             Vec::from_iter(waiting.map(|(command, link)| (command.clone(), link.clone())));
-        self.timers.rewind(now, |it| {
-            is_host_timer(it) || (has_links && answered_link(it).is_some())
+        self.timers.rewind(now, |command| {
+            is_host_timer(command) || (has_links && answered_link(command).is_some())
         });
         for (command, link) in waiting {
             self.timers.block(&command, &link);
@@ -532,7 +532,7 @@ pub(super) fn is_host_timer(command: &[u8]) -> bool {
 /// call, with the members at the time it fires.
 pub(super) fn members_call(configuration: &Configuration) -> Bytes {
     let list = |replicas: &BTreeSet<ReplicaId>| {
-        let nodes: BTreeSet<NodeId> = replicas.iter().map(|it| it.node).collect();
+        let nodes: BTreeSet<NodeId> = replicas.iter().map(|replica| replica.node).collect();
         let nodes: Vec<_> = nodes.iter().map(|node| node.0.to_string()).collect();
         nodes.join(",")
     };

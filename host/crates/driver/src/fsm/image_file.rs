@@ -168,7 +168,7 @@ impl<'a> PageSource<'a> {
         }
         let head = self.exactly(4 * count + 4)?;
         let numbers = head.as_chunks().0.iter();
-        self.numbers = numbers.map(|it| u32::from_le_bytes(*it)).collect();
+        self.numbers = numbers.map(|bytes| u32::from_le_bytes(*bytes)).collect();
         let len = self.numbers.pop().map_or(0, |len| len as usize);
         if len > block::get_maximum_output_size(count * PAGE_BYTES) {
             return Err(malformed());

@@ -58,7 +58,7 @@ impl Frozen {
         spec: &MachineSpec,
         slack: bool,
     ) -> Result<Instance, StepError> {
-        Instance::fork(machines, spec, self, slack).map_err(|it| StepError::of(Step::Restore, it))
+        Instance::fork(machines, spec, self, slack).map_err(|fault| StepError::of(Step::Restore, fault))
     }
 }
 
@@ -239,7 +239,7 @@ impl Instance {
     ) -> Result<Vec<Returned>, StepError> {
         self.machine.set_caller(call.origin.client(0));
         let replies = self.call(environment, &call.frame)?.replies;
-        if !read_commands(&call.frame).is_ok_and(|it| it.len() == replies.len()) {
+        if !read_commands(&call.frame).is_ok_and(|commands| commands.len() == replies.len()) {
             let detail = "not one reply to each command";
             return Err(GuestFailure::bad_result(Step::Apply, detail).into());
         }
@@ -282,7 +282,7 @@ impl Instance {
             let payload = decode(entry)?;
             let environment = environment(entry.index, &payload, self.time);
             self.time = environment.time;
-            let fired = call_record.and_then(|it| it.fired.as_deref());
+            let fired = call_record.and_then(|record| record.fired.as_deref());
             if let (Body::Commands(batch), None) = (&payload.body, fired) {
                 self.repeat_batch(&environment, batch, call_record)?;
             }
@@ -319,7 +319,7 @@ impl Instance {
         match self
             .call_methods(environment, call)?
             .iter()
-            .any(|it| it.needs_undo)
+            .any(|result| result.needs_undo)
         {
             // This happens only when a different plugin replays its predecessor's commands.
             true => Err(GuestFailure::bad_result(

@@ -37,7 +37,7 @@ impl Label {
         Some(Self {
             fsm: fsm.to_owned(),
             cluster: directory.members.cluster.clone(),
-            plugin: plugin.map(|it| (it.name.clone(), it.version.clone())),
+            plugin: plugin.map(|plugin| (plugin.name.clone(), plugin.version.clone())),
         })
     }
 

@@ -70,13 +70,13 @@ impl Lockstep {
         };
         let calls = recorded.call_record.calls(self.verdicts.len(), is_single);
         self.steps
-            .extend(calls.into_iter().map(|it| step(it, true)));
+            .extend(calls.into_iter().map(|ordinals| step(ordinals, true)));
         for &ordinal in &recorded.call_record.left_out {
             if self.verdicts[ordinal].acknowledged().is_some() {
                 self.steps.push(step(vec![ordinal], false));
             }
         }
-        self.steps.sort_by_key(|it| it.ordinals[0]);
+        self.steps.sort_by_key(|step| step.ordinals[0]);
     }
 }
 
@@ -84,7 +84,7 @@ impl Guide {
     /// The ordinals of the commands that stay without effect.
     pub(super) fn withheld(&self) -> Vec<usize> {
         let all = 0..self.verdicts.len();
-        all.filter(|it| self.verdicts[*it].acknowledged().is_none())
+        all.filter(|ordinal| self.verdicts[*ordinal].acknowledged().is_none())
             .collect()
     }
 }

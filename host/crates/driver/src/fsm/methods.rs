@@ -116,7 +116,7 @@ impl Pass<'_> {
         } else {
             self.width
         };
-        &rest[..rest.partition_point(|it| *it < end).min(width)]
+        &rest[..rest.partition_point(|ordinal| *ordinal < end).min(width)]
     }
 
     fn call(&mut self, ordinals: &[usize]) -> Result<usize, Stop> {
@@ -166,18 +166,18 @@ impl Pass<'_> {
         let ends_its_run = |at: usize| {
             let run = self.batch.run_of(ordinals[at]);
             let next = ordinals.get(at + 1);
-            run.is_some_and(|it| {
-                it.sequence.strict && next.is_some_and(|next| it.ordinals.contains(next))
+            run.is_some_and(|run| {
+                run.sequence.strict && next.is_some_and(|next| run.ordinals.contains(next))
             })
         };
-        let is_wrong = |(at, it): &(usize, &Returned)| {
-            it.needs_undo || !matches!(it.ending, Ending::Ok(_)) && ends_its_run(*at)
+        let is_wrong = |(at, result): &(usize, &Returned)| {
+            result.needs_undo || !matches!(result.ending, Ending::Ok(_)) && ends_its_run(*at)
         };
         let ended = returned.iter().enumerate().find(is_wrong);
         let before = &returned[..ended.map_or(returned.len(), |(at, _)| at)];
         match self.draft.first_beyond(before) {
             Some((at, bytes)) => Some((at, Undone::Failed(too_many_timers(self.limits, bytes)))),
-            None => ended.map(|(at, it)| (at, Undone::Ended(it.ending.clone()))),
+            None => ended.map(|(at, result)| (at, Undone::Ended(result.ending.clone()))),
         }
     }
 

@@ -38,8 +38,8 @@ impl Overdue {
     /// Pops the first overdue timer if it precedes `next`, the table's next timer. That one was set earlier and wins
     /// ties.
     pub(super) fn pop_before(&mut self, next: Option<Place>) -> Option<(Bytes, Place)> {
-        let is_first = |it: &Place| next.is_none_or(|to| (it.ready, it.due) < (to.ready, to.due));
-        let first = self.queue.first_entry().filter(|it| is_first(it.key()))?;
+        let is_first = |place: &Place| next.is_none_or(|to| (place.ready, place.due) < (to.ready, to.due));
+        let first = self.queue.first_entry().filter(|entry| is_first(entry.key()))?;
         let (place, command) = first.remove_entry();
         self.places.remove(&command);
         Some((command, place))

@@ -190,7 +190,7 @@ impl Plan {
     pub(super) fn calls(&self) -> Vec<usize> {
         let ordinals = 0..self.actions.len();
         ordinals
-            .filter(|&it| self.actions[it] == Action::Call)
+            .filter(|&ordinal| self.actions[ordinal] == Action::Call)
             .collect()
     }
 

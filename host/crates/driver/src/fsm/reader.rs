@@ -214,7 +214,7 @@ impl Reader {
         let mut target = self.published.target();
         let mut query_instance = target.query_instance.take();
         if query_instance
-            .take_if(|it| !it.may_go_on_to(&target))
+            .take_if(|instance| !instance.may_go_on_to(&target))
             .is_some()
         {
             target = self.published.fresh_target();
@@ -223,7 +223,7 @@ impl Reader {
         if target.applied < min_index {
             query_instance
                 .into_iter()
-                .for_each(|it| self.published.give_back(it));
+                .for_each(|instance| self.published.give_back(instance));
             return Err(QueryError::Behind {
                 applied: target.applied,
                 wanted: min_index,
@@ -259,7 +259,7 @@ impl Reader {
                     reason: "too many queries failed lately".into(),
                 });
             }
-            None => base.start(&self.context, self.group, true).map(|it| it.0),
+            None => base.start(&self.context, self.group, true).map(|started| started.0),
         };
         let instance = started.map_err(|error| self.failed(error))?;
         self.lost = false;

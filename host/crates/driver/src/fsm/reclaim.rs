@@ -160,5 +160,5 @@ fn disk_bytes(applier: &Applier) -> u64 {
 /// Returns the size of the table files, or 0 if they cannot be listed. The next read or checkpoint reports the error.
 fn file_bytes(rows: &Rows) -> u64 {
     let tree = rows.files().ok().flatten();
-    tree.map_or(0, |tree| tree.files.iter().map(|it| it.bytes).sum())
+    tree.map_or(0, |tree| tree.files.iter().map(|file| file.bytes).sum())
 }

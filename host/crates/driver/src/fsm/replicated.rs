@@ -428,7 +428,7 @@ impl Replicated {
             result: EntryResult {
                 verdicts: verdicts.all,
                 explained: effects.explained,
-                runs: batch.runs().iter().map(|it| it.ordinals.clone()).collect(),
+                runs: batch.runs().iter().map(|run| run.ordinals.clone()).collect(),
             },
             call_record: CallRecord {
                 left_out: verdicts.left_out,
@@ -444,7 +444,7 @@ impl Replicated {
 
     /// Marks the links on which these commands wait for queue space.
     fn note_waits(&mut self, verdicts: &[Verdict]) {
-        if let Some(host_state) = self.host_state.as_mut().filter(|it| it.links().is_some()) {
+        if let Some(host_state) = self.host_state.as_mut().filter(|state| state.links().is_some()) {
             for outcome in verdicts.iter().filter_map(Verdict::outcome) {
                 host_state.note_wait(outcome);
             }

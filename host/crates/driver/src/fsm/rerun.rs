@@ -86,7 +86,7 @@ impl Rerun {
             }
             (_, from) => from,
         };
-        let its = logical.map(|it| copy_for(plugin, &*second, group, &it));
+        let its = logical.map(|snapshot| copy_for(plugin, &*second, group, &snapshot));
         let mut other = begin(&second, its.transpose()?)?;
         if matches!(role, CandidatePlugin::Predecessor(_)) {
             other.applier().undo_upgrade();
@@ -128,7 +128,7 @@ impl Rerun {
             plugin,
             ..spec.clone()
         };
-        let (body, runs) = (&given.payload.body, self.runs().map(|it| it.plugin));
+        let (body, runs) = (&given.payload.body, self.runs().map(|spec| spec.plugin));
         let hold = Body::Link(LinkEntry::HoldAll);
         let is_frozen = self.actual.applier().replicated().is_frozen();
         let (actual, other) = match body {
@@ -153,8 +153,8 @@ impl Rerun {
             Body::Rollback(it) if matches!(it.state, StateAfter::Present { .. }) => {
                 given.to(&mut self.actual, Some(body))?;
                 // If the rollback succeeded, restart the other plugin too, so that both observe a start.
-                let spec = self.runs().filter(|it| Some(it.plugin) != runs);
-                let restart = spec.map(|it| Body::Activate(its(it)));
+                let spec = self.runs().filter(|spec| Some(spec.plugin) != runs);
+                let restart = spec.map(|spec| Body::Activate(its(spec)));
                 return given.to(&mut self.other, restart.as_ref());
             }
             Body::Activate(_)
@@ -230,8 +230,8 @@ impl Rerun {
         let changes = self.actual.take_changes();
         let replicated = self.actual.applier().replicated();
         let (host_state, time) = (replicated.host_state().into_iter(), replicated.time());
-        let due = host_state.flat_map(|it| it.timers().due_at(time));
-        let before = FiredTimers::new(fired(&changes).map(|it| it.0), due.map(|it| it.0));
+        let due = host_state.flat_map(|state| state.timers().due_at(time));
+        let before = FiredTimers::new(fired(&changes).map(|timer| timer.0), due.map(|timer| timer.0));
         self.other.applier().lockstep().fired = Some(before);
         given.to(&mut self.other, body)?;
         let its = self.other.take_changes();
@@ -247,7 +247,7 @@ impl Rerun {
     /// Compares the current timers and states of the two replicas.
     pub fn ends(&mut self, allowance: MemoryApproval<'_>) -> FinalDifferences {
         let (actual, other) = (&*self.actual.applier(), &*self.other.applier());
-        let schemas = [actual, other].map(|it| it.guest().schema());
+        let schemas = [actual, other].map(|applier| applier.guest().schema());
         FinalDifferences {
             timers: set_timers([
                 (actual.replicated().host_state(), schemas[0].as_deref()),
@@ -265,9 +265,9 @@ impl Rerun {
             let file = store.open(group, saved.last, &saved.digest);
             Ok((saved, file.map_err(Stop::from)?))
         };
-        let (saved, mut its) = save(&mut self.other).map_err(|it| it.to_string())?;
+        let (saved, mut its) = save(&mut self.other).map_err(|error| error.to_string())?;
         self.saved = Some(saved);
-        let (_, mut actual) = save(&mut self.actual).map_err(|it| it.to_string())?;
+        let (_, mut actual) = save(&mut self.actual).map_err(|error| error.to_string())?;
         // Free the memory, because the comparison may start a third instance.
         for solo in [&mut self.actual, &mut self.other] {
             solo.applier().guest_mut().unload();
@@ -276,7 +276,7 @@ impl Rerun {
         let files: [&mut dyn SnapshotReader; 2] = [actual.as_mut(), its.as_mut()];
         let is_successor = matches!(self.role, CandidatePlugin::Successor(_));
         let compared = RoundTrip::new(&*machines, None, allowance).contrast(files, is_successor);
-        compared.map_err(|it| it.to_string())
+        compared.map_err(|error| error.to_string())
     }
 
     /// Saves the other plugin's state and timers to its store.

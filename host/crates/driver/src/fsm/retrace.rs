@@ -60,7 +60,7 @@ pub(super) fn call(
     let is_wanted = |ordinal: &usize| ordinals.binary_search(ordinal).is_ok();
     for step in &guide.steps {
         let is_alone = step.ordinals.len() == 1;
-        let may_come = |it: &usize| is_wanted(it) || guide.verdicts[*it].acknowledged().is_none();
+        let may_come = |ordinal: &usize| is_wanted(ordinal) || guide.verdicts[*ordinal].acknowledged().is_none();
         let is_whole = (is_alone || !takes_one) && step.ordinals.iter().all(may_come);
         let needs_no_trial = is_alone && is_wanted(&step.ordinals[0]);
         if is_whole && !needs_no_trial && pass.together(step, &guide.verdicts)? {
@@ -69,7 +69,7 @@ pub(super) fn call(
         let is_shared = !is_alone && !step.draws.is_empty();
         if is_shared && guide.shares.is_none() {
             let measured = shares(guide, environment, batch);
-            guide.shares = Some(measured.map_err(|it| it.unexpected(environment.index - 1))?);
+            guide.shares = Some(measured.map_err(|error| error.unexpected(environment.index - 1))?);
         }
         for ordinal in step.ordinals.iter().copied().filter(is_wanted) {
             let draws = match guide.shares.as_ref().filter(|_| is_shared) {
@@ -94,14 +94,14 @@ impl Pass<'_> {
             return Ok(false);
         };
         let has_drawn = !step.draws.is_empty();
-        let fits = |(ordinal, it): (&usize, &Returned)| {
-            let is_alike = match (before[*ordinal].acknowledged(), &it.ending) {
+        let fits = |(ordinal, result): (&usize, &Returned)| {
+            let is_alike = match (before[*ordinal].acknowledged(), &result.ending) {
                 (None, ending) => matches!(ending, Ending::NotYet(_) | Ending::BadCall(_)),
                 (Some(Outcome::Ok(_)), Ending::Ok(_))
                 | (Some(Outcome::Refused(_)), Ending::Refused(_)) => true,
                 (Some(_), _) => !has_drawn,
             };
-            is_alike && !it.needs_undo
+            is_alike && !result.needs_undo
         };
         let is_sound = step.ordinals.iter().zip(&returned).all(fits)
             && (!has_drawn || self.attempts.drawn() == step.draws)
@@ -125,7 +125,7 @@ impl Pass<'_> {
                 if let Some((_, bytes)) = self.draft.first_beyond(&returned) {
                     self.attempts.undo();
                     too_many_timers(self.limits, bytes)
-                } else if let Some(undone) = returned.iter().find(|it| it.needs_undo) {
+                } else if let Some(undone) = returned.iter().find(|result| result.needs_undo) {
                     self.attempts.undo();
                     self.effects.add_undone(ordinal, &undone.ending);
                     return Ok(());
@@ -162,7 +162,7 @@ fn shares(
     target.applied = environment.index - 1;
     let mut instance = fork(context, *group, &base, &mut target)?;
     instance.set_silent(true);
-    for step in guide.steps.iter().filter(|it| it.is_kept) {
+    for step in guide.steps.iter().filter(|step| step.is_kept) {
         let mut rest = step.draws;
         let width = if rest.is_empty() {
             step.ordinals.len()

@@ -27,7 +27,7 @@ pub(super) struct RowMonitor {
 impl RowMonitor {
     /// Updates the summary and counters from the live instance's rows.
     pub(super) fn note(&mut self, rows: Option<&Rows>) {
-        let (sum, accesses) = rows.map_or((0, 0), |it| (it.sum(), it.accesses()));
+        let (sum, accesses) = rows.map_or((0, 0), |rows| (rows.sum(), rows.accesses()));
         if std::mem::replace(&mut self.sum, sum) != sum {
             self.summary = rows.and_then(Rows::summary).map(Arc::new);
         }
@@ -152,7 +152,7 @@ mod tests {
         let mut monitor = RowMonitor::default();
         monitor.distrust_files();
 
-        assert!(monitor.check(&rows).is_err_and(|it| it.is_lack()));
+        assert!(monitor.check(&rows).is_err_and(|error| error.is_lack()));
         monitor.check(&rows).unwrap();
         monitor.check(&rows).unwrap();
 

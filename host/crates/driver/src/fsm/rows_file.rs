@@ -23,7 +23,7 @@ pub(super) fn create(
         .iter()
         .flatten()
         .next()
-        .map_or(&[][..], |it| &it.files);
+        .map_or(&[][..], |tree| &tree.files);
     let mut writer =
         store.create_linked((header.group, header.last), &header.encode(), below, files)?;
     sessions(writer.as_mut())?;
@@ -57,7 +57,7 @@ pub(super) fn read_within(
     // Callers that need the rest of the header report its decoding errors.
     let Some(summary) = SnapshotHeader::decode(reader.header())
         .ok()
-        .and_then(|it| it.rows)
+        .and_then(|header| header.rows)
     else {
         return Ok(Ok(None));
     };

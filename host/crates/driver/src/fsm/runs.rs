@@ -61,7 +61,7 @@ impl EntryResult {
     pub(super) fn single(verdict: Verdict, explanation: Option<Explanation>) -> Self {
         Self {
             verdicts: vec![verdict],
-            explained: explanation.into_iter().map(|it| (0, it)).collect(),
+            explained: explanation.into_iter().map(|explanation| (0, explanation)).collect(),
             runs: Vec::new(),
         }
     }

@@ -85,7 +85,7 @@ impl Saver {
         let _turn = locked(&self.0.turn);
         self.write_oldest(&mut || {
             let flags = [&self.0.is_urgent, &self.0.is_cancelled];
-            if !flags.iter().any(|it| it.load(Ordering::Relaxed))
+            if !flags.iter().any(|flag| flag.load(Ordering::Relaxed))
                 && locked(&self.0.waiting).is_empty()
             {
                 pause();
@@ -131,7 +131,7 @@ impl Saver {
 
     /// Deletes the finished files of a removed replica, which no worker will collect.
     pub fn end(&self, store: &dyn SnapshotStore) {
-        for saved in self.take_done().into_iter().filter_map(|it| it.1.ok()) {
+        for saved in self.take_done().into_iter().filter_map(|done| done.1.ok()) {
             // A file that cannot be deleted now is deleted at the next start.
             let _kept = store.discard(saved.header.group, &saved.snapshot);
         }
@@ -170,7 +170,7 @@ impl Save {
         };
         let written = exported
             .unwrap_or_else(|| self.write_least(digest, (tree, changes), layer.as_ref(), pause));
-        let (snapshot, header) = written.map_err(|it| it.unexpected(self.header.last.index))?;
+        let (snapshot, header) = written.map_err(|error| error.unexpected(self.header.last.index))?;
         let summary = header.image.as_ref();
         *layer = summary.and_then(|summary| Layer::of(&snapshot, summary, &*self.frozen.image));
         Ok(Saved {
@@ -211,7 +211,7 @@ impl Save {
             .snapshots
             .open(self.group(), *last, digest)
             .ok()?;
-        let linked: u64 = file.files().iter().map(|it| it.bytes).sum();
+        let linked: u64 = file.files().iter().map(|file| file.bytes).sum();
         // Each layer also holds the sessions and recent rows, which may be much larger than its pages.
         let is_worth = all >= self.context.options.layered_pages
             && (below.layers as usize) < MAX_LAYERS
@@ -244,14 +244,14 @@ impl Save {
             digest,
             outline: self.frozen.image.outline(),
             has_state,
-            layers: below.map_or(0, |it| it.layers) + 1,
-            pages: below.map_or(0, |it| it.pages) + pages.len() as u64,
+            layers: below.map_or(0, |layer| layer.layers) + 1,
+            pages: below.map_or(0, |layer| layer.pages) + pages.len() as u64,
         });
         let (store, rows) = (&*self.context.snapshots, self.frozen.image.rows());
         header.rows = rows.and_then(Rows::summary);
         let (label, below) = (
             Label::of(&self.context.directory, &header),
-            below.map(|it| &it.snapshot),
+            below.map(|layer| &layer.snapshot),
         );
         let sessions = |file: &mut dyn SnapshotWriter| self.replicated.write_sessions(file, label);
         let mut writer = rows_file::create(store, (&header, below), sessions, rows)?;

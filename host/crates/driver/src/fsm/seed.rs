@@ -138,7 +138,7 @@ pub fn restore_and_compare(
 
 fn beginning(saved: &mut dyn SnapshotReader) -> Result<(SnapshotHeader, Remembered), SoloError> {
     let header = SnapshotHeader::decode(saved.header());
-    let header = header.map_err(|it| SoloError::Host(it.to_string()))?;
-    let remembered = read_sessions(saved)?.map_err(|it| SoloError::Host(it.to_string()))?;
+    let header = header.map_err(|error| SoloError::Host(error.to_string()))?;
+    let remembered = read_sessions(saved)?.map_err(|error| SoloError::Host(error.to_string()))?;
     Ok((header, remembered))
 }

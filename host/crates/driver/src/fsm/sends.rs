@@ -101,12 +101,12 @@ impl<'a> Sends<'a> {
         if self.host_state.is_sealed(link) {
             return Ok(false);
         }
-        let earlier = [&self.kept, &self.last].map(|it| it.get(link).copied().unwrap_or(0));
+        let earlier = [&self.kept, &self.last].map(|sent| sent.get(link).copied().unwrap_or(0));
         let queued = queue.bytes() + earlier[0] + earlier[1] + bytes;
         if is_answer {
             return Ok(queued <= limit.saturating_mul(ANSWER_RESERVE));
         }
         let answers = self.host_state.timers().answers().get(link);
-        Ok(queued + answers.map_or(0, |it| it.bytes) <= limit)
+        Ok(queued + answers.map_or(0, |pending| pending.bytes) <= limit)
     }
 }

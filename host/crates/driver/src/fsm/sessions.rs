@@ -85,7 +85,7 @@ impl Session {
     fn forget(&mut self, below: u64) -> usize {
         let count = below.min(self.next()).saturating_sub(self.kept_from);
         self.kept_from += count;
-        self.kept.drain(..count as usize).map(|it| size(&it)).sum()
+        self.kept.drain(..count as usize).map(|outcome| size(&outcome)).sum()
     }
 }
 
@@ -116,7 +116,7 @@ impl Sessions {
         session.used = position.index;
         self.kept_bytes -= session.forget(sequence.acknowledged);
         let repeated = usize::try_from(session.next().saturating_sub(sequence.first));
-        let answered = verdicts.iter().take_while(|it| it.had_its_turn());
+        let answered = verdicts.iter().take_while(|verdict| verdict.had_its_turn());
         for verdict in answered.skip(repeated.unwrap_or(usize::MAX)) {
             self.kept_bytes += size(verdict);
             session.kept.push_back(verdict.repeated(position));
@@ -157,7 +157,7 @@ impl Sessions {
             let kept = session
                 .kept
                 .iter()
-                .map(move |it| Record::Kept(id, it.clone()));
+                .map(move |outcome| Record::Kept(id, outcome.clone()));
             std::iter::once(Record::Session {
                 id,
                 used,
@@ -193,7 +193,7 @@ impl Sessions {
                 );
             }
             Record::Kept(id, verdict) => {
-                if let Some(session) = self.by_id.get_mut(&id).filter(|it| it.next() < u64::MAX) {
+                if let Some(session) = self.by_id.get_mut(&id).filter(|session| session.next() < u64::MAX) {
                     self.kept_bytes += size(&verdict);
                     session.kept.push_back(verdict);
                     self.keeping.insert((session.used, id));

@@ -134,10 +134,10 @@ impl Published {
     pub(super) fn withdraw(&self) {
         let mut shared = self.shared();
         let frozen = shared.frozen.take();
-        let at = frozen.as_ref().map_or(Index::MAX, |it| it.at);
+        let at = frozen.as_ref().map_or(Index::MAX, |frozen| frozen.at);
         let unused = shared
             .query_instances
-            .extract_if(.., |it| it.instance.at() <= at);
+            .extract_if(.., |pooled| pooled.instance.at() <= at);
         let unused: Vec<_> = unused.collect();
         shared.is_freezing = true;
         drop(shared);
@@ -189,7 +189,7 @@ impl Published {
             shared
                 .links
                 .as_ref()
-                .is_some_and(|it| !it.links.is_empty() || !it.answers.is_empty())
+                .is_some_and(|view| !view.links.is_empty() || !view.answers.is_empty())
         })
     }
 
@@ -244,14 +244,14 @@ impl Published {
                 _ => None,
             };
             let kept = quarantine
-                .filter(|it| it.ruling.index == index)
-                .and_then(|it| it.ruling.own);
+                .filter(|quarantine| quarantine.ruling.index == index)
+                .and_then(|quarantine| quarantine.ruling.own);
             Some(ChainReport {
                 head: kept.or_else(|| shared.trail.head_at(index)),
-                applied: quarantine.map_or(shared.applied, |it| it.through),
+                applied: quarantine.map_or(shared.applied, |quarantine| quarantine.through),
                 // After a restart, there may be no leader that can establish the commit index.
-                committed: shared.committed.max(quarantine.map_or(0, |it| it.through)),
-                skipped: quarantine.map_or(shared.skipped, |it| it.skipped),
+                committed: shared.committed.max(quarantine.map_or(0, |quarantine| quarantine.through)),
+                skipped: quarantine.map_or(shared.skipped, |quarantine| quarantine.skipped),
                 quarantine,
             })
         })
@@ -274,7 +274,7 @@ impl Published {
 
     fn target_with(&self, takes_free: bool) -> Target {
         let has_nothing =
-            |it: &mut Shared| it.is_freezing && (!takes_free || it.query_instances.is_empty());
+            |shared: &mut Shared| shared.is_freezing && (!takes_free || shared.query_instances.is_empty());
         let waited = self.0.1.wait_while(self.shared(), has_nothing);
         let mut shared = waited.unwrap_or_else(PoisonError::into_inner);
         let query_instance = shared.query_instances.pop_if(|_| takes_free);
@@ -283,13 +283,13 @@ impl Published {
             .as_ref()
             .filter(|_| query_instance.is_none())
             .cloned();
-        let at = query_instance.as_ref().map(|it| it.instance.at());
-        let at = at.or(frozen.as_ref().map(|it| it.at)).unwrap_or(0);
+        let at = query_instance.as_ref().map(|pooled| pooled.instance.at());
+        let at = at.or(frozen.as_ref().map(|frozen| frozen.at)).unwrap_or(0);
         let call_records = shared.call_records.range(at + 1..);
         Target {
             applied: shared.applied,
             base: shared.base.clone(),
-            frozen_at: shared.frozen.as_ref().map_or(0, |it| it.at),
+            frozen_at: shared.frozen.as_ref().map_or(0, |frozen| frozen.at),
             query_instance,
             frozen,
             call_records: call_records
@@ -301,12 +301,12 @@ impl Published {
 
     /// Returns the target for a fork that no query has touched, with all call records since the base.
     pub(super) fn target_for_fork(&self) -> Target {
-        let waited = self.0.1.wait_while(self.shared(), |it| it.is_freezing);
+        let waited = self.0.1.wait_while(self.shared(), |shared| shared.is_freezing);
         let shared = waited.unwrap_or_else(PoisonError::into_inner);
         Target {
             applied: shared.applied,
             base: shared.base.clone(),
-            frozen_at: shared.frozen.as_ref().map_or(0, |it| it.at),
+            frozen_at: shared.frozen.as_ref().map_or(0, |frozen| frozen.at),
             query_instance: None,
             frozen: shared.frozen.clone(),
             call_records: shared.call_records.clone(),
@@ -318,7 +318,7 @@ impl Published {
     pub(super) fn query_instance_at(&self, index: Index) -> Option<QueryInstance> {
         self.shared()
             .query_instances
-            .pop_if(|it| it.instance.at() >= index)
+            .pop_if(|pooled| pooled.instance.at() >= index)
     }
 
     pub(super) fn give_back(&self, query_instance: QueryInstance) {

@@ -13,10 +13,10 @@ use super::stop::Stop;
 pub(super) fn sleep(replicated: &mut Replicated, guest: &mut Guest, snapshots: &Snapshots) -> bool {
     let large = replicated
         .events_mut()
-        .filter(|it| it.bytes() > UNSHELVED_BYTES);
+        .filter(|events| events.bytes() > UNSHELVED_BYTES);
     let is_saved = large
         .as_ref()
-        .is_none_or(|it| it.are_saved_at(snapshots.index()));
+        .is_none_or(|events| events.are_saved_at(snapshots.index()));
     let sleeps = is_saved && guest.sleep(snapshots.backlog());
     if let Some(events) = large.filter(|_| sleeps) {
         events.shelve();
@@ -30,7 +30,7 @@ pub(super) fn unshelve(
     replicated: &mut Replicated,
     snapshots: &Snapshots,
 ) -> Result<(), Stop> {
-    let events = replicated.events_mut().filter(|it| it.are_shelved());
+    let events = replicated.events_mut().filter(|events| events.are_shelved());
     if let (Some(events), Some(snapshot)) = (events, snapshots.newest()) {
         let (_, (_, host_state)) = read_header(context, group, snapshot)?;
         events.unshelve(std::mem::take(host_state.unwrap_or_default().events_mut()));

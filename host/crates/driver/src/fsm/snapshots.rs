@@ -75,19 +75,19 @@ impl Snapshots {
 
     /// Returns the last index of the newest snapshot, or 0 if there is none.
     pub(super) fn index(&self) -> Index {
-        self.newest().map_or(0, |it| it.last.index)
+        self.newest().map_or(0, |snapshot| snapshot.last.index)
     }
 
     /// Returns the size of the linked table files, in whichever of the last two snapshots has more.
     pub(super) fn linked_bytes(&self) -> u64 {
-        let both = [self.newest().map(|it| (it.last, it.digest)), self.previous];
+        let both = [self.newest().map(|snapshot| (snapshot.last, snapshot.digest)), self.previous];
         let linked = both.into_iter().flatten().filter_map(|(last, digest)| {
             let file = self
                 .context
                 .snapshots
                 .open(self.group, last, &digest)
                 .ok()?;
-            Some(file.files().iter().map(|it| it.bytes).sum())
+            Some(file.files().iter().map(|file| file.bytes).sum())
         });
         linked.max().unwrap_or(0)
     }
@@ -157,7 +157,7 @@ impl Snapshots {
 
     /// Replaces a lost snapshot file with another replica's file for the same entry.
     pub(super) fn replace_file(&mut self, snapshot: SnapshotRef) {
-        if let Some(own) = self.newest.as_mut().filter(|it| it.last == snapshot.last) {
+        if let Some(own) = self.newest.as_mut().filter(|newest| newest.last == snapshot.last) {
             *own = snapshot;
         }
     }
@@ -194,7 +194,7 @@ impl Snapshots {
     ) {
         self.heads.extend(header.head_with_image());
         let previous = self.newest.replace(snapshot.clone());
-        self.previous = previous.map(|it| (it.last, it.digest));
+        self.previous = previous.map(|snapshot| (snapshot.last, snapshot.digest));
         outbox.progress(Progress::Checkpointed(snapshot));
     }
 
@@ -250,7 +250,7 @@ impl Snapshots {
     fn finish(&mut self, saved: Saved, guest: &mut Guest, outbox: &mut Outbox) {
         let answer = answer(saved.snapshot.last, saved.lacks_state);
         self.hold_answers(outbox);
-        let waiters = self.unsaved.pop_front().map(|it| it.waiters);
+        let waiters = self.unsaved.pop_front().map(|save| save.waiters);
         outbox.answer_all(waiters.unwrap_or_default(), &answer);
         guest.rebase(Base::of(&saved.header, &saved.snapshot));
         self.accept(&saved.header, saved.snapshot, outbox);
@@ -284,7 +284,7 @@ impl Snapshots {
     /// Sends `answer` to the requests that wait for a snapshot, instead of their held answers.
     pub(super) fn release_answers(&mut self, answer: &Answer, outbox: &mut Outbox) {
         self.hold_answers(outbox);
-        let waiters = self.unsaved.iter_mut().flat_map(|it| it.waiters.drain(..));
+        let waiters = self.unsaved.iter_mut().flat_map(|save| save.waiters.drain(..));
         outbox.answer_all(waiters, answer);
     }
 }

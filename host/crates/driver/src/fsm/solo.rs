@@ -71,7 +71,7 @@ impl Solo {
         snapshot: Option<SnapshotRef>,
     ) -> Result<Self, SoloError> {
         let log = Arc::new(Given::default());
-        let last = snapshot.as_ref().map_or(LogId::default(), |it| it.last);
+        let last = snapshot.as_ref().map_or(LogId::default(), |snapshot| snapshot.last);
         let context = WorkerContext {
             log: Arc::clone(&log) as _,
             snapshots,
@@ -213,7 +213,7 @@ impl Solo {
         self.step()?;
         self.applier.guest_mut().forget_call_records();
         let (mut given, after) = (self.log.entries(), self.applier.guest().rebuilds_after());
-        let unneeded = given.partition_point(|it| it.index <= after);
+        let unneeded = given.partition_point(|entry| entry.index <= after);
         given.drain(..unneeded);
         Ok(())
     }

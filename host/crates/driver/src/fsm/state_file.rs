@@ -175,11 +175,11 @@ pub(super) fn write_sessions(
 ) -> Result<(), Stop> {
     let mut buffer = Vec::with_capacity(CHUNK_BYTES);
     let keys = sessions.keys.iter().map(postcard::to_stdvec);
-    let label = label.iter().map(|it| Ok(it.encode()));
+    let label = label.iter().map(|label| Ok(label.encode()));
     let mark = sessions.mark.iter().map(|mark| Ok(encode_mark(mark)));
-    let records = sessions.records().map(|it| postcard::to_stdvec(&it));
+    let records = sessions.records().map(|record| postcard::to_stdvec(&record));
     let host_state = host_state.into_iter().flat_map(|host_state| {
-        let records = host_state.records().map(|it| postcard::to_stdvec(&it));
+        let records = host_state.records().map(|record| postcard::to_stdvec(&record));
         std::iter::once(Ok(Vec::new())).chain(records)
     });
     let mut records = label
@@ -306,7 +306,7 @@ pub fn stranded_timers(
 ) -> Result<BTreeMap<String, u64>, String> {
     let host_state = read_host_state(reader)?;
     let mut counts = BTreeMap::new();
-    for command in host_state.iter().flat_map(|it| it.stranded(schema)) {
+    for command in host_state.iter().flat_map(|state| state.stranded(schema)) {
         let method = String::from_utf8_lossy(method_of(command));
         *counts.entry(method.into_owned()).or_default() += 1;
     }
@@ -332,12 +332,12 @@ pub fn stranded_answers(
 /// # Errors
 /// Fails if the file cannot be read.
 pub fn read_links(reader: &mut dyn SnapshotReader) -> Result<Option<LinkView>, String> {
-    Ok(read_host_state(reader)?.and_then(|it| it.link_view(0)))
+    Ok(read_host_state(reader)?.and_then(|state| state.link_view(0)))
 }
 
 fn read_host_state(reader: &mut dyn SnapshotReader) -> Result<Option<HostState>, String> {
-    let read = read_sessions(reader).map_err(|it| it.to_string())?;
-    Ok(read.map_err(|it| it.to_string())?.1)
+    let read = read_sessions(reader).map_err(|error| error.to_string())?;
+    Ok(read.map_err(|error| error.to_string())?.1)
 }
 
 type Take<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;

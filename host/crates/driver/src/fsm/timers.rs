@@ -150,7 +150,7 @@ impl Timers {
     /// Returns true if a timer is dormant for a reason other than a full queue, which is temporary.
     pub(super) fn is_broken(&self, command: &[u8]) -> bool {
         let place = self.by_command.get(command);
-        place.is_some_and(|it| self.pending.get(it).is_none_or(|it| it != command))
+        place.is_some_and(|place| self.pending.get(place).is_none_or(|pending| pending != command))
             && !self.blocked.contains_key(command)
     }
 
@@ -303,7 +303,7 @@ impl Timers {
 
     /// Makes the timers that wait for this link due again. Other dormant ones would only fail once more, or stop the host.
     pub(super) fn unblock(&mut self, link: &str) {
-        let its: Vec<_> = self.blocked.extract_if(.., |_, it| it == link).collect();
+        let its: Vec<_> = self.blocked.extract_if(.., |_, awaited| awaited == link).collect();
         for (command, _) in its {
             if let Some(&place) = self.by_command.get(&command) {
                 self.insert(&command, place, false);
@@ -320,7 +320,7 @@ impl Timers {
                 .map(|(command, place)| (*place, command.clone()))
                 .collect();
         }
-        self.answers.values_mut().for_each(|it| it.dormant = 0);
+        self.answers.values_mut().for_each(|pending| pending.dormant = 0);
         self.blocked.clear();
         self.log.failed = 0;
         self.log.failures.clear();
@@ -376,7 +376,7 @@ impl<'a> Draft<'a> {
 
     /// Notes the effects of these commands.
     pub(super) fn take(&mut self, commands: &[Returned]) {
-        for effect in commands.iter().flat_map(|it| &it.effects) {
+        for effect in commands.iter().flat_map(|result| &result.effects) {
             match effect {
                 Effect::Set { command, .. } => self.put(command, true),
                 Effect::Cancel { command } => self.put(command, false),
@@ -387,7 +387,7 @@ impl<'a> Draft<'a> {
 
     /// Returns the first command that grows the timers beyond their limit, and the resulting size.
     pub(super) fn first_beyond(&self, commands: &[Returned]) -> Option<(usize, u64)> {
-        let effects = commands.iter().flat_map(|it| &it.effects);
+        let effects = commands.iter().flat_map(|result| &result.effects);
         let most = effects.map(|effect| match effect {
             Effect::Set { command, .. } => size(command),
             _ => 0,

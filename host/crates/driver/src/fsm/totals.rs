@@ -88,10 +88,10 @@ impl LastCommands {
                 continue;
             };
             self.at_limit <<= 1;
-            let hit = explained.get(&ordinal).and_then(|it| it.limit.as_ref());
+            let hit = explained.get(&ordinal).and_then(|explanation| explanation.limit.as_ref());
             if hit.is_some() || *outcome == Outcome::Failed(FailureClass::Stack) {
                 let mut names = Limits::default().by_name().map(|(name, _)| name);
-                self.limit = hit.and_then(|hit| names.find(|it| *it == hit.name));
+                self.limit = hit.and_then(|hit| names.find(|name| *name == hit.name));
                 self.at_limit |= 1;
             }
         }

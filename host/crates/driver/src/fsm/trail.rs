@@ -56,7 +56,7 @@ impl Trail {
     /// Returns all heads in ascending order.
     pub(super) fn all(&self) -> Vec<ChainHead> {
         let mut all: Vec<_> = self.heads().chain(self.points.iter().copied()).collect();
-        all.sort_by_key(|it| it.index);
+        all.sort_by_key(|head| head.index);
         all
     }
 
@@ -64,7 +64,7 @@ impl Trail {
         let is_full = self.dense.len() == DENSE;
         let old = self.dense.pop_front_if(|_| is_full);
         self.sparse
-            .extend(old.filter(|it| it.index.is_multiple_of(CHAIN_INTERVAL)));
+            .extend(old.filter(|head| head.index.is_multiple_of(CHAIN_INTERVAL)));
         if self.sparse.len() > CHAIN_KEPT {
             self.sparse.pop_front();
         }
@@ -76,8 +76,8 @@ impl Trail {
     }
 
     pub(super) fn head_at(&self, index: Index) -> Option<Digest> {
-        let point = self.points.iter().copied().find(|it| it.index == index);
-        let near = point.or_else(|| self.heads().rfind(|it| it.index <= index))?;
+        let point = self.points.iter().copied().find(|head| head.index == index);
+        let near = point.or_else(|| self.heads().rfind(|head| head.index <= index))?;
         (near.index == index).then_some(near.head)
     }
 }

@@ -111,7 +111,7 @@ impl Upload {
         is_imaged: bool,
         rows: Option<&Rows>,
     ) -> Result<Option<Arc<dyn Image>>, StepError> {
-        let Some(summary) = self.header.image.as_ref().filter(|it| !it.has_state) else {
+        let Some(summary) = self.header.image.as_ref().filter(|image| !image.has_state) else {
             return Ok(None);
         };
         let plugin = self.header.spec.plugin;
@@ -127,7 +127,7 @@ impl Upload {
             (&summary.outline, rows.cloned()),
             self.reader.as_mut(),
         );
-        loaded.map_err(|it| missing(self.digest, it))?.map(Some)
+        loaded.map_err(|error| missing(self.digest, error))?.map(Some)
     }
 
     /// Copies the portable snapshot, which must not exceed `limit` bytes.

@@ -161,7 +161,7 @@ pub(super) struct CallRecord {
 impl CallRecord {
     /// Returns the ordinals of each kept call. `is_single` is true if the guest takes one command per call.
     pub(super) fn calls(&self, commands: usize, is_single: bool) -> Vec<Vec<usize>> {
-        let kept = (0..commands).filter(|it| self.left_out.binary_search(it).is_err());
+        let kept = (0..commands).filter(|ordinal| self.left_out.binary_search(ordinal).is_err());
         let kept: Vec<_> = kept.collect();
         let are_together = !is_single && !self.one_by_one;
         let calls =
@@ -188,7 +188,7 @@ impl Call {
                 true => batch.frame().clone(),
                 false => batch.frame_of(ordinals).into(),
             },
-            origin: Origin::of_clients(stream, ordinals.iter().map(|it| batch.caller(*it))),
+            origin: Origin::of_clients(stream, ordinals.iter().map(|ordinal| batch.caller(*ordinal))),
             draws: None,
         }
     }

@@ -81,7 +81,7 @@ impl Worker {
     /// Resumes a quarantine from before a restart, unless the floor's snapshot ends it.
     pub fn resume_quarantine(&mut self, quarantine: Quarantine) {
         let snapshot = self.arrived.as_ref();
-        if snapshot.is_none_or(|it| it.last.index <= quarantine.through) {
+        if snapshot.is_none_or(|snapshot| snapshot.last.index <= quarantine.through) {
             self.enter(quarantine);
         }
     }
@@ -108,7 +108,7 @@ impl Worker {
 
     /// Records a task for the next `run`.
     pub fn push(&mut self, task: Task) {
-        let quarantined = self.quarantine.map(|it| it.to_string());
+        let quarantined = self.quarantine.map(|quarantine| quarantine.to_string());
         let halted = match &self.waiting {
             Some(Wait::Halted(reason)) => Some(reason.as_str()),
             _ => quarantined.as_deref(),
@@ -116,7 +116,7 @@ impl Worker {
         match (task, halted) {
             (Task::Apply { through }, _) => {
                 self.applier.commit_through(through);
-                self.waiting.take_if(|it| matches!(it, Wait::Snapshot(..)));
+                self.waiting.take_if(|wait| matches!(wait, Wait::Snapshot(..)));
             }
             (Task::Install { snapshot }, _) => self.arrived = Some(snapshot),
             (Task::Rule(ruling), _) => self.rule(ruling),
@@ -144,7 +144,7 @@ impl Worker {
             (Task::Retry, None) => self.waiting = None,
             (Task::Retry, Some(_)) => {}
             (Task::PluginArrived { plugin }, _) => {
-                self.waiting.take_if(|it| *it == Wait::Plugin(plugin));
+                self.waiting.take_if(|wait| *wait == Wait::Plugin(plugin));
             }
             (Task::Expect { waiters, .. }, Some(_)) => self.outbox.unknown(waiters, UnknownReason::Halted),
             (Task::Read { waiter, .. }, Some(reason)) => {
@@ -163,7 +163,7 @@ impl Worker {
 
     /// Applies at most `budget` entries. Returns the reports, and whether more work is ready.
     pub fn run(&mut self, budget: usize) -> (Vec<Report>, bool) {
-        let place = |it: &Applier| (it.applied(), it.snapshots().unsaved());
+        let place = |applier: &Applier| (applier.applied(), applier.snapshots().unsaved());
         let before = place(&self.applier);
         let advanced = self.advance(budget.max(1));
         let is_free = self.quarantine.is_none();
@@ -326,7 +326,7 @@ impl Worker {
         let (last, base) = (snapshot.last.index, self.applier.guest().base());
         if last > self.applier.applied() {
             self.applier.install(snapshot, &mut self.outbox)
-        } else if base.is_some_and(|it| it.from < last) && self.quarantine.is_none() {
+        } else if base.is_some_and(|base| base.from < last) && self.quarantine.is_none() {
             // The local file for that checkpoint was never finished, and the earlier log is now compacted.
             self.applier.catch_up_from(Some(snapshot), &mut self.outbox)
         } else {

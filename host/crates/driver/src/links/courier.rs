@@ -85,7 +85,7 @@ impl OutboxRelay {
         for link in routes
             .outgoing
             .keys()
-            .chain(links.all_outgoing().map(|it| it.0))
+            .chain(links.all_outgoing().map(|entry| entry.0))
         {
             if !self.lanes.contains_key(link) {
                 self.lanes.insert(link.clone(), Lane::default());
@@ -100,7 +100,7 @@ impl OutboxRelay {
             let is_wanted = routes
                 .incoming
                 .get(&sender.fsm)
-                .is_some_and(|it| it.contains(&sender.link));
+                .is_some_and(|names| names.contains(&sender.link));
             // A recovery may have lost the route of a held end, whose outcomes an exact resumption needs.
             !is_wanted && !end.is_held && (1..=routes.generation).contains(&end.generation)
         });

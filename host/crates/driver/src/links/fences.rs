@@ -27,7 +27,7 @@ impl Fences {
             self.0.insert_mut(end, generation);
         }
         if self.0.size() > MAX_FENCES
-            && let Some((lowest, _)) = self.0.iter().min_by_key(|it| it.1)
+            && let Some((lowest, _)) = self.0.iter().min_by_key(|fence| fence.1)
         {
             self.0 = self.0.remove(lowest);
         }
@@ -48,8 +48,8 @@ mod tests {
 
     #[test]
     fn the_oldest_fence_makes_room() {
-        let (mut fences, end) = (Fences::default(), |it: u64| End::Outgoing(it.to_string()));
-        (5..=MAX_FENCES as u64 + 5).for_each(|it| fences.raise(end(it), it));
+        let (mut fences, end) = (Fences::default(), |number: u64| End::Outgoing(number.to_string()));
+        (5..=MAX_FENCES as u64 + 5).for_each(|number| fences.raise(end(number), number));
         assert!(fences.admits(&end(5), 5) && !fences.admits(&end(6), 6));
     }
 }

@@ -126,7 +126,7 @@ fn entries() -> Vec<LinkEntry> {
 
 /// The byte before each stands for the version of what contains it.
 fn check_all<T: std::fmt::Debug + Serialize + DeserializeOwned>(file: &str, values: Vec<T>) {
-    let encode = |it: &T| postcard::to_stdvec(&(1u8, it)).unwrap();
+    let encode = |value: &T| postcard::to_stdvec(&(1u8, value)).unwrap();
     check_variants(file, values, encode, |bytes| {
         postcard::from_bytes(&bytes[1..])
     });
@@ -271,7 +271,7 @@ fn records_that_no_node_writes_are_not_sound() {
         vec![LinkRecord::Kept(sender(), 0, Outcome::Done); DELIVERY_WINDOW],
     ] {
         let mut forged = links.clone();
-        records.into_iter().for_each(|it| forged.restore(it));
+        records.into_iter().for_each(|record| forged.restore(record));
         assert!(!forged.is_sound());
     }
 }

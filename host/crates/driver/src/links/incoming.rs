@@ -64,10 +64,10 @@ impl Incoming {
     ///
     /// That is `acknowledged <= settled <= applied <= sent`, for the same messages at both ends.
     pub fn continues(&self, window: &Span) -> bool {
-        self.skipped.is_none_or(|it| window.first <= it)
+        self.skipped.is_none_or(|skipped| window.first <= skipped)
             && self
                 .common(window)
-                .is_some_and(|it| it.end == self.kept.len())
+                .is_some_and(|common| common.end == self.kept.len())
     }
 
     /// Returns the range of retained outcomes that match a prefix of `span`, or `None` if its start is unknown.
@@ -94,7 +94,7 @@ impl Incoming {
                 .then_some((new, is_exact))
                 .ok_or(Rejection);
         }
-        let is_exact = old.is_some_and(|it| it.continues(&accept.span));
+        let is_exact = old.is_some_and(|old| old.continues(&accept.span));
         if !is_exact && !accept.is_forced {
             return Err(Rejection);
         }
@@ -107,7 +107,7 @@ impl Incoming {
             before: accept.span.before,
             was_exact: is_exact,
             skipped: None,
-            bytes: kept.iter().map(|it| size(&it.1)).sum(),
+            bytes: kept.iter().map(|entry| size(&entry.1)).sum(),
             kept,
         };
         Ok((new, is_exact))
@@ -134,7 +134,7 @@ impl Incoming {
         let unsettled = self.applied().saturating_sub(header.acknowledged);
         let window = if is_short { 1 } else { DELIVERY_WINDOW as u64 };
         Ok(Admission {
-            repeated: self.kept.range(common).map(|it| (*it.1).clone()).collect(),
+            repeated: self.kept.range(common).map(|entry| (*entry.1).clone()).collect(),
             room: window.saturating_sub(unsettled) as usize,
         })
     }
@@ -167,7 +167,7 @@ impl Incoming {
     }
 
     pub(super) fn kept(&self) -> impl ExactSizeIterator<Item = (u64, &Outcome)> {
-        self.kept.iter().map(|(digest, it)| (*digest, &**it))
+        self.kept.iter().map(|(digest, outcome)| (*digest, &**outcome))
     }
 }
 

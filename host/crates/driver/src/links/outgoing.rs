@@ -58,12 +58,12 @@ pub struct Queued {
 impl Queued {
     /// Returns the link's running digest after this message.
     pub fn digest(&self) -> u64 {
-        let callback = self.callback.as_ref().map_or(&[][..], |it| &it.command);
+        let callback = self.callback.as_ref().map_or(&[][..], |callback| &callback.command);
         mixed(self.before, &[&self.id.0, &self.command, callback])
     }
 
     fn size(&self) -> u64 {
-        let callback = self.callback.as_ref().map_or(0, |it| it.command.len());
+        let callback = self.callback.as_ref().map_or(0, |callback| callback.command.len());
         MESSAGE_OVERHEAD + (self.command.len() + callback) as u64
     }
 }
@@ -177,7 +177,7 @@ impl Outgoing {
 
     /// The unsettled messages from a number on, each with its number.
     pub fn messages(&self, from: u64) -> impl Iterator<Item = (u64, &Arc<Queued>)> {
-        self.queue.range(from..).map(|(number, it)| (*number, it))
+        self.queue.range(from..).map(|(number, message)| (*number, message))
     }
 
     pub(super) fn message(&self, number: u64) -> Option<&Arc<Queued>> {
@@ -190,7 +190,7 @@ impl Outgoing {
     }
 
     pub(super) fn span(&self, first: u64, most: usize) -> Span {
-        let digests = self.messages(first).map(|(_, it)| it.before);
+        let digests = self.messages(first).map(|(_, message)| message.before);
         let mut digests = digests.chain([self.digest]);
         Span {
             first,
@@ -235,7 +235,7 @@ impl Outgoing {
     }
 
     pub(super) fn insert(&mut self, number: u64, message: Queued) {
-        self.bytes -= self.message(number).map_or(0, |it| it.size());
+        self.bytes -= self.message(number).map_or(0, |old| old.size());
         self.bytes += message.size();
         self.queue.insert_mut(number, Arc::new(message));
     }
@@ -307,7 +307,7 @@ impl Outgoing {
         let numbers: Vec<_> = self.queue.keys().copied().collect();
         let numbers = numbers.into_iter();
         numbers
-            .filter_map(|it| self.settle(link, it, &answer))
+            .filter_map(|number| self.settle(link, number, &answer))
             .collect()
     }
 
@@ -389,13 +389,13 @@ impl Outgoing {
 
     /// Returns true if the queue's invariants hold. An uploaded file may violate them.
     pub(super) fn is_sound(&self) -> bool {
-        let is_below = self.queue.last().is_none_or(|(it, _)| *it < self.sent);
-        let is_small = |it: &Queued| it.command.len() <= coracle_contract::MAX_MESSAGE_BYTES;
+        let is_below = self.queue.last().is_none_or(|(last, _)| *last < self.sent);
+        let is_small = |message: &Queued| message.command.len() <= coracle_contract::MAX_MESSAGE_BYTES;
         is_below
             && self.policy.doubtful.len() <= MAX_DOUBTFUL
             && self.sent < u64::MAX / 2
             && self.last_reason.chars().count() <= REASON_CHARS
             && (self.is_hook || self.sent - self.settled() == self.backlog() as u64)
-            && self.queue.values().all(|it| is_small(it))
+            && self.queue.values().all(|message| is_small(message))
     }
 }

@@ -45,7 +45,7 @@ impl LinkRequest {
             Self::Accept(accept) => Body::Link(LinkEntry::Accept(accept)),
             Self::Delivery { header, commands } => Body::Commands(Batch::of_messages(
                 header,
-                commands.iter().map(|it| &it[..]),
+                commands.iter().map(|command| &command[..]),
             )?),
             Self::Acknowledge {
                 sender,

@@ -67,7 +67,7 @@ impl LinkView {
     /// Freed space does not wake a timer that a rewind has moved. Existing logs must replay that way, so a retry
     /// compensates. A retry of any link revives all dormant timers.
     pub fn entry_after_rewind(&self) -> Option<LinkEntry> {
-        let (link, _) = self.links.all_outgoing().find(|it| it.1.is_full)?;
+        let (link, _) = self.links.all_outgoing().find(|entry| entry.1.is_full)?;
         Some(LinkEntry::Retry { link: link.clone() })
     }
 }
@@ -130,9 +130,9 @@ impl Links {
 
     /// Returns the highest generation of any link, including removed links.
     pub fn highest_generation(&self) -> u64 {
-        let outgoing = self.outgoing.values().map(|it| it.generation);
-        let incoming = self.incoming.values().map(|it| it.generation);
-        let fenced = self.fences.all().map(|it| *it.1);
+        let outgoing = self.outgoing.values().map(|queue| queue.generation);
+        let incoming = self.incoming.values().map(|end| end.generation);
+        let fenced = self.fences.all().map(|fence| *fence.1);
         outgoing.chain(incoming).chain(fenced).max().unwrap_or(0)
     }
 
@@ -182,14 +182,14 @@ impl Links {
     /// Records the next entry's term. A new term marks the hooks' windows as in doubt.
     pub(crate) fn enter_term(&mut self, term: Term) {
         if std::mem::replace(&mut self.term, term) != term {
-            self.change_outgoing(|_, it| it.doubt_window());
+            self.change_outgoing(|_, queue| queue.doubt_window());
         }
     }
 
     /// Queues a message, and returns its link's running digest. The link must exist.
     pub(crate) fn send(&mut self, entry: &Environment, message: &Message) -> u64 {
         let name = str::from_utf8(&message.link).ok();
-        let queue = name.and_then(|it| self.outgoing.get_mut(it));
+        let queue = name.and_then(|name| self.outgoing.get_mut(name));
         queue
             .expect("invariant: a call that names no link has failed")
             .push(entry, message)
@@ -204,9 +204,9 @@ impl Links {
 
     /// Returns true, once, if `link` has drained enough for its waiters to retry.
     pub(crate) fn release(&mut self, link: &str) -> bool {
-        let has_room = |it: &&mut Outgoing| it.bytes() <= it.queue_bytes / 4 * 3;
+        let has_room = |queue: &&mut Outgoing| queue.bytes() <= queue.queue_bytes / 4 * 3;
         let queue = self.outgoing.get_mut(link).filter(has_room);
-        queue.is_some_and(|it| std::mem::take(&mut it.is_full))
+        queue.is_some_and(|queue| std::mem::take(&mut queue.is_full))
     }
 
     /// Decides which messages of a delivery the machine gets.
@@ -267,7 +267,7 @@ impl Links {
                 if let Some(end) = self
                     .incoming
                     .get_mut(sender)
-                    .filter(|it| it.takes(*generation))
+                    .filter(|end| end.takes(*generation))
                 {
                     end.acknowledge(*below);
                 }
@@ -279,7 +279,7 @@ impl Links {
             } => {
                 if let Some(queue) = self
                     .queue_of(link, *generation)
-                    .filter(|it| it.settled() <= *first)
+                    .filter(|queue| queue.settled() <= *first)
                 {
                     queue.hold(position.index, HoldReason::Rejected);
                 }
@@ -298,7 +298,7 @@ impl Links {
             LinkEntry::End { sender, generation } => {
                 if self
                     .incoming(sender)
-                    .is_some_and(|it| it.generation == *generation)
+                    .is_some_and(|end| end.generation == *generation)
                 {
                     self.incoming.remove_mut(sender);
                     self.fences
@@ -338,7 +338,7 @@ impl Links {
     fn queue_of(&mut self, link: &str, generation: u64) -> Option<&mut Outgoing> {
         self.outgoing
             .get_mut(link)
-            .filter(|it| it.generation == generation)
+            .filter(|queue| queue.generation == generation)
     }
 
     fn open(&mut self, link: &str, route: &Route, index: Index) -> Vec<Settlement> {
@@ -359,7 +359,7 @@ impl Links {
     }
 
     fn close_if_empty(&mut self, link: &str, generation: u64) -> Outcome {
-        let stays = |it: &Outgoing| it.backlog() > 0 || it.generation > generation;
+        let stays = |queue: &Outgoing| queue.backlog() > 0 || queue.generation > generation;
         if self.outgoing(link).is_some_and(stays) {
             return Outcome::Refused(Vec::new());
         }
@@ -391,12 +391,12 @@ impl Links {
         let mut answers = Vec::new();
         if let Some(queue) = self
             .queue_of(link, generation)
-            .filter(|it| it.state == LinkState::Open)
+            .filter(|queue| queue.state == LinkState::Open)
         {
             for receipt in receipts {
                 let is_its = queue
                     .message(receipt.number)
-                    .is_some_and(|it| it.digest() == receipt.digest);
+                    .is_some_and(|message| message.digest() == receipt.digest);
                 // Messages to an fsm settle in order. A hook may answer in any order.
                 if is_its && (queue.is_hook || receipt.number == queue.settled()) {
                     answers.extend(queue.settle(link, receipt.number, &receipt.answer));
@@ -411,9 +411,9 @@ impl Links {
     /// Links that exist only in `live` are kept as empty held links, so that they are not recreated automatically.
     pub(crate) fn replace(&mut self, position: LogId, live: &Self) {
         let share = self.max_restored_queue_bytes();
-        self.change_outgoing(|link, it| {
-            let granted = live.outgoing(link).map(|it| it.queue_bytes);
-            it.queue_bytes = granted.unwrap_or(it.queue_bytes.min(share));
+        self.change_outgoing(|link, queue| {
+            let granted = live.outgoing(link).map(|live_queue| live_queue.queue_bytes);
+            queue.queue_bytes = granted.unwrap_or(queue.queue_bytes.min(share));
         });
         for (link, it) in live.all_outgoing() {
             if self.outgoing(link).is_none() {
@@ -457,11 +457,11 @@ impl Links {
             self.fences
                 .raise(End::Outgoing(link.clone()), it.generation);
         }
-        self.change_outgoing(|_, it| it.hold(index, HoldReason::Restored));
+        self.change_outgoing(|_, queue| queue.hold(index, HoldReason::Restored));
         for sender in self.incoming.clone().keys() {
             if let Some(end) = self.incoming.get_mut(sender) {
                 end.is_held = true;
-                end.generation = live.incoming(sender).map_or(0, |it| it.generation);
+                end.generation = live.incoming(sender).map_or(0, |live_end| live_end.generation);
             }
         }
     }
@@ -476,15 +476,15 @@ impl Links {
 
     /// Returns true if the links' invariants hold. Held links need no route, so twice the route limits are allowed.
     pub(crate) fn is_sound(&self) -> bool {
-        let is_named = |it: &Sender| is_link_name(&it.fsm) && is_link_name(&it.link);
+        let is_named = |sender: &Sender| is_link_name(&sender.fsm) && is_link_name(&sender.link);
         self.outgoing.size() <= 2 * MAX_OUTGOING_LINKS
             && self.incoming.size() <= 2 * MAX_INCOMING_LINKS
             && self
                 .all_outgoing()
-                .all(|(link, it)| is_link_name(link) && it.is_sound())
+                .all(|(link, queue)| is_link_name(link) && queue.is_sound())
             && self
                 .all_incoming()
-                .all(|(sender, it)| is_named(sender) && it.kept().len() <= DELIVERY_WINDOW)
+                .all(|(sender, end)| is_named(sender) && end.kept().len() <= DELIVERY_WINDOW)
     }
 
     /// Returns the records that represent the links in a snapshot.
@@ -492,7 +492,7 @@ impl Links {
         let outgoing = self.all_outgoing().flat_map(|(link, queue)| {
             let messages = queue.messages(0);
             let messages = messages
-                .map(|(number, it)| LinkRecord::Message(link.clone(), number, (**it).clone()));
+                .map(|(number, message)| LinkRecord::Message(link.clone(), number, (**message).clone()));
             let policy = (!queue.policy.is_default())
                 .then(|| LinkRecord::Policy(link.clone(), queue.policy.clone()));
             std::iter::once(LinkRecord::Outgoing(link.clone(), queue.clone()))
@@ -502,14 +502,14 @@ impl Links {
         let incoming = self.all_incoming().flat_map(|(sender, end)| {
             let kept = end
                 .kept()
-                .map(|(digest, it)| LinkRecord::Kept(sender.clone(), digest, it.clone()));
+                .map(|(digest, outcome)| LinkRecord::Kept(sender.clone(), digest, outcome.clone()));
             std::iter::once(LinkRecord::Incoming(sender.clone(), end.clone())).chain(kept)
         });
         let head = LinkRecord::Head { term: self.term };
         let fences = self
             .fences
             .all()
-            .map(|(end, it)| LinkRecord::Fence(end.clone(), *it));
+            .map(|(end, generation)| LinkRecord::Fence(end.clone(), *generation));
         std::iter::once(head)
             .chain(outgoing)
             .chain(incoming)

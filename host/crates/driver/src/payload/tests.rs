@@ -16,7 +16,7 @@ fn spec() -> MachineSpec {
     MachineSpec {
         plugin: Digest([7; 32]),
         config: vec![("a".into(), "b".into())],
-        // The default of the time in which the golden file was written.
+        // The default at the time when the golden file was written.
         limits: Limits {
             state_fuel_per_mib: 200_000_000,
             ..Limits::default()
@@ -33,7 +33,7 @@ fn decoded_group(payload: &Bytes) -> Batch {
     }
 }
 
-/// Writes a payload as it was read.
+/// Encodes a decoded payload again.
 fn encode(payload: &Payload) -> Vec<u8> {
     encode_host(payload.time, payload.seed, &payload.body).into()
 }

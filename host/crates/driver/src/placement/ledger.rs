@@ -57,7 +57,7 @@ impl Ledger {
         }
         let groups = weights.keys().chain(self.weights.keys()).copied();
         let changed =
-            BTreeSet::from_iter(groups.filter(|it| weights.get(it) != self.weights.get(it)));
+            BTreeSet::from_iter(groups.filter(|group| weights.get(group) != self.weights.get(group)));
         changed.iter().for_each(|group| self.count(*group, false));
         self.weights = weights;
         changed.iter().for_each(|group| self.count(*group, true));

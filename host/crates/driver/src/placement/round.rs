@@ -145,8 +145,8 @@ impl<'a> Round<'a> {
             return;
         };
         // Prefer to keep the departing voter, which needs no state transfer.
-        let mut kept = voters.iter().copied().filter(|it| !set.nodes.contains(it));
-        let step = match kept.find(|it| self.first_to_go(&[*it]).is_none()) {
+        let mut kept = voters.iter().copied().filter(|voter| !set.nodes.contains(voter));
+        let step = match kept.find(|voter| self.first_to_go(&[*voter]).is_none()) {
             Some(to) => Some(Move {
                 from: Some(node),
                 to: Some(to),
@@ -164,13 +164,13 @@ impl<'a> Round<'a> {
     fn surplus(&self, group: GroupId) -> Option<Move> {
         let (fsm, ReplicaSet { count, nodes, .. }) = self.fsm(group);
         let voters = fsm.present().voters;
-        let only_grows = !voters.is_empty() && voters.iter().all(|it| nodes.contains(it));
+        let only_grows = !voters.is_empty() && voters.iter().all(|voter| nodes.contains(voter));
         if !only_grows || nodes.len() <= usize::from(*count) {
             return None;
         }
         let crowd = |node: &NodeId| self.sites.crowd(*node, nodes);
         let most = nodes.iter().map(crowd).max()?;
-        let from = fsm.coming().into_iter().find(|it| crowd(it) == most)?;
+        let from = fsm.coming().into_iter().find(|node| crowd(node) == most)?;
         Some(Move {
             from: Some(from),
             to: None,
@@ -191,8 +191,8 @@ impl<'a> Round<'a> {
             return None;
         }
         let mut sound = fsm.present().voters;
-        sound.retain(|it| self.sites.get(*it).is_up && !self.observations.is_stuck(group, *it));
-        let to = match sound.iter().find(|it| self.first_to_go(&[**it]).is_none()) {
+        sound.retain(|node| self.sites.get(*node).is_up && !self.observations.is_stuck(group, *node));
+        let to = match sound.iter().find(|node| self.first_to_go(&[**node]).is_none()) {
             Some(kept) => *kept,
             None if sound.is_empty() || !self.has_majority(&voters) => return None,
             None => self.target(Some(group), &voters, &[], MoveReason::Down)?,
@@ -232,10 +232,10 @@ impl<'a> Round<'a> {
             return None;
         }
         let voters = fsm.present().voters;
-        let adds_zone = |it: &NodeId| !nodes.contains(it) && self.sites.adds_zone(*it, nodes);
-        let can_stay = |it: &NodeId| self.are_up(&[*it]) && self.first_to_go(&[*it]).is_none();
+        let adds_zone = |node: &NodeId| !nodes.contains(node) && self.sites.adds_zone(*node, nodes);
+        let can_stay = |node: &NodeId| self.are_up(&[*node]) && self.first_to_go(&[*node]).is_none();
         let is_sound =
-            |it: &NodeId| self.sites.get(*it).accepts && !self.observations.is_stuck(group, *it);
+            |node: &NodeId| self.sites.get(*node).accepts && !self.observations.is_stuck(group, *node);
         // A departing voter needs no transfer. A stalled one can still store the log, so it is the last resort.
         let mut kept = voters.iter().copied().filter(adds_zone).filter(can_stay);
         let to = match kept.clone().find(is_sound) {
@@ -249,11 +249,11 @@ impl<'a> Round<'a> {
             }
             None => kept.next()?,
         };
-        let from = nodes.iter().copied().max_by_key(|it| {
+        let from = nodes.iter().copied().max_by_key(|node| {
             (
-                !self.sites.adds_zone(*it, nodes),
-                !voters.contains(it),
-                self.observations.is_stuck(group, *it),
+                !self.sites.adds_zone(*node, nodes),
+                !voters.contains(node),
+                self.observations.is_stuck(group, *node),
             )
         });
         Some(Move {
@@ -344,7 +344,7 @@ impl<'a> Round<'a> {
             self.is_sound(class)
                 && groups
                     .iter()
-                    .any(|it| self.may_move(it.1, MoveReason::Balance))
+                    .any(|entry| self.may_move(entry.1, MoveReason::Balance))
         });
         let (classes, mut widest) = (Vec::from_iter(classes), None);
         for (Reverse(gap), from, to) in pairs {
@@ -384,7 +384,7 @@ impl<'a> Round<'a> {
     fn first_to_go(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
         let exits = nodes
             .iter()
-            .filter_map(|it| Some((*it, self.sites.get(*it).exit?)));
+            .filter_map(|node| Some((*node, self.sites.get(*node).exit?)));
         let urgent = exits.filter(|(_, reason)| reason.is_urgent());
         urgent.min_by_key(|(node, reason)| (self.sites.get(*node).is_up, *reason))
     }
@@ -419,21 +419,21 @@ impl<'a> Round<'a> {
         staying: &[NodeId],
         reason: MoveReason,
     ) -> Option<NodeId> {
-        let rank = |it: &NodeId| {
+        let rank = |node: &NodeId| {
             (
-                self.has_failed(group, *it),
-                self.sites.crowd(*it, staying),
-                self.observations.lacks_room(*it),
-                self.busy.contains(it),
-                !self.fits(group, *it, MoveReason::Balance),
-                self.sites.get(*it).load,
+                self.has_failed(group, *node),
+                self.sites.crowd(*node, staying),
+                self.observations.lacks_room(*node),
+                self.busy.contains(node),
+                !self.fits(group, *node, MoveReason::Balance),
+                self.sites.get(*node).load,
             )
         };
         let others = self
             .sites
             .accepting()
             .filter(|node| !nodes.contains(node) && self.admits(group, *node, reason));
-        others.min_by_key(rank).filter(|it| !self.busy.contains(it))
+        others.min_by_key(rank).filter(|node| !self.busy.contains(node))
     }
 
     /// Begins a move for one of these groups, if its nodes are free.
@@ -476,7 +476,7 @@ impl<'a> Round<'a> {
 
     fn begin(&mut self, group: GroupId, Move { from, to, reason }: Move) {
         let before = self.fsm(group).1.nodes.clone();
-        let staying = before.iter().copied().filter(|it| Some(*it) != from);
+        let staying = before.iter().copied().filter(|node| Some(*node) != from);
         let after = Vec::from_iter(BTreeSet::from_iter(staying.chain(to)));
         debug_assert!(!after.is_empty(), "{group} keeps a replica");
         self.sites.shift(from, to, self.ledger.weight(group));
@@ -500,14 +500,14 @@ impl<'a> Round<'a> {
     /// Marks `nodes` as busy. A node that is down does no work, so many of its replicas may be replaced at once.
     fn occupy(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.busy
-            .extend(nodes.filter(|it| self.sites.get(*it).is_up));
+            .extend(nodes.filter(|node| self.sites.get(*node).is_up));
     }
 
     fn is_free(&self, step: Move) -> bool {
         step.from
             .iter()
             .chain(&step.to)
-            .all(|it| !self.busy.contains(it))
+            .all(|node| !self.busy.contains(node))
     }
 
     fn may_move(&self, group: GroupId, reason: MoveReason) -> bool {
@@ -522,11 +522,11 @@ impl<'a> Round<'a> {
     }
 
     fn are_up(&self, nodes: &[NodeId]) -> bool {
-        nodes.iter().all(|it| self.sites.get(*it).is_up)
+        nodes.iter().all(|node| self.sites.get(*node).is_up)
     }
 
     fn has_majority(&self, voters: &[NodeId]) -> bool {
-        let up = voters.iter().filter(|it| self.sites.get(**it).is_up);
+        let up = voters.iter().filter(|voter| self.sites.get(**voter).is_up);
         up.count() >= majority(voters.len())
     }
 
@@ -538,5 +538,5 @@ impl<'a> Round<'a> {
 }
 
 fn without(nodes: &[NodeId], node: NodeId) -> Vec<NodeId> {
-    nodes.iter().copied().filter(|it| *it != node).collect()
+    nodes.iter().copied().filter(|other| *other != node).collect()
 }

@@ -71,7 +71,7 @@ impl Observations {
         let before = std::mem::take(&mut self.stuck);
         for (node, report) in reports {
             for group in &report.stuck {
-                let since = before.get(group).and_then(|it| it.get(node));
+                let since = before.get(group).and_then(|nodes| nodes.get(node));
                 let replicas = self.stuck.entry(*group).or_default();
                 replicas.insert(*node, since.copied().unwrap_or(now));
             }
@@ -80,10 +80,10 @@ impl Observations {
         self.nodes.retain(|node, _| members.contains_key(node));
         for node in members.keys() {
             let (seen, report) = (self.nodes.entry(*node).or_default(), reports.get(node));
-            let is_unusable = report.is_none_or(|it| it.is_drained || it.is_unfit);
+            let is_unusable = report.is_none_or(|report| report.is_drained || report.is_unfit);
             seen.down_since = report.is_none().then(|| seen.down_since.unwrap_or(now));
             seen.unusable_since = is_unusable.then(|| seen.unusable_since.unwrap_or(now));
-            seen.is_drained = report.is_some_and(|it| it.is_drained);
+            seen.is_drained = report.is_some_and(|report| report.is_drained);
             if let Some(report) = report {
                 seen.zone.clone_from(&report.zone);
                 seen.commit_zones = report.commit_zones;
@@ -100,15 +100,15 @@ impl Observations {
 
     /// Returns the highest `raft.commit_zones` setting of any node.
     pub(super) fn commit_zones(&self) -> usize {
-        let all = self.nodes.values().map(|it| it.commit_zones);
+        let all = self.nodes.values().map(|observed| observed.commit_zones);
         all.max().unwrap_or(0)
     }
 
     /// Returns true if a node has recently and repeatedly lacked the resources for its replicas.
     pub(super) fn lacks_room(&self, node: NodeId) -> bool {
-        let shortages = self.nodes.get(&node).map(|it| &it.shortages);
+        let shortages = self.nodes.get(&node).map(|observed| &observed.shortages);
         shortages
-            .is_some_and(|it| it.count >= MAX_SHORTAGES && self.at.since(it.last) < SHORTAGE_PAUSE)
+            .is_some_and(|shortages| shortages.count >= MAX_SHORTAGES && self.at.since(shortages.last) < SHORTAGE_PAUSE)
     }
 
     /// Returns true if any replica of `group` is stalled.
@@ -131,7 +131,7 @@ impl Observations {
     /// Returns true if a replica has been stalled for so long that moves no longer wait for it.
     pub(super) fn stays_stuck(&self, group: GroupId, node: NodeId) -> bool {
         self.stuck_since(group, node)
-            .is_some_and(|it| self.at.since(it) >= NEWCOMER_TIMEOUT)
+            .is_some_and(|start| self.at.since(start) >= NEWCOMER_TIMEOUT)
     }
 
     fn stuck_since(&self, group: GroupId, node: NodeId) -> Option<Instant> {
@@ -144,7 +144,7 @@ impl Observations {
             .replace_after_seconds
             .map(Duration::from_secs);
         let lasts =
-            |since: Option<Instant>, time| since.is_some_and(|it| self.at.since(it) >= time);
+            |since: Option<Instant>, time| since.is_some_and(|start| self.at.since(start) >= time);
         let site = |node: NodeId| {
             let seen = self.nodes.get(&node);
             let exit = match seen {
@@ -156,11 +156,11 @@ impl Observations {
                 _ => None,
             };
             Site {
-                zone: seen.and_then(|it| it.zone.clone()),
+                zone: seen.and_then(|observed| observed.zone.clone()),
                 load: load(node),
-                is_up: seen.is_some_and(|it| it.down_since.is_none()),
-                accepts: exit.is_none() && seen.is_some_and(|it| it.unusable_since.is_none()),
-                fails_newcomers: seen.is_some_and(|it| lasts(it.unusable_since, NEWCOMER_TIMEOUT)),
+                is_up: seen.is_some_and(|observed| observed.down_since.is_none()),
+                accepts: exit.is_none() && seen.is_some_and(|observed| observed.unusable_since.is_none()),
+                fails_newcomers: seen.is_some_and(|observed| lasts(observed.unusable_since, NEWCOMER_TIMEOUT)),
                 exit,
             }
         };
@@ -169,7 +169,7 @@ impl Observations {
                 .members
                 .nodes
                 .keys()
-                .map(|it| (*it, site(*it)))
+                .map(|node| (*node, site(*node)))
                 .collect(),
         )
     }
@@ -211,7 +211,7 @@ impl Sites {
     pub(super) fn accepting(&self) -> impl Iterator<Item = NodeId> + Clone {
         self.0
             .iter()
-            .filter(|(_, it)| it.accepts)
+            .filter(|(_, site)| site.accepts)
             .map(|(node, _)| *node)
     }
 
@@ -220,10 +220,10 @@ impl Sites {
         let staying = self
             .0
             .iter()
-            .filter(|(_, it)| it.exit != Some(MoveReason::Leaving));
+            .filter(|(_, site)| site.exit != Some(MoveReason::Leaving));
         staying
             .map(|(node, _)| *node)
-            .filter(|it| !nodes.contains(it))
+            .filter(|node| !nodes.contains(node))
     }
 
     /// Returns true if every remaining node has a zone. False while an operator assigns zones one by one.
@@ -235,7 +235,7 @@ impl Sites {
     /// to commits.
     pub(super) fn crowd(&self, node: NodeId, others: &[NodeId]) -> usize {
         let zone = &self.get(node).zone;
-        let shares = |it: &&NodeId| **it != node && self.get(**it).zone == *zone;
+        let shares = |other: &&NodeId| **other != node && self.get(**other).zone == *zone;
         others.iter().filter(shares).count() + usize::from(zone.is_none())
     }
 
@@ -246,7 +246,7 @@ impl Sites {
 
     /// Returns the number of distinct zones among `nodes`.
     pub(super) fn zones(&self, nodes: &[NodeId]) -> usize {
-        BTreeSet::from_iter(nodes.iter().filter_map(|it| self.get(*it).zone.as_ref())).len()
+        BTreeSet::from_iter(nodes.iter().filter_map(|node| self.get(*node).zone.as_ref())).len()
     }
 
     /// Returns the best additional node for a new fsm that already has `nodes`.
@@ -288,10 +288,10 @@ impl Sites {
 
     /// Moves a replica's load from one node to another.
     pub(super) fn shift(&mut self, from: Option<NodeId>, to: Option<NodeId>, weight: u64) {
-        if let Some(site) = from.and_then(|it| self.0.get_mut(&it)) {
+        if let Some(site) = from.and_then(|node| self.0.get_mut(&node)) {
             site.load = site.load.saturating_sub(weight);
         }
-        if let Some(site) = to.and_then(|it| self.0.get_mut(&it)) {
+        if let Some(site) = to.and_then(|node| self.0.get_mut(&node)) {
             site.load += weight;
         }
     }

@@ -13,7 +13,7 @@ use crate::features::tests::cluster;
 
 const PLUGIN: Digest = Digest([3; 32]);
 
-/// A directory and its placer, with groups that follow when they are told to.
+/// A cluster directory and its placer. The test decides when each move finishes.
 struct Rig {
     state: DirectoryState,
     placer: Placer,
@@ -24,7 +24,8 @@ struct Rig {
 }
 
 impl Rig {
-    /// A node for each letter, which is its zone; `-` for none. Only the first votes in the directory, and so many are up.
+    /// Creates one node per letter, which names the node's zone (`-` for none), and starts the given number of nodes.
+    /// Only the first node votes in the cluster directory.
     fn new(zones: &str, up: u64) -> Self {
         let mut roles = vec![NodeRole::Learner; zones.len()];
         roles[0] = NodeRole::Voter;
@@ -52,7 +53,7 @@ impl Rig {
 
     fn start(&mut self, nodes: impl IntoIterator<Item = u64>) {
         for node in nodes {
-            let zone = Some(self.zones[node as usize - 1]).filter(|it| *it != '-');
+            let zone = Some(self.zones[node as usize - 1]).filter(|zone| *zone != '-');
             self.report(node).zone = zone.map(String::from);
         }
     }
@@ -107,7 +108,7 @@ impl Rig {
 
     fn create(&mut self, fsms: u64, replicas: u8) -> Vec<GroupId> {
         self.pass(0);
-        let groups = Vec::from_iter((1..=fsms).map(|it| GroupId(self.index + it)));
+        let groups = Vec::from_iter((1..=fsms).map(|offset| GroupId(self.index + offset)));
         let names = Vec::from_iter(groups.iter().map(GroupId::to_string));
         for (name, nodes) in
             names
@@ -138,7 +139,7 @@ impl Rig {
         }))
     }
 
-    /// The moves of one turn.
+    /// Runs one turn and returns its moves.
     fn turn(&mut self) -> Vec<(GroupId, MoveReason)> {
         self.pass(0);
         let commands = self.placer.turn(self.now, &self.state).into_iter();
@@ -152,18 +153,18 @@ impl Rig {
         commands.map(begin).collect()
     }
 
-    /// Ends one move after another until none is left, and counts them by their reasons.
+    /// Finishes moves until none is left, and counts them by reason.
     fn settle(&mut self) -> Vec<(&'static str, usize)> {
         let (mut counts, mut open) = (BTreeMap::new(), Vec::new());
         for _ in 0..10_000 {
             for begun in self.turn() {
-                // A move that gets another goal is still one move.
-                open.retain(|it: &(GroupId, MoveReason)| it.0 != begun.0);
+                // A redirected move counts once.
+                open.retain(|pending: &(GroupId, MoveReason)| pending.0 != begun.0);
                 open.push(begun);
             }
-            let fsms = open.iter().map(|it| self.state.fsm_of(it.0).unwrap().1);
-            let mut busy = Vec::from_iter(fsms.flat_map(|it| [it.going(), it.coming()].concat()));
-            busy.retain(|it| self.reports.contains_key(it));
+            let fsms = open.iter().map(|pending| self.state.fsm_of(pending.0).unwrap().1);
+            let mut busy = Vec::from_iter(fsms.flat_map(|fsm| [fsm.going(), fsm.coming()].concat()));
+            busy.retain(|node| self.reports.contains_key(node));
             assert_eq!(
                 BTreeSet::from_iter(&busy).len(),
                 busy.len(),
@@ -187,7 +188,7 @@ impl Rig {
 
     fn nodes(&self, group: GroupId) -> Vec<u64> {
         let wanted = self.state.wanted(self.state.fsm_of(group).unwrap().1);
-        wanted.voters.iter().map(|it| it.0).collect()
+        wanted.voters.iter().map(|voter| voter.0).collect()
     }
 
     fn counts(&self) -> Vec<usize> {
@@ -195,7 +196,7 @@ impl Rig {
             self.state
                 .fsms
                 .values()
-                .filter(|it| it.is_placed_on(*node))
+                .filter(|fsm| fsm.is_placed_on(*node))
                 .count()
         };
         self.state.members.nodes.keys().map(on).collect()
@@ -214,7 +215,7 @@ fn new_fsms_go_to_all_zones_and_within_them_to_the_emptiest_nodes() {
 fn fsms_that_are_created_side_by_side_do_not_choose_the_same_nodes() {
     let mut rig = Rig::new("--", 2);
     rig.pass(0);
-    let [a, b] = ["a", "b"].map(|it| rig.placer.choose(rig.now, &rig.state, &[it.into()], 1));
+    let [a, b] = ["a", "b"].map(|name| rig.placer.choose(rig.now, &rig.state, &[name.into()], 1));
     assert_ne!(a, b);
 }
 
@@ -226,7 +227,7 @@ fn from_three_nodes_to_six_and_to_five_the_replicas_end_even_with_few_moves() {
     assert_eq!(rig.settle(), [("balance", 450)]);
     assert_eq!(rig.counts(), [150; 6]);
     rig.remove(2);
-    let moves: usize = rig.settle().iter().map(|it| it.1).sum();
+    let moves: usize = rig.settle().iter().map(|entry| entry.1).sum();
     assert_eq!(rig.counts(), [180, 0, 180, 180, 180, 180]);
     assert!(moves <= 165, "{moves}");
 }
@@ -353,13 +354,13 @@ fn of_too_many_replicas_each_fsm_keeps_the_one_that_runs() {
     let mut rig = Rig::new("---", 3);
     let groups = rig.create(3, 3);
     for (group, sound) in groups.iter().zip(1..) {
-        for node in (1..=3).filter(|it| *it != sound) {
+        for node in (1..=3).filter(|node| *node != sound) {
             rig.report(node).stuck.insert(*group);
         }
         rig.set_count(*group, 1, false).unwrap();
     }
     assert_eq!(rig.settle(), [("count", 6)]);
-    let kept = Vec::from_iter(groups.iter().map(|it| rig.nodes(*it)));
+    let kept = Vec::from_iter(groups.iter().map(|group| rig.nodes(*group)));
     assert_eq!(kept, [[1], [2], [3]]);
 }
 
@@ -415,7 +416,7 @@ fn a_lower_number_ends_the_addition_of_a_replica_unless_that_brings_a_zone() {
     }
 }
 
-/// An fsm on the nodes 1 to 3, in a cluster whose commits wait for so many zones.
+/// Creates an fsm on nodes 1 to 3, in a cluster whose commits require the given number of zones.
 fn across_zones(zones: &str, commit_zones: usize) -> (Rig, GroupId) {
     let mut rig = Rig::new(zones, 3);
     rig.report(2).commit_zones = commit_zones;
@@ -453,8 +454,8 @@ fn a_needed_zone_gets_a_new_replica_rather_than_keep_one_that_stands_still() {
         rig.report(1).stuck.extend(groups);
         rig.report(1).is_unfit = true;
         rig.turn();
-        // The second waits while the new node is busy with the first.
-        let nodes = groups.map(|it| rig.nodes(it));
+        // The second move waits while the new node is busy with the first.
+        let nodes = groups.map(|group| rig.nodes(group));
         assert_eq!(nodes, goals);
     }
 }
@@ -557,9 +558,9 @@ proptest! {
         rig.start(4..=zones.len() as u64);
         rig.remove(2);
         rig.settle();
-        let spanned = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|it| rig.zones[it.0 as usize - 1])).len();
-        let staying = Vec::from_iter(rig.reports.keys().copied().filter(|it| it.0 != 2));
-        for set in rig.state.fsms.values().filter_map(|it| it.replica_set()) {
+        let spanned = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|node| rig.zones[node.0 as usize - 1])).len();
+        let staying = Vec::from_iter(rig.reports.keys().copied().filter(|node| node.0 != 2));
+        for set in rig.state.fsms.values().filter_map(|fsm| fsm.replica_set()) {
             prop_assert!(!set.nodes.contains(&NodeId(2)));
             prop_assert_eq!(set.nodes.len(), staying.len().min(set.count.into()));
             prop_assert_eq!(spanned(&set.nodes), spanned(&staying).min(set.nodes.len()));

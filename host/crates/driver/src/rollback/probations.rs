@@ -65,7 +65,7 @@ impl AutomaticRollback {
     /// Returns an fsm's result, until the fsm is changed again or its rollback options expire.
     pub fn of(history: &History) -> Option<Self> {
         let last = history.kept.and(history.revisions.last())?;
-        let end = last.probation.as_ref().and_then(|it| it.end.as_ref());
+        let end = last.probation.as_ref().and_then(|probation| probation.end.as_ref());
         match (&last.by, end) {
             (Author::Probation, _) => Some(Self::Done),
             (_, Some(ProbationEnd::Failed(_))) => Some(Self::Failed),
@@ -115,13 +115,13 @@ impl Probations {
     ) -> Vec<ProbationTask> {
         self.cases.retain(|group, case| {
             let running = directory.histories.get(*group).and_then(running);
-            case.has_errand || running.is_some_and(|(it, _)| it.index == case.upgrade)
+            case.has_errand || running.is_some_and(|(upgrade, _)| upgrade.index == case.upgrade)
         });
-        let under_way = self.cases.values().filter(|it| it.has_errand).count();
+        let under_way = self.cases.values().filter(|case| case.has_errand).count();
         let errands = directory.histories.iter().filter_map(|(group, history)| {
             let (upgrade, terms) = running(history).filter(|_| history.pending.is_none())?;
             let replica = replica(*group)
-                .filter(|it| it.leads && it.applied >= upgrade.index && it.plugin == upgrade.to)?;
+                .filter(|replica| replica.leads && replica.applied >= upgrade.index && replica.plugin == upgrade.to)?;
             let case = self.cases.entry(*group).or_insert(Case {
                 upgrade: upgrade.index,
                 since: now.uptime,

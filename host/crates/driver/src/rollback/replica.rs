@@ -48,7 +48,7 @@ impl Replica {
             made_dormant: totals.made_dormant,
             dormant_due: totals.dormant_due,
             replaced: totals.replaced,
-            next_timer: status.tables.as_ref().and_then(|it| it.timers.next),
+            next_timer: status.tables.as_ref().and_then(|tables| tables.timers.next),
             upgraded: None,
         }
     }

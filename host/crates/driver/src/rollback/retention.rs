@@ -119,8 +119,8 @@ impl Retention {
         applied: Index,
         here: &LocalRevisions,
     ) -> Vec<RetentionTask> {
-        let kept = history.kept.filter(|it| it.released.is_none());
-        let Some(kept) = kept.filter(|it| here.get(&(group, it.upgrade)) == Some(&true)) else {
+        let kept = history.kept.filter(|kept| kept.released.is_none());
+        let Some(kept) = kept.filter(|kept| here.get(&(group, kept.upgrade)) == Some(&true)) else {
             return Vec::new();
         };
         let (upgrade, through) = (kept.upgrade, applied.max(kept.upgrade));
@@ -143,7 +143,7 @@ impl Retention {
             through,
         };
         let measure = (after < Some(through)).then_some(RetentionTask::Measure(stretch));
-        let note = step.map(|it| RetentionTask::Note(group, it));
+        let note = step.map(|step| RetentionTask::Note(group, step));
         note.into_iter().chain(measure).collect()
     }
 
@@ -152,7 +152,7 @@ impl Retention {
     fn sweep(&mut self, directory: &DirectoryState, here: &LocalRevisions) -> Vec<RetentionTask> {
         let is_wanted = |(group, index): (GroupId, Index)| {
             let history = directory.histories.get(group);
-            history.is_some_and(|it| it.wants(index))
+            history.is_some_and(|history| history.wants(index))
         };
         let useless = here
             .iter()
@@ -162,7 +162,7 @@ impl Retention {
             .partition(|place| self.has_caught_up && self.doubted.contains(place));
         let catch_up = (!doubted.is_empty()).then_some(RetentionTask::CatchUp);
         (self.doubted, self.has_caught_up) = (doubted, false);
-        let removals = sure.into_iter().map(|it| RetentionTask::Remove(it.0, it.1));
+        let removals = sure.into_iter().map(|snapshot| RetentionTask::Remove(snapshot.0, snapshot.1));
         removals.chain(catch_up).collect()
     }
 }

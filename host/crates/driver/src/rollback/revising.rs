@@ -73,13 +73,13 @@ pub fn settle(
     });
     let changes_plugin = pending.from != pending.to;
     let has_changed = changes_plugin && replica.plugin == pending.to;
-    if let Some(index) = (marked.map(|it| it.0)).or(has_changed.then_some(pending.index)) {
+    if let Some(index) = (marked.map(|mark| mark.0)).or(has_changed.then_some(pending.index)) {
         return vec![HistoryStep::End(Revision { index, ..pending })];
     }
     // A snapshot of an earlier release does not tell the outcome, and a replay must never undo a restore.
     let may_have_happened = has_upload && !changes_plugin && replica.replaced >= pending.index;
     let kept = history.kept.filter(|_| may_have_happened);
-    let release = kept.map(|it| HistoryStep::Release(it.upgrade, Release::Restored));
+    let release = kept.map(|kept| HistoryStep::Release(kept.upgrade, Release::Restored));
     let abandon = HistoryStep::Abandon(pending.index);
     release.into_iter().chain([abandon]).collect()
 }

@@ -25,7 +25,7 @@ const OLD: Digest = Digest([3; 32]);
 const NEW: Digest = Digest([4; 32]);
 const SECOND: u64 = 1_000_000_000;
 
-/// The index of the upgrade, which comes in second 100.
+/// The index of the upgrade, which happens at second 100.
 const UPGRADE: Index = 10;
 
 const LEADER: Replica = Replica {
@@ -80,7 +80,7 @@ fn note(directory: &mut DirectoryState, group: GroupId, step: HistoryStep) {
     directory.apply(99, 0, command).unwrap();
 }
 
-/// So many fsms, each upgraded on a probation of a minute.
+/// Returns a directory with the given number of fsms, each upgraded with a one-minute probation.
 fn upgraded(fsms: u64) -> DirectoryState {
     let mut directory = DirectoryState::default();
     directory.features.insert(Feature::History.name().into());
@@ -115,7 +115,7 @@ fn after(steps: impl IntoIterator<Item = HistoryStep>) -> DirectoryState {
     let mut directory = upgraded(1);
     steps
         .into_iter()
-        .for_each(|it| note(&mut directory, GROUP, it));
+        .for_each(|step| note(&mut directory, GROUP, step));
     directory
 }
 
@@ -129,7 +129,7 @@ fn errand(probations: &mut Probations, seconds: u64, replica: Replica) -> Option
 }
 
 fn first_duty(seconds: u64, replica: Replica) -> Option<ProbationTaskKind> {
-    errand(&mut Probations::default(), seconds, replica).map(|it| it.duty)
+    errand(&mut Probations::default(), seconds, replica).map(|task| task.duty)
 }
 
 fn setback(is_final: bool) -> Result<(), ProbationTaskError> {
@@ -221,12 +221,13 @@ fn a_probation_passes_only_when_all_that_was_due_within_it_is_applied() {
 #[test]
 fn a_probation_that_began_before_a_rewind_lasts_its_time_and_no_longer() {
     let mut probations = Probations::default();
-    // This timer is due before the upgrade by the time that was wrong, and after the probation by the right one.
+    // This timer is due before the upgrade according to the wrong time, and after the probation according to the
+    // correct time.
     let replica = Replica {
         next_timer: Some(80 * SECOND),
         ..LEADER
     };
-    let duties = [10, 69, 70].map(|it| errand(&mut probations, it, replica).map(|it| it.duty));
+    let duties = [10, 69, 70].map(|seconds| errand(&mut probations, seconds, replica).map(|task| task.duty));
     assert_eq!(duties, [None, None, Some(ProbationTaskKind::Confirm)]);
 }
 
@@ -255,7 +256,7 @@ fn a_rollback_that_is_done_or_refused_is_not_tried_again() {
         let mut probations = Probations::default();
         let first = errand(&mut probations, 101, BROKEN).unwrap();
         probations.done(at(101), &first, result);
-        assert_eq!(errand(&mut probations, 999, BROKEN).map(|it| it.duty), next);
+        assert_eq!(errand(&mut probations, 999, BROKEN).map(|task| task.duty), next);
     }
 }
 
@@ -358,7 +359,7 @@ fn a_restore_that_was_left_pending_closes_the_replay_only_if_it_may_have_happene
     let release = HistoryStep::Release(UPGRADE, Release::Restored);
     assert_eq!(settled(restore(), 15, &[]), [release, abandon.clone()]);
 
-    // The plugin that runs tells, also behind a snapshot.
+    // The running plugin reveals the outcome, even after a snapshot.
     let replay = revision(15, RevisionKind::RollbackReplay, (NEW, OLD));
     assert_eq!(settled(replay, 20, &[]), [abandon]);
     let upgrade = revision(15, RevisionKind::Upgrade, (OLD, NEW));
@@ -432,10 +433,10 @@ fn each_entry_is_measured_once_and_the_directory_hears_of_large_steps() {
             [RetentionTask::Measure(stretch)]
         );
         retention.measured(stretch, more);
-        let wanted = Vec::from_iter(step.clone().map(|it| RetentionTask::Note(GROUP, it)));
+        let wanted = Vec::from_iter(step.clone().map(|step| RetentionTask::Note(GROUP, step)));
         assert_eq!(retention.poll(0, &directory, replica, &here), wanted);
         step.into_iter()
-            .for_each(|it| note(&mut directory, GROUP, it));
+            .for_each(|step| note(&mut directory, GROUP, step));
     }
 }
 

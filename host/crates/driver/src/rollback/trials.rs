@@ -60,8 +60,8 @@ impl Trials {
         trial: Trial,
     ) -> Option<TrialResult> {
         self.last.retain(|(group, _), last| {
-            let kept = directory.histories.get(*group).and_then(|it| it.kept);
-            kept.is_some_and(|it| it.upgrade == last.trial.upgrade)
+            let kept = directory.histories.get(*group).and_then(|history| history.kept);
+            kept.is_some_and(|kept| kept.upgrade == last.trial.upgrade)
         });
         let last = self.last.get(&(trial.group, trial.way))?;
         // A result is valid for one applied index: any command may produce a state that the old plugin cannot restore.

@@ -61,20 +61,20 @@ pub fn undoable(
     let last = history
         .revisions
         .iter()
-        .rfind(|it| it.from != it.to)
+        .rfind(|revision| revision.from != revision.to)
         .ok_or(RollbackUnavailable::NoUpgrade)?;
     let upgrade = match (history.upgrade(), last.kind, way) {
         (Some(it), RevisionKind::Upgrade, _) | (Some(it), _, RollbackOption::Replay) => it,
         (None, RevisionKind::Upgrade, _) => return Err(RollbackUnavailable::Expired),
         _ => return Err(RollbackUnavailable::Undone),
     };
-    if expected.is_some_and(|it| it != upgrade.index) {
+    if expected.is_some_and(|index| index != upgrade.index) {
         return Err(RollbackUnavailable::Superseded(upgrade.index));
     }
     directory
         .check_upgrade(name, upgrade.from)
         .map_err(RollbackUnavailable::Plugin)?;
-    match history.kept.and_then(|it| it.released) {
+    match history.kept.and_then(|kept| kept.released) {
         _ if way != RollbackOption::Replay => Ok(upgrade.clone()),
         Some(Release::TooLarge) => Err(RollbackUnavailable::TooLarge),
         Some(Release::OverQuota) => Err(RollbackUnavailable::OverQuota),

@@ -113,7 +113,7 @@ impl Account {
     }
 
     pub(super) fn averages(&self) -> [(Quota, u64); 2] {
-        self.buckets().map(|(quota, it)| (quota, it.average()))
+        self.buckets().map(|(quota, bucket)| (quota, bucket.average()))
     }
 
     pub(super) fn totals(&self) -> Totals {

@@ -7,7 +7,7 @@ fn quotas(quota: Quota, most: u64) -> Quotas {
     Quotas::from([(quota, most)])
 }
 
-/// How many commands with so much fuel a tenant gets through that tries a thousand times a second.
+/// Returns the number of admitted commands for a tenant that submits a thousand per second, each using the given fuel.
 fn gets(quotas: &Quotas, seconds: u32, fuel: u64) -> u64 {
     let mut account = Account::default();
     for tick in 0..seconds * 1000 {
@@ -31,13 +31,13 @@ fn what_is_used_at_once_is_paid_back_however_much_it_is() {
     let quotas = quotas(Quota::FuelPerSecond, 1_000_000);
     let mut account = Account::default();
     for _ in 0..18 {
-        // All of them began before the first was counted.
+        // All commands were admitted before the first was charged.
         account.charge(1, 100_000_000);
     }
     let retry_after = |seconds| {
         let mut later = account;
         later.advance(START + Duration::from_secs(seconds), Some(&quotas));
-        later.excess("shop", &quotas).map(|it| it.retry_seconds)
+        later.excess("shop", &quotas).map(|error| error.retry_seconds)
     };
     assert_eq!(retry_after(0), Some(60));
     assert_eq!(retry_after(1780), Some(10));
@@ -56,14 +56,14 @@ fn a_busy_node_is_shared_by_weight() {
         let is_ahead = shares.is_ahead(START, &directory, tenant, Resource::Log);
         assert!(!is_ahead, "{tenant}");
     }
-    // Both want all they can get, and whoever is not ahead gets the next millisecond.
+    // Both tenants have unlimited demand. Each millisecond goes to a tenant that is within its share.
     for tick in 0..100_000 {
         let now = START + Duration::from_millis(1) * tick;
         let mut wants = ["small", "large"];
         wants.rotate_left(tick as usize % 2);
         let next = wants
             .into_iter()
-            .find(|it| !shares.is_ahead(now, &directory, it, Resource::Processors));
+            .find(|tenant| !shares.is_ahead(now, &directory, tenant, Resource::Processors));
         let next = next.expect("not both are ahead");
         shares.account(now, &directory, next).charge(1, 1_000_000);
     }
@@ -84,7 +84,7 @@ fn commands_that_cost_more_fuel_are_fewer() {
 fn a_quota_of_nothing_lets_nobody_begin() {
     let nothing = quotas(Quota::CommandsPerSecond, 0);
     let excess = Account::default().excess("shop", &nothing);
-    assert_eq!(excess.map(|it| it.retry_seconds), Some(60));
+    assert_eq!(excess.map(|error| error.retry_seconds), Some(60));
 }
 
 #[test]

@@ -48,7 +48,7 @@ impl Healing {
         self.note(now, view);
         let workers = view.workers.values();
         let (before, behind): (Vec<_>, Vec<_>) =
-            workers.partition(|it| Some(it.group) <= self.last);
+            workers.partition(|worker| Some(worker.group) <= self.last);
         let workers = behind.into_iter().chain(before);
         let heal = |worker| self.heal(now, view, worker);
         workers.flat_map(heal).collect()
@@ -81,21 +81,21 @@ impl Healing {
             }
         }
         let may_be = |group: &GroupId, is: fn(&WorkerState) -> bool| {
-            !view.shows(*group) || view.workers.get(group).is_some_and(|it| is(&it.state))
+            !view.shows(*group) || view.workers.get(group).is_some_and(|worker| is(&worker.state))
         };
         self.unhelped.retain(|group| {
-            may_be(group, |it| {
-                matches!(it, WorkerState::WaitingForSnapshot { .. })
+            may_be(group, |state| {
+                matches!(state, WorkerState::WaitingForSnapshot { .. })
             })
         });
         self.unplugged.retain(|group| {
-            may_be(group, |it| {
-                matches!(it, WorkerState::WaitingForPlugin { .. })
+            may_be(group, |state| {
+                matches!(state, WorkerState::WaitingForPlugin { .. })
             })
         });
         self.hopeless.retain(|group, _| {
-            may_be(group, |it| {
-                matches!(it, WorkerState::Halted { .. } | WorkerState::Quarantined(_))
+            may_be(group, |state| {
+                matches!(state, WorkerState::Halted { .. } | WorkerState::Quarantined(_))
             })
         });
     }
@@ -120,7 +120,7 @@ impl Healing {
 
     fn rests(&self, now: Instant, view: &View, group: GroupId) -> bool {
         let hopeless = self.hopeless.get(&group);
-        hopeless.is_some_and(|it| it.until > now && it.commit == commit(view, group))
+        hopeless.is_some_and(|backoff| backoff.until > now && backoff.commit == commit(view, group))
     }
 
     fn heal(&self, now: Instant, view: &View, worker: &WorkerStatus) -> Vec<ReconcileAction> {
@@ -177,18 +177,18 @@ impl Healing {
 }
 
 fn commit(view: &View, group: GroupId) -> Index {
-    view.groups.get(&group).map_or(0, |it| it.raft.commit)
+    view.groups.get(&group).map_or(0, |status| status.raft.commit)
 }
 
 /// Returns the peers to fetch from: connected ones first, and the busy leader late. Nodes that are leaving or no longer
 /// run fsms come last, but may have the only copy.
 fn sources(view: &View, group: GroupId) -> Vec<NodeId> {
-    let leader = view.groups.get(&group).and_then(|it| it.raft.leader);
+    let leader = view.groups.get(&group).and_then(|status| status.raft.leader);
     let leads = |node: NodeId| leader.is_some_and(|leader| leader.node == node);
     let nodes = &view.directory.1.members.nodes;
     let runs_fsms = |node: NodeId| {
         let known = nodes.get(&node);
-        known.is_some_and(|it| !it.leaving && it.role != NodeRole::Witness)
+        known.is_some_and(|member| !member.leaving && member.role != NodeRole::Witness)
     };
     let rank = |node, peer| (peer != Peer::Connected, !runs_fsms(node), leads(node), node);
     let peers = view.peers.iter().map(|(node, peer)| rank(*node, *peer));

@@ -30,7 +30,7 @@ pub(super) fn led(view: &View) -> Vec<ReconcileAction> {
         } else if view
             .workers
             .get(&fsm.group)
-            .is_none_or(|it| it.quarantine().is_none())
+            .is_none_or(|worker| worker.quarantine().is_none())
         {
             // A quarantined leader cannot send a new member a snapshot, and might remove the only correct replica.
             let report = reported(status, fsm);
@@ -46,8 +46,8 @@ pub(super) fn led(view: &View) -> Vec<ReconcileAction> {
                 next(&wanted)
             } else {
                 // A successor may be the only replica that runs. It needs its vote to lead, and to end the change.
-                let addition = grown(status, &wanted).and_then(|it| next(&it));
-                addition.or_else(|| next(&wanted).filter(|it| !deletes(view, status, it)))
+                let addition = grown(status, &wanted).and_then(|members| next(&members));
+                addition.or_else(|| next(&wanted).filter(|action| !deletes(view, status, action)))
             };
             wishes.extend(change.filter(|change| report.is_none() || !promotes(change)));
             wishes.extend(report);
@@ -89,10 +89,10 @@ fn removes(change: &ConfigurationChange) -> bool {
 /// Whether this node's replica is known to have the state. A leader never removes itself, so its copy is one that stays.
 fn is_sound(view: &View, status: &GroupStatus) -> bool {
     let worker = view.workers.get(&status.group);
-    worker.is_some_and(|it| match it.state {
+    worker.is_some_and(|worker| match worker.state {
         WorkerState::Running | WorkerState::Failed { .. } | WorkerState::Retired => true,
         // An fsm that awaits its restore has no state. Any other has yet to read its files.
-        WorkerState::Starting => it.spec.is_none() && it.applied >= status.raft.commit,
+        WorkerState::Starting => worker.spec.is_none() && worker.applied >= status.raft.commit,
         _ => false,
     })
 }
@@ -118,7 +118,7 @@ fn deletes(view: &View, status: &GroupStatus, wish: &ReconcileAction) -> bool {
     let witnesses = &status.raft.configuration.witnesses;
     let has_state = |node: NodeId| {
         let is_there = view.peers.get(&node) == Some(&Peer::Connected);
-        witnesses.iter().all(|it| it.node != node)
+        witnesses.iter().all(|witness| witness.node != node)
             && (is_there || view.directory.1.members.runs_fsms(node))
     };
     let mut changes = change.changes.iter();
@@ -204,14 +204,14 @@ pub(super) fn first_epoch(view: &View, assumed: u32) -> u32 {
 /// Returns the newest common epoch, assuming that nodes without a report support those up to `assumed`.
 fn common_epoch_with(view: &View, assumed: u32) -> u32 {
     let nodes = view.directory.1.members.nodes.keys();
-    let said = |node| view.epochs.get(node).filter(|it| !it.is_empty());
+    let said = |node| view.epochs.get(node).filter(|epochs| !epochs.is_empty());
     let runs = nodes.map(|node| {
         said(node)
             .cloned()
             .unwrap_or_else(|| (1..=assumed).collect())
     });
     let common = runs.reduce(|common, others| &common & &others);
-    common.and_then(|it| it.last().copied()).unwrap_or(0)
+    common.and_then(|epochs| epochs.last().copied()).unwrap_or(0)
 }
 
 /// Returns the action that moves a running fsm to `epoch`, if it uses an older one.

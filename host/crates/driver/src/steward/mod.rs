@@ -128,7 +128,7 @@ impl Reconciler {
         changed: impl IntoIterator<Item = GroupId>,
         ended: &[TaskOutcome],
     ) -> Option<BTreeSet<GroupId>> {
-        let ended = ended.iter().filter_map(|it| errands::group_of(&it.errand));
+        let ended = ended.iter().filter_map(|outcome| errands::group_of(&outcome.errand));
         self.focus
             .next(now, directory, changed.into_iter().chain(ended))
     }

@@ -32,7 +32,7 @@ fn is_reported(view: &View, group: GroupId, raft: &Status) -> bool {
         .1
         .fsm_of(group)
         .and_then(|(_, fsm)| fsm.members.as_ref());
-    let known = members.map_or(0, |it| it.index);
+    let known = members.map_or(0, |members| members.index);
     known >= raft.configuration.index
 }
 
@@ -42,14 +42,14 @@ pub(super) fn under_way(view: &View) -> Vec<GroupId> {
     let led = view
         .groups
         .values()
-        .filter(|it| it.raft.role == Role::Leader);
+        .filter(|status| status.raft.role == Role::Leader);
     let moves = |group: &GroupId| {
         view.directory
             .1
             .fsm_of(*group)
-            .is_some_and(|it| it.1.is_moving())
+            .is_some_and(|entry| entry.1.is_moving())
     };
-    led.map(|it| it.group).filter(moves).collect()
+    led.map(|status| status.group).filter(moves).collect()
 }
 
 /// Transfers leadership from a departing leader to a remaining voter, so that one change can swap in the successor.
@@ -58,8 +58,8 @@ fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
         return None;
     }
     let mut staying = GroupMembers::of(&status.raft.configuration).nodes();
-    staying.voters.retain(|it| wanted.voters.contains(it));
-    changed(status, &staying).filter(|it| matches!(it, ReconcileAction::Begin(ReconcileTask::HandOver { .. })))
+    staying.voters.retain(|voter| wanted.voters.contains(voter));
+    changed(status, &staying).filter(|action| matches!(action, ReconcileAction::Begin(ReconcileTask::HandOver { .. })))
 }
 
 /// Returns true if `changes` promote only up-to-date replicas, and remove no vote before its successor has one.
@@ -77,21 +77,21 @@ fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change])
     let current = |voters: &BTreeSet<NodeId>| {
         voters
             .iter()
-            .filter(|it| is_current(view, raft, **it))
+            .filter(|voter| is_current(view, raft, **voter))
             .count()
     };
     let has_successors = after.is_superset(&wanted.voters);
     let has_enough = current(&after) >= current(&before).min(wanted.voters.len());
     after
         .difference(&before)
-        .all(|it| is_current(view, raft, *it))
+        .all(|voter| is_current(view, raft, *voter))
         && (after.is_superset(&before) || has_successors && has_enough)
 }
 
 fn is_current(view: &View, raft: &Status, node: NodeId) -> bool {
     // In a short log, a replica that still waits for its snapshot is not many entries behind.
     let mut peers = raft.peers.iter();
-    let has_state = peers.any(|it| it.id.node == node && it.matched >= raft.configuration.index);
+    let has_state = peers.any(|peer| peer.id.node == node && peer.matched >= raft.configuration.index);
     // A quiescent group does not detect unreachable peers itself.
     let is_there = view.peers.get(&node) == Some(&Peer::Connected);
     node == raft.id.node || has_state && is_there && has_caught_up(raft, node)

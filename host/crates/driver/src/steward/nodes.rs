@@ -177,7 +177,7 @@ impl Nodes {
         let nodes = &directory.members.nodes;
         let known = nodes.get(&node)?;
         let Address { mut quic, http } = self.moved.clone()?;
-        if nodes.iter().any(|(id, it)| *id != node && it.quic == quic) {
+        if nodes.iter().any(|(id, member)| *id != node && member.quic == quic) {
             // Nodes that have swapped addresses would deadlock, so each releases its old address first.
             let nowhere = format!("moving-{node}");
             if known.quic != nowhere {
@@ -228,7 +228,7 @@ pub(super) fn refused(view: &View) -> Option<ReconcileAction> {
 
 /// Returns a leaving node on which no fsm's group depends any more.
 fn departed(directory: &DirectoryState) -> Option<NodeId> {
-    let mut leaving = directory.members.nodes.iter().filter(|(_, it)| it.leaving);
+    let mut leaving = directory.members.nodes.iter().filter(|(_, member)| member.leaving);
     let free = |node: &NodeId| {
         directory.fsms.values().all(|fsm| match &fsm.members {
             _ if fsm.is_placed_on(*node) => false,
@@ -247,10 +247,10 @@ fn lacks_authority(node: NodeId, view: &View) -> Option<ReconcileAction> {
     let votes = |node: &NodeId| {
         nodes
             .get(node)
-            .is_some_and(|it| it.role.votes() && !it.leaving)
+            .is_some_and(|member| member.role.votes() && !member.leaving)
     };
-    let mut from: Vec<NodeId> = nodes.keys().copied().filter(|it| *it != node).collect();
-    from.sort_by_key(|it| !votes(it));
+    let mut from: Vec<NodeId> = nodes.keys().copied().filter(|peer| *peer != node).collect();
+    from.sort_by_key(|peer| !votes(peer));
     let what = Fetch::AuthorityKey;
     let wanted = view.lacks_authority && votes(&node);
     wanted.then_some(ReconcileAction::Begin(ReconcileTask::Fetch { what, from }))

@@ -29,10 +29,10 @@ impl Orphans {
             .members
             .nodes
             .iter()
-            .filter(|(_, it)| it.leaving);
+            .filter(|(_, member)| member.leaving);
         let silent = leaving
             .map(|(node, _)| *node)
-            .filter(|it| view.peers.get(it) == Some(&Peer::Away));
+            .filter(|node| view.peers.get(node) == Some(&Peer::Away));
         let lost = self.silent.lasting(now, silent, LOST_AFTER);
         let retiring = view.fsms().into_iter().filter(|fsm| fsm.retiring);
         let orphans = retiring.filter(|fsm| {
@@ -41,7 +41,7 @@ impl Orphans {
                 .has_lost_majority(fsm, |node| lost.contains(&node))
         });
         orphans
-            .map(|it| command(DirectoryCommand::DropFsm { group: it.group }))
+            .map(|fsm| command(DirectoryCommand::DropFsm { group: fsm.group }))
             .collect()
     }
 }

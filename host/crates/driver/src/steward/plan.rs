@@ -243,7 +243,7 @@ mod tests {
         }
     }
 
-    /// Node 1 leads; all peers are there and up to date.
+    /// Node 1 leads, and all peers are reachable and up to date.
     fn group(voters: &[u64], learners: &[u64]) -> Status {
         let peers = voters.iter().chain(learners).filter(|node| **node != 1);
         let configuration = Configuration {

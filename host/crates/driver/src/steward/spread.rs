@@ -83,7 +83,7 @@ fn plan(groups: &mut [Placed]) -> Vec<Move> {
     }
     for (at, group) in groups.iter_mut().enumerate() {
         if !group.candidates.contains(&group.leader)
-            && let Some(&to) = group.candidates.iter().min_by_key(|it| loads.of(**it))
+            && let Some(&to) = group.candidates.iter().min_by_key(|node| loads.of(**node))
         {
             loads.hand_over(at, group, to);
         }
@@ -181,7 +181,7 @@ mod tests {
         let mut groups: Vec<_> = placed.collect();
         assert_eq!(plan(&mut groups).len(), 8333);
         for node in 0..12 {
-            let led = groups.iter().filter(|it| it.leader.0 == node).count();
+            let led = groups.iter().filter(|group| group.leader.0 == node).count();
             assert!((8333..=8334).contains(&led), "n{node} leads {led}");
         }
     }

@@ -5,7 +5,7 @@ const SECOND: i64 = 1_000_000_000;
 const YEAR: i64 = 365 * 24 * 3600;
 const NOON: i64 = 1_800_000_000;
 
-/// Voters whose clocks are wrong by so many seconds. Nodes are named by their position.
+/// Voters whose clocks are each off by a number of seconds. Nodes are identified by position.
 struct Rig {
     keepers: Vec<Timekeeper>,
     wrong_by: Vec<i64>,
@@ -48,7 +48,7 @@ impl Rig {
         }
     }
 
-    /// Two rounds, so that what the first has changed is heard as well.
+    /// Runs two rounds, so that the changes of the first round also reach all nodes.
     fn compare(&mut self) {
         for _ in 0..2 {
             self.elapsed += 1;
@@ -76,7 +76,7 @@ impl Rig {
         self.keepers[node].accept(now)
     }
 
-    /// How each stands, and by how many seconds the time is wrong that it goes by.
+    /// Returns each node's clock status, and the error in seconds of the time that the node uses.
     fn seen(&mut self) -> Vec<(ClockStatus, i64)> {
         let nodes = 0..self.wrong_by.len();
         let seen = |node| {

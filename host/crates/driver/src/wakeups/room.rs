@@ -70,10 +70,10 @@ impl WaitQueue {
 
     /// Returns the next read, if any. The caller must report or abandon a read before requesting another.
     pub fn next_read(&mut self) -> Option<Read> {
-        if self.review.as_ref().is_none_or(|it| it.waiters.is_empty()) {
+        if self.review.as_ref().is_none_or(|review| review.waiters.is_empty()) {
             self.review = self.begin_review();
         }
-        let review = self.review.as_ref().map(|it| it.start);
+        let review = self.review.as_ref().map(|review| review.start);
         let head = self.head.map(Start::After);
         self.was_review = review.is_some() && (head.is_none() || !self.was_review);
         Some(Read {
@@ -133,7 +133,7 @@ impl WaitQueue {
     }
 
     fn since(&self, id: WaiterId) -> Option<Index> {
-        self.wakeups.waiters.get(&id).map(|it| it.since)
+        self.wakeups.waiters.get(&id).map(|waiter| waiter.since)
     }
 
     fn oldest(&self, waiters: &BTreeSet<WaiterId>) -> Option<Index> {
@@ -143,7 +143,7 @@ impl WaitQueue {
     fn begin_review(&mut self) -> Option<Review> {
         Some(Review {
             start: Start::Index(self.oldest(&self.arrivals)?.saturating_sub(1)),
-            end: self.head.map_or(0, |it| it.index()),
+            end: self.head.map_or(0, |cursor| cursor.index()),
             waiters: std::mem::take(&mut self.arrivals),
         })
     }
@@ -152,7 +152,7 @@ impl WaitQueue {
         let Some(mut review) = self.review.take() else {
             return;
         };
-        let events = page.events.iter().map(|(_, it)| (&*it.topic, it.index));
+        let events = page.events.iter().map(|(_, event)| (&*event.topic, event.index));
         let last: BTreeMap<_, _> = events.collect();
         let through = page.next.index().saturating_sub(page.has_more.into());
         let has_ended = through >= review.end;
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
     use crate::events::{Events, Feed, FeedError};
 
-    /// A room at a node whose replica has applied a part of these events, each in an entry of its own.
+    /// A wait queue on a node whose replica has applied a prefix of these events, one per entry.
     struct Rig {
         room: WaitQueue,
         feed: Feed,
@@ -230,7 +230,8 @@ mod tests {
             self.apply(index);
         }
 
-        /// Reads for a while. `is_current`: no other replica has more, so what lies ahead is of another history.
+        /// Performs several reads. `is_current` means that no replica is further ahead, so a later cursor must come
+        /// from another history.
         fn woken(&mut self, is_current: bool) -> Vec<u64> {
             let now = Instant::default();
             for _ in 0..20 {
@@ -244,7 +245,7 @@ mod tests {
                 }
             }
             let woken = self.room.poll(now + super::super::WAVE * 20);
-            woken.iter().map(|it| it.0).collect()
+            woken.iter().map(|waiter| waiter.0).collect()
         }
     }
 

@@ -79,7 +79,7 @@ impl Applier {
         its_outbox
             .take()
             .into_iter()
-            .for_each(|it| outbox.report(it));
+            .for_each(|report| outbox.report(report));
         // The results cached for late waiters are now stale.
         outbox.covered(self.applied());
         Ok(())

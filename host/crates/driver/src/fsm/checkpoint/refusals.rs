@@ -22,7 +22,7 @@ pub(super) fn check_links(
     let Some(host_state) = replicated.host_state() else {
         return Ok(());
     };
-    if schema.is_none() && host_state.links().is_some_and(|it| !it.is_empty()) {
+    if schema.is_none() && host_state.links().is_some_and(|links| !links.is_empty()) {
         return Err(refusal(
             "it has no methods, and the fsm has links: unlink them first".into(),
         ));

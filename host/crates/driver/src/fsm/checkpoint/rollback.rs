@@ -36,7 +36,7 @@ impl Checkpoint<'_> {
         let header = self.header(&back, &spec);
         let stranded = back
             .host_state_mut()
-            .map_or(0, |it| it.drop_stranded(schema));
+            .map_or(0, |state| state.drop_stranded(schema));
         back.begin(entry, schema);
         let file = match &rollback.state {
             StateAfter::Present {

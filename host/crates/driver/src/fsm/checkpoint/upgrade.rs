@@ -37,7 +37,7 @@ impl Checkpoint<'_> {
         let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
         check_links(&next, schema.as_deref())?;
         self.check_durations(&next, new, schema.as_deref())?;
-        let timers = next.host_state().map_or(0, |it| it.own_timers().count());
+        let timers = next.host_state().map_or(0, |state| state.own_timers().count());
         if schema.is_none() && timers > 0 {
             return Err(has_timers(timers).into());
         }

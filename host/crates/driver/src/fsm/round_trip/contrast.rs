@@ -33,13 +33,13 @@ pub fn compare_states(first: &[u8], second: &[u8], take: &mut dyn FnMut(ValueDif
 /// A row that was migrated may have its fields in another order than one that the new plugin has made.
 pub fn is_same_answer(first: &[u8], second: &[u8]) -> bool {
     let print = |bytes: &[u8]| {
-        let json = Json::read(bytes).filter(|it| it.mark.is_none())?;
+        let json = Json::read(bytes).filter(|json| json.mark.is_none())?;
         Some(json.state.print)
     };
     // Compare lengths too: fingerprints ignore whitespace and number formats, but clients of a plugin without methods
     // may not.
     first == second
-        || first.len() == second.len() && print(first).is_some_and(|it| print(second) == Some(it))
+        || first.len() == second.len() && print(first).is_some_and(|fingerprint| print(second) == Some(fingerprint))
 }
 
 /// Returns the rows that differ between two plugins, by table and key. Ignores indexes and JSON formatting.
@@ -70,7 +70,7 @@ impl RoundTrip<'_> {
         let (first, rows) = (self.read(first)?, self.rows.take());
         let mut states = [first, self.read(second)?];
         let mut rows = [rows, self.rows.take()];
-        let sums = rows.each_ref().map(|it| it.as_ref()?.summary());
+        let sums = rows.each_ref().map(|rows| rows.as_ref()?.summary());
         let is_json = |state: &Vec<u8>| Json::read(state).is_some();
         let goes_through = match is_successor {
             true => states[0] != states[1] || sums[0] != sums[1],

@@ -29,8 +29,8 @@ pub(super) fn edited(state: &[u8], fields: &[Field], with: Option<&[u8]>) -> Vec
     let Some(json) = Json::read(state) else {
         return state.to_vec();
     };
-    let paths = fields.iter().map(|it| &it.0[..]);
-    let paths: Vec<_> = paths.filter(|it| it.len() <= MAX_STEPS).collect();
+    let paths = fields.iter().map(|field| &field.0[..]);
+    let paths: Vec<_> = paths.filter(|path| path.len() <= MAX_STEPS).collect();
     let mut out = Vec::with_capacity(state.len());
     out.extend(&state[..json.state.span.start]);
     copy(&json, &json.state, &paths, with, &mut out);
@@ -45,8 +45,8 @@ fn copy(json: &Json<'_>, value: &Value, paths: &[&Steps], with: Option<&[u8]>, o
     out.push(json.opening(value));
     let empty = out.len();
     for part in json.parts(value) {
-        let key = part.key.map(|it| &json.bytes[it.span]);
-        let below = paths.iter().filter_map(|it| it.split_first());
+        let key = part.key.map(|key| &json.bytes[key.span]);
+        let below = paths.iter().filter_map(|path| path.split_first());
         let below = below.filter(|(step, _)| step.is_none() || step.as_deref() == key);
         let below: Vec<_> = below.map(|(_, rest)| rest).collect();
         let is_meant = below.iter().any(|rest| rest.is_empty());
@@ -72,9 +72,9 @@ pub(super) fn has_long_key(json: &Json<'_>, value: &Value, steps: &Steps) -> boo
         .into_iter()
         .flatten();
     parts.any(|part| {
-        let key = part.key.map(|it| &json.bytes[it.span]);
+        let key = part.key.map(|key| &json.bytes[key.span]);
         match steps.split_first() {
-            None => key.is_some_and(|it| it.len() > MAX_KEY_BYTES),
+            None => key.is_some_and(|key| key.len() > MAX_KEY_BYTES),
             Some((step, rest)) => {
                 (step.is_none() || step.as_deref() == key) && has_long_key(json, &part.value, rest)
             }
@@ -110,11 +110,11 @@ fn search<'a>(
         return;
     }
     for part in json.parts(value) {
-        let key = part.key.map(|it| &json.bytes[it.span]);
-        let key = key.filter(|it| it.len() <= MAX_KEY_BYTES);
+        let key = part.key.map(|key| &json.bytes[key.span]);
+        let key = key.filter(|key| key.len() <= MAX_KEY_BYTES);
         path.push(key);
-        if let Some(name) = key.filter(|it| found.len() < MAX_FOUND && wanted(it)) {
-            let first = || Field(path.iter().map(|it| it.map(Vec::from)).collect());
+        if let Some(name) = key.filter(|key| found.len() < MAX_FOUND && wanted(key)) {
+            let first = || Field(path.iter().map(|step| step.map(Vec::from)).collect());
             let field = found
                 .entry((path.len(), path[0], name))
                 .or_insert_with(first);

@@ -64,7 +64,7 @@ impl Gap<'_> {
             Kind::Uncompared => UNCOMPARED,
             _ => "",
         };
-        (format!("{path}{note}"), self.values.map(|it| it.map(shown)))
+        (format!("{path}{note}"), self.values.map(|value| value.map(shown)))
     }
 
     /// Adds this difference to `tally`.
@@ -158,10 +158,10 @@ struct Entry {
 impl<'a> Walk<'a, '_> {
     fn values(&mut self, both: [&Value; 2], place: &Place) {
         let both = [self.sides[0].open(both[0]), self.sides[1].open(both[1])];
-        if !both.iter().any(|it| it.is_shared) {
+        if !both.iter().any(|side| side.is_shared) {
             return self.contents(&both, place);
         }
-        let starts = both.each_ref().map(|it| it.value.span.start);
+        let starts = both.each_ref().map(|side| side.value.span.start);
         if self.met.contains(&starts) {
             return;
         }
@@ -172,7 +172,7 @@ impl<'a> Walk<'a, '_> {
             self.shared.push((both, place));
         } else if !self.has_left_out {
             self.has_left_out = true;
-            let values = both.each_ref().map(|it| Some(&it.value));
+            let values = both.each_ref().map(|side| Some(&side.value));
             self.report(place, values, Kind::Uncompared);
         }
     }
@@ -214,7 +214,7 @@ impl<'a> Walk<'a, '_> {
     fn refer(&self, both: [&Value; 2]) -> bool {
         self.sides.iter().zip(both).any(|(side, value)| {
             let bytes = &side.json.bytes[value.span.clone()];
-            !side.shared.is_empty() && bytes.windows(5).any(|it| it == b"~#ref")
+            !side.shared.is_empty() && bytes.windows(5).any(|window| window == b"~#ref")
         })
     }
 
@@ -223,7 +223,7 @@ impl<'a> Walk<'a, '_> {
         let mut unmatched: [BTreeMap<(u64, usize), Entry>; 2] = Default::default();
         let (found, mut names, mut is_cut) = (self.found, 0_u64, false);
         loop {
-            let next = parts.each_mut().map(|it| it.next());
+            let next = parts.each_mut().map(|side| side.next());
             if next.iter().all(Option::is_none) {
                 break;
             }
@@ -235,7 +235,7 @@ impl<'a> Walk<'a, '_> {
                 names = names.wrapping_add(entry.id);
                 let waiting = &mut unmatched[1 - side];
                 let its = waiting.range((entry.id, 0)..=(entry.id, usize::MAX)).next();
-                match its.map(|it| *it.0).and_then(|at| waiting.remove(&at)) {
+                match its.map(|entry| *entry.0).and_then(|at| waiting.remove(&at)) {
                     Some(its) if side == 0 => self.entries(&entry, &its, place),
                     Some(its) => self.entries(&its, &entry, place),
                     None if unmatched[side].len() == MAX_UNMATCHED => is_cut = true,
@@ -245,7 +245,7 @@ impl<'a> Walk<'a, '_> {
         }
         if !is_cut {
             let names = (forms == [Form::Object; 2]).then_some(names);
-            self.leftovers(unmatched.map(|it| it.into_values().collect()), names, place);
+            self.leftovers(unmatched.map(|entries| entries.into_values().collect()), names, place);
         } else if both[0].print.content != both[1].print.content || self.refer(both) {
             self.report(place, both.map(Some), Kind::Uncompared);
         } else if self.found == found && forms == [Form::Object; 2] {
@@ -264,9 +264,9 @@ impl<'a> Walk<'a, '_> {
     /// Reports the unmatched parts. For objects, `names` is a hash of all member names.
     fn leftovers(&mut self, both: [Vec<Entry>; 2], names: Option<u64>, place: &Place) {
         let [(mut compounds, mut gone), (mut its, mut new)] = both.map(|mut entries| {
-            entries.sort_by_key(|it| it.position);
+            entries.sort_by_key(|entry| entry.position);
             let entries = entries.into_iter();
-            entries.partition::<Vec<_>, _>(|it| it.compound.is_some())
+            entries.partition::<Vec<_>, _>(|entry| entry.compound.is_some())
         });
         let pairs = compounds.len().min(its.len());
         gone.extend(compounds.split_off(pairs));
@@ -282,7 +282,7 @@ impl<'a> Walk<'a, '_> {
                 let (below, mut values) = (self.sides[side].below(place, &entry), [None; 2]);
                 values[side] = Some(&entry.value);
                 let top = below.top.unwrap_or_default();
-                let kind = names.map_or(Kind::Value, |it| Kind::Member([top, it, entry.id]));
+                let kind = names.map_or(Kind::Value, |names| Kind::Member([top, names, entry.id]));
                 self.report(&below, values, kind);
             }
         }
@@ -291,7 +291,7 @@ impl<'a> Walk<'a, '_> {
     fn report(&mut self, place: &Place, values: [Option<&Value>; 2], kind: Kind) {
         let written = |side: usize| -> Option<&'a [u8]> {
             let bytes: &'a [u8] = self.sides[side].json.bytes;
-            values[side].map(|it| &bytes[it.span.clone()])
+            values[side].map(|value| &bytes[value.span.clone()])
         };
         let (path, values) = (&*place.path, [written(0), written(1)]);
         self.found += 1;
@@ -305,11 +305,11 @@ type Parts<'a> = Box<dyn Iterator<Item = (usize, Option<Value>, Value)> + 'a>;
 impl<'a> Side<'a> {
     fn new(json: &'a Json<'a>) -> Self {
         let mut members = json.mark.iter().flat_map(|mark| json.parts(mark));
-        let list = members.find(|it| {
-            let key = it.key.as_ref();
+        let list = members.find(|member| {
+            let key = member.key.as_ref();
             key.is_some_and(|key| &json.bytes[key.span.clone()] == b"shared")
         });
-        let shared = list.iter().flat_map(|it| json.items(&it.value)).collect();
+        let shared = list.iter().flat_map(|member| json.items(&member.value)).collect();
         Self { json, shared }
     }
 
@@ -363,7 +363,7 @@ impl<'a> Side<'a> {
         let json = self.json;
         Box::new(json.parts(of).map(move |part| {
             let mut pair = (form == Form::Map).then(|| json.items(&part.value));
-            let pair = pair.as_mut().and_then(|it| it.next().zip(it.next()));
+            let pair = pair.as_mut().and_then(|items| items.next().zip(items.next()));
             match pair {
                 Some((key, value)) => (part.position, Some(key), value),
                 None => (part.position, part.key.map(Value::from), part.value),
@@ -373,27 +373,27 @@ impl<'a> Side<'a> {
 
     fn entry(&self, form: Form, position: usize, key: Option<Value>, value: Value) -> Entry {
         let opened = match form {
-            Form::Map => key.as_ref().map(|it| self.open(it)),
+            Form::Map => key.as_ref().map(|key| self.open(key)),
             Form::Set => Some(self.open(&value)),
             _ => None,
         };
-        let is_compound = opened.as_ref().is_some_and(|it| it.form != Form::Scalar);
-        let known_by = opened.map(|it| it.value).or(key);
+        let is_compound = opened.as_ref().is_some_and(|key| key.form != Form::Scalar);
+        let known_by = opened.map(|key| key.value).or(key);
         let name = known_by.as_ref().filter(|_| form != Form::Set);
         Entry {
             id: known_by
                 .as_ref()
-                .map_or(position as u64, |it| it.print.content),
+                .map_or(position as u64, |value| value.print.content),
             position,
-            name: name.map(|it| it.span.clone()),
+            name: name.map(|name| name.span.clone()),
             compound: known_by.filter(|_| is_compound),
             value,
         }
     }
 
     fn below(&self, place: &Place, entry: &Entry) -> Place {
-        let name = entry.name.clone().map(|it| &self.json.bytes[it]);
-        let escaped = name.and_then(|it| it.strip_prefix(KEY_ESCAPE));
+        let name = entry.name.clone().map(|span| &self.json.bytes[span]);
+        let escaped = name.and_then(|name| name.strip_prefix(KEY_ESCAPE));
         let bare = escaped.filter(|_| self.json.mark.is_some());
         let bare = bare.and_then(bare_key);
         let step = match bare.as_deref().or(name) {
@@ -420,7 +420,7 @@ fn bare_key(escaped: &[u8]) -> Option<Vec<u8>> {
     let (mut text, mut bytes) = (br#"{"~#state":1} "#.to_vec(), escaped.iter());
     while let Some(byte) = bytes.next() {
         text.push(match byte {
-            b'\\' => *bytes.next().filter(|it| b"\"\\/".contains(it))?,
+            b'\\' => *bytes.next().filter(|escaped| b"\"\\/".contains(escaped))?,
             other => *other,
         });
     }
@@ -447,13 +447,13 @@ mod tests {
         format!("{{\"~#state\":1,\"shared\":{shared}}}\n{state}")
     }
 
-    /// Each as `PATH WAS WOULD-BE`.
+    /// Formats each difference as `PATH OLD NEW`.
     fn gaps(first: &str, second: &str) -> Vec<String> {
-        let [first, second] = [first, second].map(|it| Json::read(it.as_bytes()).unwrap());
+        let [first, second] = [first, second].map(|text| Json::read(text.as_bytes()).unwrap());
         let mut found = Vec::new();
         walk(&first, &second, &mut |gap| {
             let (path, values) = gap.described();
-            let [was, would_be] = values.map(|it| it.unwrap_or_else(|| "-".into()));
+            let [was, would_be] = values.map(|value| value.unwrap_or_else(|| "-".into()));
             found.push(format!("{path} {was} {would_be}"));
         });
         found
@@ -474,10 +474,10 @@ mod tests {
             (r#"{"~#as":["frozen",{"~#class":["Player",@]}]}"#, ""),
             (r#"[{"~#ref":0},{"~#ref":0},{"~#ref":"root"}]"#, "/0"),
         ] {
-            let state = |it| {
+            let state = |object| {
                 marked(
-                    &format!("[{it}]"),
-                    &format!(r#"{{"x":{}}}"#, container.replace('@', it)),
+                    &format!("[{object}]"),
+                    &format!(r#"{{"x":{}}}"#, container.replace('@', object)),
                 )
             };
             let found = gaps(&state(r#"{"a":1}"#), &state(r#"{"a":1,"b":2}"#));
@@ -525,7 +525,7 @@ mod tests {
 
     #[test]
     fn shared_objects_beyond_the_limit_are_not_called_equal() {
-        let refs = (0..MAX_SHARED).map(|it| format!(r#"{{"~#ref":{it}}}"#));
+        let refs = (0..MAX_SHARED).map(|number| format!(r#"{{"~#ref":{number}}}"#));
         let refs = format!("[{}]", Vec::from_iter(refs).join(","));
         let others = "[],".repeat(MAX_SHARED - 1);
         let state = |last: u8| marked(&format!("[{others}[{last}]]"), &refs);
@@ -548,7 +548,7 @@ mod tests {
     #[test]
     fn members_that_are_left_unmatched_are_reported_beside_other_differences() {
         let state = |value: u8, prefix: &str| {
-            let members = (0..=MAX_UNMATCHED).map(|it| format!(r#","{prefix}{it}":0"#));
+            let members = (0..=MAX_UNMATCHED).map(|number| format!(r#","{prefix}{number}":0"#));
             format!(r#"{{"n":{value}{}}}"#, String::from_iter(members))
         };
         let found = gaps(&state(1, "a"), &state(2, "b"));

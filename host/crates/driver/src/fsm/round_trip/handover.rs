@@ -176,9 +176,9 @@ impl<'a> StateRelay<'a> {
             let call = match self.forward(plugin) {
                 Err(RoundTripError::Failed(call)) if has_room => call,
                 other => {
-                    return other.map(|it| StateChanges {
+                    return other.map(|changes| StateChanges {
                         dropped: merged,
-                        ..it
+                        ..changes
                     });
                 }
             };
@@ -260,12 +260,12 @@ fn refusal_of(restored: Result<(), RoundTripError>) -> Result<Vec<u8>, RoundTrip
 fn mentions(text: &[u8], name: &[u8]) -> usize {
     let is_letter = |at: usize| {
         text.get(at)
-            .is_some_and(|it| it.is_ascii_alphanumeric() || *it == b'_')
+            .is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
     };
     let places = text.windows(name.len().max(1)).enumerate();
     places
-        .filter(|(at, it)| {
-            *it == name && !is_letter(at.wrapping_sub(1)) && !is_letter(at + name.len())
+        .filter(|(at, window)| {
+            *window == name && !is_letter(at.wrapping_sub(1)) && !is_letter(at + name.len())
         })
         .count()
 }
@@ -276,9 +276,9 @@ mod tests {
 
     #[test]
     fn fields_that_no_list_has_room_for_count_as_values() {
-        let members = (0..MAX_FIELDS + 3).map(|it| format!(r#""f{it}":1"#));
+        let members = (0..MAX_FIELDS + 3).map(|number| format!(r#""f{number}":1"#));
         let given = format!("{{{}}}", Vec::from_iter(members).join(","));
-        let [given, written] = [given.as_str(), "{}"].map(|it| Json::read(it.as_bytes()).unwrap());
+        let [given, written] = [given.as_str(), "{}"].map(|text| Json::read(text.as_bytes()).unwrap());
         let mut handover = StateChanges::default();
         handover.compare(&given, &written);
         assert_eq!(handover.removed.len(), MAX_FIELDS);

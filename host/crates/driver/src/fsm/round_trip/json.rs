@@ -109,7 +109,7 @@ impl<'a> Json<'a> {
     /// Iterates over the items of a list. Yields nothing for other values.
     pub(super) fn items(&self, of: &Value) -> impl Iterator<Item = Value> + use<'a> {
         let parts = (self.opening(of) == b'[').then(|| self.parts(of));
-        parts.into_iter().flatten().map(|it| it.value)
+        parts.into_iter().flatten().map(|part| part.value)
     }
 
     /// Iterates over the items of a list or the members of an object.
@@ -185,7 +185,7 @@ impl<'a> Scanner<'a> {
         self.peek()?;
         let (start, mut open) = (self.at, Vec::<Open>::new());
         loop {
-            let under = open.last().filter(|_| self.is_marked).map(|it| it.key);
+            let under = open.last().filter(|_| self.is_marked).map(|container| container.key);
             let mut print = match self.begin(under) {
                 None => self.scalar(under == Some(REF))?,
                 Some(empty) if self.takes(empty.closing) => empty.print(),
@@ -254,7 +254,7 @@ impl<'a> Scanner<'a> {
             b'-' | b'0'..=b'9' => pair(b'0'.into(), self.number()?),
             _ => {
                 let words: [&[u8]; 3] = [b"true", b"false", b"null"];
-                let word = words.into_iter().find(|it| self.rest().starts_with(it))?;
+                let word = words.into_iter().find(|word| self.rest().starts_with(word))?;
                 self.at += word.len();
                 pair(b'w'.into(), Hash::of(word))
             }
@@ -331,8 +331,8 @@ impl<'a> Scanner<'a> {
             exponent = i64::from(text.parse::<i32>().ok()?);
         }
         let digits = || whole.iter().chain(fraction);
-        let leading = digits().take_while(|it| **it == b'0').count();
-        let trailing = digits().rev().take_while(|it| **it == b'0').count();
+        let leading = digits().take_while(|digit| **digit == b'0').count();
+        let trailing = digits().rev().take_while(|digit| **digit == b'0').count();
         let end = whole.len() + fraction.len() - trailing;
         if leading < end {
             hash.add(&(exponent + whole.len() as i64 - leading as i64).to_le_bytes());
@@ -345,7 +345,7 @@ impl<'a> Scanner<'a> {
     /// Consumes one or more digits.
     fn digits(&mut self) -> Option<&'a [u8]> {
         let rest = self.rest();
-        let count = rest.iter().take_while(|it| it.is_ascii_digit()).count();
+        let count = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         self.at += count;
         (count > 0).then_some(&rest[..count])
     }
@@ -362,7 +362,7 @@ impl<'a> Scanner<'a> {
 
     /// Consumes the next byte if it is in `one_of`.
     fn skips(&mut self, one_of: &[u8]) -> bool {
-        let is_there = self.rest().first().is_some_and(|it| one_of.contains(it));
+        let is_there = self.rest().first().is_some_and(|byte| one_of.contains(byte));
         self.at += usize::from(is_there);
         is_there
     }

@@ -1,4 +1,4 @@
-//! The comparison of states. Whole round trips are in `fsm::tests::round_trips`.
+//! Tests the comparison of states. Complete round trips are tested in `fsm::tests::round_trips`.
 
 use proptest::prelude::*;
 
@@ -85,7 +85,7 @@ fn a_marked_state_may_number_its_shared_objects_as_it_likes() {
     assert_eq!(compared(&shared, r#"{"a":{}}"#), "/a");
     let root = marked("[{}]", r#"{"a":{"~#ref":"root"}}"#);
     assert_eq!(compared(&shared, &root), "/a");
-    // In a plain state it is data.
+    // In an unmarked state, a tag is ordinary data.
     assert_eq!(compared(r#"{"~#ref":0}"#, r#"{"~#ref":1}"#), "/~#ref");
 }
 
@@ -125,9 +125,9 @@ fn a_wide_state_is_compared_whole_though_not_all_of_it_is_kept() {
     assert_eq!(compared(&first, &object(&mut all().rev(), 7)), "/m");
 }
 
-/// A value, and the same with all its members and items in reverse.
+/// Generates a JSON value, and a copy with all members and items reversed.
 fn values() -> impl Strategy<Value = (String, String)> {
-    let scalars = "null|true|-?[0-2](\\.[01])?|\"[ab]?\"".prop_map(|it| (it.clone(), it));
+    let scalars = "null|true|-?[0-2](\\.[01])?|\"[ab]?\"".prop_map(|text| (text.clone(), text));
     scalars.prop_recursive(4, 24, 4, |inner| {
         let parts = prop::collection::vec(("[abc]", inner), 0..4);
         (any::<bool>(), parts).prop_map(|(is_object, parts)| {
@@ -139,8 +139,8 @@ fn values() -> impl Strategy<Value = (String, String)> {
                 true => format!("{{{}}}", parts.join(",")),
                 false => format!("[{}]", parts.join(",")),
             };
-            let forwards = parts.iter().map(|(key, it)| part(key, &it.0));
-            let backwards = parts.iter().rev().map(|(key, it)| part(key, &it.1));
+            let forwards = parts.iter().map(|(key, value)| part(key, &value.0));
+            let backwards = parts.iter().rev().map(|(key, value)| part(key, &value.1));
             (whole(forwards.collect()), whole(backwards.collect()))
         })
     })

@@ -250,7 +250,7 @@ impl<'a> RoundTrip<'a> {
         setting: &Setting,
     ) -> Result<Option<String>, RoundTripError> {
         let is_unchanged = |probed: &[u8]| {
-            Json::read(probed).is_some_and(|it| difference::find(second, &it, Some).is_none())
+            Json::read(probed).is_some_and(|json| difference::find(second, &json, Some).is_none())
         };
         for (path, key) in lost(first, second, usize::MAX) {
             if self.probe(first.bytes, key, setting, is_unchanged)? {
@@ -271,7 +271,7 @@ impl<'a> RoundTrip<'a> {
         drop(new);
         let is_kept = |probed: &[u8]| {
             let mut windows = probed.windows(UNKNOWN_FIELD.len());
-            windows.any(|it| it == UNKNOWN_FIELD)
+            windows.any(|window| window == UNKNOWN_FIELD)
         };
         for (path, key) in strange.unwrap_or_default() {
             if self.probe(first.bytes, key, setting, is_kept)? {
@@ -292,9 +292,9 @@ impl<'a> RoundTrip<'a> {
         let held = self.held;
         let pieces = vec![&state[..key.start], UNKNOWN_FIELD, &state[key.end..]];
         let restored = self.restore(pieces, setting);
-        let written = restored.and_then(|it| self.write(it, &setting.environment));
+        let written = restored.and_then(|instance| self.write(instance, &setting.environment));
         self.held = held;
-        Ok(unless_failed(written)?.is_some_and(|it| test(&it)))
+        Ok(unless_failed(written)?.is_some_and(|state| test(&state)))
     }
 
     pub(super) fn restore(
@@ -368,10 +368,10 @@ pub(in super::super) fn fork(
 pub(in super::super) fn compare(first: &[u8], second: &[u8]) -> Finding {
     let both = Json::read(first).zip(Json::read(second));
     let (first, second) = both.ok_or(Unverified::OtherBytes)?;
-    if let Some(path) = difference::find(&first, &second, |it| Some(it.path)) {
+    if let Some(path) = difference::find(&first, &second, |found| Some(found.path)) {
         return Err(RoundTripError::Differs { path });
     }
-    let prints = |json: &Json<'_>| (json.state.print, json.mark.as_ref().map(|it| it.print));
+    let prints = |json: &Json<'_>| (json.state.print, json.mark.as_ref().map(|mark| mark.print));
     match prints(&first) == prints(&second) {
         true => Ok(()),
         false => Err(Unverified::Reordered.into()),
@@ -381,10 +381,10 @@ pub(in super::super) fn compare(first: &[u8], second: &[u8]) -> Finding {
 /// Returns the path and key span of the first members that `second` lacks, one per name, at most `steps` deep.
 fn lost(first: &Json<'_>, second: &Json<'_>, steps: usize) -> Vec<(String, Range<usize>)> {
     let (mut lost, mut names) = (Vec::new(), BTreeSet::new());
-    difference::find(first, second, |it| {
-        let key = it.lost.filter(|_| it.steps <= steps)?;
+    difference::find(first, second, |change| {
+        let key = change.lost.filter(|_| change.steps <= steps)?;
         if names.insert(&first.bytes[key.clone()]) {
-            lost.push((it.path, key));
+            lost.push((change.path, key));
         }
         (lost.len() == MAX_PROBES).then_some(())
     });

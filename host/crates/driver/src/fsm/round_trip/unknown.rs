@@ -24,20 +24,20 @@ pub(super) struct Report<'a> {
 impl<'a> Report<'a> {
     /// Parses a refusal. Returns `None` if it is not a report, for example from a plugin that predates the setting.
     pub(super) fn read(refusal: &'a [u8]) -> Option<Self> {
-        let json = Json::read(refusal).filter(|it| it.opening(&it.state) == b'{')?;
+        let json = Json::read(refusal).filter(|json| json.opening(&json.state) == b'{')?;
         let member = json.parts(&json.state).next()?;
         if &refusal[member.key?.span] != b"unknown_field" {
             return None;
         }
         let steps = json.items(&member.value);
-        let keys = steps.map(|it| (json.opening(&it) == b'"').then_some(it));
+        let keys = steps.map(|step| (json.opening(&step) == b'"').then_some(step));
         let keys: Vec<_> = keys.collect();
         let last = keys.last().and_then(Option::as_ref);
         Some(Self {
-            name: last.map(|it| &refusal[it.span.start + 1..it.span.end - 1]),
+            name: last.map(|key| &refusal[key.span.start + 1..key.span.end - 1]),
             path: keys
                 .iter()
-                .map(|it| Some(it.as_ref()?.print.content))
+                .map(|key| Some(key.as_ref()?.print.content))
                 .collect(),
         })
     }
@@ -60,7 +60,7 @@ fn locate(json: &Json<'_>, value: &Value, path: &[Option<u64>], room: usize) -> 
     };
     let room = room.checked_sub(1)?;
     if let Some((word, member)) = json.tag(value)
-        && let Some(key) = member.key.as_ref().filter(|it| Some(it.hash) != *step)
+        && let Some(key) = member.key.as_ref().filter(|key| Some(key.hash) != *step)
     {
         let mut steps = locate_in_tag(json, (word, &member.value), path, room)?;
         steps.push(Some(json.bytes[key.span.clone()].to_vec()));
@@ -69,11 +69,11 @@ fn locate(json: &Json<'_>, value: &Value, path: &[Option<u64>], room: usize) -> 
     let has_parts = matches!(json.opening(value), b'[' | b'{');
     has_parts.then(|| json.parts(value))?.find_map(|part| {
         let key = match step {
-            Some(hash) => Some(part.key.filter(|it| it.hash == *hash)?),
+            Some(hash) => Some(part.key.filter(|key| key.hash == *hash)?),
             None => None,
         };
         let mut steps = locate(json, &part.value, rest, room)?;
-        steps.push(key.map(|it| json.bytes[it.span].to_vec()));
+        steps.push(key.map(|key| json.bytes[key.span].to_vec()));
         Some(steps)
     })
 }
@@ -96,18 +96,18 @@ fn locate_in_tag(
 pub(super) fn add(dropped: &mut Vec<Field>, new: Field, state: &[u8]) {
     let json = Json::read(state);
     dropped.push(new.clone());
-    let mut alike = Vec::from_iter(dropped.iter_mut().filter(|it| is_alike(it, &new)));
+    let mut alike = Vec::from_iter(dropped.iter_mut().filter(|field| is_alike(field, &new)));
     for step in 1..new.0.len().saturating_sub(1) {
-        let keys = BTreeSet::from_iter(alike.iter().map(|it| it.0[step].clone()));
+        let keys = BTreeSet::from_iter(alike.iter().map(|field| field.0[step].clone()));
         // A report with such a long key would be truncated.
         let is_long = |json: &Json<'_>| has_long_key(json, &json.state, &new.0[..step]);
         if keys.contains(&None) || json.as_ref().is_some_and(is_long) || keys.len() >= KEYS_OF_A_MAP
         {
-            alike.iter_mut().for_each(|it| it.0[step] = None);
+            alike.iter_mut().for_each(|field| field.0[step] = None);
         }
     }
     let mut seen = BTreeSet::new();
-    dropped.retain(|it| seen.insert(it.0.clone()));
+    dropped.retain(|field| seen.insert(field.0.clone()));
 }
 
 /// Merges similar fields with wildcards, unless that would also drop data from the remaining state `left`.
@@ -115,7 +115,7 @@ pub(super) fn merged(dropped: &[Field], left: &[u8]) -> Vec<Field> {
     let mut merged = Vec::<Field>::new();
     for field in dropped {
         let mut all = field.clone();
-        for other in dropped.iter().filter(|it| is_alike(it, field)) {
+        for other in dropped.iter().filter(|other| is_alike(other, field)) {
             for (step, its) in all.0.iter_mut().zip(&other.0) {
                 step.take_if(|step| Some(&*step) != its.as_ref());
             }
@@ -166,7 +166,7 @@ mod tests {
         assert!(Report::read(b"this build has no field `age`").is_none());
     }
 
-    /// What is dropped if the plugin reports these paths, as far as they are still there.
+    /// Returns the fields that are dropped if the plugin reports each of these paths that still exists.
     fn dropped(state: &str, paths: &[String]) -> Vec<String> {
         let (mut dropped, mut left) = (Vec::new(), state.as_bytes().to_vec());
         for path in paths {
@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn a_namesake_that_the_plugin_knows_stays_beside_those_that_it_does_not() {
         let state = r#"{"by":{"http":{"wait":1},"mail":{"wait":2},"sms":{"wait":3}}}"#;
-        let paths = ["mail", "sms"].map(|it| format!(r#"["by","{it}","wait"]"#));
+        let paths = ["mail", "sms"].map(|name| format!(r#"["by","{name}","wait"]"#));
         assert_eq!(dropped(state, &paths), ["/by/mail/wait", "/by/sms/wait"]);
 
         let jobs = Vec::from_iter((0..90).zip(["Mail", "Sms", "Push"].into_iter().cycle()));
@@ -218,7 +218,7 @@ mod tests {
             jobs.iter()
                 .map(|(id, kind)| format!(r#""{id}":{{"{kind}":{{"tries":1}}}}"#)),
         );
-        let unknown = jobs.iter().filter(|it| it.1 != "Push");
+        let unknown = jobs.iter().filter(|job| job.1 != "Push");
         let paths = Vec::from_iter(
             unknown.map(|(id, kind)| format!(r#"["jobs","{id}","{kind}","tries"]"#)),
         );

@@ -1,4 +1,4 @@
-//! Events as a watcher finds them: across snapshots, sleeps, restores and upgrades.
+//! Tests the events that a watcher reads across snapshots, sleep, restores and upgrades.
 
 use coracle_contract::Limits;
 
@@ -9,14 +9,14 @@ use crate::fsm::Mode;
 use crate::payload::Body;
 use crate::task::{Outcome, Progress, Report, Task};
 
-/// Behind all events so far: by a cursor, and by an index.
+/// Returns the position after all existing events, both as a cursor and as an index.
 fn here(rig: &Rig) -> [Start; 2] {
     let cursor = rig.page(Start::Now).expect("it has methods").next;
     [Start::After(cursor), Start::Index(rig.status().applied)]
 }
 
 fn assert_heard(rig: &Rig, starts: [Start; 2], wanted: Result<&[&str], FeedError>) {
-    let wanted = wanted.map(|all| all.iter().map(|it| (*it).to_owned()).collect());
+    let wanted = wanted.map(|all| all.iter().map(|text| (*text).to_owned()).collect());
     for start in starts {
         assert_eq!(rig.heard(start), wanted, "{start:?}");
     }

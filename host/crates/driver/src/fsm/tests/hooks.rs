@@ -1,4 +1,4 @@
-//! The methods that the host calls by itself: at a start, and when the members change.
+//! Tests the methods that the host calls automatically, at a start and after a membership change.
 
 use coracle_proto::{Configuration, EntryKind, NodeId};
 
@@ -11,7 +11,7 @@ use crate::task::Outcome;
 const HOOKS: &[(&str, &str)] = &[("hooks", "")];
 const FOUNDERS: &str = "on_members {index:0,learners:[],voters:[1,2],witnesses:[]}";
 
-/// Applies a configuration. Answers its index.
+/// Applies a configuration entry and returns its index.
 fn configure(rig: &mut Rig, configuration: &Configuration) -> u64 {
     let position = rig.append(EntryKind::Configuration, configuration.encode());
     rig.apply(position, 0);

@@ -1,4 +1,4 @@
-//! An fsm that is imaged: what failures and checkpoints cost, and what it does when it is idle.
+//! Tests imaged fsms: the cost of failures and checkpoints, and the behaviour when idle.
 
 use coracle_contract::{Digest, FailureClass, Limits, MachineSpec};
 
@@ -19,7 +19,7 @@ fn header(rig: &Rig, snapshot: &SnapshotRef) -> SnapshotHeader {
 }
 
 fn wants_checkpoint(rig: &mut Rig) -> bool {
-    let is_due = |it: &Report| matches!(it, Report::Progress(Progress::CheckpointDue { .. }));
+    let is_due = |report: &Report| matches!(report, Report::Progress(Progress::CheckpointDue { .. }));
     rig.take_reports().iter().any(is_due)
 }
 
@@ -34,7 +34,7 @@ fn a_trap_repeats_only_the_entries_since_the_last_freeze_and_asks_for_no_checkpo
     let before = rig.machines.calls();
 
     assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
-    // It was frozen behind 5 entries, 9 more, and then every 17.
+    // The instance was frozen after 5 entries, after 9 more, and then after every 17.
     assert_eq!(rig.machines.calls() - before, 1 + 3);
     assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
     assert_eq!(
@@ -66,7 +66,7 @@ fn commands_that_touch_many_pages_are_frozen_sooner() {
         freeze_pages: 9,
         ..WorkerOptions::default()
     });
-    // It is frozen behind 10 pages, 19 more, and 37 more.
+    // The instance is frozen after 10 pages, after 19 more, and after 37 more.
     add(&mut rig, 69);
     let before = rig.machines.calls();
 
@@ -270,7 +270,7 @@ fn a_snapshot_is_a_layer_on_the_last_one_unless_that_is_damaged_or_gone() {
 fn a_layer_does_not_have_a_page_that_was_changed_and_changed_back() {
     let mut rig = Rig::imaged(1, &[]);
     let mut pages = |commands: &[&str]| {
-        commands.iter().for_each(|it| drop(rig.commands(&[it])));
+        commands.iter().for_each(|command| drop(rig.commands(&[command])));
         let snapshot = rig.checkpoint();
         header(&rig, &snapshot).image.unwrap().pages
     };
@@ -431,7 +431,7 @@ fn the_first_query_and_one_after_a_failed_query_repeat_only_the_entries_since_th
 fn entries_are_applied_twice_only_for_as_long_as_somebody_queries() {
     let mut rig = Rig::imaged(4, &[]);
     rig.ask("len");
-    // The last of them is followed by a freeze.
+    // The last of these entries is followed by a freeze.
     add(&mut rig, 99);
     let before = rig.machines.calls();
     assert_eq!(rig.ask("get n"), "99");

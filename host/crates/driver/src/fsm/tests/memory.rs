@@ -1,4 +1,4 @@
-//! A log and snapshot files in memory.
+//! In-memory implementations of the log and the snapshot store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -73,13 +73,13 @@ type Files = Arc<Mutex<BTreeMap<LogId, File>>>;
 #[derive(Debug, Default)]
 pub(super) struct MemorySnapshots {
     files: Files,
-    /// Files that are images as well, by digest.
+    /// The files that are also available as uploads, by digest.
     images: Mutex<BTreeMap<Digest, LogId>>,
     full: AtomicBool,
     full_at: Arc<Mutex<Option<Stage>>>,
 }
 
-/// How far a file gets before there is no room.
+/// The point at which writing a file fails for lack of disk space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     State,
@@ -87,17 +87,17 @@ pub(super) enum Stage {
 }
 
 impl MemorySnapshots {
-    /// How far the next files get, if not to their end.
+    /// Sets the point at which writing later files fails, if any.
     pub(super) fn set_full_at(&self, stage: Option<Stage>) {
         *self.full_at.lock().unwrap() = stage;
     }
 
-    /// Whether there is room for no further file.
+    /// Simulates a full disk, or ends that simulation.
     pub(super) fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::SeqCst);
     }
 
-    /// Makes an image of a file that is here.
+    /// Makes a stored file available as an upload.
     pub(super) fn add_image(&self, snapshot: &SnapshotRef) {
         let mut images = self.images.lock().unwrap();
         images.insert(snapshot.digest, snapshot.last);
@@ -123,7 +123,7 @@ impl MemorySnapshots {
         }
     }
 
-    /// As at the beginning of the next upload.
+    /// Removes the uploads, as the start of the next upload would.
     pub(super) fn remove_images(&self) {
         self.images.lock().unwrap().clear();
     }
@@ -187,7 +187,7 @@ impl SnapshotReader for Reader {
     }
 
     fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
-        // Odd sizes, so that records are cut in two.
+        // Use odd sizes, so that records are split across reads.
         let max = max.min(7);
         let all = self.file.sections.get(&(section as u8));
         let all = all.map_or(&[][..], |bytes| bytes);

@@ -1,4 +1,4 @@
-//! What the tests of messages share: an fsm with a link, and two of them with a courier.
+//! Fixtures for the message tests: an fsm with a link, and a pair of fsms with an outbox relay.
 
 mod answers;
 mod couriers;
@@ -29,13 +29,14 @@ use crate::task::Outcome;
 
 const LINK: &str = "out";
 
-/// How the rig shows a command that waits for room on it.
+/// The rig's text for a command that waits for queue space on the link.
 const FULL: &str = "?coracle/links/out";
 
-/// Counts at the receiver under `got`, and at the sender under the outcome. The smallest queue holds three.
+/// Sends a message that increments `got` at the receiver, and a key named after the outcome at the sender. The smallest
+/// queue holds three such messages.
 const PAY: &str = "ask out (add got 1)(add $ 1)";
 
-/// The same, which the receiver refuses once it has the key `paid` at another value than `no`.
+/// Sends a message that the receiver refuses if its key `paid` has a value other than `no`.
 const PAY_ONCE: &str = "ask out (cas paid no yes)(add $ 1)";
 
 const HOOK: Receiver = Receiver::Hook { is_ordered: false };
@@ -61,7 +62,7 @@ fn first_route(receiver: Receiver, queue_bytes: u64) -> Route {
     }
 }
 
-/// Runs a test on fsms with the smallest queue, whose messages it settles by hand.
+/// Runs a test on fsms with the smallest queue. The test settles the messages manually.
 fn with_link(test: impl Fn(&mut Rig)) {
     in_each_mode(&sending(), |rig| {
         rig.open(first_route(HOOK, MIN_QUEUE_BYTES));
@@ -104,15 +105,15 @@ impl Rig {
         }
     }
 
-    /// How many answers are pending, and how many of them are dormant.
+    /// Returns the numbers of pending and of dormant answers.
     fn pending(&self) -> (u64, u64) {
         self.view()
             .answers
             .get(LINK)
-            .map_or((0, 0), |it| (it.count, it.dormant))
+            .map_or((0, 0), |pending| (pending.count, pending.dormant))
     }
 
-    /// The numbers at these keys.
+    /// Returns the numbers stored under the given keys.
     fn counts<const N: usize>(&mut self, keys: [&str; N]) -> [u64; N] {
         keys.map(|key| self.ask(&format!("get {key}")).parse().unwrap_or(0))
     }
@@ -124,7 +125,7 @@ impl Rig {
                 .queue()
                 .messages(number)
                 .next()
-                .map_or(0, |it| it.1.digest()),
+                .map_or(0, |message| message.1.digest()),
             answer: MessageAnswer::because(outcome, ""),
         };
         LinkEntry::Receipts {
@@ -149,7 +150,7 @@ impl Rig {
         self.apply(position, 0);
     }
 
-    /// Why a host entry fails.
+    /// Applies a host entry that must fail, and returns the reason.
     fn refusal_of(&mut self, entry: Body) -> String {
         match outcome(self.host(entry)) {
             Outcome::HostEntryFailed { message, .. } => String::from_utf8(message).unwrap(),
@@ -165,7 +166,7 @@ struct Pair {
     courier: OutboxRelay,
     routes: Routes,
     now: Instant,
-    /// All that the receiver was given.
+    /// All requests that were delivered to the receiver.
     parcels: Vec<LinkRequest>,
 }
 
@@ -204,7 +205,7 @@ impl Pair {
             .poll(self.now, self.now.0, &self.from.view(), &self.routes)
     }
 
-    /// Carries out what one poll asks for. Answers all of that; requests are left to the test.
+    /// Polls the relay once, performs its actions except for webhook requests, and returns all actions.
     fn step(&mut self) -> Vec<Action> {
         let actions = self.poll();
         for action in &actions {
@@ -224,7 +225,7 @@ impl Pair {
         actions
     }
 
-    /// The same until the courier asks for nothing.
+    /// Polls the relay until it returns no actions.
     fn carry(&mut self) -> Vec<Action> {
         let mut all = Vec::new();
         while let actions = self.step()
@@ -236,7 +237,7 @@ impl Pair {
         all
     }
 
-    /// Takes the next parcel from the courier, which hears that it has failed and is ready to try again.
+    /// Intercepts the relay's next link request and reports a failure, so that the relay is ready to retry.
     fn intercept(&mut self) -> LinkRequest {
         let Some(Action::Deliver { ticket, parcel, .. }) = self.poll().pop() else {
             panic!("no parcel leaves");
@@ -268,7 +269,7 @@ impl Pair {
         self.courier = OutboxRelay::new(self.from.term);
     }
 
-    /// Gives the route its next generation.
+    /// Advances the route to its next generation.
     fn reroute(&mut self, resumption: Resumption) -> &mut Route {
         self.routes.generation += 1;
         let route = self.routes.outgoing.get_mut(LINK).unwrap();
@@ -282,7 +283,7 @@ impl Pair {
         self.carry();
     }
 
-    /// How many the receiver has applied, and how many the sender has heard as `ok`.
+    /// Returns the number of messages that the receiver has applied, and the number of `ok` answers at the sender.
     fn paid(&mut self) -> (u64, u64) {
         (self.to.counts(["got"])[0], self.from.counts(["ok"])[0])
     }

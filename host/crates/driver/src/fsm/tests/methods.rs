@@ -1,4 +1,4 @@
-//! What the tests of machines with methods share.
+//! Fixtures for the tests of machines with methods.
 
 use coracle_contract::{Limits, MachineSpec};
 use coracle_proto::EntryKind;
@@ -10,7 +10,7 @@ use crate::payload::{Body, encode_host, encode_proposals};
 use crate::task::{Answer, Outcome};
 use crate::{Proposal, SnapshotRef};
 
-/// A time that no entry of the rig has by itself.
+/// A time later than any that the rig assigns to an entry by default.
 pub(super) const LATER: u64 = 1_000_000_000;
 
 pub(super) fn with_methods(config: &[(&str, &str)]) -> MachineSpec {
@@ -24,14 +24,14 @@ pub(super) fn limited(limits: Limits) -> MachineSpec {
     }
 }
 
-/// Runs a test on an fsm that is not imaged, on one that is frozen behind each entry, and on one that rarely is.
+/// Runs a test on three fsms: not imaged, frozen after each entry, and rarely frozen.
 pub(super) fn in_each_mode(spec: &MachineSpec, test: impl Fn(&mut Rig)) {
     for freeze_entries in [None, Some(0), Some(1000)] {
         test(&mut Rig::running(spec, freeze_entries));
     }
 }
 
-/// An answer in a word or two; a star marks what is replayed.
+/// Formats an answer briefly. An asterisk marks a replayed outcome.
 pub(super) fn shown(answer: &Answer) -> String {
     match answer {
         Answer::Run { answers, .. } => answers.iter().map(shown).collect::<Vec<_>>().join(" "),
@@ -54,7 +54,7 @@ pub(super) fn shown(answer: &Answer) -> String {
 }
 
 impl Rig {
-    /// Created with this spec; imaged if it is frozen after so many entries.
+    /// Creates an fsm from a spec. The fsm is imaged if the number of entries between freezes is given.
     pub(super) fn running(spec: &MachineSpec, freeze_entries: Option<u64>) -> Self {
         let mut rig = Self::empty(WorkerOptions {
             freeze_entries: freeze_entries.unwrap_or(0),
@@ -66,12 +66,12 @@ impl Rig {
         rig
     }
 
-    /// A host entry that works.
+    /// Applies a host entry that must succeed.
     pub(super) fn done(&mut self, entry: Body) {
         assert_eq!(outcome(self.host(entry)), Outcome::Done);
     }
 
-    /// One batch of commands.
+    /// Applies one batch of commands.
     pub(super) fn call(&mut self, commands: &[&str]) -> Vec<String> {
         self.commands(commands).iter().map(shown).collect()
     }
@@ -82,17 +82,17 @@ impl Rig {
         answers.iter().map(shown).collect()
     }
 
-    /// An entry with this time that fires timers. Answers its events.
+    /// Applies an entry that fires the timers due at the given time, and returns its events.
     pub(super) fn fire(&mut self, time: u64) -> Vec<String> {
         let founders = super::rig::initial()
             .voters
             .iter()
-            .map(|it| it.node)
+            .map(|voter| voter.node)
             .collect();
         self.fire_by(time, &Body::Timers { founders })
     }
 
-    /// The same with the feature `timer-order`.
+    /// Fires timers as an entry of the feature `timer-order` does.
     pub(super) fn fire_in_order(&mut self, time: u64, least_step: u64) -> Vec<String> {
         let founders = Vec::new();
         self.fire_by(
@@ -115,18 +115,18 @@ impl Rig {
         self.worker.published().feed().read(start, &[])
     }
 
-    /// Topic and data of the events from there on.
+    /// Returns the topic and data of each event from `start` on.
     pub(super) fn heard(&self, start: Start) -> Result<Vec<String>, FeedError> {
         let events = self.page(start)?.events.into_iter();
-        let texts = events.map(|(_, it)| format!("{} {}", it.topic, it.data.escape_ascii()));
-        Ok(texts.map(|it| it.trim_end().replace("\\\"", "")).collect())
+        let texts = events.map(|(_, event)| format!("{} {}", event.topic, event.data.escape_ascii()));
+        Ok(texts.map(|text| text.trim_end().replace("\\\"", "")).collect())
     }
 
     pub(super) fn timers(&self) -> TimerStatus {
         self.status().tables.expect("it has methods").timers
     }
 
-    /// A snapshot that a user takes away and brings back.
+    /// Saves a snapshot and makes it available as an upload.
     pub(super) fn export(&mut self) -> SnapshotRef {
         self.done(Body::Export);
         let snapshot = self.last_snapshot().expect("it is saved");
@@ -142,7 +142,7 @@ impl Rig {
         }))
     }
 
-    /// A reader, a rebuild and a restart each make the same calls as the live instance has got.
+    /// Asserts that a reader, a rebuild and a restart each repeat the calls of the live instance.
     pub(super) fn assert_repeatable(&mut self) {
         let (history, status) = (self.history(), self.status());
         assert_eq!(self.ask("history"), history, "of a reader");

@@ -1,4 +1,4 @@
-//! The worker and its readers on a log and snapshots in memory.
+//! Tests the worker and its readers with an in-memory log and snapshot store.
 
 mod checkpoints;
 mod events;

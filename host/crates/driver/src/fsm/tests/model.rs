@@ -1,5 +1,5 @@
-//! The rules of images, checked for every short history: whatever a replica does at times of its own choosing, it has the
-//! outcomes, the chain and the images of one that does none of it.
+//! Checks for every short history that a replica's local actions between entries never affect its outcomes, its outcome
+//! chain or its images.
 
 use coracle_contract::{Digest, Limits, MachineSpec};
 
@@ -7,7 +7,7 @@ use super::rig::{Rig, spec};
 use crate::payload::Body;
 use crate::task::{Answer, Task};
 
-/// Entries of each history.
+/// The number of entries in each history.
 const DEPTH: u32 = 3;
 
 const ENTRIES: [fn(&mut Rig) -> Vec<Answer>; 6] = [
@@ -26,7 +26,7 @@ const ENTRIES: [fn(&mut Rig) -> Vec<Answer>; 6] = [
     },
 ];
 
-/// What a replica may do behind each of them.
+/// The local actions that a replica may take after each entry.
 const CHOICES: [fn(&mut Rig); 6] = [
     |_| {},
     |rig| drop(rig.tell(Task::Rest)),
@@ -43,7 +43,7 @@ fn other(config: &[(&str, &str)]) -> MachineSpec {
     }
 }
 
-/// Its outcome is in the chain; an answer would wait for the saver.
+/// The chain covers the entry's outcome. Requesting the answer would wait for the saver.
 fn host(rig: &mut Rig, entry: &Body) -> Vec<Answer> {
     let position = rig.append_host(entry);
     rig.apply(position, 0)
@@ -56,11 +56,11 @@ fn save(rig: &mut Rig) {
     rig.log.compact(rig.status().snapshot_index);
 }
 
-/// All that others can see of a replica that is given the entries and makes the choices with these numbers.
+/// Returns the observable behaviour of a replica for the entries and local actions that the arguments encode.
 fn play(mut rig: Rig, entries: usize, choices: usize) -> impl PartialEq + std::fmt::Debug {
     rig.saver_is_slow = true;
     let mut answers = Vec::new();
-    for place in (0..DEPTH).map(|it| ENTRIES.len().pow(it)) {
+    for place in (0..DEPTH).map(|depth| ENTRIES.len().pow(depth)) {
         answers.push(ENTRIES[entries / place % ENTRIES.len()](&mut rig));
         CHOICES[choices / place % CHOICES.len()](&mut rig);
     }
@@ -74,7 +74,7 @@ fn play(mut rig: Rig, entries: usize, choices: usize) -> impl PartialEq + std::f
         answers,
         seen,
         status.chain,
-        image.and_then(|it| it.head).expect("it is saved"),
+        image.and_then(|image| image.head).expect("it is saved"),
     )
 }
 
@@ -83,8 +83,8 @@ fn no_choice_of_a_replica_shows_in_any_short_history() {
     let all = ENTRIES.len().pow(DEPTH);
     for entries in 0..all {
         let plain = play(Rig::imaged(u64::MAX, &[]), entries, 0);
-        // Behind any two of the entries it makes all pairs of choices.
-        for choices in (0..all).filter(|it| (it + it / 6 + it / 36 + entries) % 6 == 0) {
+        // The selection covers every pair of actions after any two entries.
+        for choices in (0..all).filter(|choices| (choices + choices / 6 + choices / 36 + entries) % 6 == 0) {
             let rig = Rig::imaged(choices as u64 % 2 * 9, &[]);
             assert_eq!(play(rig, entries, choices), plain, "{entries}, {choices}");
         }

@@ -1,4 +1,4 @@
-//! Overdue timers fire in the order of their due times, also those that are set on the way.
+//! Tests that overdue timers fire in order of due time, including timers that other timers set.
 
 use coracle_proto::EntryKind;
 
@@ -10,7 +10,7 @@ use crate::payload::{Body, encode_host};
 const MS: u64 = 1_000_000;
 const SECOND: u64 = 1000 * MS;
 
-/// Sets a timer for so long after [`LATER`].
+/// Sets a timer at the given offset from [`LATER`].
 fn set(rig: &mut Rig, after: u64, command: &str) {
     rig.call(&[&format!("at {} {command}", LATER + after)]);
 }

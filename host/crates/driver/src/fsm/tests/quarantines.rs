@@ -1,4 +1,4 @@
-//! A worker in quarantine: what it refuses, and what ends it.
+//! Tests what a quarantined worker refuses, and what ends the quarantine.
 
 use std::time::Duration;
 

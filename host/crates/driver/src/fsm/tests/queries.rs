@@ -133,7 +133,7 @@ fn a_query_that_fails_is_that_clients_error_and_rebuilds_are_rationed() {
 fn a_twin_that_fails_where_the_live_one_did_not_is_counted_and_nothing_else() {
     let mut rig = Rig::created(&[]);
     let snapshot = rig.checkpoint();
-    // Only what readers see of it: the live instance is not restored again.
+    // This affects only readers, because the live instance is not restored again.
     let guest = rig.worker.applier().guest_mut();
     let mut base = guest.base().expect("it runs").clone();
     base.spec.config = vec![("restore".into(), "trap".into())];

@@ -1,4 +1,4 @@
-//! Any workload, with restarts and rebuilds anywhere, comes to the same as without them.
+//! Tests that restarts and rebuilds at random points never change the result of a workload.
 
 use coracle_contract::{Digest, MachineSpec};
 use proptest::prelude::*;
@@ -11,11 +11,11 @@ use crate::payload::Body;
 enum Step {
     Commands(Vec<(&'static str, Option<&'static str>)>),
     Host(Body),
-    /// The process starts again.
+    /// The process restarts.
     Restart,
-    /// The instance is lost and made anew.
+    /// The instance is dropped and rebuilt.
     Rebuild,
-    /// The twin answers a query.
+    /// A query instance answers a query.
     Query,
 }
 

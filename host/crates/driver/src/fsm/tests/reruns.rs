@@ -1,4 +1,5 @@
-//! A log once more by another plugin: the random numbers that it gets, and the differences that are found.
+//! Tests replaying a log with another plugin: the random numbers that the plugin receives, and the reported
+//! differences.
 
 use std::sync::Arc;
 
@@ -59,10 +60,10 @@ impl Machines for Frail {
     }
 }
 
-/// At the end of the rig's log. `store`: that of the other plugin.
+/// Replays the rig's entire log. `store` is the snapshot store of the candidate plugin.
 pub(super) fn rerun_in(rig: &Rig, frail: &'static str, store: &Arc<MemorySnapshots>) -> Rerun {
     let machines: Arc<dyn Machines> = Arc::new(Frail(Arc::clone(&rig.machines), frail));
-    let stores = [Arc::default(), Arc::clone(store)].map(|it| it as Arc<dyn SnapshotStore>);
+    let stores = [Arc::default(), Arc::clone(store)].map(|store| store as Arc<dyn SnapshotStore>);
     let mut rerun = Rerun::begin(GROUP, &machines, stores, None, CandidatePlugin::Successor(OTHER)).unwrap();
     for entry in rig
         .log
@@ -121,7 +122,7 @@ fn a_command_that_goes_otherwise_changes_no_random_number_of_its_neighbours() {
         }
         for frail in ["trap", "gone"] {
             let (found, ends) = rerun(rig, frail);
-            let differing: Vec<_> = found.examples.iter().map(|it| &it.command[..5]).collect();
+            let differing: Vec<_> = found.examples.iter().map(|example| &example.command[..5]).collect();
             assert_eq!(differing, [b"frail"; 2], "{frail}");
             assert_eq!(ends.state.unwrap().count, 1);
         }

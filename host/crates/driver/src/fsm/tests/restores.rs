@@ -1,4 +1,4 @@
-//! Restoring a running state machine from an image; disks that are damaged or full.
+//! Tests restoring a running fsm from an upload, also on a corrupt or full disk.
 
 use coracle_contract::{Digest, FailureClass};
 
@@ -44,13 +44,13 @@ fn state_and_sessions_are_those_of_the_image_and_commands_around_it_have_their_o
     assert_eq!(outcomes[1], Outcome::Done);
     assert_eq!(rig.ask("get a"), "19");
     assert!(matches!(outcomes[2], Outcome::Refused(_)), "{outcomes:?}");
-    // A key from before the image is known again, a later one is not.
+    // An idempotency key from before the snapshot is known again, but a later key is not.
     let replayed = rig.keyed(&[("put a 1", Some("k")), ("put b 2", Some("later"))]);
     let was = |at: usize| matches!(&replayed[at], Answer::Applied { replayed: true, .. });
     assert!(was(0) && !was(1), "{replayed:?}");
     assert_ne!(rig.status().chain, chain);
 
-    // Whoever comes later needs no image, and is the same.
+    // A replica that starts later reaches the same state without the upload.
     let status = rig.status();
     rig.restart();
     rig.run();
@@ -175,7 +175,7 @@ fn a_fresh_start_from_an_image_is_refused_once_a_command_was_applied() {
 #[test]
 fn an_fsm_that_is_created_from_an_image_has_that_state_or_takes_no_command() {
     let mut first = Rig::created(&[]);
-    // The store in memory knows a file by its position, which no entry below may have.
+    // The in-memory store identifies a file by its position, which must differ from those of the entries below.
     for _ in 0..10 {
         first.commands(&["put b 1"]);
     }

@@ -1,4 +1,4 @@
-//! One replica: what the node would tell it, and what it reports.
+//! A test harness for one replica, which sends tasks to the worker and collects its reports.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use coracle_doubles::kv::NativeKvs;
 
 pub(super) const GROUP: GroupId = GroupId(7);
 
-/// A replica and its surroundings.
+/// A worker and its dependencies.
 pub(super) struct Rig {
     pub(super) log: Arc<MemoryLog>,
     pub(super) snapshots: Arc<MemorySnapshots>,
@@ -27,12 +27,12 @@ pub(super) struct Rig {
     pub(super) context: WorkerContext,
     pub(super) worker: Worker,
     pub(super) reader: Reader,
-    /// Everything reported that is no answer, in order.
+    /// All reports other than answers, in order.
     pub(super) reports: Vec<Report>,
     pub(super) term: Term,
-    /// What the clock shows when a query is asked.
+    /// The clock reading that queries use.
     pub(super) wall: u64,
-    /// Its saver does nothing by itself.
+    /// Whether the saver runs only when the test runs it.
     pub(super) saver_is_slow: bool,
     next_waiter: u64,
 }
@@ -59,7 +59,7 @@ pub(super) fn ok(text: &str) -> Outcome {
 }
 
 impl Rig {
-    /// Empty, not created.
+    /// Returns a replica whose fsm is not created yet.
     pub(super) fn empty(options: WorkerOptions) -> Self {
         let log = Arc::new(MemoryLog::default());
         let snapshots = Arc::new(MemorySnapshots::default());
@@ -93,14 +93,14 @@ impl Rig {
         }
     }
 
-    /// Created with these settings.
+    /// Returns a replica whose fsm is created with the given settings.
     pub(super) fn created(config: &[(&str, &str)]) -> Self {
         let mut rig = Self::empty(WorkerOptions::default());
         rig.host(Body::Create(spec(config)));
         rig
     }
 
-    /// Created and imaged; frozen after so many entries.
+    /// Returns a replica with an imaged fsm that is frozen after the given number of entries.
     pub(super) fn imaged(freeze_entries: u64, config: &[(&str, &str)]) -> Self {
         let mut rig = Self::empty(WorkerOptions {
             freeze_entries,
@@ -112,7 +112,7 @@ impl Rig {
         rig
     }
 
-    /// Gives the worker a task, and runs it.
+    /// Sends a task to the worker, and runs the worker.
     pub(super) fn tell(&mut self, task: Task) -> Vec<(WaiterId, Answer)> {
         self.worker.push(task);
         self.run()
@@ -130,7 +130,7 @@ impl Rig {
         self.log.last().max(self.status().applied) + 1
     }
 
-    /// Appends an entry; not applied yet.
+    /// Appends an entry without applying it.
     pub(super) fn append(&mut self, kind: EntryKind, payload: Bytes) -> LogId {
         let entry = Entry {
             term: self.term,
@@ -153,7 +153,7 @@ impl Rig {
         self.append(EntryKind::Normal, payload)
     }
 
-    /// One group of commands, each with who gives it.
+    /// Submits one batch of commands, each with its caller.
     pub(super) fn named(&mut self, commands: &[(&str, &str)]) -> Vec<Answer> {
         let named = commands.iter().map(|(caller, body)| Command {
             caller: Some((*caller).to_owned()),
@@ -177,7 +177,7 @@ impl Rig {
         WaiterId(self.next_waiter)
     }
 
-    /// Expects an appended entry, applies it, and returns the answers.
+    /// Registers waiters for an appended entry, applies the entry, and returns the answers.
     pub(super) fn apply(&mut self, position: LogId, waiters: usize) -> Vec<Answer> {
         let first = self.next_waiter;
         let waiters: Vec<_> = (0..waiters).map(|_| Some(self.waiter())).collect();
@@ -211,30 +211,30 @@ impl Rig {
         }
     }
 
-    /// One group of commands without keys.
+    /// Applies one batch of commands without idempotency keys.
     pub(super) fn commands(&mut self, commands: &[&str]) -> Vec<Answer> {
         let commands: Vec<_> = commands.iter().map(|body| (*body, None)).collect();
         self.keyed(&commands)
     }
 
-    /// One group of commands.
+    /// Applies one batch of commands.
     pub(super) fn keyed(&mut self, commands: &[(&str, Option<&str>)]) -> Vec<Answer> {
         let position = self.append_commands(commands);
         self.apply(position, commands.len())
     }
 
-    /// The outcomes of one group of commands without keys.
+    /// Applies one batch of commands without idempotency keys, and returns the outcomes.
     pub(super) fn outcomes(&mut self, commands: &[&str]) -> Vec<Outcome> {
         self.commands(commands).into_iter().map(outcome).collect()
     }
 
-    /// One host entry.
+    /// Applies one host entry.
     pub(super) fn host(&mut self, entry: Body) -> Answer {
         let position = self.append_host(&entry);
         self.apply(position, 1).remove(0)
     }
 
-    /// A checkpoint that works.
+    /// Applies a checkpoint that must succeed.
     pub(super) fn checkpoint(&mut self) -> SnapshotRef {
         assert_eq!(outcome(self.host(Body::Checkpoint)), Outcome::Done);
         self.last_snapshot().expect("a snapshot was reported")
@@ -247,7 +247,7 @@ impl Rig {
         })
     }
 
-    /// The process starts again, from the last snapshot, and applies all that is in the log.
+    /// Simulates a restart from the last snapshot, and applies the rest of the log.
     pub(super) fn restart(&mut self) {
         let snapshot = self.last_snapshot();
         let floor = Floor {
@@ -265,7 +265,7 @@ impl Rig {
         self.run();
     }
 
-    /// Another replica with the same log, applied as far.
+    /// Returns another replica with the same log and applied index.
     pub(super) fn twin(&self) -> Self {
         let mut twin = Self::empty(self.context.options);
         let entries = self
@@ -281,7 +281,7 @@ impl Rig {
         twin
     }
 
-    /// Without what is counted per process.
+    /// Returns the status without the per-process counters.
     pub(super) fn status(&self) -> WorkerStatus {
         WorkerStatus {
             totals: Default::default(),
@@ -306,7 +306,7 @@ impl Rig {
         self.reader.query(now, min_index, request.as_bytes(), None)
     }
 
-    /// The answer to a query that works.
+    /// Runs a query that must succeed, and returns its result.
     pub(super) fn ask(&mut self, request: &str) -> String {
         match self.query(request).expect("the query works").1 {
             Reply::Ok(bytes) | Reply::Refused(bytes) => {
@@ -315,7 +315,7 @@ impl Rig {
         }
     }
 
-    /// What the live instance went through. (A query does not change a native machine.)
+    /// Returns the call history of the live instance. A query does not change a native machine.
     pub(super) fn history(&mut self) -> String {
         let applier = self.worker.applier();
         applier.guest_mut().wake();

@@ -1,4 +1,4 @@
-//! Round trips of the state of a replica, and of plugins that lose something.
+//! Tests round trips of a replica's state, including plugins that lose data.
 
 use std::sync::Arc;
 
@@ -87,7 +87,8 @@ fn lack_of_memory_refuses_nothing() {
     assert!(!running(&rig, None).unwrap_err().refuses());
 }
 
-/// A plugin that is what it makes of a state; it refuses if that is nothing. A new one makes something of `{}`.
+/// A plugin defined by a function that transforms the restored state, or returns nothing to refuse it. A new instance
+/// starts from `{}`.
 #[derive(Debug)]
 struct Rewrites(fn(&str) -> Option<String>);
 
@@ -108,7 +109,7 @@ impl Machines for Rewrites {
     ) -> Result<Box<dyn Machine>, Fault> {
         let state = source.map_or(b"{}".to_vec(), |source| {
             let chunks = std::iter::repeat_with(|| source.read(5).unwrap());
-            chunks.take_while(|it| !it.is_empty()).flatten().collect()
+            chunks.take_while(|chunk| !chunk.is_empty()).flatten().collect()
         });
         let state = self.0(str::from_utf8(&state).unwrap());
         Ok(Box::new(Holds(state.ok_or(Fault::Refused(Vec::new()))?)))

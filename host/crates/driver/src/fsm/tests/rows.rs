@@ -1,4 +1,4 @@
-//! Rows go wherever the state goes, whichever of them are flushed.
+//! Tests that rows are saved and restored with the state, whether or not they were flushed.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::rollback::{Rollback, StateAfter};
 use crate::task::{Outcome, Step, Task};
 use crate::{Section, SnapshotReader, SnapshotRef, SnapshotStore};
 
-/// Each write flushes, some do, or none.
+/// Flush thresholds at which all, some or no writes cause a flush.
 const FLUSH_BYTES: [u64; 3] = [1, 500, 1 << 20];
 
-/// Not imaged, frozen behind each entry, or rarely frozen.
+/// The modes under test: not imaged, frozen after each entry, and rarely frozen.
 const MODES: &[Option<u64>] = &[None, Some(0), Some(1000)];
 const IMAGED: &[Option<u64>] = &[Some(0), Some(1000)];
 
@@ -32,7 +32,7 @@ fn successor(config: &[(&str, &str)]) -> Body {
     })
 }
 
-/// Leaves room for so many rows of `fill`.
+/// Limits the tables to the given number of rows written by `fill`.
 fn room_for(rows: u64) -> Body {
     let mut spec = with_rows();
     spec.limits.store_bytes = rows * (ROW_OVERHEAD + 4);
@@ -51,7 +51,7 @@ fn above(store: Arc<MemoryStore>, freeze_entries: Option<u64>) -> Rig {
     rig
 }
 
-/// Runs a test in these modes above each store, none of which may show in the chain.
+/// Runs a test in each mode with each store. The choice of store must not affect the outcome chain.
 fn above_each_store(modes: &[Option<u64>], test: impl Fn(&mut Rig)) {
     for mode in modes {
         let chains = FLUSH_BYTES.map(|bytes| {
@@ -63,7 +63,7 @@ fn above_each_store(modes: &[Option<u64>], test: impl Fn(&mut Rig)) {
     }
 }
 
-/// A reader and a command find these rows in a table, also after a restart.
+/// Asserts that both a reader and a command find these rows in a table, also after a restart.
 #[track_caller]
 fn assert_rows(rig: &mut Rig, table: &str, rows: &str) {
     let (list, summary) = (format!("list {table}"), rig.status().rows);
@@ -87,12 +87,12 @@ fn open(rig: &Rig, file: &SnapshotRef) -> (SnapshotHeader, Box<dyn SnapshotReade
     (SnapshotHeader::decode(reader.header()).unwrap(), reader)
 }
 
-/// An upload of the logical form of a file, whose header says something else of its first table.
+/// Returns an upload of a portable snapshot whose header has a wrong summary of the first table.
 fn misdescribed(rig: &Rig, mut file: SnapshotRef, change: fn(&mut TableSummary)) -> SnapshotRef {
     let (mut header, mut reader) = open(rig, &file);
     header.image = None;
     change(&mut header.rows.as_mut().unwrap().tables[0]);
-    // The store in memory knows a file by its position.
+    // The in-memory store identifies a file by its position.
     file.last.term += 1;
     let mut writer = rig
         .snapshots
@@ -221,11 +221,11 @@ fn a_restore_replaces_all_rows_by_those_of_its_file() {
 #[test]
 fn an_upload_whose_rows_do_not_add_up_to_its_sums_is_refused() {
     let changes: [fn(&mut TableSummary); 5] = [
-        |it| it.sum ^= 1,
-        |it| it.bytes -= 1,
-        |it| it.bytes += 1,
-        |it| it.versions.clear(),
-        |it| it.name.push('s'),
+        |table| table.sum ^= 1,
+        |table| table.bytes -= 1,
+        |table| table.bytes += 1,
+        |table| table.versions.clear(),
+        |table| table.name.push('s'),
     ];
     above_each_store(MODES, |rig| {
         rig.call(&["fill t 2"]);
@@ -346,7 +346,7 @@ fn a_flush_without_room_fails_no_command_and_waits() {
             );
 
             store.set_full(false);
-            answers.extend(rig.tell(Task::Retry).iter().map(|(_, it)| shown(it)));
+            answers.extend(rig.tell(Task::Retry).iter().map(|(_, answer)| shown(answer)));
 
             assert_eq!(answers, [""]);
             assert_rows(&mut rig, "t", "a=1");

@@ -1,4 +1,4 @@
-//! Sessions: order, repetitions, and what is kept of them.
+//! Tests sessions: ordering, retries, and the retention of outcomes.
 
 use bytes::Bytes;
 use coracle_proto::EntryKind;
@@ -33,7 +33,7 @@ fn run(sequence: Sequence, bodies: &[&str]) -> Proposal {
     })
 }
 
-/// Replies as they are, long ones as `long`; a star marks what is replayed.
+/// Formats replies, abbreviating long replies as `long`. An asterisk marks a replayed outcome.
 fn shown(answer: &Answer) -> String {
     match answer {
         Answer::Run { answers, .. } => answers.iter().map(shown).collect::<Vec<_>>().join(" "),

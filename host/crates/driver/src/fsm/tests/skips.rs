@@ -1,4 +1,4 @@
-//! An operator has an entry skipped at which replicas stand still. In all of these the entry is the third.
+//! Tests skipping an entry that halts replicas. The skipped entry is always the third.
 
 use coracle_contract::{Digest, MachineSpec};
 use coracle_proto::Index;
@@ -10,14 +10,14 @@ use crate::task::{Answer, Outcome, Progress, Report, Task, WaiterId};
 
 const SKIP: Body = Body::Skip { index: 3 };
 
-/// A replica that has `a`, and what comes after that.
+/// Returns a replica that has set `a`, followed by the entries under test.
 fn begun() -> Rig {
     let mut rig = Rig::created(&[]);
     rig.keyed(&[("put a 1", Some("first"))]);
     rig
 }
 
-/// It stands still at a group of two commands, of which one is to blame.
+/// Returns a replica that is halted at a batch of two commands, one of which causes the fault.
 fn halted() -> Rig {
     let mut rig = begun();
     rig.keyed(&[("host-fault", Some("bad")), ("append a 2", Some("good"))]);
@@ -26,7 +26,7 @@ fn halted() -> Rig {
     rig
 }
 
-/// On this one the command does no harm, and it has applied it.
+/// Returns a replica that has applied the same batch without a fault.
 fn passed() -> Rig {
     let mut rig = begun();
     rig.machines.set_immune(true);
@@ -243,7 +243,7 @@ fn one_entry_after_the_other_can_be_skipped() {
     rig.host(SKIP);
     assert_eq!((rig.status().applied, rig.status().stuck), (3, Some(4)));
     rig.host(Body::Skip { index: 4 });
-    // Somebody was slow.
+    // This request arrives late.
     rig.host(SKIP);
     assert_eq!(rig.status().applied, 7);
 
@@ -323,7 +323,7 @@ fn an_fsm_that_stands_still_can_be_removed() {
         (rig.status().state, rig.status().applied),
         (WorkerState::Retired, end)
     );
-    // One that did not stand still ends in the same way.
+    // A replica that never halted reaches the same state.
     let mut other = passed();
     other.commands(&["append a 3"]);
     other.host(Body::Retire);
@@ -342,7 +342,7 @@ fn an_fsm_that_never_began_can_be_removed() {
     );
 }
 
-/// It was told to hold before the entry, and could apply it now. A checkpoint is next in its log.
+/// The worker was asked to pause before the entry, which it could now apply. A checkpoint follows in its log.
 fn held() -> Rig {
     let mut rig = begun();
     let waiter = WaiterId(77);

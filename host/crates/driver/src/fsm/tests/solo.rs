@@ -1,4 +1,4 @@
-//! A replica without a cluster makes of a log what every other makes of it.
+//! Tests that a standalone replica produces the same results as a replica in a cluster.
 
 use std::sync::Arc;
 
@@ -50,9 +50,9 @@ fn its_answers_and_its_chain_are_those_of_the_cluster() {
     let entries = rig.log.entries(GROUP, 1, through, usize::MAX);
     solo.commit(entries.expect("all are there"));
     let mut again = finish(&mut solo);
-    again.retain(|it| {
+    again.retain(|answer| {
         !matches!(
-            it,
+            answer,
             Answer::Applied {
                 outcome: Outcome::Done,
                 ..
@@ -116,7 +116,7 @@ fn it_goes_through_a_log_that_begins_high() {
     rig.commands(&["put a 1", "get a"]);
     let entries = rig.log.entries(GROUP, 1, rig.log.last(), usize::MAX);
     let mut entries = entries.expect("all are there");
-    entries.iter_mut().for_each(|it| it.index += 1 << 52);
+    entries.iter_mut().for_each(|entry| entry.index += 1 << 52);
 
     let mut solo = solo(&Arc::default(), None);
     solo.commit(entries);

@@ -1,4 +1,4 @@
-//! Timers come once, in order and never early, and one that fails stops nothing else.
+//! Tests that timers fire once, in order and never early, and that a failed timer blocks nothing else.
 
 use coracle_contract::{Digest, FailureClass, Limits, MachineSpec};
 use coracle_proto::EntryKind;
@@ -11,7 +11,7 @@ use crate::task::{Outcome, Progress, Report, Task};
 
 const NOTHING: [&str; 0] = [];
 
-/// Sets a timer for so long after [`LATER`].
+/// Sets a timer at the given offset from [`LATER`].
 fn set(rig: &mut Rig, after: u64, command: &str) {
     assert_eq!(
         rig.call(&[&format!("at {} {command}", LATER + after)]),
@@ -19,7 +19,7 @@ fn set(rig: &mut Rig, after: u64, command: &str) {
     );
 }
 
-/// What the node was last told of the next timer.
+/// Returns the worker's last report of the next timer's due time.
 fn told(rig: &Rig) -> Option<u64> {
     rig.reports.iter().rev().find_map(|report| match report {
         Report::Progress(Progress::NextTimer(due)) => Some(*due),
@@ -91,7 +91,7 @@ fn a_timer_that_refuses_is_undone_and_used_up_and_shows() {
         let failures = timers
             .failures
             .iter()
-            .map(|it| (&*it.method, it.due - LATER));
+            .map(|failure| (&*failure.method, failure.due - LATER));
         assert_eq!(failures.collect::<Vec<_>>(), [("add", 2), ("take", 3)]);
         assert_eq!(rig.ask("get n"), "2");
         rig.assert_repeatable();
@@ -148,10 +148,10 @@ fn a_plugin_answers_for_the_timers_that_it_makes_dormant_and_not_for_those_that_
             assert_eq!((rig.timers().dormant, counts(rig)), (2, (1, 0)));
 
             let traps = rig.worker.published().traps();
-            let last = traps.last().map(|it| it.due);
+            let last = traps.last().map(|trap| trap.due);
             assert_eq!(last, (how == "trap").then_some(LATER + 20));
 
-            // From the upgrade's snapshot, and then from a later one.
+            // Restart from the upgrade's snapshot, and then from a later snapshot.
             for _ in 0..2 {
                 rig.restart();
                 assert_eq!(counts(rig), (1, 0));
@@ -225,7 +225,7 @@ fn timers_outlast_a_snapshot_an_upgrade_and_a_sleep() {
         set(rig, 1, "emit t a");
         rig.checkpoint();
         rig.reports
-            .retain(|it| matches!(it, Report::Progress(Progress::Checkpointed(_))));
+            .retain(|report| matches!(report, Report::Progress(Progress::Checkpointed(_))));
         rig.restart();
         assert_eq!(told(rig), Some(LATER + 1));
         rig.done(Body::Activate(with_methods(&[("version", "2")])));

@@ -112,7 +112,7 @@ fn past_max_failures_the_fsm_is_suspended_until_a_checkpoint() {
     let traps = vec!["trap"; MAX_FAILURES as usize - 1];
     rig.commands(&traps);
 
-    // The limit is reached in the middle of this group.
+    // The limit is reached in the middle of this batch.
     let answers = rig.commands(&["put a 1", "trap", "put b 1", "trap"]);
     let after = rig.commands(&["put c 1"]);
     rig.checkpoint();

@@ -1,4 +1,4 @@
-//! A refusal undoes its command, and costs no other command its turn.
+//! Tests that a refusal undoes its own command without affecting other commands.
 
 use coracle_contract::Limits;
 
@@ -21,7 +21,7 @@ fn run(session: u8, strict: bool, bodies: &[&'static str]) -> Proposal {
             acknowledged: 0,
             strict,
         },
-        bodies: bodies.iter().map(|it| (*it).into()).collect(),
+        bodies: bodies.iter().map(|body| (*body).into()).collect(),
         caller: None,
     })
 }
@@ -87,7 +87,7 @@ fn a_refusal_is_judged_again_if_a_command_before_it_fails_when_it_is_repeated() 
     });
     in_each_mode(&spec, |rig| {
         rig.call(&["put lock free"]);
-        // The first has enough fuel only as long as it is in one call with the second.
+        // The first command has enough fuel only while it shares a call with the second.
         let answers = rig.call(&["cas lock free a;burn 150", "cas lock free b", "get lock"]);
         assert_eq!(answers, ["Fuel", "", "b"]);
         rig.assert_repeatable();
@@ -106,7 +106,7 @@ fn refusals_and_waits_are_no_failures_and_traps_still_are() {
         assert_eq!(rig.status().failures, 0);
         assert_eq!(rig.worker.status().totals.undone, 2 * many as u64);
         let answers = rig.call(&vec!["trap"; many]);
-        let trapped = answers.iter().filter(|it| *it == "Trap").count();
+        let trapped = answers.iter().filter(|answer| *answer == "Trap").count();
         assert_eq!(trapped, MAX_FAILURES as usize);
         assert!(answers[many - 1].starts_with("Suspended"), "{answers:?}");
     });

@@ -71,7 +71,7 @@ fn an_upgrade_whose_restore_fails_keeps_the_old_one_and_says_why() {
     }
 }
 
-/// The same plugin, whose snapshot may have so many keys.
+/// The same plugin, with a limit on the number of keys in its snapshot.
 fn limited(state_fuel_per_mib: u64) -> MachineSpec {
     let limits = Limits {
         state_fuel_per_mib,

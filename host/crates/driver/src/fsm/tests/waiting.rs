@@ -1,4 +1,4 @@
-//! Tries of a command that waits: only the last uses its key up with "not yet".
+//! Tests the attempts of a waiting command. Only the last attempt stores "not yet" under the idempotency key.
 
 use super::methods::{in_each_mode, with_methods};
 use super::rig::command;
@@ -43,7 +43,7 @@ fn no_try_succeeds_behind_the_final_refusal() {
     }
 }
 
-/// A node takes "not yet" for final if it is replayed, and tells its client so.
+/// A node treats a replayed "not yet" as final, and returns it to the client.
 #[test]
 fn two_tentative_tries_in_one_batch_are_no_final_refusal() {
     in_each_mode(&with_methods(&[]), |rig| {

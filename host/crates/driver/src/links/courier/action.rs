@@ -107,7 +107,7 @@ impl<'a> Round<'a> {
     /// Returns true if `moment` has been reached. Otherwise schedules a poll for that time.
     pub(super) fn has_reached(&mut self, moment: Instant) -> bool {
         if moment > self.now {
-            self.deadline = Some(self.deadline.map_or(moment, |it| it.min(moment)));
+            self.deadline = Some(self.deadline.map_or(moment, |deadline| deadline.min(moment)));
         }
         moment <= self.now
     }

@@ -82,7 +82,7 @@ impl Deliveries {
             }
             (LinkState::Opening { .. }, ..) => true,
             _ if queue.backlog() > 0 => has_room && self.next < end,
-            _ => self.acknowledge_at.is_some_and(|it| round.has_reached(it)),
+            _ => self.acknowledge_at.is_some_and(|deadline| round.has_reached(deadline)),
         };
         if is_due && let Some(ticket) = self.slot.begin(round, &link) {
             let sender = Sender {

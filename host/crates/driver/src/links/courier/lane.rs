@@ -59,7 +59,7 @@ impl Lane {
         routes: &Routes,
     ) {
         let queue = view.links.outgoing(link);
-        let generation = queue.map_or(0, |it| it.generation);
+        let generation = queue.map_or(0, |queue| queue.generation);
         if generation != self.generation {
             let proposer = std::mem::take(&mut self.proposer);
             *self = Self {
@@ -74,7 +74,7 @@ impl Lane {
             self.requests.retry(round.now);
         }
         let route = routes.outgoing.get(link).copied();
-        self.is_half_removed = route.is_some_and(|it| view.links.has_closed(link, it.generation));
+        self.is_half_removed = route.is_some_and(|route| view.links.has_closed(link, route.generation));
         self.needs_draining = false;
         let step = match (route, queue) {
             _ if self.is_half_removed => None,
@@ -85,7 +85,7 @@ impl Lane {
                     retry_not_found_ms: DEFAULT_RETRY_NOT_FOUND.as_millis() as u64,
                 })
             }
-            (Some(route), _) if queue.is_none_or(|it| it.follows(&route)) => {
+            (Some(route), _) if queue.is_none_or(|queue| queue.follows(&route)) => {
                 Some(LinkEntry::Open {
                     link: link.to_owned(),
                     route,
@@ -96,7 +96,7 @@ impl Lane {
                 generation,
             }),
             (Some(route), Some(queue)) if route.generation == generation => {
-                let pending = view.answers.get(link).map_or(0, |it| it.bytes);
+                let pending = view.answers.get(link).map_or(0, |pending| pending.bytes);
                 let fsm = &routes.fsm;
                 self.carry(
                     round,
@@ -113,7 +113,7 @@ impl Lane {
             _ => None,
         };
         // Propose receipts first, because the step may settle messages as `unknown` whose answers are known.
-        if let Some(queue) = queue.filter(|it| it.state == LinkState::Open) {
+        if let Some(queue) = queue.filter(|queue| queue.state == LinkState::Open) {
             self.propose_receipts(round, link, queue);
         }
         if let Some(step) = step {
@@ -214,7 +214,7 @@ impl Lane {
                 continue;
             };
             let (callback, digest) = (message.callback.as_ref(), message.digest());
-            let answer = match callback.is_some_and(|it| it.takes(answer.outcome)) {
+            let answer = match callback.is_some_and(|callback| callback.takes(answer.outcome)) {
                 true => answer.clone(),
                 false => MessageAnswer::because(answer.outcome, &answer.reason),
             };

@@ -38,7 +38,7 @@ impl Slot {
         let is_free = !self.is_running() && round.has_reached(self.retry_at);
         is_free
             .then(|| round.ticket(link))
-            .inspect(|it| self.running = Some(it.serial))
+            .inspect(|id| self.running = Some(id.serial))
     }
 
     /// Frees the slot, and returns the value of a success. Ignores a ticket from an earlier generation.
@@ -48,7 +48,7 @@ impl Slot {
         ticket: &ActionId,
         result: Result<T, String>,
     ) -> Option<T> {
-        self.running.take_if(|it| *it == ticket.serial)?;
+        self.running.take_if(|serial| *serial == ticket.serial)?;
         match result {
             Ok(value) => {
                 *self = Self::default();

@@ -1,4 +1,5 @@
-//! How locks, quotas and rewinds affect the ways back. Without the feature `operations`, old logs replay unchanged.
+//! Tests how locks, quotas and rewinds affect rollback options. Without the feature `operations`, old logs replay
+//! unchanged.
 
 use super::*;
 use crate::directory::{Quota, tenant_of};

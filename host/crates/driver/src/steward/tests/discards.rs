@@ -1,4 +1,4 @@
-//! What is removed from the disk.
+//! Tests the garbage collection of plugins and uploads.
 
 use coracle_contract::Digest;
 use coracle_proto::{GroupId, Instant};
@@ -13,13 +13,13 @@ const KNOWN: Attachment = Attachment::Plugin(PLUGIN);
 const UNKNOWN: Attachment = Attachment::Plugin(Digest([4; 32]));
 const IMAGE: Attachment = Attachment::Image(Digest([5; 32]));
 
-/// Node 1 has this on its disk, and the fsm `kv9` runs [`KNOWN`].
+/// Returns node 1 with the given files on disk. The fsm `kv9` runs [`KNOWN`].
 fn storing(stored: &[Attachment]) -> Rig {
     let mut rig = Rig::new(1);
     rig.create(9);
     rig.group(9, &[1, 2, 3]);
     rig.worker(9, WorkerState::Running);
-    rig.view.stored = stored.iter().map(|it| (*it, Instant(0))).collect();
+    rig.view.stored = stored.iter().map(|digest| (*digest, Instant(0))).collect();
     rig
 }
 

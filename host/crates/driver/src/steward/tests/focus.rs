@@ -1,4 +1,4 @@
-//! Looks at only some of the groups.
+//! Tests turns that scan only some of the groups.
 
 use coracle_proto::{GroupId, NodeId};
 
@@ -7,7 +7,7 @@ use crate::directory::{DirectoryCommand, GroupMembers};
 use crate::fsm::WorkerState;
 use crate::steward::Fetch;
 
-/// Node 1 runs so many fsms, in the groups from 100 on, and has just seen them all.
+/// Returns node 1 just after a full scan, with the given number of fsms in groups 100 and above.
 fn with_fsms(count: u64) -> Rig {
     let mut rig = Rig::new(1);
     for group in 100..100 + count {
@@ -20,7 +20,7 @@ fn with_fsms(count: u64) -> Rig {
     rig
 }
 
-/// The node leads a group whose members the directory has not heard of.
+/// Makes the node lead a group whose members have not been reported to the cluster directory.
 fn lead_changed(rig: &mut Rig, group: u64) {
     rig.lead(group);
     rig.raft(group).configuration.index = 1;

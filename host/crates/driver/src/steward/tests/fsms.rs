@@ -1,4 +1,4 @@
-//! Fsms that come and go, and their members.
+//! Tests the creation, removal and membership of fsms.
 
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_proto::{Change, GroupId, NodeId};

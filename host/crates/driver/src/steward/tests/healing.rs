@@ -1,4 +1,4 @@
-//! Workers that stand still.
+//! Tests the repair of stalled workers.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a steward wants, given what it sees.
+//! Tests the actions that the reconciler returns for a given view.
 
 mod discards;
 mod focus;

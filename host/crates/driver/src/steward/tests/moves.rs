@@ -1,4 +1,4 @@
-//! How the leader of an fsm with a number of replicas follows a move.
+//! Tests how the leader of an automatically placed fsm carries out a replica move.
 
 use coracle_proto::Change::{Learner, Remove, Voter};
 use coracle_proto::{Change, GroupId, NodeId, PeerStatus};
@@ -13,19 +13,19 @@ use crate::steward::{ReconcileTask, Peer, ReconcileAction, leaves_few_copies};
 
 const GROUP: u64 = 9;
 
-/// The entry of the group's present members. It is so recent that a replica without it is not far behind.
+/// The index of the group's current configuration. A replica that lacks this recent entry is not far behind.
 const CONFIGURED: u64 = 990;
 
 const NEW: NodeId = NodeId(4);
 
-/// Node 1 leads a group with these members, which is wanted on `goal`. Node 4 is a learner of the cluster.
+/// Makes node 1 lead a group with these members and the desired placement `goal`. Node 4 is a learner of the cluster.
 fn moving(voters: &[u64], learners: &[u64], goal: &[u64]) -> Rig {
     let (mut rig, group) = (Rig::new(1), GroupId(GROUP));
     rig.create(GROUP);
     rig.view.peers.insert(NEW, Peer::Connected);
     let configuration = &mut rig.group(GROUP, voters).configuration;
     configuration.index = CONFIGURED;
-    configuration.learners = learners.iter().map(|it| replica(*it, CONFIGURED)).collect();
+    configuration.learners = learners.iter().map(|node| replica(*node, CONFIGURED)).collect();
     let members = GroupMembers::of(configuration);
     rig.lead(GROUP);
     rig.worker(GROUP, WorkerState::Running);
@@ -74,7 +74,7 @@ fn changes(rig: &mut Rig) -> Vec<Change> {
 
 fn newcomer(rig: &mut Rig) -> &mut PeerStatus {
     let mut peers = rig.raft(GROUP).peers.iter_mut();
-    peers.find(|it| it.id.node == NEW).unwrap()
+    peers.find(|peer| peer.id.node == NEW).unwrap()
 }
 
 fn hand_over(to: u64) -> ReconcileAction {

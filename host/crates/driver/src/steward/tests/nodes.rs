@@ -1,4 +1,4 @@
-//! Nodes that join, leave and move.
+//! Tests nodes that join, leave or change their address.
 
 use std::collections::BTreeSet;
 
@@ -95,13 +95,13 @@ fn a_node_gets_its_vote_when_it_has_kept_up_for_a_while() {
     assert_eq!(rig.turn(), [change(0, vec![Change::Voter(NodeId(4))])]);
 }
 
-/// Node 3 is on its way out; no fsm needs it.
+/// Node 3 is leaving, and no fsm depends on it.
 fn leaving(rig: &mut Rig) {
     let (node, expected) = (NodeId(3), None);
     rig.apply(40, DirectoryCommand::RemoveNode { node, expected });
 }
 
-/// Group 0 is committed to be without node 3, and has applied it.
+/// Group 0 has committed and applied a configuration without node 3.
 fn lets_go(rig: &mut Rig) {
     let configuration = &mut rig.raft(0).configuration;
     configuration.index = 42;

@@ -1,4 +1,4 @@
-//! When stewards drive operations.
+//! Tests when the reconciler advances operations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A small cluster as one of its nodes sees it. Nodes 1, 2 and 3 founded it.
+//! A test harness with one node's view of a cluster whose initial members are nodes 1, 2 and 3.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub(super) const PLUGIN: Digest = Digest([3; 32]);
 pub(super) const LAST: Index = 1000;
 pub(super) const MS: u64 = 1_000_000;
 
-/// One node: its steward, what it sees, and the time.
+/// A node's reconciler, view and clock.
 pub(super) struct Rig {
     pub(super) node: u64,
     pub(super) steward: Reconciler,
@@ -49,7 +49,7 @@ impl Rig {
         rig
     }
 
-    /// The node sees that the directory has applied this.
+    /// Applies a command to the node's copy of the cluster directory.
     pub(super) fn apply(&mut self, index: Index, command: DirectoryCommand) {
         let directory = Arc::make_mut(&mut self.view.directory.1);
         directory.apply(index, 0, command).expect("is applied");
@@ -128,7 +128,7 @@ impl Rig {
     pub(super) fn worker(&mut self, group: u64, state: WorkerState) -> &mut WorkerStatus {
         let group = GroupId(group);
         let hosted = self.view.groups.get(&group);
-        let configuration = hosted.map(|it| it.raft.configuration.clone());
+        let configuration = hosted.map(|status| status.raft.configuration.clone());
         let status = WorkerStatus {
             group,
             state,
@@ -156,7 +156,7 @@ impl Rig {
         self.view.workers.get_mut(&group).expect("was inserted")
     }
 
-    /// What it wants now. Strangers and ends are shown once.
+    /// Runs one turn and returns its actions. Unknown groups and task outcomes are reported only once.
     pub(super) fn turn(&mut self) -> Vec<ReconcileAction> {
         let wishes = self.steward.turn(Instant(self.now), &self.view);
         self.view.strangers.clear();
@@ -164,13 +164,13 @@ impl Rig {
         wishes
     }
 
-    /// What it wants after so many milliseconds.
+    /// Advances the clock by the given milliseconds, and runs one turn.
     pub(super) fn after(&mut self, millis: u64) -> Vec<ReconcileAction> {
         self.now += millis * MS;
         self.turn()
     }
 
-    /// The same if it is shown only the groups that it asks for, and is told that these have changed.
+    /// Runs one turn after the given groups have changed, with a view of only the groups that the reconciler requests.
     pub(super) fn look(&mut self, millis: u64, changed: &[u64]) -> Vec<ReconcileAction> {
         self.now += millis * MS;
         let (now, view) = (Instant(self.now), &mut self.view);
@@ -185,7 +185,7 @@ impl Rig {
         self.steward.turn(now, &shown)
     }
 
-    /// What it wished for has ended.
+    /// Reports that the task of an action has finished.
     pub(super) fn end(&mut self, wish: &ReconcileAction, done: bool) {
         let ReconcileAction::Begin(errand) = wish.clone() else {
             panic!("{wish:?} takes no time");
@@ -238,7 +238,7 @@ pub(super) fn peer(id: ReplicaId, matched: Index) -> PeerStatus {
     }
 }
 
-/// Host the fsm that was created on nodes 1, 2 and 3.
+/// Returns the action that hosts the fsm created on nodes 1, 2 and 3.
 pub(super) fn host(group: u64) -> ReconcileAction {
     hosting(group, 0, &[1, 2, 3])
 }
@@ -271,7 +271,7 @@ pub(super) fn command(command: DirectoryCommand) -> ReconcileAction {
     ReconcileAction::Begin(ReconcileTask::Command(command))
 }
 
-/// Change the members that the group has had from the beginning.
+/// Returns the action that changes the group's initial members.
 pub(super) fn change(group: u64, changes: Vec<Change>) -> ReconcileAction {
     ReconcileAction::Begin(ReconcileTask::ChangeMembers {
         group: GroupId(group),

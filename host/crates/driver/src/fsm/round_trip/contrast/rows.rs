@@ -25,12 +25,12 @@ pub(super) fn compare(
     mut budget: u64,
     found: &mut Found,
 ) -> Result<(), StoreError> {
-    let sums = both.each_ref().map(|it| it.summary().unwrap_or_default());
+    let sums = both.each_ref().map(|rows| rows.summary().unwrap_or_default());
     let catalogs = [Catalog::read(&mut both[0])?, Catalog::read(&mut both[1])?];
-    let names = sums.iter().flat_map(|it| it.visible()).map(|it| &*it.name);
+    let names = sums.iter().flat_map(|summary| summary.visible()).map(|table| &*table.name);
     for name in BTreeSet::from_iter(names) {
-        let owner = name.split_once('.').map_or(name, |it| it.0);
-        let [first, second] = both.each_mut().map(|it| it.get(CATALOG, owner.as_bytes()));
+        let owner = name.split_once('.').map_or(name, |parts| parts.0);
+        let [first, second] = both.each_mut().map(|rows| rows.get(CATALOG, owner.as_bytes()));
         match (first?, second?) {
             (Some(_), _) | (_, Some(_)) if owner != name => continue,
             (Some(first), Some(second)) => compare_layouts(name, [&first, &second], found),
@@ -38,7 +38,7 @@ pub(super) fn compare(
         }
         let [first, second] = sums
             .each_ref()
-            .map(|it| it.visible().find(|it| it.name == name));
+            .map(|summary| summary.visible().find(|table| table.name == name));
         // A code rollback returns to the same version under a new layout number.
         let versions = catalogs
             .each_ref()
@@ -47,7 +47,7 @@ pub(super) fn compare(
         if first != second && !compare_table(name, &both, counts_layouts, &mut budget, found)? {
             let counts = both
                 .each_ref()
-                .map(|it| Some(format!("{} rows", it.count(name))));
+                .map(|rows| Some(format!("{} rows", rows.count(name))));
             // Always show this, because the count of differences is now too low.
             found.add_shown((format!("{}{UNCOMPARED}", shown(name.as_bytes())), counts));
         }
@@ -85,16 +85,16 @@ fn compare_table(
         next: Some(Vec::new()),
     });
     loop {
-        sides.iter_mut().try_for_each(|it| it.fill(name))?;
-        let keys = sides.iter().filter_map(|it| Some(&it.page.front()?.0));
+        sides.iter_mut().try_for_each(|cursor| cursor.fill(name))?;
+        let keys = sides.iter().filter_map(|cursor| Some(&cursor.page.front()?.0));
         let Some(key) = keys.min().cloned() else {
             return Ok(true);
         };
         if *budget == 0 {
             return Ok(false);
         }
-        let rows = sides.each_mut().map(|it| it.take(&key));
-        *budget = budget.saturating_sub(rows.iter().flatten().map(|it| size(&key, it)).sum());
+        let rows = sides.each_mut().map(|cursor| cursor.take(&key));
+        *budget = budget.saturating_sub(rows.iter().flatten().map(|row| size(&key, row)).sum());
         if let Some((path, values)) = difference(&rows, counts_layouts) {
             found.add(|| {
                 (
@@ -114,17 +114,17 @@ fn difference(
     let whole = |text: fn(&Row) -> String| {
         Some((
             String::new(),
-            rows.each_ref().map(|it| it.as_ref().map(text)),
+            rows.each_ref().map(|row| row.as_ref().map(text)),
         ))
     };
     let [Some(first), Some(second)] = rows else {
-        return whole(|it| shown(it.value()));
+        return whole(|row| shown(row.value()));
     };
     let mut place = None;
     if first.value() != second.value() {
         let Some((first, second)) = Json::read(first.value()).zip(Json::read(second.value()))
         else {
-            return whole(|it| shown(it.value()));
+            return whole(|row| shown(row.value()));
         };
         gaps::walk(&first, &second, &mut |gap| {
             place.get_or_insert_with(|| (gap.path.to_owned(), gap.described().1));
@@ -133,7 +133,7 @@ fn difference(
     match place {
         // Only the plugin knows whether its migration changes the row.
         None if counts_layouts && first.version() != second.version() => {
-            whole(|it| format!("of layout {}", it.version()))
+            whole(|row| format!("of layout {}", row.version()))
         }
         place => place,
     }
@@ -169,8 +169,8 @@ impl Cursor {
 
     /// The next row, if it has this key.
     fn take(&mut self, key: &[u8]) -> Option<Row> {
-        self.page.front().filter(|it| it.0 == key)?;
-        self.page.pop_front().map(|it| it.1)
+        self.page.front().filter(|entry| entry.0 == key)?;
+        self.page.pop_front().map(|entry| entry.1)
     }
 }
 
@@ -205,7 +205,7 @@ mod tests {
         });
         let mut found = Found::default();
         compare(both, budget, &mut found).unwrap();
-        found.examples.into_iter().map(|it| it.at).collect()
+        found.examples.into_iter().map(|example| example.at).collect()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! An answer comes once, and stays until its method succeeds.
+//! Tests that an answer is delivered once, and is retained until its callback succeeds.
 
 use coracle_contract::Digest;
 use coracle_contract::MessageOutcome::{Failed, Ok, Refused};

@@ -1,4 +1,4 @@
-//! When a courier acts, and how it follows the directory.
+//! Tests when the outbox relay acts, and how it follows the cluster directory.
 
 use super::super::methods::LATER;
 use super::*;

@@ -1,4 +1,4 @@
-//! What a receiver makes of parcels: in their turn, again, late, of another history, and when it is full.
+//! Tests how a receiver handles link requests: in order, duplicated, late, from another history, and when full.
 
 use coracle_contract::MAX_ANSWER_BYTES;
 use coracle_contract::MessageOutcome::{Failed, Ok, Refused};
@@ -17,7 +17,7 @@ fn answers(reply: LinkResponse) -> Vec<MessageAnswer> {
 #[test]
 fn a_transfer_takes_three_entries_and_its_caller_is_the_sender() {
     let mut pair = Pair::new();
-    let entries = |it: &Pair| it.from.log.last() + it.to.log.last();
+    let entries = |pair: &Pair| pair.from.log.last() + pair.to.log.last();
     let before = entries(&pair);
     pair.pay(&[PAY; 5]);
     assert_eq!((entries(&pair) - before, pair.paid()), (3, (5, 5)));
@@ -53,7 +53,7 @@ fn each_outcome_has_its_answer_and_a_repeated_parcel_gets_the_same_behind_a_snap
     }
     let parcel = pair.intercept();
     let first = answers(pair.to.deliver(&parcel));
-    let outcomes = Vec::from_iter(first.iter().map(|it| it.outcome));
+    let outcomes = Vec::from_iter(first.iter().map(|answer| answer.outcome));
     assert_eq!(
         outcomes,
         [Ok, Refused, Refused, Refused, Failed, Refused, Ok, Ok]
@@ -109,21 +109,21 @@ fn a_parcel_of_a_link_that_was_never_accepted_is_rejected() {
 fn all_parcels_may_come_again_whatever_has_become_of_the_link() {
     let fates: [fn(&mut Pair); 5] = [
         |_| {},
-        |it| it.relink(Resumption::GiveUp),
-        |it| it.to.change(LinkEntry::HoldAll),
-        |it| {
-            it.to.change(LinkEntry::End {
+        |pair| pair.relink(Resumption::GiveUp),
+        |pair| pair.to.change(LinkEntry::HoldAll),
+        |pair| {
+            pair.to.change(LinkEntry::End {
                 sender: sender(),
                 generation: 1,
             })
         },
-        |it| {
-            let saved = it.to.export();
-            it.to.change(LinkEntry::End {
+        |pair| {
+            let saved = pair.to.export();
+            pair.to.change(LinkEntry::End {
                 sender: sender(),
                 generation: 1,
             });
-            it.to.restore(&saved);
+            pair.to.restore(&saved);
         },
     ];
     for (number, fate) in fates.into_iter().enumerate() {
@@ -134,7 +134,7 @@ fn all_parcels_may_come_again_whatever_has_become_of_the_link() {
         pair.to.checkpoint();
         pair.to.restart();
         let links = pair.to.view().links.clone();
-        pair.parcels.iter().for_each(|it| drop(pair.to.deliver(it)));
+        pair.parcels.iter().for_each(|request| drop(pair.to.deliver(request)));
         assert_eq!(
             (pair.paid(), &pair.to.view().links),
             ((2, 2), &links),
@@ -178,7 +178,7 @@ fn stale_entries_change_nothing_at_either_end() {
             link: link(),
             generation,
         },
-        // It would leave a gap.
+        // Applying this request would leave a gap.
         pair.from.receipts(&[2], Ok),
     ] {
         pair.from.change(entry);
@@ -287,7 +287,7 @@ fn no_more_than_a_window_is_unsettled() {
     let mut pair = Pair::new();
     (0..5).for_each(|_| drop(pair.from.call(&["send out (add got 1)"; 250])));
     pair.step();
-    // The receipts never get into the log.
+    // The receipts are never committed.
     while let Some(Action::Deliver { ticket, parcel, .. }) = pair.poll().first() {
         pair.courier
             .delivered(pair.now, ticket, Result::Ok(pair.to.deliver(parcel)));
@@ -323,9 +323,9 @@ fn a_receiver_that_keeps_too_much_takes_acknowledgements_and_one_message_at_a_ti
 fn two_fsms_that_flood_each_other_refuse_and_do_not_block() {
     let mut pair = Pair::of(Receiver::Fsm(GROUP), MIN_QUEUE_BYTES);
     let mut back = OutboxRelay::new(1);
-    let mut turn = |it: &mut Pair| {
-        std::mem::swap(&mut it.from, &mut it.to);
-        std::mem::swap(&mut it.courier, &mut back);
+    let mut turn = |pair: &mut Pair| {
+        std::mem::swap(&mut pair.from, &mut pair.to);
+        std::mem::swap(&mut pair.courier, &mut back);
     };
     turn(&mut pair);
     pair.carry();

@@ -1,4 +1,4 @@
-//! A planned leader change doubts only the messages that may have arrived.
+//! Tests that a planned leader change leaves only the messages that may have arrived in doubt.
 
 use super::hooks::{new_hook, status};
 use super::*;

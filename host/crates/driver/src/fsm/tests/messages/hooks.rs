@@ -1,4 +1,4 @@
-//! The requests to a hook: their retries, their order, their doubt and their end.
+//! Tests webhook requests: retries, ordering, unknown outcomes and expiry.
 
 use super::*;
 use crate::links::{
@@ -44,16 +44,16 @@ impl Pair {
         requests.collect()
     }
 
-    /// Ends all requests that are due like this. Answers their ids.
+    /// Completes all due requests with the given result, and returns their ids.
     pub(super) fn respond(&mut self, attempt: &Attempt) -> Vec<MessageId> {
         let (tickets, ids): (Vec<_>, _) = self.requests().into_iter().unzip();
         tickets
             .iter()
-            .for_each(|it| self.courier.tried(self.now, it, attempt.clone()));
+            .for_each(|id| self.courier.tried(self.now, id, attempt.clone()));
         ids
     }
 
-    /// Waits for the next try. Answers how long that took.
+    /// Advances the time to the next attempt, and returns the delay.
     fn wait_for_retry(&mut self) -> Duration {
         assert!(self.requests().is_empty());
         let then = std::mem::replace(&mut self.now, self.courier.deadline().unwrap());
@@ -181,7 +181,7 @@ fn a_silent_server_gets_two_requests_at_a_time_and_the_messages_take_turns() {
         let failed = pair.respond(&silence);
         pair.wait(10);
         let next = pair.respond(&status(503));
-        assert!(next.len() == 2 && next.iter().all(|it| !failed.contains(it)));
+        assert!(next.len() == 2 && next.iter().all(|number| !failed.contains(number)));
         assert_eq!(pair.requests().len(), HOOK_CONCURRENCY);
     }
 }
@@ -220,12 +220,12 @@ fn an_ordered_hook_waits_for_the_receipt_of_each_message() {
 
 #[test]
 fn a_new_term_or_generation_doubts_just_the_messages_that_could_be_tried() {
-    let changes: [fn(&mut Pair); 2] = [Pair::elect, |it| _ = it.reroute(Resumption::Exact)];
+    let changes: [fn(&mut Pair); 2] = [Pair::elect, |pair| _ = pair.reroute(Resumption::Exact)];
     for change in changes {
         let mut pair = hook(HOOK_WINDOW);
         pair.from.call(&[PAY; 4]);
         let rounds = std::iter::repeat_with(|| pair.respond(&status(500)).len());
-        assert_eq!(rounds.take_while(|it| *it > 0).sum::<usize>(), HOOK_WINDOW);
+        assert_eq!(rounds.take_while(|count| *count > 0).sum::<usize>(), HOOK_WINDOW);
         change(&mut pair);
         while !pair.respond(&status(402)).is_empty() {}
         assert_eq!(

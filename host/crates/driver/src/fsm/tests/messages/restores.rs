@@ -1,4 +1,4 @@
-//! Links whose ends go back in time: restores of either and of both, and copies.
+//! Tests links after either or both fsms are restored to an earlier state, or copied.
 
 use coracle_contract::Environment;
 
@@ -54,14 +54,14 @@ fn the_replacement_of_an_fsm_holds_a_route_that_is_newer_than_the_upload() {
 
 #[test]
 fn two_snapshots_go_on_by_themselves_just_if_they_are_a_cut() {
-    // The sender before the command, behind it, and behind the receipt; the receiver before the delivery, behind it,
-    // and behind the acknowledgement.
+    // The sender is saved before the command, after the command, and after the receipt. The receiver is saved before
+    // the delivery, after the delivery, and after the acknowledgement.
     const IS_CUT: [[bool; 3]; 3] = [
         [true, false, false],
         [true, true, false],
         [false, true, true],
     ];
-    for (at_sender, at_receiver) in (0..9).map(|it| (it / 3, it % 3)) {
+    for (at_sender, at_receiver) in (0..9).map(|case| (case / 3, case % 3)) {
         let mut pair = Pair::new();
         let mut saved = vec![(pair.from.export(), pair.to.export())];
         pair.from.call(&[PAY]);
@@ -105,7 +105,7 @@ fn two_snapshots_go_on_by_themselves_just_if_they_are_a_cut() {
 
 #[test]
 fn a_restored_sender_never_hears_refused_of_what_may_be_applied() {
-    // Somebody may link once more before the sender has heard that the first time was not exact.
+    // An operator may link again before the sender learns that the first resumption was not exact.
     for is_interrupted in [false, true] {
         let mut pair = Pair::new();
         pair.from.call(&[PAY_ONCE]);
@@ -186,7 +186,7 @@ fn a_file_binds_no_link_and_grants_no_memory() {
     assert!(pair.carry().is_empty(), "it neither sends nor closes");
 
     pair.routes.outgoing = routes;
-    // The directory of another cluster counts anew.
+    // Another cluster's directory restarts the numbering.
     pair.routes.generation = 0;
     pair.relink(Resumption::Exact);
     assert_eq!(pair.paid(), (1, 1));
@@ -236,7 +236,7 @@ fn a_held_end_outlasts_its_route() {
         if is_held {
             pair.to.change(LinkEntry::HoldAll);
         }
-        // The courier is now the receiver's.
+        // The relay now runs for the receiver.
         std::mem::swap(&mut pair.from, &mut pair.to);
         pair.routes.outgoing.clear();
         pair.routes.incoming.clear();

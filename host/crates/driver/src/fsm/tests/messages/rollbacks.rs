@@ -1,4 +1,4 @@
-//! Both ways back from an upgrade leave the links as they are, and a rerun finds what others have acted on.
+//! Tests that both rollback options preserve links, and that a replay detects changes that other fsms have acted on.
 
 use coracle_doubles::kv::DEAF_PLUGIN;
 

@@ -1,4 +1,4 @@
-//! What a command may send, and what a full queue does to commands and timers.
+//! Tests which messages a command may send, and how a full queue affects commands and timers.
 
 use coracle_contract::MAX_MESSAGE_BYTES;
 use coracle_doubles::kv::DEAF_PLUGIN;
@@ -25,7 +25,7 @@ fn only_a_command_that_succeeds_sends() {
         );
         let queue = rig.queue();
         assert_eq!(
-            Vec::from_iter(queue.messages(0).map(|it| it.1.command[0])),
+            Vec::from_iter(queue.messages(0).map(|message| message.1.command[0])),
             b"adf"
         );
         rig.assert_repeatable();
@@ -168,7 +168,7 @@ fn a_timer_that_has_failed_for_want_of_its_link_fires_once_that_is_made() {
 
 #[test]
 fn a_skip_holds_the_link_and_leaves_later_messages_their_ids() {
-    let ids = |rig: &Rig| Vec::from_iter(rig.queue().messages(0).map(|it| it.1.id));
+    let ids = |rig: &Rig| Vec::from_iter(rig.queue().messages(0).map(|message| message.1.id));
     with_link(|rig| {
         rig.call(&[PAY]);
         let index = rig.log.last();
