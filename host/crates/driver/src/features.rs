@@ -133,7 +133,7 @@ pub struct FeatureSupport {
 
 /// The error returned when some nodes prevent the first use of a feature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the feature {feature} waits until all nodes have named it: {}", self.remedies())]
+#[error("cannot enable the feature {feature} until every node is reachable and supports it: {}", self.remedies())]
 pub struct FeatureUnavailable {
     pub feature: Feature,
     /// Nodes whose release does not support the feature.
@@ -146,7 +146,7 @@ impl FeatureUnavailable {
     fn remedies(&self) -> String {
         let kinds = [
             (&self.older, "upgrade", ""),
-            (&self.silent, "start or remove", " (no answer)"),
+            (&self.silent, "start or remove", " (unreachable)"),
         ];
         let kinds = kinds.iter().filter(|(nodes, ..)| !nodes.is_empty());
         let remedies = kinds.map(|(nodes, remedy, why)| {
@@ -292,7 +292,7 @@ pub(crate) mod tests {
         let refused = FeatureSupport::take(&mixed(), [], named).first_use(FEATURE);
         assert_eq!(
             refused.expect_err("three lack it").to_string(),
-            "the feature tokenless waits until all nodes have named it: upgrade n2, n4; start or remove n3 (no answer)"
+            "cannot enable the feature tokenless until every node is reachable and supports it: upgrade n2, n4; start or remove n3 (unreachable)"
         );
     }
 

@@ -190,7 +190,7 @@ pub enum LogError {
         source: std::io::Error,
     },
     /// A record, row or file is corrupt.
-    #[error("log: group {group} index {index}: {reason}; the node's disk has damaged its data")]
+    #[error("log: group {group} index {index}: {reason}; the data on this node's disk is damaged")]
     Damaged {
         /// The group, or zero.
         group: u64,

@@ -381,7 +381,7 @@ impl Batch {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
     /// The payload ends too early.
-    #[error("payload: needs {needs} bytes at offset {offset}, has {has}")]
+    #[error("truncated payload: expected {needs} bytes at offset {offset}, found {has}")]
     Short {
         /// The offset of the failed read.
         offset: usize,
@@ -391,25 +391,25 @@ pub enum PayloadError {
         has: usize,
     },
     /// The payload has trailing bytes.
-    #[error("payload: {extra} bytes after its end")]
+    #[error("invalid payload: {extra} trailing bytes")]
     Trailing {
         /// The number of trailing bytes.
         extra: usize,
     },
     /// The payload's version is unsupported.
-    #[error("payload: version {version}, this build reads {PAYLOAD_VERSION}")]
+    #[error("unsupported payload: version {version}, but this build reads {PAYLOAD_VERSION}")]
     Version {
         /// The version found.
         version: u8,
     },
     /// The payload's kind is unknown.
-    #[error("payload: unknown kind {kind}")]
+    #[error("invalid payload: unknown kind {kind}")]
     Kind {
         /// The kind found.
         kind: u8,
     },
     /// A command has flags this build does not know.
-    #[error("payload: unknown flags {flags:#04x} at offset {offset}")]
+    #[error("invalid payload: unknown flags {flags:#04x} at offset {offset}")]
     Flags {
         /// The flags found.
         flags: u8,
@@ -417,7 +417,7 @@ pub enum PayloadError {
         offset: usize,
     },
     /// The host's section and the frame disagree, or there is no command at all.
-    #[error("payload: {headers} commands in the host's section, {bodies} in the frame")]
+    #[error("invalid payload: {headers} command headers and {bodies} command bodies")]
     Count {
         /// The number of commands in the host's section.
         headers: usize,
@@ -425,7 +425,7 @@ pub enum PayloadError {
         bodies: usize,
     },
     /// A run is empty, longer than its batch, or has another run or a key inside.
-    #[error("payload: the run at command {ordinal} is malformed")]
+    #[error("invalid payload: the run at command {ordinal} is malformed")]
     Run {
         /// The position of the offending command.
         ordinal: usize,
@@ -434,7 +434,7 @@ pub enum PayloadError {
     #[error("payload: {0}")]
     Frame(#[from] FrameError),
     /// The settings of a state machine do not decode.
-    #[error("payload: machine settings: {reason}")]
+    #[error("invalid payload: machine settings: {reason}")]
     Spec {
         /// The decoder's error message.
         reason: String,

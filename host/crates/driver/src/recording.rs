@@ -23,16 +23,16 @@ const DIGEST: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordingError {
     /// The digest does not match.
-    #[error("the recorded entries are damaged or cut: their digest does not match")]
+    #[error("the recorded entries are damaged or truncated: their digest does not match")]
     Damaged,
     /// The recording's version is unsupported.
-    #[error("the recorded entries have version {version}, this build reads {RECORDING_VERSION}")]
+    #[error("the recorded entries have version {version}, but this build reads {RECORDING_VERSION}")]
     Version {
         /// The version found.
         version: u32,
     },
     /// An entry is truncated, of an unknown kind, or not consecutive.
-    #[error("the recorded entries make no sense after entry {after}")]
+    #[error("the recorded entries are malformed after entry {after}")]
     Entry {
         /// The index of the last valid entry.
         after: Index,

@@ -67,7 +67,7 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
             (None, []) => self.create(group, last, header),
             (Some(below), []) => self.create_above(group, last, header, below),
             _ => Err(SnapshotError::Io {
-                context: "linking the files of tables".into(),
+                context: "linking table files".into(),
                 source: std::io::ErrorKind::Unsupported.into(),
             }),
         }

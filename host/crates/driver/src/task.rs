@@ -89,10 +89,10 @@ pub enum UnknownReason {
     #[error("the fsm was removed from this node")]
     Removed,
     /// The replica has stopped applying entries.
-    #[error("a fault of this node halted the fsm here")]
+    #[error("a local fault halted the fsm on this node")]
     Halted,
     /// The group's consensus ended on this node.
-    #[error("the group stopped on this node before it was committed")]
+    #[error("the group stopped on this node before the entry was committed")]
     Stopped,
     /// The entry came here as part of a snapshot.
     #[error("a snapshot replaced the entry")]
@@ -101,13 +101,13 @@ pub enum UnknownReason {
     #[error("the entry was applied and its outcome is no longer kept")]
     NotKept,
     /// The limit on waiting clients was reached.
-    #[error("too many entries are waited for")]
+    #[error("too many requests are waiting for their results")]
     TooMany,
     /// A bug: the entry has fewer outcomes than clients.
     #[error("the entry has no outcome for this client")]
     NoOutcome,
     /// Leadership was lost, and the result was not learned in time.
-    #[error("leadership was lost, and what became of it was not learned in time")]
+    #[error("this node lost leadership, and timed out waiting for the request's outcome")]
     Deposed,
 }
 

@@ -160,7 +160,7 @@ fn wrong_methods_arguments_and_cursors_get_typed_errors_and_write_nothing() {
             "GET /v1/fsms/probe/watch?after=1-2",
             "",
             (400, "bad-request"),
-            "no cursor",
+            "not a valid cursor",
         ),
         (
             "GET /v1/fsms/probe/watch?index=x",

@@ -435,7 +435,7 @@ fn bytes_a_quota_and_a_restore_close_the_replay_and_leave_the_old_code() {
     let closed = [
         ("big", "rollback_bytes"),
         ("shop/s", "quota"),
-        ("restored", "a restore"),
+        ("restored", "restored after the upgrade"),
     ];
     closed.iter().for_each(|(fsm, _)| spoil(&cluster, fsm));
 

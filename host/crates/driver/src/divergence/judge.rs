@@ -10,10 +10,10 @@ use super::{Finding, ChainVerdict, ChainReports, ChainReport};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotTrusted {
     /// The chosen node did not answer, or could never lead.
-    #[error("{0} does not answer, or is no voter that runs the fsm")]
+    #[error("{0} is unreachable, or is not a voter that runs the fsm")]
     Silent(NodeId),
     /// No replica is quarantined.
-    #[error("no replica that answers is quarantined")]
+    #[error("no reachable replica is quarantined")]
     Undisputed,
     /// The chosen node lacks entries that others have applied, and may have only in their snapshots.
     #[error(
@@ -21,7 +21,7 @@ pub enum NotTrusted {
     )]
     Behind(NodeId),
     /// Another replica is still running, so clients may have seen later results.
-    #[error("the fsm goes on at {0}, so no replica that stands still can be chosen")]
+    #[error("the fsm is still running on {0}, so a stopped replica cannot be trusted")]
     Overtaken(NodeId),
 }
 

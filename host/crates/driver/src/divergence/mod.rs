@@ -99,13 +99,13 @@ impl fmt::Display for Quarantine {
         match self.is_outvoted() {
             true => write!(
                 f,
-                "this replica has diverged from the others by entry {index}, and waits for their snapshot; if \
-                 none of them is left, see `coracle fsm trust --help`"
+                "this replica has diverged from the others by entry {index}, and is waiting for their snapshot; \
+                 if no other replica remains, see `coracle fsm trust --help`"
             ),
             false => write!(
                 f,
-                "the replicas have diverged by entry {index}, and no majority of them agrees: start the nodes that \
-                 are down, and if that does not help, choose one with `coracle fsm trust`"
+                "the replicas have diverged by entry {index}, and no majority of them agrees: start the nodes \
+                 that are down, and if that does not help, choose a replica with `coracle fsm trust`"
             ),
         }
     }

@@ -20,7 +20,7 @@ pub struct Cursor {
 
 /// The error from parsing an invalid cursor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no cursor: give the id of an event or heartbeat of this fsm, whole")]
+#[error("{0:?} is not a valid cursor: expected the complete id of an event or heartbeat of this fsm")]
 pub struct BadCursor(String);
 
 impl Cursor {

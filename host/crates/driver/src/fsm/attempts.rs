@@ -152,7 +152,7 @@ pub(super) fn too_many_timers(limits: &Limits, needed: u64) -> Failure {
         class: FailureClass::Memory,
         detail: Explanation {
             limit: Some(HitLimit::new(limits, "timer_bytes", Some(needed))),
-            .."the fsm has no room for another timer".into()
+            .."the fsm's timers would exceed their size limit".into()
         },
         fuel: 0,
     }

@@ -17,10 +17,10 @@ use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConvertError {
     /// The file has no image, or one that does not fit the plugin or the limits.
-    #[error("it cannot be loaded")]
+    #[error("the image cannot be loaded")]
     Load(Explanation),
     /// The plugin's `snapshot` is missing, has refused, or has failed.
-    #[error("that plugin cannot write its state for another one")]
+    #[error("that plugin cannot write a portable snapshot")]
     Save(Explanation),
     /// This node lacks the memory for now.
     #[error("{0}")]

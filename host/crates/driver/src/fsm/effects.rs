@@ -13,7 +13,7 @@ use crate::task::Outcome;
 
 /// The result of a successful call.
 #[derive(Debug)]
-#[must_use = "only a call that is repeated drops its output"]
+#[must_use = "only a replayed call may discard its output"]
 pub(super) struct Output {
     /// One reply per command.
     pub(super) replies: Vec<Reply>,

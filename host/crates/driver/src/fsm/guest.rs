@@ -350,7 +350,7 @@ impl Guest {
                 return Ok(Ok(output));
             }
             Ok(Output { replies, .. }) => {
-                let detail = format!("{} replies to {} commands", replies.len(), ordinals.len());
+                let detail = format!("the plugin returned {} replies to {} commands", replies.len(), ordinals.len());
                 GuestFailure::bad_result(Step::Apply, &detail)
             }
             Err(StepError::Guest(failure)) => failure,
@@ -423,7 +423,7 @@ impl Guest {
     }
 
     fn live_to(&mut self, what: &str) -> Result<&mut Instance, Stop> {
-        let missing = || Stop::Host(format!("no instance to {what}"));
+        let missing = || Stop::Host(format!("there is no live instance to {what}"));
         self.live.as_mut().ok_or_else(missing)
     }
 
@@ -476,7 +476,7 @@ impl Guest {
         writer: &mut dyn SnapshotWriter,
     ) -> Result<(), StepError> {
         let (Some(mut live), Some(base)) = (self.live.take(), &self.base) else {
-            return Err(Stop::Host("no instance to save".into()).into());
+            return Err(Stop::Host("there is no live instance to save".into()).into());
         };
         if base.spec.epoch == spec.epoch {
             // Saving may succeed only under the new limits.

@@ -71,13 +71,13 @@ pub struct SessionSummary {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// This build does not know its format.
-    #[error("snapshot header: format {format}, this build reads up to {SNAPSHOT_FORMAT}")]
+    #[error("unsupported snapshot header: format {format}, but this build reads up to {SNAPSHOT_FORMAT}")]
     Format {
         /// The format number in the header.
         format: u32,
     },
     /// Its bytes are not a header.
-    #[error("snapshot header: {reason}")]
+    #[error("invalid snapshot header: {reason}")]
     Malformed {
         /// The decoder's error message.
         reason: String,
@@ -125,7 +125,7 @@ impl SnapshotHeader {
     pub fn decode(bytes: &[u8]) -> Result<Self, HeaderError> {
         let (format, rest) = bytes
             .split_first_chunk()
-            .ok_or_else(|| malformed(&format!("{} bytes", bytes.len())))?;
+            .ok_or_else(|| malformed(&format!("truncated to {} bytes", bytes.len())))?;
         let format = u32::from_le_bytes(*format);
         let taken = match format {
             LOGICAL_FORMAT => postcard::take_from_bytes(rest),
@@ -150,7 +150,7 @@ impl SnapshotHeader {
         };
         let (header, extra) = taken.map_err(|error| malformed(&error.to_string()))?;
         if !extra.is_empty() {
-            return Err(malformed(&format!("{} bytes after its end", extra.len())));
+            return Err(malformed(&format!("{} trailing bytes", extra.len())));
         }
         Ok(header)
     }

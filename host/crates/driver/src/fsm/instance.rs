@@ -240,7 +240,7 @@ impl Instance {
         self.machine.set_caller(call.origin.client(0));
         let replies = self.call(environment, &call.frame)?.replies;
         if !read_commands(&call.frame).is_ok_and(|commands| commands.len() == replies.len()) {
-            let detail = "not one reply to each command";
+            let detail = "the plugin did not return exactly one reply per command";
             return Err(GuestFailure::bad_result(Step::Apply, detail).into());
         }
         let returned = replies.into_iter().map(|reply| Returned {
@@ -324,7 +324,7 @@ impl Instance {
             // This happens only when a different plugin replays its predecessor's commands.
             true => Err(GuestFailure::bad_result(
                 Step::Apply,
-                "it refuses a command that was applied",
+                "the plugin refused a command that was previously applied",
             )
             .into()),
             false => Ok(()),

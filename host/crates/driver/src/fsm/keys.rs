@@ -14,7 +14,7 @@ use crate::task::Outcome;
 /// A hashed key.
 pub(super) type Key = [u8; 16];
 
-#[expect(clippy::disallowed_types, reason = "its order is never looked at")]
+#[expect(clippy::disallowed_types, reason = "the map is never iterated")]
 type Numbers = std::collections::HashMap<u128, usize>;
 
 /// The stored result of a command with an idempotency key.

@@ -213,7 +213,7 @@ impl SnapshotWriter for StateBuffer {
     }
 
     fn finish(self: Box<Self>) -> Result<Digest, SnapshotError> {
-        unreachable!("invariant: the buffer is only lent to writers of a state")
+        unreachable!("invariant: a borrowed state buffer is never finished")
     }
 }
 
@@ -252,6 +252,6 @@ fn not_applicable() -> Applied {
         step: Step::Begin,
         class: None,
         message: Vec::new(),
-        detail: "the entry does not apply".into(),
+        detail: "the entry does not apply to the current state of the schema change".into(),
     })
 }

@@ -87,7 +87,7 @@ pub enum QueryError {
         reason: String,
     },
     /// This replica has not applied the requested index.
-    #[error("applied up to {applied}, index {wanted} was asked for")]
+    #[error("this replica has applied up to {applied}, but index {wanted} was requested")]
     Behind {
         /// The replica's applied index.
         applied: Index,
@@ -256,7 +256,7 @@ impl Reader {
             Some(frozen) => frozen.fork(&*self.context.machines, &base.spec, true),
             None if self.lost && !self.ration.take(now, &self.options) => {
                 return Err(QueryError::Busy {
-                    reason: "too many queries failed lately".into(),
+                    reason: "too many queries failed recently".into(),
                 });
             }
             None => base.start(&self.context, self.group, true).map(|started| started.0),
@@ -276,7 +276,7 @@ impl Reader {
                 | Stop::Starved(reason),
             ) => QueryError::Busy { reason },
             StepError::Stop(Stop::PluginMissing(plugin)) => QueryError::Unavailable {
-                reason: format!("plugin {plugin} is not here"),
+                reason: format!("plugin {plugin} is missing on this node"),
             },
             StepError::Stop(Stop::Host(reason) | Stop::Log(reason) | Stop::Unsupported(reason)) => {
                 self.lost = true;
@@ -285,7 +285,7 @@ impl Reader {
             StepError::Guest(failure) => {
                 self.lost = true;
                 self.status.differences += 1;
-                let reason = format!("the reader's {} failed: {}", failure.step, failure.detail);
+                let reason = format!("the query instance's {} failed: {}", failure.step, failure.detail);
                 QueryError::Unavailable { reason }
             }
         }
@@ -325,14 +325,14 @@ fn available(target: &Target) -> Result<&Arc<Base>, QueryError> {
         reason: match &target.state {
             WorkerState::Failed { reason } => {
                 let reason = reason.lines().next().unwrap_or_default();
-                format!("it never started: {reason}")
+                format!("the fsm never started: {reason}")
             }
             WorkerState::Retired => "the fsm is retired".into(),
-            WorkerState::WaitingForPlugin { plugin } => format!("plugin {plugin} is not here"),
+            WorkerState::WaitingForPlugin { plugin } => format!("plugin {plugin} is missing on this node"),
             WorkerState::WaitingForSnapshot { reason, .. }
             | WorkerState::WaitingForRoom { reason }
             | WorkerState::WaitingForUpgrade { reason } => reason.clone(),
-            _ => "it has not started yet".into(),
+            _ => "the fsm has not started yet".into(),
         },
     })
 }

@@ -211,7 +211,7 @@ impl Rerun {
         let guide = its
             .guide
             .take()
-            .expect("invariant: an entry only borrows it");
+            .expect("invariant: applying an entry leaves the recorded batch in place");
         self.found
             .add_answers(index, batch, [&guide.verdicts, &its.verdicts]);
         let changes = [self.actual.take_changes(), self.other.take_changes()];

@@ -79,7 +79,7 @@ pub(super) fn read_within(
     let read = match read {
         Ok(rows) if rows.summary() == Some(summary) => Ok(Some(rows)),
         Ok(_) | Err(RowsError::Full { .. }) => Err(RowsError::Malformed(
-            "they do not add up to the sums in its header",
+            "the rows do not match the totals in the snapshot header",
         )),
         Err(error) => Err(error),
     };
@@ -107,11 +107,11 @@ impl From<StoreError> for SnapshotError {
         match error {
             // `StorageFull` makes the worker wait, which also suits a temporary lack of descriptors or memory.
             error if error.is_lack() => Self::Io {
-                context: "using the files of its tables".into(),
+                context: "accessing the snapshot's table files".into(),
                 source: io::Error::new(io::ErrorKind::StorageFull, error),
             },
             StoreError::Io(source) if source.kind() != io::ErrorKind::NotFound => Self::Io {
-                context: "using the files of its tables".into(),
+                context: "accessing the snapshot's table files".into(),
                 source,
             },
             error => damaged(&error),

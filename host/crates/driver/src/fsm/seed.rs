@@ -64,7 +64,7 @@ impl Seed {
             host_state.replace(header.last.index, Some(host_state.clone()));
             if let Some(links) = host_state.links_mut() {
                 if !links.is_sound() {
-                    return Err(SoloError::Host("its links are malformed".into()));
+                    return Err(SoloError::Host("the snapshot's links are malformed".into()));
                 }
                 links.replace(header.last, &Links::default());
             }
@@ -129,7 +129,7 @@ pub fn restore_and_compare(
     tree.follow(&*image, &mut || {})?;
     let (found, wanted) = (tree.digest(&*image, &mut || {}), summary.digest);
     if found != wanted {
-        let words = format!("its image has the digest {found}, and had {wanted} in the cluster");
+        let words = format!("the snapshot's image has the digest {found}, but had {wanted} in the cluster");
         return Err(SoloError::Guest(words));
     }
     Frozen::behind(&header.environment, image).fork(machines, &header.spec, false)?;

@@ -170,11 +170,11 @@ impl Solo {
     /// Returns [`SoloError::Guest`] if the machine cannot save its state or restore it again.
     pub fn save(&mut self) -> Result<SnapshotRef, SoloError> {
         let Some(spec) = self.applier.replicated().spec().cloned() else {
-            return Err(SoloError::Host("no state machine runs".into()));
+            return Err(SoloError::Host("the state machine is not running".into()));
         };
         self.applier.save(self.last, &spec, &mut self.outbox)?;
         let saved = self.applier.snapshots().newest().cloned();
-        saved.ok_or_else(|| SoloError::Host("nothing was saved".into()))
+        saved.ok_or_else(|| SoloError::Host("no snapshot was saved".into()))
     }
 
     /// Returns the chain head at `index`, which must be recent.

@@ -26,16 +26,16 @@ const MARK_PREFIX: (Record, u8, u8) = (Record::Ended(0), 0, 0);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SessionsError {
     /// A record is larger than any reply can be.
-    #[error("a session claims {claimed} bytes, it may have {MAX_SESSION_RECORD_BYTES}")]
+    #[error("a session record of {claimed} bytes exceeds the limit of {MAX_SESSION_RECORD_BYTES}")]
     TooLarge {
         /// The record's declared length.
         claimed: usize,
     },
     /// A record cannot be decoded.
-    #[error("a session: {0}")]
+    #[error("invalid session record: {0}")]
     Malformed(#[from] postcard::Error),
     /// The last record is truncated.
-    #[error("{bytes} bytes after the last session")]
+    #[error("{bytes} trailing bytes after the last session")]
     Cut {
         /// The number of bytes that remain of the record.
         bytes: usize,
@@ -220,14 +220,14 @@ pub(super) fn read_header(
     let header = SnapshotHeader::decode(reader.header())
         .map_err(|error: HeaderError| damaged(error.to_string()))?;
     if header.group != group || header.last != snapshot.last {
-        let reason = format!("is of {} at {}, not of {group}", header.group, header.last);
+        let reason = format!("the file belongs to {} at {}, which does not match the expected snapshot of {group}", header.group, header.last);
         return Err(damaged(reason));
     }
     let read = read_sessions(reader.as_mut())?;
     let (sessions, host_state) = read.map_err(|error| damaged(error.to_string()))?;
     if sessions.keys.len() as u64 != header.sessions.commands {
         let reason = format!(
-            "{} sessions, its header says {}",
+            "the file contains {} sessions, but its header declares {}",
             sessions.keys.len(),
             header.sessions.commands
         );

@@ -60,11 +60,11 @@ impl Upload {
         has_methods: bool,
     ) -> Result<(Keys, Option<HostState>), StepError> {
         let read = read_sessions(self.reader.as_mut());
-        let read = read.map_err(|_| missing(self.digest, "it is damaged"))?;
+        let read = read.map_err(|_| missing(self.digest, "the file is damaged"))?;
         match read.map_err(unreadable)? {
             // A replica without the feature `methods` cannot read them, and fails in the same way.
             (_, Some(_)) if !has_methods => Err(unreadable(
-                "the file is of a machine with methods, and the fsm has none: upgrade it first",
+                "the file was saved by a machine with methods, but the fsm has none: upgrade the fsm first",
             )),
             (sessions, host_state) => Ok((sessions.keys, host_state)),
         }
@@ -91,7 +91,7 @@ impl Upload {
             Err(RowsError::Full { needed, .. }) => {
                 let detail = Explanation {
                     limit: Some(HitLimit::new(&spec.limits, "store_bytes", Some(needed))),
-                    .."the file has more rows than the fsm may have".into()
+                    .."the file's rows exceed the fsm's size limit".into()
                 };
                 let class = FailureClass::Memory;
                 Err(StepError::of(
@@ -117,8 +117,8 @@ impl Upload {
         let plugin = self.header.spec.plugin;
         if plugin != spec.plugin || !is_imaged {
             return Err(unreadable(format_args!(
-                "the file has only an image of plugin {plugin}, which the fsm does not run now: try again, and a leader of this \
-                 release converts it first"
+                "the file has only an image of plugin {plugin}, which the fsm is not running: try again, so that \
+                 a leader of this release can convert the file"
             )));
         }
         let loaded = load(

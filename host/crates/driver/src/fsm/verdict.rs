@@ -130,7 +130,7 @@ impl Verdict {
                 limit: *limit,
             }),
             Self::Suspended => Answer::NotApplied(NotApplied::Suspended {
-                reason: "too many commands failed just before".into(),
+                reason: "too many commands failed recently".into(),
             }),
             Self::OutOfOrder => Answer::NotApplied(NotApplied::OutOfOrder),
             Self::SessionEnded => Answer::NotApplied(NotApplied::SessionEnded),

@@ -73,7 +73,7 @@ impl Worker {
             timer: (None, 0),
         };
         if floor.snapshot.is_none() && floor.base().is_none() {
-            worker.halt(format!("the floor at {} names no snapshot", floor.last));
+            worker.halt(format!("the log is compacted up to {}, but references no snapshot", floor.last));
         }
         worker
     }

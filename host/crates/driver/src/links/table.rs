@@ -191,7 +191,7 @@ impl Links {
         let name = str::from_utf8(&message.link).ok();
         let queue = name.and_then(|name| self.outgoing.get_mut(name));
         queue
-            .expect("invariant: a call that names no link has failed")
+            .expect("invariant: a call that sends on an unknown link is never recorded")
             .push(entry, message)
     }
 
@@ -222,7 +222,7 @@ impl Links {
         outcomes: impl Iterator<Item = Outcome>,
     ) {
         let end = self.incoming.get_mut(&header.sender);
-        let end = end.expect("invariant: it has admitted the delivery");
+        let end = end.expect("invariant: an admitted delivery has an incoming link");
         let repeated = (end.applied() - header.span.first) as usize;
         end.acknowledge(header.acknowledged);
         for (digest, outcome) in header.span.digests.iter().zip(outcomes).skip(repeated) {

@@ -29,9 +29,9 @@ pub enum OperationRefusal {
     Unknown { id: OperationId },
     #[error("operation {id} is committed and can no longer be cancelled")]
     Committed { id: OperationId },
-    #[error("fsm {fsm} stays, since it waits for no restore")]
+    #[error("fsm {fsm} was not removed, because it is not waiting for a restore")]
     NotAwaiting { fsm: String },
-    #[error("fsm {fsm} stays, since it has links: see `coracle fsm links {fsm}`")]
+    #[error("fsm {fsm} was not removed, because it has links: see `coracle fsm links {fsm}`")]
     Linked { fsm: String },
 }
 
@@ -57,9 +57,9 @@ pub enum AbortReason {
 pub enum Obstacle {
     #[error("link {link} has a backlog of {messages}: wait until the messages are delivered")]
     Backlog { link: String, messages: u64 },
-    #[error("link {link} was changed meanwhile: see `coracle fsm links`, and try again")]
+    #[error("link {link} was changed concurrently: see `coracle fsm links`, and try again")]
     LinkChanged { link: String },
-    #[error("the fsm has a state, and waits for no restore")]
+    #[error("the fsm already has a state, and is not waiting for a restore")]
     HasState,
     #[error("the state machine is not running: see `coracle health`")]
     NotRunning,

@@ -76,7 +76,7 @@ impl Ledger {
         };
         for node in nodes {
             let load = self.loads.entry(*node).or_default();
-            debug_assert!(adds || *load >= weight, "{group} was counted for {node}");
+            debug_assert!(adds || *load >= weight, "the load of {node} must include {group}");
             *load = match adds {
                 true => *load + weight,
                 false => load.saturating_sub(weight),

@@ -478,7 +478,7 @@ impl<'a> Round<'a> {
         let before = self.fsm(group).1.nodes.clone();
         let staying = before.iter().copied().filter(|node| Some(*node) != from);
         let after = Vec::from_iter(BTreeSet::from_iter(staying.chain(to)));
-        debug_assert!(!after.is_empty(), "{group} keeps a replica");
+        debug_assert!(!after.is_empty(), "{group} must keep at least one replica");
         self.sites.shift(from, to, self.ledger.weight(group));
         self.occupy(from.into_iter().chain(to));
         self.moved.insert(group);
@@ -533,7 +533,7 @@ impl<'a> Round<'a> {
     fn fsm(&self, group: GroupId) -> (&'a Fsm, &'a ReplicaSet) {
         let found = self.directory.fsm_of(group);
         let placed = found.and_then(|(_, fsm)| Some((fsm, fsm.replica_set()?)));
-        placed.expect("invariant: the ledger has followed this directory")
+        placed.expect("invariant: the tracked loads match the cluster directory")
     }
 }
 

@@ -58,9 +58,9 @@ impl Survivor {
 pub enum PlanError {
     #[error("the fsm is being removed")]
     Retiring,
-    #[error("a majority of its voters answers, so it needs no recovery")]
+    #[error("a majority of its voters is reachable, so the fsm needs no recovery")]
     HasMajority,
-    #[error("no node that answers has a usable replica")]
+    #[error("no reachable node has a usable replica")]
     NoSurvivor,
     #[error("the removal of its unreachable nodes has not begun")]
     NotLeaving(BTreeSet<NodeId>),

@@ -18,7 +18,7 @@ pub enum RollbackOption {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RollbackUnavailable {
     #[error(
-        "no upgrade is on record; records begin with the first one at which all nodes are up and know the feature history"
+        "no upgrade is on record; upgrades are recorded only once all nodes are up and support the feature history"
     )]
     NoRecords,
     #[error("no upgrade to another plugin is on record")]
@@ -27,19 +27,19 @@ pub enum RollbackUnavailable {
     Undone,
     #[error("the last upgrade is older than `snapshot.rollback_ms`")]
     Expired,
-    #[error("a plugin that it needs may not run: {0}")]
+    #[error("a plugin that the rollback needs is not allowed to run: {0}")]
     Plugin(Refusal),
-    #[error("the old state and the commands since have outgrown `snapshot.rollback_bytes`")]
+    #[error("the state before the upgrade and the later commands exceed `snapshot.rollback_bytes`")]
     TooLarge,
     #[error(
-        "the old state and the commands since have outgrown the tenant's quota `snapshot_bytes`"
+        "the state before the upgrade and the later commands exceed the tenant's quota `snapshot_bytes`"
     )]
     OverQuota,
-    #[error("a restore has come since the upgrade")]
+    #[error("the fsm was restored after the upgrade")]
     Restored,
-    #[error("no node that answers has the old state and the commands since")]
+    #[error("no reachable node has the state before the upgrade and the later commands")]
     Nowhere,
-    #[error("the last upgrade is that at index {0} by now")]
+    #[error("the last upgrade is now the one at index {0}")]
     Superseded(Index),
 }
 

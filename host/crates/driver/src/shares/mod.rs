@@ -334,7 +334,7 @@ impl Shares {
             self.accounts.insert(tenant.into(), Account::default());
         }
         let account = self.accounts.get_mut(tenant);
-        let account = account.expect("invariant: it was put there");
+        let account = account.expect("invariant: the account was inserted above");
         account.advance(now, directory.tenants.get(tenant));
         account
     }

@@ -97,7 +97,7 @@ fn it_is_refused_by_name_before_anything_changes() {
     edit("/states/blog~1posts/pages", json!(pages[1..]));
     has(
         &by(&old, TOKEN, "backup verify saved", 1),
-        "its image has the digest",
+        "the snapshot's image has the digest",
     );
 
     edit(

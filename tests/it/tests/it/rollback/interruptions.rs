@@ -90,7 +90,7 @@ fn only_accepted_limits_displace_a_kept_state() {
         &cluster,
         "fsm rollback shop/s",
         0,
-        &["outgrown the tenant's quota"],
+        &["exceed the tenant's quota"],
     );
 }
 

@@ -72,7 +72,7 @@ fn a_kept_state_that_is_damaged_closes_the_replay_only_when_no_node_has_it_whole
     }
     let history = cluster.run(cluster.client().history("s")).unwrap();
     assert!(!history.ways[1].open, "{history:?}");
-    let words = "no node that answers has the old state";
+    let words = "no reachable node has the state before";
     expect(
         &cluster,
         "fsm rollback s --replay --yes",

@@ -40,7 +40,8 @@ impl Applier {
         self.stuck = None;
         if snapshot >= index {
             return Err(Stop::Host(format!(
-                "entry {index} is skipped, but has its effect in the newest snapshot here, that of entry {snapshot}"
+                "cannot skip entry {index}: this replica's newest snapshot, at entry {snapshot}, already includes \
+                 its effects"
             )));
         }
         self.catch_up_from(self.snapshots.newest().cloned(), outbox)?;

@@ -56,7 +56,7 @@ pub(super) fn too_many_timers(spec: &MachineSpec, needed: u64) -> GuestFailure {
 
 pub(super) fn too_many_rows(spec: &MachineSpec, needed: u64) -> GuestFailure {
     let words =
-        format!("its tables have {needed} bytes: delete rows before you lower `store_bytes`");
+        format!("the fsm's tables have {needed} bytes: delete rows before you lower `store_bytes`");
     GuestFailure {
         step: Step::Restore,
         class: Some(FailureClass::Memory),
@@ -73,6 +73,6 @@ pub(super) fn in_use() -> GuestFailure {
         step: Step::Begin,
         class: None,
         message: Vec::new(),
-        detail: "commands were applied before".into(),
+        detail: "the fsm has already applied commands".into(),
     }
 }

@@ -34,7 +34,7 @@ impl Checkpoint<'_> {
         &mut self,
         next: Replicated,
     ) -> Result<ChainLink, StepError> {
-        let spec = next.spec().expect("invariant: the fsm runs").clone();
+        let spec = next.spec().expect("invariant: the fsm is running").clone();
         if self.guest.mode() == Mode::Logical {
             return self.save_logical_with(&spec, next);
         }
@@ -152,7 +152,7 @@ impl Checkpoint<'_> {
         let begun = self.guest.begin(Base::of(header, &snapshot));
         let Made::Restored(digest) = begun.inspect_err(|_| self.snapshots.discard(&snapshot))?
         else {
-            unreachable!("invariant: it was restored from the logical form");
+            unreachable!("invariant: the instance was restored from a portable snapshot");
         };
         *self.replicated = next;
         self.replicated.run(&header.spec);

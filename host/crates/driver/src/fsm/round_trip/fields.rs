@@ -165,7 +165,7 @@ impl SnapshotWriter for Dropping<'_> {
     }
 
     fn finish(self: Box<Self>) -> Result<Digest, SnapshotError> {
-        unreachable!("invariant: it is only lent, and the owner of the file finishes that")
+        unreachable!("invariant: only the owner of the file finishes it")
     }
 }
 

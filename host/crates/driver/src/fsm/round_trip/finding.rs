@@ -15,7 +15,7 @@ pub enum RoundTripError {
     #[error("{0}")]
     Failed(FailedCall),
     /// The state changes when the plugin that saved it restores it.
-    #[error("the state does not come back as it was saved: `{path}` differs after a restore")]
+    #[error("the restored state does not match the saved state: `{path}` differs after a restore")]
     Differs {
         /// The path of the first difference.
         path: String,
@@ -49,13 +49,13 @@ pub enum Unverified {
     #[error("the snapshot has only an image")]
     OnlyImage,
     /// The fsm does not run here at the moment.
-    #[error("the fsm does not run on this node now")]
+    #[error("the fsm is not currently running on this node")]
     NotRunning,
     /// List items were reordered. Only the plugin knows whether that matters.
-    #[error("the state is restored, but the items of a list come back in another order")]
+    #[error("the state is restored, but the items of a list are in a different order")]
     Reordered,
     /// The bytes differ, and cannot be interpreted because the state is not JSON.
-    #[error("the state is restored, but is then written with other bytes")]
+    #[error("the state is restored, but saving it again produces different bytes")]
     OtherBytes,
     /// The new plugin treats a field like an unknown one.
     #[error("the state is restored, but `{path}` is silently ignored")]
@@ -67,7 +67,7 @@ pub enum Unverified {
     #[error("the state is restored, but then {0}")]
     NotWrittenAgain(FailedCall),
     /// The old plugin cannot save its state, but the upgrade works by replaying the log.
-    #[error("the old plugin cannot save its state, so the new one repeats commands")]
+    #[error("the old plugin cannot save its state, so the new plugin replays the commands")]
     Repeated,
     /// This node ran out of memory or time, or had another local fault.
     #[error("{0}")]

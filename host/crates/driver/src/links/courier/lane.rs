@@ -26,9 +26,10 @@ const MAX_UNSETTLED_BYTES: usize = 1 << 20;
 /// Answers that wait for queue space need delivery to continue. Callbacks that multiply messages forever need a limit.
 pub const ANSWER_OVERFLOW_BYTES: u64 = 64 << 20;
 
-const TOO_MANY_ANSWERS: &str = "too many answers are pending: mend their method, or raise `--queue-bytes` if it waits for room";
+const TOO_MANY_ANSWERS: &str = "too many answers are pending: fix their callback method, or raise `--queue-bytes` \
+     if the callback is waiting for queue space";
 
-const HALF_REMOVED: &str = "its removal has begun and not ended: unlink it again, or link it again";
+const HALF_REMOVED: &str = "the link's removal is incomplete: unlink it again, or link it again";
 
 #[derive(Debug, Default)]
 pub(super) struct Lane {

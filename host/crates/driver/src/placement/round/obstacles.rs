@@ -30,7 +30,7 @@ impl fmt::Display for Obstacle {
             Self::Queued => "the move is waiting for its turn",
             Self::NoMajority => "a majority of the replicas is down; start their nodes",
             Self::NodeDown(node) => {
-                return write!(f, "{node} does not answer; start or remove that node");
+                return write!(f, "{node} is unreachable; start or remove that node");
             }
             Self::StuckReplica(node) => {
                 return write!(f, "the replica on {node} is stuck; repair it");
