@@ -97,22 +97,22 @@ impl fmt::Display for ChangeRefusal {
             Self::NotReady => write!(f, "the leader has not committed an entry of its term yet"),
             Self::Changed { expected, actual } => write!(
                 f,
-                "the configuration is that of entry {actual}, not of {expected}"
+                "the current configuration was set by entry {actual}, expected entry {expected}"
             ),
-            Self::Joint => write!(f, "the configuration is joint already"),
+            Self::Joint => write!(f, "the configuration is already joint"),
             Self::NotJoint => write!(f, "the configuration is not joint"),
             Self::NoVoters => write!(f, "no voter would be left"),
             Self::OnlyWitnesses => write!(f, "witnesses alone would be a majority"),
-            Self::NeedsJoint => write!(f, "more than one voter changes"),
+            Self::NeedsJoint => write!(f, "changing more than one voter requires a joint configuration"),
             Self::Witness { node } => write!(
                 f,
-                "{node} cannot turn into or from a witness, it has to be removed first"
+                "{node} cannot be converted to or from a witness; remove it first"
             ),
-            Self::MixedKinds => write!(f, "a witness has to be added by a change of its own"),
+            Self::MixedKinds => write!(f, "a witness must be added in a separate membership change"),
             Self::TooMany => write!(f, "there would be too many members"),
             Self::Zones { needed } => write!(
                 f,
-                "the voters would stand in fewer than {needed} zones, for which commits wait"
+                "the voters would span fewer than {needed} zones, the number that a commit requires"
             ),
         }
     }

@@ -119,7 +119,7 @@ mod tests {
         let mut raft = leader(&[1]);
         assert_eq!(
             step(&mut raft, from(2, 2, matched(3))),
-            ["fatal: n2.0 matches up to 3, but the log ends at 2/2"]
+            ["fatal: n2.0 acknowledged entries up to 3, but the log ends at 2/2"]
         );
     }
 

@@ -159,7 +159,8 @@ impl Core {
         }
         if floor.index > self.announced || !self.log.holds(floor) {
             let announced = self.announced;
-            return impossible!("the log was compacted to {floor}, announced up to {announced}");
+            return impossible!("the log was compacted to {floor}, which is not among the entries reported as \
+                 committed (up to {announced})");
         }
         self.log.compact(floor);
         Ok(())

@@ -145,7 +145,7 @@ impl Display for RefuseReason {
             } => write!(f, "not the leader, {leader} is"),
             Self::NotLeader { leader: None } => write!(f, "no leader is known"),
             Self::Busy => write!(f, "busy"),
-            Self::Uncommitted => write!(f, "too much is uncommitted"),
+            Self::Uncommitted => write!(f, "the leader has too much uncommitted data"),
             Self::Transferring => write!(f, "leadership is being handed over"),
             Self::Change(refusal) => write!(f, "{refusal}"),
         }
@@ -157,8 +157,8 @@ impl Display for TransferOutcome {
         match self {
             Self::Done { leader } => write!(f, "{leader} leads"),
             Self::NotLeader { leader } => RefuseReason::NotLeader { leader: *leader }.fmt(f),
-            Self::NoTarget => write!(f, "nobody to hand over to"),
-            Self::Busy => write!(f, "another transfer is under way"),
+            Self::NoTarget => write!(f, "no eligible voter to transfer leadership to"),
+            Self::Busy => write!(f, "another transfer is in progress"),
             Self::TimedOut => write!(f, "timed out"),
             Self::Unknown => write!(f, "leadership lost, no successor seen"),
         }

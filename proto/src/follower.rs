@@ -85,7 +85,7 @@ impl Core {
         if prev.index <= self.commit {
             let own = self.log.term_at(prev.index);
             return impossible!(
-                "{to} has {prev}, but here term {own:?} is committed at that index"
+                "the leader {to} has entry {prev}, but this replica committed term {own:?} at that index"
             );
         }
         let outcome = AppendOutcome::Rejected {
@@ -108,7 +108,7 @@ impl Core {
         let first = entries[known].id();
         if first.index <= self.commit {
             let own = self.log.term_at(first.index);
-            return impossible!("the leader has {first}, but here term {own:?} is committed");
+            return impossible!("the leader has entry {first}, but this replica committed term {own:?} at that index");
         }
         if first.index <= self.log.last().index {
             self.truncate(first.index);

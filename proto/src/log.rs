@@ -34,7 +34,7 @@ impl Log {
             mut configurations,
         } = initial;
         let Some(terms) = Terms::new(floor, runs, last) else {
-            return impossible!("the runs of terms do not fit a log from {floor} to index {last}");
+            return impossible!("the stored term boundaries are inconsistent with a log from {floor} to index {last}");
         };
         if terms.last().term > hard_state.term {
             let (last, term) = (terms.last(), hard_state.term);
@@ -60,7 +60,7 @@ impl Log {
     pub(crate) fn empty() -> Self {
         let floor = LogId::default();
         Self {
-            terms: Terms::new(floor, Vec::new(), 0).expect("no runs fit an empty log"),
+            terms: Terms::new(floor, Vec::new(), 0).expect("invariant: an empty log needs no term boundaries"),
             configurations: vec![Configuration::default()],
             cache: Cache::default(),
             cache_bytes: 0,
@@ -158,7 +158,7 @@ impl Log {
     pub(crate) fn install(&mut self, meta: &SnapshotMeta, committed: Index) {
         self.durable = self.durable.min(committed);
         self.terms = Terms::new(meta.last, Vec::new(), meta.last.index)
-            .expect("no runs fit a log that ends at its floor");
+            .expect("invariant: a fully compacted log needs no term boundaries");
         self.configurations = vec![meta.configuration.clone()];
         self.cache = Cache::default();
         self.snapshot = meta.last;

@@ -44,7 +44,7 @@ impl Raft {
         let snapshot = initial.snapshot.as_ref().map(|meta| meta.last);
         let applied = snapshot.unwrap_or_default().max(initial.floor).index;
         let log = Log::new(initial, config.cache_bytes).and_then(|log| match log.last().index {
-            last if last < applied => impossible!("the log ends at {last}, below {applied}"),
+            last if last < applied => impossible!("the log ends at {last}, below the snapshot index {applied}"),
             _ => Ok(log),
         });
         let (log, broken) = match log {
@@ -497,7 +497,7 @@ mod tests {
             step(&mut raft, propose("x")),
             [
                 "refused p1: no leader is known",
-                "fatal: the runs of terms do not fit a log from 0/0 to index 9"
+                "fatal: the stored term boundaries are inconsistent with a log from 0/0 to index 9"
             ]
         );
         assert_eq!(

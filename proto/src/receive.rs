@@ -161,7 +161,7 @@ impl Raft {
         let term = self.core.term();
         match self.leader() {
             Some(known) if known != leader => {
-                return impossible!("both {known} and {leader} lead term {term}");
+                return impossible!("both {known} and {leader} claim to lead term {term}");
             }
             Some(_) => {}
             None => self.become_follower(Some(leader)),

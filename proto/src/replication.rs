@@ -79,7 +79,7 @@ impl Leader {
             AppendOutcome::Matched { index } => {
                 let last = core.log.last();
                 if index > last.index {
-                    return impossible!("{from} matches up to {index}, but the log ends at {last}");
+                    return impossible!("{from} acknowledged entries up to {index}, but the log ends at {last}");
                 }
                 let news = peer.on_matched(index, core.log.floor().index);
                 let untold = tells_commit(peer, core);

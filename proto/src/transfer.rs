@@ -315,7 +315,7 @@ mod tests {
         for repeated in [transfer(2, Some(3)), transfer(2, None)] {
             assert_eq!(
                 step_at(&mut raft, 90, repeated),
-                ["transfer-ended x2: another transfer is under way"]
+                ["transfer-ended x2: another transfer is in progress"]
             );
         }
         assert_eq!((raft.clone(), raft.deadline()), before);
@@ -323,7 +323,7 @@ mod tests {
             step(&mut raft, transfer(3, Some(2))),
             [
                 "send n1.0->n2.0 t2 timeout-now",
-                "transfer-ended x1: another transfer is under way"
+                "transfer-ended x1: another transfer is in progress"
             ]
         );
     }
@@ -335,7 +335,7 @@ mod tests {
         assert_eq!(
             step(&mut raft, transfer(2, Some(1))),
             [
-                "transfer-ended x1: another transfer is under way",
+                "transfer-ended x1: another transfer is in progress",
                 "transfer-ended x2: n1.0 leads"
             ]
         );
@@ -351,7 +351,7 @@ mod tests {
         let mut raft = elect(Raft::new(config(1), members, Instant(0), 0));
         for node in [3, 4, 9] {
             let effects = step(&mut raft, transfer(1, Some(node)));
-            assert_eq!(effects, ["transfer-ended x1: nobody to hand over to"]);
+            assert_eq!(effects, ["transfer-ended x1: no eligible voter to transfer leadership to"]);
         }
         let mut alone = initial(&[]);
         alone.configurations[0].voters = [replica(1)].into();
@@ -359,7 +359,7 @@ mod tests {
         step(&mut raft, Input::Campaign { jitter: 0 });
         step(&mut raft, persisted(1, 1));
         let effects = step(&mut raft, transfer(1, None));
-        assert_eq!(effects, ["transfer-ended x1: nobody to hand over to"]);
+        assert_eq!(effects, ["transfer-ended x1: no eligible voter to transfer leadership to"]);
     }
 
     #[test]

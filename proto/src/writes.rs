@@ -50,7 +50,7 @@ impl Writes {
     /// Removes and returns all writes up to `id`. Duplicate completions are harmless.
     pub(crate) fn complete(&mut self, id: PersistId) -> Result<Vec<PendingWrite>, Impossible> {
         if id.sequence > self.sequence {
-            return impossible!("write {id} was completed but never asked for");
+            return impossible!("write {id} was reported as durable but never requested");
         }
         let done = self.queue.partition_point(|write| write.id <= id);
         if self.hard_state.is_some_and(|pending| pending <= id) {

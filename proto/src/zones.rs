@@ -190,7 +190,7 @@ mod tests {
         step(&mut raft, from(3, 2, matched(2)));
         assert_eq!(
             step(&mut raft, change(&[Change::Remove(NodeId(3))])),
-            ["refused p1: the voters would stand in fewer than 2 zones, for which commits wait"]
+            ["refused p1: the voters would span fewer than 2 zones, the number that a commit requires"]
         );
         step(&mut raft, change(&[Change::Remove(NodeId(2))]));
         assert_eq!(raft.configuration().voters.len(), 2);

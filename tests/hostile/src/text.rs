@@ -17,15 +17,15 @@ pub fn texts() -> Vec<Case> {
     vec![
         label("a name that gives the terminal orders", "\\1b[2J\\07ok").step(
             "plugin add $plugin",
-            Fails("invalid-plugin", "describe gave a name"),
+            Fails("invalid-plugin", "returned an invalid name"),
         ),
         label("a name that is no text", "\\ff\\fe\\fd\\fc\\fb\\fa\\f9").step(
             "plugin add $plugin",
-            Fails("invalid-plugin", "describe gave a name"),
+            Fails("invalid-plugin", "returned an invalid name"),
         ),
         label("a name that turns the line around", "\\e2\\80\\aeabcd").step(
             "plugin add $plugin",
-            Fails("invalid-plugin", "describe gave a name"),
+            Fails("invalid-plugin", "returned an invalid name"),
         ),
         label("a name that nobody can see", "\\e2\\80\\8b\\e2\\80\\8b ")
             .step("plugin add $plugin", Answered),

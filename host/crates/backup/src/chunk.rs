@@ -60,7 +60,7 @@ impl TryFrom<String> for Hash {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        Self::parse(&text).ok_or("want 64 hex digits")
+        Self::parse(&text).ok_or("expected 64 hex digits")
     }
 }
 

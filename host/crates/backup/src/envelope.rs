@@ -42,7 +42,7 @@ impl Envelope<'_> {
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<(T, Hash), Error> {
         let (body, checksum) = self.body(bytes)?;
         let opened = self.key.map(|key| key.open(self.name.as_bytes(), body));
-        let unopened = || self.damaged("it was changed or renamed, or has another key");
+        let unopened = || self.damaged("the file was changed or renamed, or was encrypted with another key");
         let opened = opened.map(|it| it.ok_or_else(unopened)).transpose()?;
         let value = serde_json::from_slice(opened.as_deref().unwrap_or(body));
         let value = value.map_err(|it| self.damaged(&it.to_string().escape_debug().to_string()))?;
@@ -73,7 +73,7 @@ impl Envelope<'_> {
                 let file = self.file.to_owned();
                 Err(Error::Newer { file, format })
             }
-            _ => Err(self.damaged("it does not begin like a backup")),
+            _ => Err(self.damaged("the file does not start with a backup header")),
         }
     }
 

@@ -43,7 +43,7 @@ impl Entries {
         let error = match error.kind() {
             ErrorKind::NotFound if !root.join(path).is_symlink() => return,
             ErrorKind::NotFound => {
-                io::Error::other("it is a link to nothing: mount what it names, or remove it")
+                io::Error::other("broken symbolic link: mount its target, or remove the link")
             }
             _ => error,
         };
@@ -168,7 +168,7 @@ impl Folder {
             };
             let Some(path) = path.to_str() else {
                 if found.is_dir() || path.to_string_lossy().ends_with(EXTENSION) {
-                    let error = io::Error::other("its name is not UTF-8: rename it");
+                    let error = io::Error::other("the file name is not UTF-8: rename the file");
                     entries.miss(&self.root, &path, error);
                 }
                 continue;

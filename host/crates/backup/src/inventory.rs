@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Hash;
 
-/// What a backup is of, or where a token holds.
+/// The part of a cluster that a backup covers, or that a token grants access to.
 #[derive(
     Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -30,55 +30,58 @@ impl fmt::Display for Scope {
     }
 }
 
-/// A part of the directory at one index. Only that of the whole cluster has tokens, settings and all features.
+/// The cluster metadata within a backup's scope, as of one log index. Only the inventory of a whole cluster includes
+/// tokens, settings and all features.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Inventory {
     pub cluster: String,
     pub scope: Scope,
-    /// Of the directory.
+    /// The log index of the cluster directory at which the inventory was taken.
     pub index: u64,
-    /// The cluster's, in microseconds since 1970.
+    /// The cluster time at which the inventory was taken, in microseconds since 1970.
     pub time: u64,
     /// The nodes that could run fsms, in ascending order.
     pub nodes: Vec<u64>,
-    /// The highest id that a node ever had.
+    /// The highest node id ever assigned.
     pub last_node: u64,
     pub fsms: BTreeMap<String, FsmRecord>,
     pub plugins: BTreeMap<Hash, PluginRecord>,
     pub tenants: BTreeMap<String, TenantRecord>,
-    /// By their SHA-256, with which nobody gets in.
+    /// The access tokens, keyed by their SHA-256 hashes. A hash cannot be used to authenticate.
     pub tokens: BTreeMap<Hash, TokenRecord>,
-    /// Those of the asked node that are not the defaults, and do not describe its machine.
+    /// The non-default settings of the node that served the request, excluding host-specific settings.
     pub settings: BTreeMap<String, serde_json::Value>,
     pub features: BTreeSet<String>,
-    /// Tells the cluster from others of its name. Only with the feature `verified-backups`.
+    /// Distinguishes the cluster from other clusters with the same name. Requires the feature `verified-backups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<LineageRecord>,
-    /// Only if there are rules for its scope.
+    /// The replica placement rules. Absent if no rules apply to the scope.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<PlacementRecord>,
-    /// Those with an end in its scope.
+    /// The links whose sender or receiver is within the scope.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<LinkRecord>,
-    /// By fsm, a number that grows with each new link from or to an fsm. It shows links that have come and gone.
+    /// For each fsm, a number that increases with each new link between it and another fsm. A change reveals a new link
+    /// even if that link has since been removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_joined: BTreeMap<String, u64>,
 }
 
-/// A link. Its messages are in the states of its two ends.
+/// A link from an fsm to another fsm or a webhook. Its messages are stored in the states of the linked fsms.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LinkRecord {
-    /// The sender. None if the caller may not know it.
+    /// The sending fsm. Null if the caller is not permitted to see it.
     pub from: Option<String>,
     pub name: String,
-    /// The receiver. None for a hook, or if the caller may not know it.
+    /// The receiving fsm. Null for a webhook, or if the caller is not permitted to see it.
     pub to: Option<String>,
-    /// The scheme, host and port of a hook. The rest of its address may be a secret.
+    /// The scheme, host and port of a webhook. The rest of the URL is omitted because it may contain a secret.
     pub origin: Option<String>,
     pub queue_bytes: u64,
-    /// Both ends are in one cut, and neither is held. Only then does a restore link them again.
+    /// Whether both ends were captured at a consistent point, and neither is held (paused). A restore reconnects the
+    /// link only if this is true.
     pub is_open: bool,
-    /// For a hook, whether it gets one request at a time.
+    /// Whether a webhook receives one request at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_ordered: Option<bool>,
 }
@@ -107,7 +110,7 @@ impl fmt::Display for LinkRecord {
     }
 }
 
-/// The rules for replicas. A backup of a part of the cluster has only that of its tenant.
+/// The replica placement rules. A backup of part of a cluster includes only the rule of its tenant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlacementRecord {
     pub cluster: RuleRecord,
@@ -116,7 +119,7 @@ pub struct PlacementRecord {
     pub replace_after_seconds: Option<u64>,
 }
 
-/// The default and the bounds for numbers of replicas.
+/// The default, minimum and maximum number of replicas per fsm.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RuleRecord {
     pub replicas: Option<u8>,
@@ -124,61 +127,63 @@ pub struct RuleRecord {
     pub max: Option<u8>,
 }
 
-/// When a cluster got its identity, and from which clusters it was restored.
+/// Records when a cluster was assigned its identity, and which clusters it was restored from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LineageRecord {
-    /// Of the directory.
+    /// The log index of the cluster directory at which the identity was assigned.
     pub index: u64,
-    /// In microseconds since 1970.
+    /// The time at which the identity was assigned, in microseconds since 1970.
     pub time: u64,
-    /// The nearest first.
+    /// The clusters that this cluster descends from through restores, most recent first.
     pub ancestors: Vec<PartingRecord>,
 }
 
-/// An ancestor, as it was when its successor was restored.
+/// An ancestor cluster, and the backup of it from which its successor was restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartingRecord {
     pub cluster: String,
-    /// The time of its lineage; 0 or 1 without one.
+    /// The time at which the ancestor was assigned its identity, or 0 or 1 if it had none.
     pub born: u64,
-    /// Of the backup that was restored.
+    /// The cluster directory's log index in the restored backup.
     pub index: u64,
-    /// Of the backup that was restored.
+    /// The time of the restored backup.
     pub time: u64,
-    /// Of the backup that was restored.
+    /// The sequence number of the restored backup.
     pub sequence: u64,
 }
 
-/// An fsm. Its plugin, config and limits are in its state, because they change with its own log.
+/// The placement of an fsm. The fsm's plugin, config and limits are stored with its state, because they are changed
+/// through the fsm's own log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FsmRecord {
-    /// The nodes that were named for it. Without these and `replicas`, it runs on all.
+    /// The nodes that the fsm is pinned to. If neither this field nor `replicas` is set, the fsm runs on all nodes.
     pub placement: Option<Vec<u64>>,
-    /// Its number of replicas, whose nodes the cluster chooses.
+    /// The number of replicas, if the cluster chooses their nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u8>,
 }
 
-/// A plugin.
+/// The metadata of an uploaded plugin.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PluginRecord {
     pub name: String,
     pub version: String,
-    /// The tenants that alone may use it; if there is none, all may.
+    /// The tenants that may use the plugin. If empty, all tenants may use it.
     pub owners: BTreeSet<String>,
-    /// Whose signatures the cluster had verified.
+    /// The public keys whose signatures of the plugin the cluster has verified.
     pub signers: BTreeSet<Hash>,
-    /// Whether the caller may fetch its file. A tenant may only run what was uploaded for all.
+    /// Whether the caller may download the plugin. A tenant can run a plugin that was uploaded for all tenants, but
+    /// cannot download it.
     pub is_readable: bool,
 }
 
-/// A tenant.
+/// The quotas, trusted signers and identity of a tenant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TenantRecord {
     pub quotas: BTreeMap<String, u64>,
-    /// Whom it trusts.
+    /// The public keys of the plugin signers that the tenant trusts.
     pub signers: BTreeSet<Hash>,
-    /// Distinguishes the tenant from others with its name. Only with the feature `operations`.
+    /// Distinguishes the tenant from other tenants with the same name. Requires the feature `operations`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<Hash>,
     /// A time before which the tenant did not exist, in microseconds since 1970.
@@ -192,9 +197,9 @@ pub struct TokenRecord {
     pub principal: String,
     pub role: String,
     pub scope: Scope,
-    /// In nanoseconds since 1970.
+    /// The expiry time, in nanoseconds since 1970.
     pub expires: Option<u64>,
-    /// The token with which it is revoked.
+    /// The hash of the parent token. Revoking the parent also revokes this token.
     pub parent: Option<Hash>,
 }
 

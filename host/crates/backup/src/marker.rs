@@ -97,7 +97,7 @@ async fn read(repository: &Repository) -> Result<(), Error> {
         .and_then(|it| it.as_object())
         .map(|it| it.len());
     if format.is_some_and(is_flipped) && fields == Some(MARKER_FIELDS) {
-        let reason = "its number of format has a flipped bit".to_owned();
+        let reason = "the format number has a flipped bit".to_owned();
         return Err(Error::Damaged { file, reason });
     }
     if let Some(format) = format.filter(|it| *it > FORMAT.into()) {
@@ -105,7 +105,7 @@ async fn read(repository: &Repository) -> Result<(), Error> {
         return Err(Error::NewerRepository { file, format });
     }
     let Some(marker) = json.and_then(|it| Marker::deserialize(it).ok()) else {
-        let reason = "it is not JSON as written".to_owned();
+        let reason = "the file does not contain the expected JSON".to_owned();
         return Err(Error::Damaged { file, reason });
     };
     match (

@@ -279,7 +279,8 @@ impl Repository {
         let survey = self.survey_of(ids, published).await?;
         if let Some(file) = &survey.vanished {
             let words = format!(
-                "{file} is listed and not found, so nothing is removed: try again, or give it a plain name"
+                "nothing was removed, because {file} is listed but cannot be found: try again, or remove special \
+                 characters from its name"
             );
             return Err(self.store.failed(words));
         }

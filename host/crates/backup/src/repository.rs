@@ -176,7 +176,7 @@ impl Repository {
         self.apart(move || {
             chunk::unpack(this.key(), id, file).ok_or_else(|| Error::Damaged {
                 file: this.store.name(&path),
-                reason: "its contents do not match its name".to_owned(),
+                reason: "its contents do not match the hash in its name".to_owned(),
             })
         })
         .await

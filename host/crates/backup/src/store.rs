@@ -177,14 +177,15 @@ impl Store {
                 if depth < MAX_DEPTH {
                     left.push((folder, depth + 1));
                 } else {
-                    let words = format!("it is more than {MAX_DEPTH} folders deep: move it up");
+                    let words = format!("the path is more than {MAX_DEPTH} directories deep: move it closer to \
+                         the repository's root");
                     entries.unseen.push((folder, io::Error::other(words)));
                 }
             }
             if let Some((path, error)) = entries.unseen.iter().find(|it| is_needed(&it.0)) {
                 let reason = self.with_remedy(error);
                 let words =
-                    format!("{path} cannot be read, and may hold backups or a lock: {reason}");
+                    format!("{path} cannot be read, and may contain backups or a lock: {reason}");
                 return Err(self.failed(words));
             }
             Ok(Some((stream::iter(entries.files).map(Ok), left)))
@@ -321,11 +322,11 @@ impl Store {
     fn with_remedy(&self, error: &io::Error) -> String {
         match error.kind() {
             ErrorKind::ReadOnlyFilesystem => {
-                format!("{error}; under systemd, name the folder in ReadWritePaths= of the unit")
+                format!("{error}; under systemd, add the directory to ReadWritePaths= in the unit")
             }
             ErrorKind::PermissionDenied => {
                 format!(
-                    "{error}; give all of {} to the user that takes the backups, with `chown -R`",
+                    "{error}; use `chown -R` to make the user that takes the backups the owner of {}",
                     self.location
                 )
             }

@@ -65,7 +65,7 @@ impl Survey {
             let how = match self.listed.contains_key(&id) {
                 false => "is missing",
                 true if self.findings.hurt.contains(&id) => {
-                    "is damaged, archived or closed to reading"
+                    "is damaged, archived or unreadable"
                 }
                 true => return None,
             };

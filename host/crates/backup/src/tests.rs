@@ -421,7 +421,7 @@ async fn room_is_made_after_an_interrupted_first_backup_and_with_the_last_backup
     interrupt(&repository, folder.path()).await;
     fs::remove_dir_all(folder.path().join("published")).unwrap();
     let refused = remove(&repository, &[]).await.unwrap_err().to_string();
-    assert!(refused.contains("delete its folder chunks/"), "{refused}");
+    assert!(refused.contains("delete its chunks/ directory"), "{refused}");
     fs::remove_dir_all(folder.path().join("chunks")).unwrap();
     assert_eq!(remove(&repository, &[]).await.unwrap(), Pruned::default());
 
@@ -548,7 +548,7 @@ fn an_error_of_s3_has_its_code_and_remedy_and_no_token() {
     let said = "403: <Error><Code>SignatureDoesNotMatch</Code><CanonicalRequest>token</CanonicalRequest></Error>";
     assert_eq!(
         s3::explain(said),
-        "the server answers SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY"
+        "the server returned SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY"
     );
 }
 

@@ -303,5 +303,5 @@ pub trait Machines: Send + Sync + fmt::Debug {
 }
 
 fn no_images() -> Fault {
-    Fault::Host("this state machine has no images".into())
+    Fault::Host("this state machine does not support memory images".into())
 }

@@ -142,7 +142,7 @@ impl Callback {
 
     /// Encodes the timer that delivers an answer. The id keeps two equal callbacks from merging into one timer.
     pub fn timer(&self, link: &str, id: &str, answer: &MessageAnswer) -> Vec<u8> {
-        debug_assert!(is_link_name(link), "it needs no escapes");
+        debug_assert!(is_link_name(link), "a link name must not need JSON escaping");
         let method = method_of(&self.command);
         let arguments = self.command[method.len()..].trim_ascii();
         let rest = arguments.strip_prefix(b"{").unwrap_or(arguments);

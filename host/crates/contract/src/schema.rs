@@ -102,17 +102,18 @@ pub struct Topic {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SchemaError {
-    #[error("it has {0} bytes, at most {MAX_SCHEMA_BYTES} are allowed")]
+    #[error("the schema has {0} bytes, which exceeds the limit of {MAX_SCHEMA_BYTES}")]
     TooLarge(usize),
     #[error("{}", printable(.0))]
     Malformed(String),
     #[error(
-        "{0:?} is no name for a method or parameter: want 1 to {MAX_NAME_BYTES} of `a-z A-Z 0-9 _`, and no digit first"
+        "{0:?} is not a valid name for a method or parameter: expected 1 to {MAX_NAME_BYTES} characters from `a-z \
+         A-Z 0-9 _`, not starting with a digit"
     )]
     Name(String),
-    #[error("{0:?} stands twice: give each method, and each parameter of a method, its own name")]
+    #[error("{0:?} is declared twice: give each method, and each parameter of a method, a unique name")]
     Twice(String),
-    #[error("{0:?} is no topic: want printable text of 1 to {max} bytes", max = crate::MAX_TOPIC_BYTES)]
+    #[error("{0:?} is not a valid topic: expected printable text of 1 to {max} bytes", max = crate::MAX_TOPIC_BYTES)]
     Topic(String),
     #[error("only the host calls `{0}`: declare it as a timer's method, or give it another name")]
     Hook(String),

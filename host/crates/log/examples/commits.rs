@@ -2,7 +2,7 @@
 //!
 //! `cargo run --release -p coracle-log --example commits -- FOLDER`
 
-#![allow(clippy::print_stdout, reason = "that is what it is for")]
+#![allow(clippy::print_stdout, reason = "the example prints its measurements")]
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

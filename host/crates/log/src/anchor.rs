@@ -141,7 +141,7 @@ impl Anchor {
         let len = file.len().map_err(io_error(context))?;
         if len != FILE_BYTES {
             return Err(damaged(format!(
-                "the anchor has {len} bytes instead of {FILE_BYTES}"
+                "the anchor file has {len} bytes, expected {FILE_BYTES}"
             )));
         }
         let (mut newest, mut found) = (None, Found::default());
@@ -162,7 +162,7 @@ impl Anchor {
                 .max_by_key(|(_, record)| record.counter);
         }
         let (slot, record) =
-            newest.ok_or_else(|| damaged("no slot of the anchor matches its checksum"))?;
+            newest.ok_or_else(|| damaged("no slot of the anchor file has a valid checksum"))?;
         // A killed process may have left unsynced writes in the page cache.
         file.sync().map_err(io_error(context))?;
         Ok(Self {
@@ -219,7 +219,7 @@ impl Anchor {
         let counter = self
             .counter
             .checked_add(1)
-            .ok_or_else(|| damaged("the anchor counts no further"))?;
+            .ok_or_else(|| damaged("the write counter of the anchor file overflowed"))?;
         let record = Record {
             counter,
             identity: self.identity,

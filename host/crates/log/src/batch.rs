@@ -123,7 +123,7 @@ impl<'a> Batch<'a> {
             Staged::Hosted(hosted) if hosted.born == born => {
                 return Err(mistake(
                     group,
-                    format!("it is hosted already, born at {born}"),
+                    format!("the group is hosted already, by a replica added at index {born}"),
                 ));
             }
             Staged::Hosted(_)
@@ -133,7 +133,7 @@ impl<'a> Batch<'a> {
                     .get(&group)
                     .is_some_and(|gone| born <= gone.born) =>
             {
-                let reason = format!("the replica born at {born} was removed here");
+                let reason = format!("the replica added at index {born} was removed from this node");
                 return Err(mistake(group, reason));
             }
             // The new replica inherits the term and vote, so that the node cannot vote twice.
@@ -142,7 +142,8 @@ impl<'a> Batch<'a> {
                 removed: Some(removed),
             } if born <= removed => {
                 let reason = format!(
-                    "a replica born at {removed} was removed here; one born at {born} must not follow it"
+                    "cannot host a replica added at index {born}: a replica added at index {removed} was removed \
+                     from this node"
                 );
                 return Err(mistake(group, reason));
             }
@@ -175,14 +176,14 @@ impl<'a> Batch<'a> {
         if let Some(entry) = entries.first() {
             let (index, floor, last) = (entry.index, hosted.floor, hosted.last);
             if index <= floor || index > last + 1 {
-                let reason = format!("entry {index} does not join a log from {floor} to {last}");
+                let reason = format!("entry {index} is not contiguous with the log from {floor} to {last}");
                 return Err(mistake(group, reason));
             }
             hosted.last = index - 1;
         }
         for entry in entries {
             if entry.index != hosted.last + 1 {
-                let reason = format!("entry {} follows entry {}", entry.index, hosted.last);
+                let reason = format!("entries are not consecutive: entry {} follows entry {}", entry.index, hosted.last);
                 return Err(mistake(group, reason));
             }
             hosted.last = entry.index;
@@ -203,7 +204,7 @@ impl<'a> Batch<'a> {
             return Ok(());
         }
         if index > hosted.last {
-            let reason = format!("floor {index} is above the last entry {}", hosted.last);
+            let reason = format!("compaction point {index} is above the last entry {}", hosted.last);
             return Err(mistake(group, reason));
         }
         self.set_state(group, hosted, Cause::Compact, floor)
@@ -218,7 +219,7 @@ impl<'a> Batch<'a> {
         let mut hosted = self.hosted(group)?;
         let index = floor.last.index;
         if index < hosted.floor {
-            let reason = format!("snapshot at {index} is below the floor {}", hosted.floor);
+            let reason = format!("snapshot at {index} is below the compaction point {}", hosted.floor);
             return Err(mistake(group, reason));
         }
         hosted.hard_state = hard_state.unwrap_or(hosted.hard_state);
@@ -298,7 +299,7 @@ impl<'a> Batch<'a> {
         let offset = self.stream.len();
         let len = record.encode(&mut self.stream);
         if self.stream.len() > MAX_COMMIT_BYTES {
-            let reason = format!("a commit of more than {MAX_COMMIT_BYTES} bytes");
+            let reason = format!("the commit exceeds the limit of {MAX_COMMIT_BYTES} bytes");
             return Err(refused("writing the log", reason));
         }
         let location = Location {
@@ -313,7 +314,7 @@ impl<'a> Batch<'a> {
     fn hosted(&self, group: GroupId) -> Result<Hosted, LogError> {
         match self.staged(group) {
             Staged::Hosted(hosted) => Ok(hosted),
-            Staged::Absent { .. } => Err(mistake(group, "it is not hosted here".to_owned())),
+            Staged::Absent { .. } => Err(mistake(group, "the group is not hosted on this node".to_owned())),
         }
     }
 

@@ -66,7 +66,7 @@ pub(crate) fn contained<T>(
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or("no message");
         Err(damaged(format!(
-            "{context}: the engine panicked: {message}"
+            "{context}: the storage engine panicked: {message}"
         )))
     })
 }

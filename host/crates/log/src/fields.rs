@@ -17,7 +17,7 @@ impl<'a> Fields<'a> {
         let (head, tail) = self
             .0
             .split_at_checked(len)
-            .ok_or(Malformed("it ends too early"))?;
+            .ok_or(Malformed("unexpected end of data"))?;
         self.0 = tail;
         Ok(head)
     }
@@ -26,7 +26,7 @@ impl<'a> Fields<'a> {
         let (head, tail) = self
             .0
             .split_first_chunk::<N>()
-            .ok_or(Malformed("it ends too early"))?;
+            .ok_or(Malformed("unexpected end of data"))?;
         self.0 = tail;
         Ok(*head)
     }
@@ -55,7 +55,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn end(&self) -> Result<(), Malformed> {
         match self.0.is_empty() {
             true => Ok(()),
-            false => Err(Malformed("bytes follow its end")),
+            false => Err(Malformed("unexpected trailing bytes")),
         }
     }
 
@@ -83,7 +83,7 @@ impl<'a> Fields<'a> {
     fn configuration(&mut self) -> Result<Configuration, Malformed> {
         let len = self.u32()? as usize;
         Configuration::decode(self.bytes(len)?)
-            .map_err(|_| Malformed("it holds no valid configuration"))
+            .map_err(|_| Malformed("the membership configuration is invalid"))
     }
 
     pub(crate) fn floor(&mut self) -> Result<Floor, Malformed> {

@@ -104,7 +104,7 @@ impl fmt::Display for NewerSnapshot {
         } = self;
         write!(
             f,
-            "its {part} has format {found}, and this version knows the formats 1 to {newest}"
+            "its {part} has format {found}, but this version supports formats 1 to {newest}"
         )
     }
 }

@@ -148,7 +148,7 @@ impl SnapshotFiles {
     /// after its group was removed.
     pub fn retain_groups(&self, hosted: impl Fn(GroupId) -> bool) -> Result<(), SnapshotError> {
         let name = self.0.path.display().to_string();
-        let failed = || io_error("clearing the folder", &name);
+        let failed = || io_error("cleaning up the directory", &name);
         for file in self.0.disk.list(&self.0.path).map_err(failed())? {
             let group = file
                 .file_name()

@@ -255,7 +255,7 @@ impl Replica {
             return Err(refuse("an entry cannot have index 0".to_owned()));
         }
         if self.known && index <= self.state.floor.last.index {
-            return Err(refuse("an entry below the floor".to_owned()));
+            return Err(refuse("the entry is at or below the compaction point".to_owned()));
         }
         // During replay, the rows of earlier entries may have been deleted. A later record then truncates the log or
         // raises the floor past the gap, which the final check verifies.
@@ -266,7 +266,7 @@ impl Replica {
         if index > self.last() + 1 {
             let (first, last) = (self.first, self.last());
             return Err(refuse(format!(
-                "an entry that does not join {first}..={last}"
+                "the entry is not contiguous with entries {first}..={last}"
             )));
         }
         self.truncate(index);

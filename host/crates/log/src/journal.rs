@@ -84,7 +84,7 @@ impl Journal {
                 }
                 Some((commit, _)) if commit > next => {
                     return Ok(Some(format!(
-                        "the journal holds commit {commit}, but commit {next} before it is gone"
+                        "the journal contains commit {commit}, but the earlier commit {next} is missing"
                     )));
                 }
                 _ => {}

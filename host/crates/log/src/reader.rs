@@ -187,7 +187,7 @@ pub(crate) fn read(view: Option<&View<'_>>, wanted: Vec<Wanted>) -> Result<Vec<E
                 payload,
             }),
             (None, Some(stream)) => stream.entry(&entry),
-            (None, None) => Err(entry.damaged("it is neither in memory nor in a row")),
+            (None, None) => Err(entry.damaged("the entry is neither in memory nor in the log file")),
         })
         .collect()
 }
@@ -229,7 +229,7 @@ impl<'a> Stream<'a> {
             {
                 Ok(entry)
             }
-            _ => Err(wanted.damaged("another record stands in its place")),
+            _ => Err(wanted.damaged("a different record is stored at the entry's location")),
         }
     }
 
@@ -242,7 +242,7 @@ impl<'a> Stream<'a> {
             let rest = self.body.get(offset % ROW_BODY_BYTES..).unwrap_or_default();
             let part = &rest[..rest.len().min(len - bytes.len())];
             if part.is_empty() {
-                return Err(wanted.damaged("its row is too short"));
+                return Err(wanted.damaged("the row that stores the entry is too short"));
             }
             bytes.extend_from_slice(part);
             offset += part.len();
@@ -260,7 +260,7 @@ impl<'a> Stream<'a> {
         let parsed = self.view.row(key, |value| {
             let row = parse(key, value, false)?;
             if u64::from(row.position) != position {
-                return Err(Malformed("its row is that of another place"));
+                return Err(Malformed("the row that stores the entry has the wrong position in its commit"));
             }
             body.clear();
             body.extend_from_slice(row.body);

@@ -51,7 +51,7 @@ impl RealDisk {
             }),
             Err(TryLockError::WouldBlock) => Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
-                format!("data folder {} is in use by a running node", root.display()),
+                format!("data directory {} is in use by a running node", root.display()),
             )),
             Err(TryLockError::Error(error)) => Err(error),
         }

@@ -147,7 +147,7 @@ impl Record {
         let len = RECORD_HEADER_BYTES.saturating_add(fields.u32()? as usize);
         let covered = bytes
             .get(4..len)
-            .ok_or(Malformed("a record ends too early"))?;
+            .ok_or(Malformed("a record is truncated"))?;
         if crc32c::crc32c(covered) != checksum {
             return Err(Malformed("the checksum of a record does not match"));
         }

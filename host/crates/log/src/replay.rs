@@ -104,7 +104,7 @@ impl Replay {
         }
         let position = self.count - self.lacking;
         if self.lacking == 0 || (row.position, row.count) != (position, self.count) {
-            return Err(damaged(format!("row {key} is not a part of its commit")));
+            return Err(damaged(format!("row {key} does not belong to the commit being read")));
         }
         self.lacking -= 1;
         self.first = row.first;
@@ -155,7 +155,7 @@ impl Replay {
         if self.lacking > 0 {
             let (commit, lacking) = (self.commit, self.lacking);
             return Err(damaged(format!(
-                "commit {commit} lacks its last {lacking} rows"
+                "commit {commit} is missing its last {lacking} rows"
             )));
         }
         if first != self.first {
@@ -177,14 +177,14 @@ impl Replay {
             }
             None => {
                 return Err(lost(format!(
-                    "commit {commit} was made durable, the log ends with commit {last}"
+                    "commit {commit} was made durable, but the log ends with commit {last}"
                 )));
             }
         }
         match claim.later && last <= commit {
             true => Err(damaged(format!(
-                "a slot of the anchor cannot be read, and the log holds nothing after commit \
-                 {commit}, which the others name"
+                "cannot verify that the log is complete: a slot of the anchor file is unreadable, and may have \
+                 recorded a commit after commit {commit}"
             ))),
             false => Ok(()),
         }
@@ -194,7 +194,7 @@ impl Replay {
         for (group, replica) in &self.index.replicas {
             let expected = replica.state.floor.last.index + 1;
             let reason = match replica.known {
-                false => "the record of its floor is missing".to_owned(),
+                false => "the record of the group's compaction point is missing".to_owned(),
                 true if replica.first() != expected => {
                     format!("entries {expected}..{} are missing", replica.first())
                 }
@@ -312,7 +312,7 @@ mod tests {
         assert_eq!(rows.len(), 4);
         rows.pop();
         let error = replayed(rows, Synced::nothing()).unwrap_err();
-        assert!(error.contains("commit 1 lacks its last 1 rows"), "{error}");
+        assert!(error.contains("commit 1 is missing its last 1 rows"), "{error}");
     }
 
     #[test]

@@ -75,7 +75,7 @@ pub(crate) fn parse(key: u64, value: &[u8], verify: bool) -> Result<Row<'_>, Mal
         intact,
     };
     match intact && own != key {
-        true => Err(Malformed("a row stands under the key of another")),
+        true => Err(Malformed("a row is stored under the key of another row")),
         false => Ok(row),
     }
 }

@@ -54,7 +54,7 @@ impl SnapshotFiles {
     /// Opens the folder, creating it if need be, and removes files that were not finished.
     pub fn open(disk: Arc<dyn Disk>, folder: &Path) -> Result<Self, SnapshotError> {
         let name = folder.display().to_string();
-        let failed = || io_error("preparing the folder", &name);
+        let failed = || io_error("preparing the directory", &name);
         disk.create_dir(folder).map_err(failed())?;
         if let Some(parent) = folder.parent() {
             disk.sync_dir(parent).map_err(failed())?;
@@ -161,7 +161,7 @@ impl SnapshotFiles {
             return Err(SnapshotError::Damaged {
                 file: temporary.display().to_string(),
                 reason: format!(
-                    "its header has {} bytes, the limit is {MAX_HEADER_BYTES}",
+                    "the header has {} bytes, which exceeds the limit of {MAX_HEADER_BYTES}",
                     header.len()
                 ),
             });
@@ -189,7 +189,7 @@ impl SnapshotFiles {
             return Err(SnapshotError::Damaged {
                 file: path.display().to_string(),
                 reason: format!(
-                    "it holds {} at {} with digest {found}",
+                    "the file does not match its name: it contains {} at {} with digest {found}",
                     reader.group(),
                     reader.last()
                 ),
@@ -309,7 +309,7 @@ impl SnapshotStore for SnapshotFiles {
         let newest = keep.iter().map(lowest).max();
         let keep: Vec<_> = keep.iter().map(named).collect();
         let name = self.0.path.display().to_string();
-        let failed = || io_error("clearing the folder", &name);
+        let failed = || io_error("cleaning up the directory", &name);
         // Keep newer files, which are still being received or are about to be recorded in the log.
         let superseded = |file: &PathBuf| newest.as_ref().is_none_or(|newest| file < newest);
         let _no_new_layer = self.0.layers();
@@ -375,7 +375,7 @@ impl Folder {
         let mut files = self
             .disk
             .list(&self.path)
-            .map_err(io_error("reading the folder", &name))?;
+            .map_err(io_error("reading the directory", &name))?;
         files.retain(|file| file.extension().is_some_and(|it| it == extension));
         files.sort_unstable();
         Ok(files)
@@ -402,7 +402,7 @@ impl Folder {
         for file in superseded.iter().chain(others.iter().take(too_many)) {
             self.disk
                 .remove(file)
-                .map_err(io_error("clearing the folder", &name))?;
+                .map_err(io_error("cleaning up the directory", &name))?;
             self.links.remove(file);
         }
         Ok(())

@@ -101,10 +101,10 @@ impl Head {
     pub(crate) fn encoded_len(start: &[u8; HEADER_START_BYTES]) -> Result<usize, Malformed> {
         let mut fields = Fields(start);
         if fields.array()? != MAGIC {
-            return Err(Malformed("it is no snapshot file"));
+            return Err(Malformed("not a snapshot file"));
         }
         if !(FORMAT..=LINKED_FORMAT).contains(&fields.u32()?) {
-            return Err(Malformed("its format is not known to this version"));
+            return Err(Malformed("this version does not support the file's format"));
         }
         fields.bytes(8 + 16)?;
         let len = fields.u32()? as usize;
@@ -116,7 +116,7 @@ impl Head {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let covered = bytes.len().checked_sub(4).map(|len| bytes.split_at(len));
-        let (covered, checksum) = covered.ok_or(Malformed("it ends too early"))?;
+        let (covered, checksum) = covered.ok_or(Malformed("the file is truncated"))?;
         if checksum != crc32c::crc32c(covered).to_le_bytes() {
             return Err(Malformed("the checksum of its header does not match"));
         }
@@ -168,11 +168,11 @@ impl ChunkHead {
             2 => Section::State,
             3 => Section::Pages,
             4 => Section::Rows,
-            _ => return Err(Malformed("a chunk is of an unknown section")),
+            _ => return Err(Malformed("a chunk belongs to an unknown section")),
         };
         let len = fields.u32()? as usize;
         if len == 0 || len > MAX_CHUNK_BYTES {
-            return Err(Malformed("a chunk has an impossible length"));
+            return Err(Malformed("a chunk has an invalid length"));
         }
         let checksum = fields.u32()?;
         Ok(Self {
@@ -213,7 +213,7 @@ pub(crate) fn decode_trailer(bytes: &[u8; TRAILER_BYTES]) -> Result<(u64, Digest
     }
     let mut fields = Fields(covered);
     if fields.u8()? != TRAILER_TAG {
-        return Err(Malformed("it has no trailer"));
+        return Err(Malformed("the trailer is missing"));
     }
     Ok((fields.u64()?, Digest(fields.array()?)))
 }

@@ -63,7 +63,8 @@ impl FileReader {
         match top.head.links.is_empty() {
             true => Self::above(top, None),
             false => Err(top.damaged(
-                "its rows are in other files of a node; `coracle snapshot save` gives a whole one",
+                "the snapshot's rows are in separate files on the node; use `coracle snapshot save` to get a \
+                 self-contained snapshot",
             )),
         }
     }
@@ -78,9 +79,10 @@ impl FileReader {
             && let Some((last, digest)) = upper.head.below
         {
             let lower = match (upper.bytes.start, folder) {
-                _ if below.len() + 1 == MAX_LAYERS => Err(upper.damaged("it has too many layers")),
+                _ if below.len() + 1 == MAX_LAYERS => Err(upper.damaged("the snapshot has too many layers")),
                 (0, None) => Err(upper.damaged(
-                    "it is a layer on another file; `coracle snapshot save --last` gives a whole one",
+                    "the snapshot is incremental (a layer on another file); use `coracle snapshot save --last` to \
+                     get a self-contained snapshot",
                 )),
                 (0, Some(folder)) => {
                     let path = needs.push_mut(folder.named(top.head.group, last, &digest));
@@ -89,7 +91,7 @@ impl FileReader {
                 (end, _) => Layer::ending(Arc::clone(&upper.file), upper.name.clone(), end),
             }?;
             if (lower.head.last, lower.digest) != (last, digest) {
-                return Err(upper.damaged("the layer below it is another one"));
+                return Err(upper.damaged("the base layer does not match the layer that this snapshot refers to"));
             }
             below.push(lower);
         }
@@ -201,7 +203,7 @@ impl SnapshotReader for FileReader {
         }
         match buffer {
             [] => Ok(()),
-            _ => Err(self.top.damaged("it ends too early")),
+            _ => Err(self.top.damaged("the file is truncated")),
         }
     }
 }

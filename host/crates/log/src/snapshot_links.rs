@@ -114,7 +114,7 @@ impl Links {
         let name = snapshot.display().to_string();
         let folder = self
             .folder_of(snapshot)
-            .map_err(io_error("opening the rows of", &name))?;
+            .map_err(io_error("opening the table files of", &name))?;
         let mut readers = self.readers();
         fs::metadata(&folder).map_err(|error| unreadable(&folder, error))?;
         readers.entry(folder.clone()).or_default().count += 1;
@@ -162,7 +162,7 @@ impl Drop for Linked {
         let mut all = self.links.readers();
         let mut readers = all
             .remove(&self.folder)
-            .expect("invariant: it is among the readers");
+            .expect("invariant: a pinned directory has a reader count");
         readers.count -= 1;
         if readers.count > 0 {
             all.insert(self.folder.clone(), readers);
@@ -276,7 +276,7 @@ fn unreadable(path: &Path, error: io::Error) -> SnapshotError {
     let file = path.display().to_string();
     match error.kind() {
         io::ErrorKind::NotFound => SnapshotError::Missing { file },
-        io::ErrorKind::UnexpectedEof => damaged(&file)(Malformed("it ends too early")),
+        io::ErrorKind::UnexpectedEof => damaged(&file)(Malformed("the file is truncated")),
         _ => io_error("reading", &file)(error),
     }
 }

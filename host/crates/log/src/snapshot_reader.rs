@@ -75,7 +75,7 @@ impl Layer {
     }
 
     fn misfit(&self) -> SnapshotError {
-        self.damaged("it has not the length its trailer says")
+        self.damaged("the file length does not match the length in the trailer")
     }
 
     fn read_head(&mut self) -> Result<(), SnapshotError> {
@@ -83,7 +83,7 @@ impl Layer {
         self.fill(self.bytes.start, &mut start)?;
         let len = Head::encoded_len(&start).map_err(damaged(&self.name))?;
         if self.bytes.start + len as u64 > self.end {
-            return Err(self.damaged("its header does not fit into it"));
+            return Err(self.damaged("the header extends past the end of the file"));
         }
         let mut bytes = vec![0; len];
         self.fill(self.bytes.start, &mut bytes)?;
@@ -125,13 +125,13 @@ impl Layer {
         let mut bytes = [0; CHUNK_HEADER_BYTES];
         let body = self.at + CHUNK_HEADER_BYTES as u64;
         if body > self.end {
-            return Err(self.damaged("its last chunk is cut off"));
+            return Err(self.damaged("the last chunk is truncated"));
         }
         self.fill(self.at, &mut bytes)?;
         let chunk = ChunkHead::decode(&bytes).map_err(damaged(&self.name))?;
         let next = body + chunk.len as u64;
         if next > self.end {
-            return Err(self.damaged("its last chunk is cut off"));
+            return Err(self.damaged("the last chunk is truncated"));
         }
         let mut bytes = std::mem::take(&mut self.chunk);
         bytes.resize(chunk.len, 0);
@@ -151,7 +151,7 @@ impl Layer {
         match self.file.read_at(offset, buffer) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Err(self.damaged("it ends too early"))
+                Err(self.damaged("the file is truncated"))
             }
             Err(error) => Err(io_error("reading", &self.name)(error)),
         }

@@ -74,7 +74,7 @@ impl FileReceiver {
             return Ok(());
         }
         if start > top.bytes.start {
-            return Err(top.damaged("the files of its rows have not come with it"));
+            return Err(top.damaged("the transfer does not include the snapshot's table files"));
         }
         let mut rest = Temporary::create(Arc::clone(folder), folder.temporary(self.group))?;
         rest.copy(top.bytes.end - start, |at, piece| {
@@ -93,7 +93,7 @@ impl SnapshotReceiver for FileReceiver {
             .arrivals
             .as_mut()
             .map_or(Ok(bytes), |it| it.write(bytes));
-        let bytes = bytes.map_err(io_error("writing the rows of", &self.temporary.name))?;
+        let bytes = bytes.map_err(io_error("writing the table files of", &self.temporary.name))?;
         self.temporary.write(self.len, bytes)?;
         self.len += bytes.len() as u64;
         Ok(())
@@ -120,7 +120,7 @@ impl SnapshotReceiver for FileReceiver {
             let (found, wanted) = (head.group, self.group);
             return Err(SnapshotError::Damaged {
                 file: self.temporary.name.clone(),
-                reason: format!("it is a snapshot of {found}, not of {wanted}"),
+                reason: format!("received a snapshot of {found}, expected {wanted}"),
             });
         }
         if let Some((last, wanted)) = offered
@@ -129,7 +129,7 @@ impl SnapshotReceiver for FileReceiver {
             let found = head.last;
             return Err(SnapshotError::Damaged {
                 file: self.temporary.name.clone(),
-                reason: format!("it is {digest} at {found}, not {wanted} at {last}"),
+                reason: format!("received snapshot {digest} at {found}, expected {wanted} at {last}"),
             });
         }
         self.temporary.publish(&head, &digest)?;

@@ -102,7 +102,7 @@ impl Temporary {
     /// Takes ownership of the directory of linked files, which is then published or removed with this file.
     pub(crate) fn begin_draft(&mut self) -> Result<&Draft, SnapshotError> {
         let draft = self.folder.links.draft(&self.path);
-        let draft = draft.map_err(io_error("linking the rows of", &self.name))?;
+        let draft = draft.map_err(io_error("linking the table files of", &self.name))?;
         Ok(self.draft.insert(draft))
     }
 
@@ -110,7 +110,7 @@ impl Temporary {
         if !files.is_empty() {
             let disk = Arc::clone(&self.folder.disk);
             let linked = self.begin_draft()?.link(files, &*disk);
-            linked.map_err(io_error("linking the rows of", &self.name))?;
+            linked.map_err(io_error("linking the table files of", &self.name))?;
         }
         Ok(())
     }
@@ -132,7 +132,7 @@ impl Temporary {
         };
         if let Some(draft) = &self.draft {
             let published = self.folder.links.publish(draft, &path);
-            published.map_err(io_error("linking the rows of", &self.name))?;
+            published.map_err(io_error("linking the table files of", &self.name))?;
         }
         self.folder.publish(&self.path, &path)?;
         self.fate = Fate::Published;

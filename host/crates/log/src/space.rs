@@ -109,7 +109,7 @@ impl Space {
             return Ok(());
         }
         self.write_ballast()
-            .map_err(io_error("writing the ballast"))
+            .map_err(io_error("reserving disk space in the ballast file"))
     }
 
     fn write_ballast(&self) -> io::Result<()> {
@@ -156,7 +156,7 @@ impl Space {
     /// Shrinks the ballast if the disk is almost full. `keep` maps its length and the free bytes to the new length.
     fn cut_ballast(&self, keep: impl FnOnce(u64, u64) -> u64) -> Result<(), LogError> {
         let free = self.disk.free_bytes();
-        let free = free.map_err(io_error("asking for room"))?;
+        let free = free.map_err(io_error("measuring free disk space"))?;
         let Some(free) = free.filter(|free| *free < self.ballast_bytes) else {
             return Ok(());
         };
@@ -170,7 +170,7 @@ impl Space {
         });
         match cut {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            cut => cut.map_err(io_error("giving up the ballast")),
+            cut => cut.map_err(io_error("releasing the disk space reserved in the ballast file")),
         }
     }
 }

@@ -132,7 +132,7 @@ impl Store {
             other.map_or(LOG_FORMAT, |it| it.number),
         );
         if found != wanted {
-            let reason = format!("it has format {found}, not {wanted}");
+            let reason = format!("the log has format {found}, expected {wanted}");
             return Err(refused("opening the log", reason));
         }
         let (mut journal, gap) = open_journal(&*disk, &table, &options)?;
@@ -369,7 +369,7 @@ impl Store {
         })?;
         self.write_anchor()?;
         self.shared.table.close()?;
-        self.stopped = Some(refused("using the log", "it is closed"));
+        self.stopped = Some(refused("using the log", "the log is closed"));
         Ok(())
     }
 }
@@ -393,9 +393,9 @@ impl Log for Store {
 
 /// Removes leftover temporary files, and creates the log if it does not exist.
 fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
-    let context = "preparing the log's folder";
+    let context = "preparing the log directory";
     if options.node.0 == 0 {
-        return Err(refused(context, "node 0 is no node"));
+        return Err(refused(context, "0 is not a valid node id"));
     }
     let folder = Path::new(FOLDER);
     disk.create_dir(folder).map_err(io_error(context))?;
@@ -411,7 +411,7 @@ fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
         .find(|file| holds(&files, file));
     match (holds(&files, LOG), other) {
         (true, _) => Ok(()),
-        (false, Some(other)) => Err(lost(format!("there is {other} but no {LOG}"))),
+        (false, Some(other)) => Err(lost(format!("{other} exists, but {LOG} is missing"))),
         (false, None) => {
             let identity = Identity {
                 format: LOG_FORMAT,
@@ -452,7 +452,7 @@ fn open_anchor(
     let identity = table.identity()?;
     if identity.node != options.node {
         let (owner, node) = (identity.node, options.node);
-        let reason = format!("it belongs to {owner}, this is {node}");
+        let reason = format!("the log belongs to {owner}, but this node is {node}");
         return Err(refused("opening the log", reason));
     }
     let folder = Path::new(FOLDER);
@@ -460,12 +460,12 @@ fn open_anchor(
     let mut loss = None;
     if !holds(&files, ANCHOR) {
         if table.view()?.last_key()? > 0 {
-            loss = Some(format!("there is {LOG} but no {ANCHOR}"));
+            loss = Some(format!("{LOG} exists, but {ANCHOR} is missing"));
         }
     } else {
         match Anchor::open(disk, Path::new(ANCHOR)) {
             Ok(anchor) if anchor.identity() == identity => return Ok((anchor, None)),
-            Ok(_) => loss = Some("the anchor is that of another store".to_owned()),
+            Ok(_) => loss = Some("the anchor file belongs to another store".to_owned()),
             Err(LogError::Damaged { reason, .. }) if options.accept_loss => loss = Some(reason),
             Err(error) => return Err(error),
         }

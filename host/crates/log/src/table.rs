@@ -148,7 +148,7 @@ impl Table {
 
     pub(crate) fn identity(&self) -> Result<Identity, LogError> {
         Identity::decode(&self.identity_bytes()?)
-            .map_err(|error| damaged(format!("the log's identity: {}", error.0)))
+            .map_err(|error| damaged(format!("invalid identity record in the log: {}", error.0)))
     }
 
     pub(crate) fn identity_bytes(&self) -> Result<Vec<u8>, LogError> {
@@ -164,7 +164,7 @@ impl Table {
                 let value = meta
                     .get(IDENTITY)
                     .map_err(|error| self.failed(context, error))?
-                    .ok_or_else(|| damaged("the log has no identity"))?;
+                    .ok_or_else(|| damaged("the log has no identity record"))?;
                 Ok(value.value().to_vec())
             })
         })
@@ -270,7 +270,7 @@ impl Table {
     /// The length of the file; 0 once it is closed.
     pub(crate) fn file_bytes(&self) -> Result<u64, LogError> {
         let len = self.file.upgrade().map_or(Ok(0), |file| file.len());
-        len.map_err(io_error("measuring the log"))
+        len.map_err(io_error("reading the size of the log"))
     }
 
     /// Returns free pages to the file system, blocking readers. Returns `false` if an open view prevented compaction.
@@ -313,7 +313,7 @@ impl Table {
         let database = self.database.read().unwrap_or_else(PoisonError::into_inner);
         match database.as_ref() {
             Some(database) => work(database),
-            None => Err(refused("using the log", "it is closed")),
+            None => Err(refused("using the log", "the log is closed")),
         }
     }
 
@@ -333,7 +333,7 @@ impl Drop for View<'_> {
     /// Ends the read transaction, catching any panic in redb.
     fn drop(&mut self) {
         let rows = self.rows.take();
-        let _ = contained("ending a look at the log", || {
+        let _ = contained("closing a read transaction on the log", || {
             drop(rows);
             Ok(())
         });
@@ -343,7 +343,7 @@ impl Drop for View<'_> {
 impl View<'_> {
     fn rows(&self) -> Result<&ReadOnlyTable<u64, &'static [u8]>, LogError> {
         let rows = self.rows.as_ref();
-        rows.ok_or_else(|| refused("reading the log", "the view has ended"))
+        rows.ok_or_else(|| refused("reading the log", "the read transaction has ended"))
     }
 
     /// The key of the last row, or 0.

@@ -92,7 +92,7 @@ impl Allowance {
         } else if self.bytes < FULL_BYTES {
             (
                 self.bytes,
-                "memory beside its fsms, within the limit of its machine or cgroup,",
+                "memory (the machine or cgroup limit, minus what fsms use)",
             )
         } else if addresses < FULL_ADDRESSES {
             (addresses, "address space (ulimit -v)")

@@ -50,8 +50,8 @@ pub struct Share {
 /// The error for a reservation that exceeds its budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the guests of this node use {used} of the {limit} bytes of {of} that they may have together, \
-     and {wanted} more are wanted"
+    "cannot reserve {wanted} more bytes of {of}: the plugin instances on this node already use {used} of the \
+     {limit} bytes allowed"
 )]
 pub(crate) struct NoMemory {
     of: &'static str,

@@ -114,7 +114,7 @@ impl Cache {
         let bytes = match read(&path) {
             Ok(Some(bytes)) => bytes,
             Ok(None) => {
-                tracing::warn!(path = %path.display(), "compiled code is too large; compiling");
+                tracing::warn!(path = %path.display(), "cached compiled code is too large; recompiling");
                 return Ok(None);
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -125,7 +125,8 @@ impl Cache {
             return Ok(None);
         };
         if !self.secret.verifies(mac, &key.context(&self.program), code) {
-            tracing::warn!(path = %path.display(), "compiled code is not this node's; compiling");
+            tracing::warn!(path = %path.display(), "cached compiled code is damaged or was not written by this \
+                 node; recompiling");
             return Ok(None);
         }
         if self.capacity.is_some()
@@ -161,7 +162,7 @@ impl Cache {
                 .is_some_and(|name| is_code(name) && !keys.contains(name))
             {
                 let path = entry.path();
-                tracing::info!(path = %path.display(), "compiled code that is of no use is removed");
+                tracing::info!(path = %path.display(), "removing unused compiled code from the cache");
                 gone(fs::remove_file(&path)).map_err(|e| failed("remove", &path, &e))?;
             }
         }
@@ -195,7 +196,7 @@ impl Cache {
         if free < self.reserve.saturating_add(code.len() as u64) {
             tracing::warn!(
                 free,
-                "no room for compiled code: it is made again at the next start"
+                "not enough disk space to cache compiled code; the plugin will be recompiled at the next start"
             );
             return Ok(());
         }

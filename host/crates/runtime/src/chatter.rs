@@ -78,7 +78,7 @@ impl Voice {
         }
         if !std::mem::replace(&mut lately.is_cut, true) {
             let warning = format!(
-                "a plugin writes more than {MAX_BYTES} bytes in {PERIOD:?}; the rest is not shown"
+                "a plugin logged more than {MAX_BYTES} bytes in {PERIOD:?}; the rest is not shown"
             );
             self.log(WARN, &warning);
         }

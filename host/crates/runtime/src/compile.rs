@@ -60,10 +60,11 @@ impl Compiled {
         };
         if let Some(obstacle) = self.globals.err().filter(|_| epoch.images) {
             return Err(StageError::Contract(format!(
-                "a plugin with methods must allow images, by which refusals are undone, but {obstacle}"
+                "a plugin with methods must support memory images, which are used to undo refused commands, but \
+                 {obstacle}"
             )));
         }
-        let wrong = |error| StageError::Contract(format!("its schema: {error}"));
+        let wrong = |error| StageError::Contract(format!("invalid schema: {error}"));
         Schema::decode(bytes).map(Some).map_err(wrong)
     }
 }
@@ -80,7 +81,7 @@ pub(crate) fn compile(
         let compiler = compiler.spawn_scoped(scope, || compile_here(order, bytes, functions));
         let failed = |error| StageError::Compiler(format!("cannot start a thread: {error}"));
         let compiled = compiler.map_err(failed)?.join();
-        compiled.unwrap_or_else(|_| Err(StageError::Compiler("it panicked".into())))
+        compiled.unwrap_or_else(|_| Err(StageError::Compiler("the compiler thread panicked".into())))
     })
 }
 

@@ -159,7 +159,7 @@ impl Engine {
             _ => None,
         };
         let arena = Arena::new(options.paging);
-        let arena = arena.map_err(|error| StageError::Engine(format!("no images: {error}")))?;
+        let arena = arena.map_err(|error| StageError::Engine(format!("cannot set up memory images: {error}")))?;
         let budgets = Budgets::new(options.guest_memory_bytes, Some(arena));
         let compiler = options.compiler.map(|program| Compiler {
             program,
@@ -223,7 +223,7 @@ impl Engine {
     pub fn knows(&self, spec: &MachineSpec) -> Result<(), Fault> {
         let unknown = |what: &str, runs: String| {
             Fault::Unsupported(format!(
-                "{what} is not known to this binary, which runs {runs}: upgrade the node"
+                "{what} is not supported by this binary, which runs {runs}: upgrade the node"
             ))
         };
         if !CONTRACTS.contains(&spec.contract.as_str()) {
@@ -270,7 +270,7 @@ impl Engine {
         tenant: Option<&str>,
     ) -> Result<Plugin, StageError> {
         let Some((epoch, engine)) = self.epoch(epoch) else {
-            return Err(StageError::Engine(format!("epoch {epoch} is not run here")));
+            return Err(StageError::Engine(format!("this node does not support engine epoch {epoch}")));
         };
         let digest: [u8; 32] = Sha256::digest(bytes).into();
         let key = CacheKey::new(digest, epoch.number, engine);
@@ -310,7 +310,7 @@ impl Engine {
             )?,
         };
         if let Some(Err(error)) = packs.map(|packs| packs.keep()) {
-            tracing::warn!(%error, "compiled functions are not kept: the next plugin takes longer");
+            tracing::warn!(%error, "cannot cache compiled functions; the next plugin will take longer to compile");
         }
         if let Some(cache) = &self.cache {
             cache.store(&key, &compiled)?;
@@ -364,7 +364,7 @@ fn load(
     #[allow(unsafe_code, reason = "the engine's only way to load compiled code")]
     let component = unsafe { Component::deserialize(engine, &compiled.code) };
     let component = component
-        .map_err(|error| StageError::Compiler(format!("its code cannot be loaded: {error:#}")))?;
+        .map_err(|error| StageError::Compiler(format!("cannot load the compiled code: {error:#}")))?;
     let schema = compiled.schema(&epoch)?;
     let mut guest = Guest::link(
         epoch,

@@ -63,7 +63,7 @@ impl SinkPort {
         };
         self.left = left;
         let written = self.chunks.write_all(bytes);
-        written.map_err(|_| HostError("the snapshot's sink failed".into()))?;
+        written.map_err(|_| HostError("cannot write the snapshot".into()))?;
         Ok(true)
     }
 }
@@ -98,7 +98,7 @@ impl SourcePort {
     pub(crate) fn read(&mut self, len: usize) -> Result<Vec<u8>, HostError> {
         let mut bytes = Vec::new();
         let read = self.0.by_ref().take(len as u64).read_to_end(&mut bytes);
-        read.map_err(|_| HostError("the snapshot's source failed".into()))?;
+        read.map_err(|_| HostError("cannot read the snapshot".into()))?;
         Ok(bytes)
     }
 }
@@ -145,7 +145,7 @@ pub(crate) fn with_source<T: Send>(
                 let chunk = source.read(most)?;
                 if chunk.len() > most {
                     let given = chunk.len();
-                    return Err(format!("source gave {given} bytes instead of {most}"));
+                    return Err(format!("the snapshot source returned {given} bytes, expected at most {most}"));
                 }
                 if sender.send(chunk).is_err() {
                     break;

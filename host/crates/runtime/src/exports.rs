@@ -231,7 +231,7 @@ impl Guest {
         let (bound, memories) = with_memories(left, || self.pre.instantiate(&mut store))
             .map_err(|error| classify(&error, store.data_mut()))?;
         let functions = Functions::bind(&self.exports, &bound, &mut store)
-            .ok_or_else(|| Fault::Host("a function found at stage is gone".into()))?;
+            .ok_or_else(|| Fault::Host("an exported function that was found when the plugin was compiled is missing".into()))?;
         let body = self
             .globals
             .map(|globals| Body::new(bound, memories, globals));

@@ -50,7 +50,8 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     }
     if let Some(&RowsError::Full { needed, .. }) = error.downcast_ref() {
         let limit = Some(HitLimit::new(&data.limits, "store_bytes", Some(needed)));
-        let lines = vec!["the tables have no room for this row; deleting rows still works".into()];
+        let lines = vec!["writing this row would exceed the size limit of the fsm's tables; deleting rows still \
+             works".into()];
         return failed(FailureClass::Memory, Explanation { lines, limit });
     }
     if lacks_memory(error) {
@@ -118,7 +119,7 @@ fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
     // Collapse the repeated frames of a recursion.
     lines.dedup();
     match silent && lines.is_empty() && !frames.is_empty() {
-        true => vec!["the plugin was built without the names of its functions".into()],
+        true => vec!["no stack trace is available, because the plugin was built without function names".into()],
         false => lines,
     }
 }

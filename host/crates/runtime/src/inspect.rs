@@ -247,7 +247,7 @@ impl<'a> Walk<'a> {
             match validator.payload(&payload)? {
                 ValidPayload::Func(function, body) => {
                     self.caps.check(
-                        "bytes of a function",
+                        "bytes in a function",
                         body.range().len() as u64,
                         self.caps.body_bytes,
                     )?;
@@ -259,7 +259,7 @@ impl<'a> Walk<'a> {
                         .shadow
                         .filter(|f| module.stack_pointers[f.pointer as usize]);
                     self.caps
-                        .check("bytes of a frame", facts.frame, self.caps.frame_bytes)?;
+                        .check("bytes in a stack frame", facts.frame, self.caps.frame_bytes)?;
                     self.module()?.functions.push(facts);
                     allocations = function.into_allocations();
                 }
@@ -279,7 +279,7 @@ impl<'a> Walk<'a> {
                 self.open.push(encoding);
                 let nesting = self.open.len() as u64;
                 self.caps
-                    .check("components within each other", nesting, self.caps.nesting)?;
+                    .check("levels of nested components", nesting, self.caps.nesting)?;
                 if encoding == Encoding::Component {
                     self.structure.begin();
                 }

@@ -633,7 +633,7 @@ fn lacks(function: &str) -> Fault {
 }
 
 fn not_imaged() -> Fault {
-    Fault::Host("the plugin is not imaged".into())
+    Fault::Host("the plugin does not support memory images".into())
 }
 
 fn host(error: wasmtime::Error) -> Fault {

@@ -70,7 +70,7 @@ impl Compiler {
         store: Option<&dyn Store>,
     ) -> Result<Compiled, StageError> {
         let allowance = self.memory.allow()?;
-        let failed = |error: io::Error| StageError::Compiler(format!("cannot run it: {error}"));
+        let failed = |error: io::Error| StageError::Compiler(format!("cannot run the compiler process: {error}"));
         let mut child = Command::new(&self.program)
             .arg(COMPILE)
             .env_clear()
@@ -115,13 +115,13 @@ fn why_ended(status: ExitStatus, allowance: &Allowance) -> StageError {
             .unwrap_or_else(|| too_dear("memory", format!("{} MiB", MEMORY_BYTES >> 20))),
         (Some(libc::SIGXCPU), PROCESSOR_SECONDS) => too_slow(),
         (Some(libc::SIGXCPU), seconds) => StageError::Lacks(format!(
-            "has {seconds} s of processor time (ulimit -t) for compiling, which is too little"
+            "has {seconds} s of CPU time (ulimit -t) for compiling, which is too little"
         )),
         _ if status.code() == Some(i32::from(LATE)) => StageError::Lacks(format!(
-            "is too busy: within {} s its compiler did not get the processor time that it may use",
+            "is too busy: compilation timed out after {} s without using up its CPU time limit",
             TIME.as_secs()
         )),
-        _ => StageError::Compiler(format!("it ended without an answer ({status})")),
+        _ => StageError::Compiler(format!("the process exited without a result ({status})")),
     }
 }
 
@@ -180,7 +180,7 @@ pub fn serve_compiler() -> ExitCode {
         Ok(()) => answer(stack_bytes(memory)),
         // The kernel is too old, or the container forbids these restrictions.
         Err(error) => encoded(&Err(StageError::Compiler(format!(
-            "it cannot give up its rights, and compiles nothing with them: {error}"
+            "cannot drop privileges, which is required before compiling: {error}"
         )))),
     };
     let written = answer.and_then(|answer| io::stdout().lock().write_all(&answer));
@@ -250,5 +250,5 @@ fn restrict(memory_bytes: u64) -> io::Result<()> {
 /// Returns the kernel's error.
 pub fn check_seccomp() -> io::Result<()> {
     let trial = thread::Builder::new().spawn(confine)?.join();
-    trial.map_err(|_| io::Error::other("the trial panicked"))?
+    trial.map_err(|_| io::Error::other("the seccomp check panicked"))?
 }

@@ -12,7 +12,7 @@ pub(crate) fn plausible(payload: &Payload<'_>) -> Result<(), StageError> {
     };
     if items as usize > bytes {
         return Err(StageError::Invalid(format!(
-            "a section announces {items} items in {bytes} bytes"
+            "a section declares {items} items but has only {bytes} bytes"
         )));
     }
     Ok(())

@@ -72,7 +72,7 @@ impl Caps {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StageError {
     /// Neither a module nor a component.
-    #[error("not wasm: the file does not begin like a WebAssembly component")]
+    #[error("not wasm: the file does not start with a WebAssembly header")]
     NotWasm,
     /// A core module: the toolchain's last step is missing.
     #[error(
@@ -93,7 +93,7 @@ pub enum StageError {
         cap: u64,
     },
     /// The plugin has imports that are not available to state machines.
-    #[error("imports what a state machine may not use: {}", .0.join(", "))]
+    #[error("has imports that are not available to state machines: {}", .0.join(", "))]
     Imports(Vec<String>),
     /// The interface of the contract is missing.
     #[error("does not export {MACHINE}")]
@@ -107,13 +107,13 @@ pub enum StageError {
     /// The cost of calls between the plugin's components cannot be bounded: a component is imported, strings are
     /// passed, or the types are so complex that the engine's adapter functions call each other.
     #[error(
-        "is put together of components whose calls to each other cannot be bounded: none may be imported, and \
-         instead of strings or large variants they must pass lists of bytes. If componentize-qjs has made it, \
-         `coracle build FILE.wasm` makes a plugin of it"
+        "consists of nested components whose calls to each other cannot be bounded: components must not be \
+         imported, and must exchange byte lists instead of strings or large variants. If the file was built with \
+         componentize-qjs, convert it to a plugin with `coracle build FILE.wasm`"
     )]
     Composed,
     /// A function's native stack frame exceeds the estimate from its locals and operands.
-    #[error("a function needs a larger stack frame than its locals and operands explain")]
+    #[error("a function's compiled stack frame exceeds the size estimated from its locals and operands")]
     Frames,
     /// The compilation exceeded a resource limit.
     #[error("compiling it needs more than {limit} of {what}")]
@@ -136,13 +136,13 @@ pub enum StageError {
     #[error("describe failed: {0}")]
     Describe(String),
     /// `describe` returned an invalid name or version.
-    #[error("describe gave a {field} that is not printable text of 1 to {MAX_LABEL} bytes")]
+    #[error("`describe` returned an invalid {field}: expected printable text of 1 to {MAX_LABEL} bytes")]
     Label {
         /// The invalid field: `name` or `version`.
         field: String,
     },
     /// This machine cannot run the engine.
-    #[error("cannot make the engine: {0}")]
+    #[error("cannot initialize the WebAssembly engine: {0}")]
     Engine(String),
     /// An I/O error in the cache of compiled code.
     #[error("cannot {action} {}: {reason}", path.display())]
@@ -155,7 +155,7 @@ pub enum StageError {
         reason: String,
     },
     /// This node could not give the compiler its full allowance.
-    #[error("this node {0}; the plugin may be sound")]
+    #[error("this node {0}; the plugin itself may be valid")]
     Lacks(String),
 }
 

@@ -53,7 +53,7 @@ impl Merger {
             match merged {
                 Ok(true) => self.add(&folder),
                 Ok(false) => {}
-                Err(error) => warn!(%error, "the files of an fsm were not merged"),
+                Err(error) => warn!(%error, "cannot merge the table files of an fsm"),
             }
         }
     }

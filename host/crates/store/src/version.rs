@@ -160,7 +160,7 @@ pub(crate) fn lay_out(
         .and_then(|it| postcard::from_bytes::<Manifest>(it).ok());
     let manifest = manifest.filter(|it| it.files.len() == files.len());
     let manifest =
-        manifest.ok_or_else(|| StoreError::Damaged("their manifest is malformed".into()))?;
+        manifest.ok_or_else(|| StoreError::Damaged("the manifest is malformed".into()))?;
     let tables = folder.join(TABLES_FOLDER);
     fs::create_dir(&tables)?;
     for (id, file) in manifest.files.iter().zip(files) {
@@ -206,7 +206,7 @@ pub(crate) fn check_end(file: &TreeFile) -> Result<(), StoreError> {
             .get(..u64::from_le_bytes(*len) as usize)?;
         (xxh3_128(list).to_le_bytes() == *checksum).then_some(())
     };
-    sound().ok_or_else(|| damaged("the checksum of its end does not match"))
+    sound().ok_or_else(|| damaged("the checksum of its trailer does not match"))
 }
 
 /// Copies a value, because a slice would keep its whole block in memory.

@@ -25,7 +25,7 @@ enum Kind {
 
 /// The error for a string that is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no address: want HOST:PORT, as db1:7400, 10.0.0.4:7400 or [fd00::4]:7400")]
+#[error("{text:?} is not a valid address: expected HOST:PORT, such as db1:7400, 10.0.0.4:7400 or [fd00::4]:7400")]
 pub struct InvalidAddress {
     text: String,
 }
@@ -116,11 +116,11 @@ impl Address {
         };
         let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name, port)))
             .await
-            .map_err(|_| unresolved(format!("no answer within {LOOKUP_TIMEOUT:?}")))?
+            .map_err(|_| unresolved(format!("the lookup timed out after {LOOKUP_TIMEOUT:?}")))?
             .map_err(|error| unresolved(error.to_string()))?;
         let found: Vec<_> = found.take(MAX_LOOKED_UP).collect();
         match found.is_empty() {
-            true => Err(unresolved("it has no address".to_owned())),
+            true => Err(unresolved("the lookup returned no addresses".to_owned())),
             false => Ok(found),
         }
     }

@@ -124,10 +124,11 @@ pub enum TransportError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The certificate does not name this node.
-    #[error("certificate names {found}, this node is {expected}")]
+    #[error("the certificate was issued to {found}, but this node is {expected}")]
     OtherName { found: Name, expected: Name },
     /// The trusted authority is another cluster's.
-    #[error("trusted authority is of cluster {found}, this node is of cluster {expected}")]
+    #[error("the trusted certificate authority belongs to cluster {found}, but this node belongs to cluster \
+         {expected}")]
     OtherAuthority {
         found: ClusterName,
         expected: ClusterName,
@@ -136,7 +137,7 @@ pub enum TransportError {
     #[error("{given} engine epochs are above the limit of {MAX_EPOCHS}")]
     Epochs { given: usize },
     /// The hello exceeds the size that peers accept.
-    #[error("release and features do not fit into a hello of {MAX_HELLO_BYTES} bytes")]
+    #[error("the release name and feature list exceed the handshake limit of {MAX_HELLO_BYTES} bytes")]
     LongHello,
     /// The TLS library refuses the certificate or key.
     #[error("tls: {reason}")]

@@ -64,7 +64,8 @@ impl Dialler {
         found.retain(|other| is_dual || other.is_ipv4() == own.is_ipv4());
         if found.is_empty() {
             return Err(PeerFailure::network(format!(
-                "{address} is of another address family than {own}, where this node listens; [::] has both"
+                "{address} uses another address family than this node's listen address {own}; listen on [::] to \
+                 use both IPv4 and IPv6"
             )));
         }
         let attempts = found.into_iter().map(|it| self.clone().shake_hands(it));

@@ -19,7 +19,7 @@ pub enum PeerFailure {
     #[error(transparent)]
     Release(#[from] ReleaseMismatch),
     /// The peer reports that this node is not a member of the cluster.
-    #[error("the peer says that this node {0}")]
+    #[error("the peer reports that this node {0}")]
     NotMember(Refusal),
     /// One side has the wrong certificate, cluster or node id.
     #[error("{reason}")]

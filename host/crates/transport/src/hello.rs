@@ -50,15 +50,15 @@ pub(crate) struct Greeted {
 /// An error in the hello exchange.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HelloError {
-    #[error("peer is of cluster {found:?}, this node is of cluster {own:?}")]
+    #[error("peer belongs to cluster {found:?}, but this node belongs to cluster {own:?}")]
     ForeignCluster { found: String, own: String },
-    #[error("peer says it is {said}, its certificate says {certified}")]
+    #[error("peer claims to be {said}, but its certificate was issued to {certified}")]
     OtherNode { said: NodeId, certified: NodeId },
     #[error(transparent)]
     Versions(#[from] VersionMismatch),
     #[error(transparent)]
     Release(#[from] ReleaseMismatch),
-    #[error("hello is malformed: {0}")]
+    #[error("malformed handshake message: {0}")]
     Malformed(#[from] postcard::Error),
     #[error("hello: {0}")]
     Frame(#[from] FrameError),
@@ -379,7 +379,7 @@ mod tests {
         let error = own.check(&liar, NodeId(3)).expect_err("node");
         assert_eq!(
             error.to_string(),
-            "peer says it is n2, its certificate says n3"
+            "peer claims to be n2, but its certificate was issued to n3"
         );
     }
 }

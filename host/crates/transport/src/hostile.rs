@@ -167,12 +167,12 @@ async fn a_hello_of_another_cluster_node_or_version_is_refused_with_both_values(
         (
             Hello::of("test", PEER, 1),
             close::IDENTITY,
-            r#"peer is of cluster "test", this node is of cluster "prod""#,
+            r#"peer belongs to cluster "test", but this node belongs to cluster "prod""#,
         ),
         (
             Hello::of("prod", NodeId(3), 1),
             close::IDENTITY,
-            "peer says it is n3, its certificate says n1",
+            "peer claims to be n3, but its certificate was issued to n1",
         ),
         (
             Hello {
@@ -281,7 +281,7 @@ async fn a_clients_certificate_makes_no_node() {
 
     let reason = closed.expect("closed in time").to_string();
     assert!(
-        reason.contains("coracle://prod/client/ops, which is no node"),
+        reason.contains("coracle://prod/client/ops, which is not a node"),
         "{reason}"
     );
 }

@@ -270,7 +270,7 @@ fn invalid(error: &dyn std::fmt::Display) -> IdentityError {
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let shown = self.show().or_else(|error| self.own(error));
-        let failed = |error: &_| tracing::debug!(%error, "there is no certificate for clients");
+        let failed = |error: &_| tracing::debug!(%error, "no TLS certificate is available for client connections");
         shown.inspect_err(failed).ok()
     }
 }

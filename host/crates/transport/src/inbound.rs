@@ -33,9 +33,9 @@ enum AdmitError {
     Hello(#[from] HelloError),
     #[error("{0} {1}")]
     NotAccepted(NodeId, Refusal),
-    #[error("no hello within {HANDSHAKE_TIMEOUT:?}")]
+    #[error("the handshake timed out after {HANDSHAKE_TIMEOUT:?}")]
     Timeout,
-    #[error("no certificate")]
+    #[error("the peer presented no certificate")]
     NoCertificate,
 }
 

@@ -185,7 +185,7 @@ impl LaneQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic under the queue's lock")
+        self.state.lock().expect("the mutex is not poisoned")
     }
 }
 

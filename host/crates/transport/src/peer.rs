@@ -184,7 +184,7 @@ impl Peer {
     }
 
     fn link(&self) -> MutexGuard<'_, Link> {
-        self.link.lock().expect("no panic under the link's lock")
+        self.link.lock().expect("the mutex is not poisoned")
     }
 }
 
@@ -259,8 +259,8 @@ async fn serve(
         why = connection.closed() => why.into(),
         mismatch = shared.close_once_lacking(connection, &hello) => mismatch.into(),
         () = peer.has_left(&address) => {
-            quic::close_connection(connection, close::STALE, "peer has another address");
-            PeerFailure::network("it has another address")
+            quic::close_connection(connection, close::STALE, "the peer's address changed");
+            PeerFailure::network("the peer's address changed")
         }
         () = writer::flushed(writers) => {
             quic::close_connection(connection, close::SHUTDOWN, "shutting down");

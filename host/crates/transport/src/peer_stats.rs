@@ -131,7 +131,7 @@ impl PeerCounters {
     pub(crate) fn ended(&self, connection: &Connection) {
         self.ended
             .lock()
-            .expect("no panic under the traffic's lock")
+            .expect("the mutex is not poisoned")
             .add(connection);
     }
 
@@ -140,7 +140,7 @@ impl PeerCounters {
         let mut traffic = *self
             .ended
             .lock()
-            .expect("no panic under the traffic's lock");
+            .expect("the mutex is not poisoned");
         for connection in out.into_iter().chain(inbound) {
             traffic.add(connection);
         }

@@ -81,7 +81,8 @@ fn socket(listen: SocketAddr) -> std::io::Result<std::net::UdpSocket> {
     if granted < SOCKET_BUFFER_BYTES {
         tracing::info!(
             granted,
-            "datagrams of other nodes may be lost under load: `sysctl net.core.rmem_max={SOCKET_BUFFER_BYTES}` allows a larger buffer"
+            "the UDP receive buffer is small, so packets from other nodes may be lost under load: raise the limit \
+             with `sysctl net.core.rmem_max={SOCKET_BUFFER_BYTES}`"
         );
     }
     if listen.is_ipv6() {

@@ -6,8 +6,8 @@ use coracle_proto::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// The advice for nodes running 461fb13, whose wire format differs despite having the same version number.
-pub const STOP_ALL: &str = "that version cannot run beside later ones: stop all, then start all \
-                            nodes with the new release";
+pub const STOP_ALL: &str = "that version cannot run in a cluster with later versions: stop all, then start all \
+     nodes with the new release";
 
 /// The release information at the end of a hello. Version 0.1.0 does not send it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -167,7 +167,8 @@ async fn serve(
     };
     let read = async {
         let length = frame::read_length(&mut recv, MAX_REQUEST_BYTES).await?;
-        let permits = u32::try_from(length).expect("limited above");
+        let permits = u32::try_from(length).expect("invariant: the length was checked against the request size \
+             limit");
         let memory = intake.bytes.acquire_many(permits).await;
         let body = frame::read_body(&mut recv, length).await?;
         Ok::<_, FrameError>((memory, body))

@@ -76,12 +76,12 @@ impl Shared {
 
     /// Returns the current TLS configuration.
     pub(crate) fn tls(&self) -> Arc<Tls> {
-        Arc::clone(&self.tls.lock().expect("no panic under the settings' lock"))
+        Arc::clone(&self.tls.lock().expect("the mutex is not poisoned"))
     }
 
     /// Replaces the TLS configuration. Existing connections are unaffected.
     pub(crate) fn set_tls(&self, tls: Tls) {
-        *self.tls.lock().expect("no panic under the settings' lock") = Arc::new(tls);
+        *self.tls.lock().expect("the mutex is not poisoned") = Arc::new(tls);
     }
 
     /// The endpoint, until it is closed.
@@ -97,14 +97,14 @@ impl Shared {
     fn lock_endpoint(&self) -> MutexGuard<'_, Option<Endpoint>> {
         self.endpoint
             .lock()
-            .expect("no panic under the endpoint's lock")
+            .expect("the mutex is not poisoned")
     }
 
     pub(crate) fn intake(&self, node: NodeId) -> Arc<Intake> {
         let mut intakes = self
             .intakes
             .lock()
-            .expect("no panic under the intakes' lock");
+            .expect("the mutex is not poisoned");
         Arc::clone(intakes.entry(node).or_default())
     }
 
@@ -113,14 +113,14 @@ impl Shared {
     }
 
     pub(crate) fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<Peer>>> {
-        self.peers.lock().expect("no panic under the peers' lock")
+        self.peers.lock().expect("the mutex is not poisoned")
     }
 
     /// Locks the map of all incoming peer connections, keyed by local connection id.
     pub(crate) fn arrived(&self) -> MutexGuard<'_, BTreeMap<usize, (NodeId, Connection)>> {
         self.arrived
             .lock()
-            .expect("no panic under the connections' lock")
+            .expect("the mutex is not poisoned")
     }
 
     /// Waits until a feature that `hello` lacks becomes required, then closes the connection.
@@ -144,7 +144,7 @@ impl Shared {
     pub(crate) fn mismatches(&self) -> MutexGuard<'_, BTreeMap<NodeId, ReleaseMismatch>> {
         self.mismatches
             .lock()
-            .expect("no panic under the mismatches' lock")
+            .expect("the mutex is not poisoned")
     }
 
     /// Closes all connections that a node made to us.
@@ -163,7 +163,8 @@ impl Shared {
         for (node, connection) in self.arrived().values() {
             let certificate = certificate_of(connection);
             if certificate.is_some_and(|certificate| !tls.trusts(&certificate)) {
-                tracing::info!(peer = %node, "its certificate is of an authority that was replaced");
+                tracing::info!(peer = %node, "closing the connection: the peer's certificate was signed by a \
+                     certificate authority that was replaced");
                 connection.close(quic::close::STALE, b"certificate of a replaced authority");
             }
         }
@@ -173,6 +174,6 @@ impl Shared {
     pub(crate) fn inbound(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
         self.inbound
             .lock()
-            .expect("no panic under the connections' lock")
+            .expect("the mutex is not poisoned")
     }
 }

@@ -43,15 +43,15 @@ pub(crate) const SERVER_NAME: &str = "coracle";
 /// Why a peer's certificate is refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PeerRefused {
-    #[error("peer is {found} of cluster {}, this node is of cluster {own}", .found.cluster)]
+    #[error("peer {found} belongs to cluster {}, but this node belongs to cluster {own}", .found.cluster)]
     ForeignCluster { found: Name, own: ClusterName },
     #[error("peer is {found}, expected node {expected}")]
     OtherNode { found: Name, expected: NodeId },
-    #[error("peer is {found}, which is no node")]
+    #[error("peer is {found}, which is not a node")]
     NoNode { found: Name },
     #[error("peer's certificate is not from the authority of cluster {own}: {reason}")]
     Untrusted { own: ClusterName, reason: Error },
-    #[error("peer's certificate is not valid at the date of this node; check both clocks: {0}")]
+    #[error("peer's certificate is expired or not yet valid according to this node's clock; check both clocks: {0}")]
     Undated(Error),
     #[error(transparent)]
     Unreadable(#[from] IdentityError),
@@ -156,7 +156,7 @@ impl Tls {
         self.provider
             .secure_random
             .fill(&mut bytes)
-            .map_err(|_| tls_error("the system gives no random bytes"))?;
+            .map_err(|_| tls_error("cannot get random bytes from the operating system"))?;
         Ok(u64::from_le_bytes(bytes))
     }
 

@@ -83,7 +83,7 @@ impl Transport {
         for (node, addresses) in config.peers {
             transport.set_addresses(node, addresses);
         }
-        tracing::info!(node = %config.node, addr = %local_addr, "transport listens");
+        tracing::info!(node = %config.node, addr = %local_addr, "listening for peer connections");
         Ok(transport)
     }
 
@@ -220,7 +220,7 @@ impl Transport {
             endpoint.set_server_config(Some(server));
         }
         self.shared.cut_untrusted();
-        tracing::info!(node = %self.node, "certificate exchanged");
+        tracing::info!(node = %self.node, "node certificate replaced");
         Ok(())
     }
 
@@ -305,7 +305,7 @@ impl Transport {
     }
 
     fn tasks(&self) -> std::sync::MutexGuard<'_, Tasks> {
-        self.tasks.lock().expect("no panic under the tasks' lock")
+        self.tasks.lock().expect("the mutex is not poisoned")
     }
 }
 

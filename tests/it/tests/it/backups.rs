@@ -120,7 +120,7 @@ fn a_slip_on_the_command_line_takes_no_backup() {
     }
     has(
         &by(&cluster, TOKEN, "backup saved/backups", 1),
-        "a part of the backups in ./saved",
+        "inside the backup repository ./saved",
     );
     has(
         &ok(&cluster, "backup -o json list saved"),

@@ -42,7 +42,7 @@ fn an_fsm_moves_to_a_new_epoch_when_all_nodes_run_it_and_waits_on_a_node_that_do
     eventually("node 3 to say what it needs", || {
         let log = cluster.log(3);
         let says =
-            log.contains("engine epoch 5 is not known to this binary, which runs 1, 2, 3, 4");
+            log.contains("engine epoch 5 is not supported by this binary, which runs 1, 2, 3, 4");
         says.then_some(()).ok_or(log)
     });
     cluster.coracle_ok(&["apply", "h", "ok"]);

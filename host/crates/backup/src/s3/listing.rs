@@ -10,9 +10,10 @@ use super::answer::{Answer, element, is_whole, root, xml};
 /// The reason that a listing is incomplete.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Flaw {
-    #[error("the server's answer is no whole listing of a bucket")]
+    #[error("the server's response is not a complete bucket listing")]
     NoListing,
-    #[error("the server cuts its listing short and names no next page, so it lacks ListObjectsV2")]
+    #[error("the server truncated the listing without a continuation token: use a server that supports \
+         ListObjectsV2")]
     NoNextPage,
 }
 

@@ -43,7 +43,7 @@ pub(super) struct Proxy {
 
 /// An invalid proxy variable. The message omits the value, which may contain a password.
 #[derive(Debug, thiserror::Error)]
-#[error("{0} names no proxy")]
+#[error("{0} is not a valid proxy URL")]
 pub(super) struct BadProxy(&'static str);
 
 impl Proxies {
@@ -127,7 +127,7 @@ impl Proxy {
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let place = self.address.authority().map_or("", |it| it.as_str());
-        write!(f, "the proxy {place} of {}", self.variable)
+        write!(f, "the proxy {place} from {}", self.variable)
     }
 }
 

@@ -51,29 +51,29 @@ pub(crate) fn is_half_done(error: &object_store::Error) -> bool {
 /// request, including its session token.
 pub(crate) fn explain(said: &str) -> String {
     if let Some(code) = element(said, "Code") {
-        return format!("the server answers {code}: {}", remedy(code, said));
+        return format!("the server returned {code}: {}", remedy(code, said));
     }
     if let Some((_, rest)) = said.split_once("non-2xx status code: ") {
         let status = rest.split(':').next().unwrap_or_default();
         let remedy = match status.get(..1) {
             Some("5") => "try again later, or see the log of the server or its proxy",
-            _ => "check AWS_ENDPOINT_URL, and that a proxy on the way lets it through",
+            _ => "check AWS_ENDPOINT_URL, and whether a proxy blocks the request",
         };
-        return format!("the server answers {status}, without a code of S3: {remedy}");
+        return format!("the server returned {status}, without an S3 error code: {remedy}");
     }
     let last = said.rsplit("HTTP error: ").next().unwrap_or(said);
     match last.starts_with(NO_ANSWER) {
         true => last.to_owned(),
         false => {
             let last = last.trim_start_matches("Generic S3 error: ");
-            format!("{last}: check the variables that begin with AWS_")
+            format!("{last}: check the AWS_* environment variables")
         }
     }
 }
 
 fn remedy(code: &str, said: &str) -> String {
     let remedy = match code {
-        "AccessDenied" => return format!("the credentials need the right {}", right(said)),
+        "AccessDenied" => return format!("the credentials need the permission {}", right(said)),
         "NoSuchBucket" => "check the name, or create the bucket",
         "InvalidAccessKeyId" => "check AWS_ACCESS_KEY_ID",
         "SignatureDoesNotMatch" => "check AWS_SECRET_ACCESS_KEY",
@@ -81,15 +81,15 @@ fn remedy(code: &str, said: &str) -> String {
         "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException" => {
             "set AWS_REGION to the bucket's region"
         }
-        "RequestTimeTooSkewed" => "set this machine's clock",
+        "RequestTimeTooSkewed" => "correct the system clock",
         "InvalidObjectState" => {
-            "the file is archived: restore it in S3, and keep lifecycle rules away from the backups"
+            "the file is archived: restore it in S3, and exclude the backups from lifecycle rules"
         }
         "NotImplemented" if said.contains("performing POST ") => {
-            "it deletes no files in batches, so set AWS_DISABLE_BULK_DELETE=true"
+            "the server does not support bulk deletes, so set AWS_DISABLE_BULK_DELETE=true"
         }
-        _ if KEY_GONE.contains(&code) => "the key of KMS is disabled or deleted: enable it",
-        _ if EXPIRED.contains(&code) => "renew the credentials, and AWS_SESSION_TOKEN with them",
+        _ if KEY_GONE.contains(&code) => "the KMS key is disabled or deleted: enable the key",
+        _ if EXPIRED.contains(&code) => "renew the credentials, including AWS_SESSION_TOKEN",
         _ => element(said, "Message").unwrap_or("see the server's log"),
     };
     remedy.to_owned()

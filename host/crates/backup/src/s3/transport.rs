@@ -31,7 +31,7 @@ use crate::manifest::MAX_MANIFEST_BYTES;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// The prefix of every [`Fault`] message.
-pub(super) const NO_ANSWER: &str = "no answer from ";
+pub(super) const NO_ANSWER: &str = "no response from ";
 
 type Cause = Box<dyn Error + Send + Sync>;
 
@@ -134,11 +134,11 @@ impl Fault {
         let (route, usual) = match proxy {
             Some(proxy) => (
                 format!("{host} through {proxy}"),
-                "check that proxy, or name the host in NO_PROXY",
+                "check that proxy, or add the host to NO_PROXY",
             ),
             None => (
                 host,
-                "check AWS_ENDPOINT_URL, or set HTTPS_PROXY if the way out leads through a proxy",
+                "check AWS_ENDPOINT_URL, or set HTTPS_PROXY if outbound traffic requires a proxy",
             ),
         };
         let cause = chain().last().unwrap_or(error).to_string();
@@ -166,25 +166,25 @@ fn deeper<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'stat
 fn lasting_remedy(error: &(dyn Error + 'static)) -> Option<&'static str> {
     use rustls::{CertificateError, Error as Tls};
     if error.is::<BadProxy>() {
-        return Some("want http://HOST:PORT, or https, socks5 or socks5h as the scheme");
+        return Some("expected http://HOST:PORT, or a URL with the scheme https, socks5 or socks5h");
     }
     if error.is::<LengthLimitError>() {
-        return Some("the file is larger than any of a backup");
+        return Some("the response exceeds the maximum size of a backup file");
     }
     if let Some(TunnelError::ProxyAuthRequired) = error.downcast_ref::<TunnelError>() {
-        return Some("name the proxy as http://USER:PASSWORD@HOST:PORT, with the right login");
+        return Some("specify the proxy as http://USER:PASSWORD@HOST:PORT, with valid credentials");
     }
     match error.downcast_ref::<Tls>()? {
         Tls::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            Some("name a file with its authority in AWS_CA_BUNDLE")
+            Some("set AWS_CA_BUNDLE to a file that contains the server's CA certificate")
         }
         Tls::InvalidCertificate(_) => {
-            Some("check the certificate, the host's name and this machine's clock")
+            Some("check the certificate, the host name and the system clock")
         }
         Tls::PeerIncompatible(_) | Tls::AlertReceived(AlertDescription::ProtocolVersion) => {
             Some("enable TLS 1.2 or 1.3 on the server")
         }
-        Tls::InvalidMessage(_) => Some("if it has no TLS, begin its address with http://"),
+        Tls::InvalidMessage(_) => Some("if the server does not use TLS, begin its address with http://"),
         _ => None,
     }
 }

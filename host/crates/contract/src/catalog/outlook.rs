@@ -30,7 +30,7 @@ pub fn rollback_outlook(old: &Catalog, new: &Catalog, old_converts: bool) -> Rol
         .filter(|table| !new.entries.contains_key(*table))
     {
         outlook.losses.push(format!(
-            "the rows of the dropped table `{table}` do not come back"
+            "the rows of the dropped table `{table}` are not restored"
         ));
     }
     outlook

@@ -8,9 +8,9 @@ use crate::Fault;
 /// A local storage failure. Guests never see it.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    #[error("the files of its tables: {0}")]
+    #[error("cannot access the fsm's table files: {0}")]
     Io(#[from] io::Error),
-    #[error("the files of its tables are damaged: {0}")]
+    #[error("the fsm's table files are damaged: {0}")]
     Damaged(String),
 }
 

@@ -163,7 +163,7 @@ pub(super) fn key_of(place: &[u8]) -> &[u8] {
 }
 
 pub(super) fn miscounted(name: &str) -> StoreError {
-    StoreError::Damaged(format!("the rows of `{name}` do not add up to their sums"))
+    StoreError::Damaged(format!("the rows of `{name}` do not match the table's recorded totals"))
 }
 
 pub(crate) fn check_name(name: &str) -> Result<(), RowsError> {

@@ -270,7 +270,7 @@ fn a_received_file_with_any_byte_wrong_is_refused_and_leaves_nothing() {
     let longer = [&sent[..], b"x"].concat();
     assert!(matches!(receive(G, &longer), SnapshotError::Damaged { .. }));
     let error = receive(GroupId(9), &sent).to_string();
-    assert!(error.contains("a snapshot of g3, not of g9"), "{error}");
+    assert!(error.contains("a snapshot of g3, expected g9"), "{error}");
     assert!(listed(&disk).is_empty());
 }
 

@@ -180,7 +180,7 @@ fn a_removed_group_leaves_a_record_and_may_come_back_only_younger() {
     store.commit(&[applied(1, 3), host(1, 5)]).unwrap();
     assert!(reader.floor(G).is_some());
     let error = store.commit(&[remove(1), host(1, 5)]).unwrap_err();
-    assert!(error.to_string().contains("born at 5"), "{error}");
+    assert!(error.to_string().contains("added at index 5"), "{error}");
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn a_mistake_of_the_caller_writes_nothing_and_stops_the_store() {
         error
             .unwrap_err()
             .to_string()
-            .contains("entry 4 does not join")
+            .contains("entry 4 is not contiguous")
     );
     assert!(store.commit(&[append(1, entries(1, 1..=2, 9))]).is_err());
     drop(store);
@@ -248,7 +248,7 @@ fn a_store_is_that_of_one_node() {
     };
     let error = Store::open(std::sync::Arc::new(disk), options).unwrap_err();
     assert!(
-        error.to_string().contains("belongs to n1, this is n2"),
+        error.to_string().contains("belongs to n1, but this node is n2"),
         "{error}"
     );
 }
@@ -315,7 +315,7 @@ fn an_unknown_group_takes_no_entries() {
     };
     let error = store.commit(&[write(1, kind)]).unwrap_err();
     assert!(
-        error.to_string().contains("g1: it is not hosted here"),
+        error.to_string().contains("g1: the group is not hosted on this node"),
         "{error}"
     );
 }

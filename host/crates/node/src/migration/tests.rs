@@ -280,7 +280,7 @@ fn the_folder_of_another_node_and_one_that_has_lost_data_are_left_as_they_are() 
     let mut old = kept(1);
     let disk = disk_with(&old);
     let refused = run(&disk, 2).unwrap_err().to_string();
-    assert!(refused.contains("it belongs to n1"), "{refused}");
+    assert!(refused.contains("belongs to n1"), "{refused}");
     assert!(files(&disk) == old);
 
     old.remove(Path::new(folder::ANCHOR));

@@ -15,7 +15,7 @@ pub fn memory_file(name: &str, len: u64) -> io::Result<File> {
         .current
         .is_some_and(|it| it < len)
     {
-        let remedy = "the size of files is limited; run `ulimit -f unlimited` first";
+        let remedy = "the process's file size limit is too low; run `ulimit -f unlimited` first";
         return Err(io::Error::other(remedy));
     }
     let file = File::from(memfd_create(name, MemfdFlags::CLOEXEC)?);

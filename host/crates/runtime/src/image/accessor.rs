@@ -96,7 +96,7 @@ impl<'a> Accessor<'a> {
         let (taken,) = take.call(&mut *self.store, (slot + 1,))?;
         ensure!(
             taken.rep() == slot,
-            "the engine numbers handles in another way"
+            "the engine assigned an unexpected handle number"
         );
         self.store.data_mut().handles.free.push(slot);
         Ok(())

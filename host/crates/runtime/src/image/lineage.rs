@@ -191,7 +191,7 @@ impl Drop for Lineage {
         let memories = users.written.iter().enumerate();
         let used = memories.map(|(memory, pages)| number(memory, 0)..number(memory, pages.len()));
         if let Err(error) = self.plot.give_back(used) {
-            tracing::warn!(%error, "the memory of an image cannot be given back");
+            tracing::warn!(%error, "cannot free the pages of a memory image");
         }
     }
 }

@@ -116,10 +116,10 @@ impl Mapping {
 
     /// Zeroes bytes beyond `len`.
     fn clear(&self, bytes: Range<usize>, access: ProtFlags) -> rustix::io::Result<()> {
-        assert!(self.len() <= bytes.start, "invariant: nobody uses them");
+        assert!(self.len() <= bytes.start, "invariant: only bytes beyond the memory's length are cleared");
         let (start, flags) = (self.at(bytes.start), PRIVATE | MapFlags::FIXED);
         if !bytes.is_empty() {
-            assert!(bytes.end <= self.capacity, "invariant: it fits");
+            assert!(bytes.end <= self.capacity, "invariant: the range is within the mapping");
             // SAFETY: these addresses are its own (1), and nobody uses them (2).
             unsafe { mm::mmap_anonymous(start, bytes.len(), access, flags) }?;
         }
@@ -132,7 +132,7 @@ impl Mapping {
 
     fn grow_to(&self, len: usize) -> rustix::io::Result<()> {
         let old = self.len();
-        assert!(old <= len && len <= self.capacity, "invariant: it fits");
+        assert!(old <= len && len <= self.capacity, "invariant: a memory only grows, and only within its mapping");
         if self.clears.load(Ordering::Acquire) {
             self.clear(old..len, READ_WRITE)?;
             self.cleared.store(len, Ordering::Release);

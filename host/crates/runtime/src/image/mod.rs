@@ -97,7 +97,7 @@ impl Plugin {
         );
         let bytes = (outline.pages().sum::<usize>() * PAGE_BYTES) as u64;
         if bytes > spec.limits.memory_bytes {
-            let lines = vec!["the image has more memory than the fsm may have".into()];
+            let lines = vec!["the memory image exceeds the fsm's memory limit".into()];
             let limit = Some(HitLimit::new(&spec.limits, "memory_bytes", Some(bytes)));
             return Err(failed(FailureClass::Memory, Explanation { lines, limit }));
         }
@@ -110,9 +110,9 @@ impl Plugin {
         let pages = lineage.load(outline.pages().collect(), |write| {
             while let Some((number, page)) = pages.next()? {
                 let fewer = left.checked_sub(PAGE_BYTES as u64);
-                left = fewer.ok_or_else(|| unfit("it has the same pages again and again"))?;
+                left = fewer.ok_or_else(|| unfit("the image repeats too many pages"))?;
                 if !write(number, page).map_err(fault)? {
-                    return Err(unfit("it has a page outside its memories"));
+                    return Err(unfit("a page lies outside the image's memories"));
                 }
             }
             Ok(())
@@ -199,7 +199,7 @@ impl Body {
         let growth: Option<Vec<_>> = sizes.map(|(it, has)| it.checked_sub(steps(has))).collect();
         let counts = (outline.memories.len(), outline.globals.len());
         let growth = growth.filter(|_| counts == (self.memories.len(), self.globals as usize));
-        let growth = growth.ok_or_else(|| unfit("it has other memories or globals"))?;
+        let growth = growth.ok_or_else(|| unfit("the memories or globals differ"))?;
         let taken = Accessor::new(store, self.bound).and_then(|mut accessor| {
             let mut growth = (0..).zip(growth);
             growth.try_for_each(|(memory, pages)| accessor.grow(memory, pages))?;
@@ -299,7 +299,7 @@ impl Body {
 impl Frozen {
     pub(crate) fn of(image: &dyn Image) -> Result<&Self, Fault> {
         let frozen = (image as &dyn Any).downcast_ref();
-        frozen.ok_or_else(|| Fault::Host("the image is of no sandbox".into()))
+        frozen.ok_or_else(|| Fault::Host("the memory image was not taken from a WebAssembly instance".into()))
     }
 
     /// Takes the memories that a failed instance left for reuse.
@@ -332,7 +332,7 @@ impl Image for Frozen {
 
 fn lineage(budgets: &Budgets) -> Result<Arc<Lineage>, Fault> {
     let Some(arena) = &budgets.arena else {
-        return Err(Fault::Host("this engine keeps no images".into()));
+        return Err(Fault::Host("this engine does not support memory images".into()));
     };
     let share = budgets.memory.share();
     Ok(Lineage::new(arena.plot().map_err(fault)?, share))
@@ -344,7 +344,7 @@ fn steps(memory: &Memory) -> u32 {
 }
 
 fn fault(error: io::Error) -> Fault {
-    let reason = format!("the pages of an image: {error}");
+    let reason = format!("cannot access the pages of a memory image: {error}");
     match error.kind() {
         io::ErrorKind::OutOfMemory | io::ErrorKind::StorageFull => Fault::NoRoom(reason),
         _ => Fault::Host(reason),

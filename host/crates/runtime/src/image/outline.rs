@@ -33,7 +33,7 @@ impl Outline {
     /// Decodes and fully validates an outline, which may come from an upload.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         let Some((&VERSION, rest)) = bytes.split_first() else {
-            return Err(unfit("its outline has an unknown version"));
+            return Err(unfit("the image metadata has an unknown version"));
         };
         let outline: Self = postcard::from_bytes(rest).map_err(|it| unfit(&it.to_string()))?;
         let is_sound = outline.memories.len() <= MAX_MEMORIES
@@ -42,7 +42,7 @@ impl Outline {
             && outline.handles.used().is_some();
         match is_sound {
             true => Ok(outline),
-            false => Err(unfit("its outline is that of no instance")),
+            false => Err(unfit("the image metadata is invalid")),
         }
     }
 
@@ -55,7 +55,7 @@ impl Outline {
 
 /// Returns the deterministic failure for an image that this plugin cannot have produced.
 pub(super) fn unfit(reason: &str) -> Fault {
-    let line = format!("the image does not fit the plugin: {reason}");
+    let line = format!("the memory image does not match the plugin: {reason}");
     failed(FailureClass::BadResult, line.as_str().into())
 }
 

@@ -49,12 +49,12 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Epoch => "its engine epoch has no images",
-            Self::Tables => "it changes tables or drops segments while it runs",
+            Self::Epoch => "its engine epoch does not support memory images",
+            Self::Tables => "it modifies WebAssembly tables or drops segments at run time",
             Self::Globals => "it keeps references in globals, or has too many globals",
             Self::Nested => "it is made of several components",
-            Self::Resources => "it defines resources, or uses those of the host in an unusual way",
-            Self::Names => "it uses names that the host needs for images",
+            Self::Resources => "it defines resources, or uses host resources in an unsupported way",
+            Self::Names => "it uses names that the host reserves for memory images",
         })
     }
 }

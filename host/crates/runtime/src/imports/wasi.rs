@@ -299,7 +299,7 @@ fn randoms(linker: &mut Linker<Data>) -> Result<()> {
         instance.func_wrap(bytes, |mut store: Context<'_>, (len,): (u64,)| {
             if len > MAX_RANDOM {
                 charge(&mut store, 0)?;
-                return Err(GuestError::trap(format!("{len} random bytes at once")).into());
+                return Err(GuestError::trap(format!("too many random bytes requested in one call: {len}")).into());
             }
             Ok((random(&mut store, len as u32)?,))
         })?;

@@ -61,7 +61,7 @@ fn an_engine_runs_each_of_its_epochs_by_its_own_rules_and_says_which_it_does_not
         let unknown = engine().knows(&spec(5)).unwrap_err().to_string();
         assert_eq!(
             unknown,
-            "engine epoch 5 is not known to this binary, which runs 1, 2, 3, 4: upgrade the node"
+            "engine epoch 5 is not supported by this binary, which runs 1, 2, 3, 4: upgrade the node"
         );
     });
 }

@@ -107,7 +107,7 @@ fn describe_that_traps_or_gives_no_label_is_named() {
         "{refused}"
     );
     let refused = refusal(&component(&MACHINE.replace("\"fixture", "\"\\fffixtur")));
-    assert!(refused.contains("describe gave a name"), "{refused}");
+    assert!(refused.contains("returned an invalid name"), "{refused}");
 }
 
 #[test]
@@ -161,14 +161,14 @@ fn caps_name_what_was_counted() {
             body_bytes: 50,
             ..all
         })
-        .contains("bytes of a function, at most 50")
+        .contains("bytes in a function, at most 50")
     );
     assert!(
         caps(Caps {
             frame_bytes: 130,
             ..all
         })
-        .contains("bytes of a frame, at most 130")
+        .contains("bytes in a stack frame, at most 130")
     );
 }
 

@@ -61,7 +61,7 @@ pub(crate) async fn send(
         status => return read_reply(shared, status, &mut asking.recv).await,
     };
     if offset > source.length() {
-        return Err(lost(format!("asked to go on from {offset}, past the end")));
+        return Err(lost(format!("the requested resume offset {offset} is past the end of the data")));
     }
     let check_time = Duration::from_secs(source.length() / LEAST_CHECK_RATE);
     let sending = Sending::new(shared, to, &mut asking.send);

@@ -57,7 +57,8 @@ impl Head {
         })
         .ok_or_else(|| {
             lost(format!(
-                "chunk of coding {coding} with {length} bytes in {coded}, {remaining} are missing"
+                "invalid chunk header: encoding {coding}, length {length}, encoded length {coded}, with \
+                 {remaining} bytes left in the transfer"
             ))
         })
     }

@@ -64,7 +64,7 @@ impl<'a> Sending<'a> {
             let began = Instant::now();
             let most = self.shared.throttle.chunk();
             let wanted = usize::try_from(total - bytes).map_or(most, |rest| rest.min(most));
-            let (from, seek) = source.take().expect("put back by every turn");
+            let (from, seek) = source.take().expect("invariant: each iteration puts the source back");
             let read = read_chunk(from, seek.then_some(offset), wanted).await;
             let (back, data) = match read {
                 Ok(read) => read,

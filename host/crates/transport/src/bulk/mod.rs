@@ -87,7 +87,7 @@ pub enum BulkError {
     #[error("no progress within {0:?}")]
     Stalled(Duration),
     /// The data ended early.
-    #[error("{received} of {expected} bytes arrived")]
+    #[error("incomplete transfer: {received} of {expected} bytes arrived")]
     Truncated { received: u64, expected: u64 },
     /// The connection was lost, or the peer violated the protocol.
     #[error("lost: {reason}")]

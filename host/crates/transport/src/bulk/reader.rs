@@ -105,7 +105,7 @@ impl BulkReader {
                 in_time(self.stall, stream.write_all(&offset.to_le_bytes())).await?;
                 let _ = stream.finish();
             }
-            Start::Done => return Err(lost("the transfer has begun")),
+            Start::Done => return Err(lost("cannot set the resume offset after the transfer has begun")),
         }
         self.received = offset;
         Ok(())

@@ -73,7 +73,7 @@ async fn serve(
             Ok(source) => grant(shared, from, send, recv, source).await,
             Err(reason) => refuse(shared, send, reason).await,
         },
-        other => Err(lost(format!("unknown kind {other}"))),
+        other => Err(lost(format!("unknown transfer kind {other}"))),
     }
 }
 
@@ -94,12 +94,12 @@ async fn grant(
     in_time(limit, send.write_all(&length.to_le_bytes())).await?;
     let offset = read_number(shared.limits.bulk_reply_timeout, &mut recv).await?;
     if offset > length {
-        return Err(lost(format!("asked to go on from {offset}, past the end")));
+        return Err(lost(format!("the requested resume offset {offset} is past the end of the data")));
     }
     let sending = Sending::new(shared, from, send);
     match sending.run(source, offset, &mut |_| {}).await {
         Ok(()) => Ok(()),
-        Err(SendError::Stopped) => Err(lost("the asking side wants no more")),
+        Err(SendError::Stopped) => Err(lost("the peer cancelled the transfer")),
         Err(SendError::Failed(error)) => Err(error),
     }
 }

@@ -34,7 +34,7 @@ impl Throttle {
         } else {
             rate.max(MIN_BULK_RATE)
         };
-        *self.paid_at.lock().expect("no panic under the lock") = None;
+        *self.paid_at.lock().expect("the mutex is not poisoned") = None;
         self.rate.send_replace(rate);
     }
 
@@ -73,7 +73,7 @@ impl Throttle {
             return None;
         }
         let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
-        let mut paid_at = self.paid_at.lock().expect("no panic under the lock");
+        let mut paid_at = self.paid_at.lock().expect("the mutex is not poisoned");
         let begin = paid_at.map_or(now, |at| at.max(now));
         *paid_at = Some(begin + cost);
         (begin > now).then_some(begin)

@@ -77,7 +77,7 @@ pub enum CodecError {
     #[error("{field} has unknown tag {found}")]
     Tag { field: &'static str, found: u8 },
     /// More elements are announced than the remaining bytes can hold.
-    #[error("{field} announces {count} elements with {remaining} bytes left")]
+    #[error("{field} declares {count} elements, but only {remaining} bytes are left")]
     Count {
         field: &'static str,
         count: u64,
@@ -90,10 +90,10 @@ pub enum CodecError {
     #[error("{bytes} bytes follow the last envelope")]
     Trailing { bytes: usize },
     /// A field that should have been omitted, because it follows from the previous envelope.
-    #[error("{field} is as before and should have been left out")]
+    #[error("{field} must be omitted when implied by the previous envelope")]
     Redundant { field: &'static str },
     /// A compressed batch that claims more bytes than it can hold or a frame may have.
-    #[error("compressed batch claims {claimed} bytes, {possible} are possible")]
+    #[error("compressed batch claims {claimed} bytes, but at most {possible} are possible")]
     Uncompressed {
         claimed: u64,
         /// The largest length that is both possible for the block and allowed.

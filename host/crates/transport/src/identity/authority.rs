@@ -66,7 +66,7 @@ impl Authority {
         if name.subject != Subject::Authority {
             return Err(IdentityError::Kind {
                 found: name,
-                expected: "an authority",
+                expected: "a certificate authority",
             });
         }
         let credentials = Credentials::from_pem(cert_pem, key_pem)?;
@@ -207,7 +207,7 @@ impl Authority {
             });
         }
         if !is_signed_by(certificate, &self.cert_pem)? {
-            return Err(cannot_issue(&name, &"another authority has signed it"));
+            return Err(cannot_issue(&name, &"the existing certificate was signed by another authority"));
         }
         let old = Validity::of(certificate)?;
         let reached = CertificateParams::new(hosts_of(&parsed)?);
@@ -330,7 +330,7 @@ pub(crate) fn trusted(
         Subject::Authority => Ok((name.cluster, certificate)),
         _ => Err(IdentityError::Kind {
             found: name,
-            expected: "an authority",
+            expected: "a certificate authority",
         }),
     }
 }

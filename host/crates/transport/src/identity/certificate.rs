@@ -140,7 +140,7 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
     match X509Certificate::from_der(certificate.as_ref()) {
         Ok(([], parsed)) => Ok(parsed),
         Ok((rest, _)) => Err(IdentityError::Certificate {
-            reason: format!("{} bytes follow it", rest.len()),
+            reason: format!("{} unexpected trailing bytes", rest.len()),
         }),
         Err(error) => Err(malformed(&error)),
     }

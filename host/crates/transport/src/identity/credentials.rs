@@ -75,6 +75,6 @@ pub(super) fn key_from_pem(pem: &str) -> Result<KeyPair, IdentityError> {
     // Discard the parser's error, which may quote part of the private key.
     KeyPair::from_pem(pem).map_err(|_| IdentityError::Pem {
         what: "private key",
-        reason: "no PKCS#8 key of a known algorithm".to_owned(),
+        reason: "expected a PKCS#8 key with a supported algorithm".to_owned(),
     })
 }

@@ -30,12 +30,12 @@ pub(crate) use certificate::{name_of, pin_of};
 pub enum IdentityError {
     /// A cluster or client name has invalid characters or an invalid length.
     #[error(
-        "{value:?} is not a name: 1 to {} of a-z A-Z 0-9 . _ -",
+        "{value:?} is not a valid name: expected 1 to {} characters from a-z A-Z 0-9 . _ -",
         name::MAX_LABEL_BYTES
     )]
     Label { value: String },
     /// A URI that does not name a subject.
-    #[error("{uri:?} does not name a node, a client or an authority")]
+    #[error("{uri:?} does not identify a node, a client or a certificate authority")]
     Uri { uri: String },
     /// Not PEM, or not the expected section.
     #[error("{what} is not valid PEM: {reason}")]
@@ -47,10 +47,10 @@ pub enum IdentityError {
     #[error("certificate cannot be parsed: {reason}")]
     Certificate { reason: String },
     /// A certificate with no coracle name, or more than one.
-    #[error("certificate has {found} coracle names, expected 1")]
+    #[error("certificate has {found} coracle:// URIs, expected 1")]
     Names { found: usize },
     /// The certificate is for the wrong kind of subject.
-    #[error("certificate names {found}, expected {expected}")]
+    #[error("certificate was issued to {found}, expected {expected}")]
     Kind { found: Name, expected: &'static str },
     /// The private key is not that of the certificate.
     #[error("private key does not belong to the certificate of {name}")]

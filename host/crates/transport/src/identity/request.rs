@@ -66,7 +66,7 @@ impl fmt::Debug for CertificateRequest {
 pub(super) fn public_key_of(csr: &[u8]) -> Result<PublicKey, IdentityError> {
     if csr.len() > MAX_REQUEST_BYTES {
         return Err(refused(format!(
-            "it has {} bytes, the limit is {MAX_REQUEST_BYTES}",
+            "the request has {} bytes, the limit is {MAX_REQUEST_BYTES}",
             csr.len()
         )));
     }

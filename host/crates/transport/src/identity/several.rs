@@ -43,7 +43,7 @@ pub fn authorities(pem: &str) -> Result<Vec<String>, IdentityError> {
         return Err(IdentityError::Pem {
             what: "certificate",
             reason: format!(
-                "it has {} parts, expected 1 to {MAX_AUTHORITIES}",
+                "found {} PEM sections, expected 1 to {MAX_AUTHORITIES}",
                 parts.len()
             ),
         });

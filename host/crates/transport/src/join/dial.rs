@@ -97,7 +97,7 @@ async fn connect_and_ask(
         addr,
         reason: reason.to_owned(),
     };
-    let secret = exporter(&connection).ok_or_else(|| lost("no secret could be derived"))?;
+    let secret = exporter(&connection).ok_or_else(|| lost("cannot derive a secret from the TLS session"))?;
     let request = request(secret);
     if request.len() > MAX_JOIN_BYTES {
         let bytes = request.len();

@@ -32,16 +32,17 @@ pub enum JoinError {
     #[error("no answer from {addr}: {reason}")]
     Unreachable { addr: SocketAddr, reason: String },
     /// The server belongs to another cluster. The request was not sent.
-    #[error("{addr} is not of the cluster that made the ticket: its authority has another key")]
+    #[error("{addr} does not belong to the cluster that issued the ticket: its certificate authority has another \
+         key")]
     WrongAuthority { addr: SocketAddr },
     /// The authority matches, but the server has no valid node certificate. The request was not sent.
-    #[error("{addr} does not show a valid certificate of its cluster: {reason}")]
+    #[error("{addr} did not present a valid certificate for its cluster: {reason}")]
     Untrusted { addr: SocketAddr, reason: String },
     /// The server is handling too many joins. The request was not handled and may be retried.
-    #[error("{addr} is busy with others that join; try again in a moment")]
+    #[error("{addr} is busy with other join requests; try again in a moment")]
     Busy { addr: SocketAddr },
     /// The server does not accept joins. The request was not handled, so try another node.
-    #[error("{addr} takes in no new nodes; try another address")]
+    #[error("{addr} does not accept join requests; try another address")]
     NotHere { addr: SocketAddr },
     /// The server runs release 461fb13. The request was not sent.
     #[error("the node at {addr} runs version 0.1.0 (461fb13); {}", crate::STOP_ALL)]

@@ -43,7 +43,7 @@ impl PinnedVerifier {
     /// Returns the reason that the certificate was rejected, if it was.
     pub(super) fn judgement(&self) -> Option<Judgement> {
         let judgement = self.judgement.lock();
-        judgement.expect("no panic under the lock").clone()
+        judgement.expect("the mutex is not poisoned").clone()
     }
 
     pub(super) fn settings(self: Arc<Self>) -> Result<QuicClientConfig, TransportError> {
@@ -73,7 +73,7 @@ impl PinnedVerifier {
         let invalid = |reason: &dyn std::fmt::Display| Judgement::Invalid(reason.to_string());
         let name = identity::name_of(authority).map_err(|error| invalid(&error))?;
         if name.subject != Subject::Authority {
-            return Err(invalid(&format!("{name} is no authority")));
+            return Err(invalid(&format!("{name} is not a certificate authority")));
         }
         let mut roots = RootCertStore::empty();
         let added = roots.add(authority.clone().into_owned());
@@ -98,7 +98,7 @@ impl ListenerCheck for Arc<PinnedVerifier> {
     ) -> Result<(), Error> {
         self.judge(end_entity, intermediates, now)
             .map_err(|judgement| {
-                let mut kept = self.judgement.lock().expect("no panic under the lock");
+                let mut kept = self.judgement.lock().expect("the mutex is not poisoned");
                 *kept = Some(judgement);
                 CertificateError::UnknownIssuer.into()
             })

@@ -35,7 +35,7 @@ impl Joins {
 
     /// Takes a token from the bucket, and returns whether one was available.
     fn admit(&self, now: Instant) -> bool {
-        let mut full_at = self.full_at.lock().expect("no panic under the lock");
+        let mut full_at = self.full_at.lock().expect("the mutex is not poisoned");
         let next = full_at.map_or(now, |at| at.max(now)) + JOIN_INTERVAL;
         let room = next - now <= JOIN_INTERVAL * JOIN_BURST;
         if room {
@@ -54,17 +54,17 @@ enum ServeError {
     Connection(#[from] quinn::ConnectionError),
     #[error("reply: {0}")]
     Write(#[from] quinn::WriteError),
-    #[error("no request within {JOIN_READ_TIMEOUT:?}")]
+    #[error("timed out after {JOIN_READ_TIMEOUT:?} waiting for the join request")]
     Slow,
-    #[error("not answered within {JOIN_ANSWER_TIMEOUT:?}")]
+    #[error("timed out after {JOIN_ANSWER_TIMEOUT:?} handling the join request")]
     Unanswered,
     #[error("reply of {0} bytes is above the limit of {MAX_JOIN_BYTES}")]
     ReplyTooLarge(usize),
-    #[error("no secret could be derived from the connection")]
+    #[error("cannot derive a secret from the TLS session")]
     Exporter,
-    #[error("too many")]
+    #[error("too many join requests")]
     Busy,
-    #[error("nobody can join here")]
+    #[error("this node does not accept join requests")]
     NotHere,
 }
 

@@ -145,7 +145,7 @@ fn failures_say_what_they_are() {
     let failure = PeerFailure::NotMember(Refusal::Unknown);
     assert_eq!(
         failure.to_string(),
-        "the peer says that this node is not a member of this cluster"
+        "the peer reports that this node is not a member of this cluster"
     );
     assert_eq!(failure.kind().as_str(), "not_member");
 }

@@ -135,7 +135,7 @@ impl Store {
     /// Verifies each backup that is listed, and answers their ids.
     pub(super) fn whole(&self, cluster: &Cluster, place: &str) -> Vec<Value> {
         let listed = match self.run(cluster, &format!("backup list {place}")) {
-            Err(error) if error.contains("holds no backups") => return Vec::new(),
+            Err(error) if error.contains("contains no backups") => return Vec::new(),
             listed => listed.unwrap(),
         };
         let verify = |backup: &Value| {

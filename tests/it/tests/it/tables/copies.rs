@@ -39,7 +39,7 @@ fn a_saved_snapshot_brings_its_rows_back_here_and_in_another_cluster() {
 
 #[test]
 fn a_nodes_own_file_is_refused_by_the_command_line_and_by_the_node() {
-    const REMEDY: &str = "`coracle snapshot save` gives a whole one";
+    const REMEDY: &str = "`coracle snapshot save` to get a self-contained snapshot";
     let cluster = filled(1, "");
     let index = checkpoint(&cluster);
     let name = format!(

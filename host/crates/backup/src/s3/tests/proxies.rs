@@ -65,7 +65,7 @@ async fn a_mistake_names_the_variable_and_never_the_password() {
     for (to, by, remedy) in [
         ("http", "http", "USER:PASSWORD"),
         ("https", "http", "USER:PASSWORD"),
-        ("https", "ftp", "names no proxy"),
+        ("https", "ftp", "is not a valid proxy URL"),
     ] {
         let url = format!("{by}://me:mistyped@{}", proxy.address);
         let more = [("AWS_PROXY_URL", &*url), ("AWS_CA_BUNDLE", file)];

@@ -76,8 +76,8 @@ async fn an_answer_that_hides_files_is_no_listing() {
     let cut = page("<IsTruncated>true</IsTruncated>", &["backups/1.backup"]);
     let cases = [
         (cut, "ListObjectsV2"),
-        (answer(200, "", "<html>Log in</html>"), "no whole listing"),
-        (answer(200, "", "<ListAllMyBucketsResult/>"), "no whole"),
+        (answer(200, "", "<html>Log in</html>"), "not a complete bucket listing"),
+        (answer(200, "", "<ListAllMyBucketsResult/>"), "not a complete"),
     ];
     let refusals = cases.map(async |(bad, words): (String, &'static str)| {
         let server = Server::start(move |_, _| Some(bad.clone()));
