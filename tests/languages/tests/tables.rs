@@ -176,7 +176,7 @@ fn ten_times_the_rows_reach_their_limit() {
         let words = [
             "ok       answers",
             "FAILED   ten times the state",
-            "no room for this row",
+            "writing this row would exceed",
         ];
         fails(&project, &["test", "--limit", "store_bytes=200000"], &words);
     }
