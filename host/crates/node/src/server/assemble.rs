@@ -135,7 +135,7 @@ pub(super) fn assemble(
     let (strangers, met) = mpsc::channel(MAX_STRANGERS);
     let groups = recovered.groups.iter();
     let dispatch = Dispatch {
-        inherited: groups.map(|(id, it)| (*id, it.initial.last)).collect(),
+        inherited: groups.map(|(id, recovered)| (*id, recovered.initial.last)).collect(),
         reports: Reports::to(
             (&parts.inbox, &parts.alarm),
             &parts.known,

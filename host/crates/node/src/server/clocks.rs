@@ -105,17 +105,17 @@ impl Clocks {
         // Ask consensus, because the worker's membership is stale while it replays the log.
         let system = self.inbox.system_status().await??;
         let voters = system.raft.configuration.voters.iter();
-        let voters: BTreeSet<NodeId> = voters.map(|it| it.node).collect();
+        let voters: BTreeSet<NodeId> = voters.map(|voter| voter.node).collect();
         let those = |is: fn(Option<bool>) -> bool| {
             let voters = voters.iter().copied();
-            voters.filter(|it| is(self.compares(*it))).collect()
+            voters.filter(|voter| is(self.compares(*voter))).collect()
         };
         let directory = self.known.worker(GroupId::SYSTEM);
         Some(ClockPeers {
             connected: those(|compares| compares.is_some()),
             older: those(|compares| compares == Some(false)),
             has_leader: system.raft.leader.is_some(),
-            logged: directory.map_or(0, |it| it.totals.time),
+            logged: directory.map_or(0, |status| status.totals.time),
             voters,
         })
     }
@@ -146,7 +146,7 @@ impl Clocks {
 
     fn say_ahead(&self, said: &mut Said) {
         let ahead = self.ahead_of(self.known.time.now());
-        let most = ahead.iter().map(|it| it.ahead_ms / 1000).max();
+        let most = ahead.iter().map(|group| group.ahead_ms / 1000).max();
         self.metrics.clock.log_ahead.set(most.unwrap_or(0) as f64);
         if let Some(seconds) = most.filter(|_| !said.is_log_ahead) {
             let groups = ahead.len();

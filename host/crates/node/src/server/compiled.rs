@@ -39,7 +39,7 @@ pub fn author_options() -> EngineOptions {
 /// Returns the cache-related options of a node's engine.
 pub(super) fn node_options(config: &Config) -> anyhow::Result<EngineOptions> {
     let authors = config.for_author.then(author_options);
-    match authors.filter(|it| it.cache.is_some()) {
+    match authors.filter(|options| options.cache.is_some()) {
         Some(authors) => Ok(authors),
         None => node_cache(config).map(options),
     }
@@ -57,7 +57,7 @@ fn options((folder, node_secret): (PathBuf, [u8; 32])) -> EngineOptions {
 fn author_cache() -> anyhow::Result<(PathBuf, [u8; 32])> {
     let variable = |name| {
         std::env::var_os(name)
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
             .map(text::path)
     };
     let cache = variable(CACHE_VARIABLE)
@@ -65,9 +65,9 @@ fn author_cache() -> anyhow::Result<(PathBuf, [u8; 32])> {
         .or_else(|| Some(variable("HOME")?.join(".cache/coracle")));
     let folder = std::path::absolute(cache.context("HOME is not set")?)?.join(COMPILED);
     // Under sudo, root would leave folders in the user's home that the user cannot write.
-    let nearest = folder.ancestors().find_map(|it| fs::metadata(it).ok());
+    let nearest = folder.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok());
     anyhow::ensure!(
-        nearest.is_some_and(|it| is_own(&it) || it.uid() == 0),
+        nearest.is_some_and(|metadata| is_own(&metadata) || metadata.uid() == 0),
         "{} is owned by another user",
         folder.display()
     );

@@ -164,7 +164,7 @@ impl Configurator {
         let changed = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let config = this.settings.change(&wanted);
-            config.map(|it| this.put_in_force(&it, wanted.into_keys()))
+            config.map(|config| this.put_in_force(&config, wanted.into_keys()))
         });
         changed
             .await

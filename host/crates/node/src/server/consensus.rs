@@ -171,7 +171,7 @@ impl Inbox {
         deadline: tokio::time::Instant,
         ask: impl FnOnce(WaiterId) -> bool,
     ) -> Result<Answer, Failure> {
-        let Some(waiter) = self.waiters.enter().ok().filter(|it| ask(it.id)) else {
+        let Some(waiter) = self.waiters.enter().ok().filter(|waiter| ask(waiter.id)) else {
             return Err(Why::Busy.into());
         };
         match tokio::time::timeout_at(deadline, waiter.wait()).await {
@@ -278,13 +278,13 @@ fn brings_commands(envelope: &Envelope) -> bool {
         return false;
     };
     let bodies = || {
-        let payloads = entries.iter().map(|it| payload::decode(&it.payload));
-        payloads.flatten().map(|it| it.body)
+        let payloads = entries.iter().map(|entry| payload::decode(&entry.payload));
+        payloads.flatten().map(|payload| payload.body)
     };
     // Commands that were in flight when the disks filled up must not block the entries that free space.
     envelope.group != GroupId::SYSTEM
-        && bodies().any(|it| matches!(it, Body::Commands(_)))
-        && !bodies().any(|it| matches!(it, Body::Checkpoint | Body::Retire))
+        && bodies().any(|body| matches!(body, Body::Commands(_)))
+        && !bodies().any(|body| matches!(body, Body::Checkpoint | Body::Retire))
 }
 
 impl fmt::Debug for Inbox {

@@ -119,12 +119,12 @@ impl Couriers {
         let mut tasks = self.tasks();
         let is_linked = || self.known.directory().is_linked(group) || self.fsms.has_links(group);
         let term = self.known.led_term(group).filter(|_| is_linked());
-        if let Some(task) = tasks.get(&group).filter(|it| Some(it.term) == term) {
+        if let Some(task) = tasks.get(&group).filter(|task| Some(task.term) == term) {
             return task.wake();
         }
         tasks.remove(&group);
         let started = term.and_then(|term| CourierTask::start(self, group, term));
-        tasks.extend(started.map(|it| (group, it)));
+        tasks.extend(started.map(|task| (group, task)));
     }
 
     /// Returns the linked fsms that this node leads, including sleeping ones.
@@ -201,7 +201,7 @@ impl Couriers {
         entry: LinkEntry,
         deadline: Instant,
     ) -> Result<Index, Failure> {
-        let here = |it| self.carrier.propose_here(it, deadline);
+        let here = |request| self.carrier.propose_here(request, deadline);
         let request = request::ProposeLink { group, entry };
         Ok(self
             .router
@@ -222,7 +222,7 @@ impl Couriers {
             return Ok(Pause(None));
         }
         let mut id = [0; 8];
-        fill_random(&mut id).map_err(|it| Failure::not_applied(Code::Internal, it.to_string()))?;
+        fill_random(&mut id).map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
         let request = request::PauseCourier {
             group,
             id: u64::from_le_bytes(id),
@@ -239,7 +239,7 @@ impl Couriers {
         request: request::PauseCourier,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let here = |it| self.pause_here(it, deadline);
+        let here = |request| self.pause_here(request, deadline);
         self.router.at_leader(request, deadline, here).await
     }
 
@@ -254,7 +254,7 @@ impl Couriers {
         self.reconcile(group);
         let length = Duration::from_millis(for_ms.into()).min(MAX_PAUSE);
         let deadline = deadline.min(Instant::now() + length);
-        let quiet = self.tasks().get(&group).map(|it| it.pause(id, length));
+        let quiet = self.tasks().get(&group).map(|task| task.pause(id, length));
         let Some(quiet) = quiet.transpose()?.filter(|_| !length.is_zero()) else {
             return Ok(());
         };

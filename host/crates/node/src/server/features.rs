@@ -109,7 +109,7 @@ impl Features {
             .without(lost)
             .first_use(feature);
         // Use `Conflict`, because retrying does not help and every client knows this code.
-        let command = command.map_err(|it| Failure::not_applied(Code::Conflict, it.to_string()))?;
+        let command = command.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
         self.router.prepare(command, deadline).await?;
         info!(%feature, "a feature is in use: nodes can no longer be downgraded to a release without it");
         Ok(())
@@ -155,7 +155,7 @@ impl Features {
 
     /// Enables a feature that an operator has named.
     pub(crate) async fn use_on_demand(&self, name: &str, deadline: Instant) -> Result<(), Failure> {
-        let Some(feature) = ON_DEMAND.into_iter().find(|it| it.name() == name) else {
+        let Some(feature) = ON_DEMAND.into_iter().find(|feature| feature.name() == name) else {
             let names = ON_DEMAND.map(Feature::name).join(", ");
             let words =
                 format!("{name:.80?} is not a feature that can be enabled manually: expected {names}");
@@ -200,7 +200,7 @@ impl Features {
     pub(crate) fn is_known_to_lack(&self, feature: Feature) -> bool {
         let nodes = self.known.all_nodes().into_iter();
         let mut said = nodes.filter_map(|node| self.peers.introduction(node));
-        said.any(|it| !it.features.contains(feature.name()))
+        said.any(|peer| !peer.features.contains(feature.name()))
     }
 
     /// Returns true if the feature is in use or guaranteed, or if all nodes have reported their features.
@@ -218,7 +218,7 @@ impl Features {
         let directory = self.known.directory();
         let census = self.census(&directory, &[]);
         let nodes = census.nodes().map(|node| {
-            NodeRelease::new(node.0, self.peers.introduction(node).map(|it| it.release))
+            NodeRelease::new(node.0, self.peers.introduction(node).map(|peer| peer.release))
         });
         let names: BTreeSet<String> = &census.features() | &directory.features;
         let features = names.into_iter().map(|name| {
@@ -236,16 +236,16 @@ impl Features {
 
     fn census(&self, directory: &DirectoryState, silent: &[NodeId]) -> FeatureSupport {
         let system = self.known.worker(GroupId::SYSTEM);
-        let system = system.iter().flat_map(|it| it.configuration.members());
+        let system = system.iter().flat_map(|status| status.configuration.members());
         let named = |node| {
             let introduction = self.peers.introduction(node);
             introduction
                 .filter(|_| !silent.contains(&node))
-                .map(|it| it.features)
+                .map(|peer| peer.features)
         };
         FeatureSupport::take(
             directory,
-            system.map(|it| it.node).chain([self.node]),
+            system.map(|member| member.node).chain([self.node]),
             named,
         )
     }

@@ -23,7 +23,7 @@ impl FirstStart {
     pub(super) fn find(config: &Config) -> Self {
         let data = config.data_dir.as_path();
         let folders = [config.path.parent(), data.parent(), Some(data)];
-        let files = folders.into_iter().flatten().map(|it| it.join(FIRST_START));
+        let files = folders.into_iter().flatten().map(|directory| directory.join(FIRST_START));
         Self(files.filter(|file| file.exists()).collect())
     }
 
@@ -57,7 +57,7 @@ impl FirstStart {
 
 fn remove(file: &Path) -> io::Result<()> {
     fs::remove_file(file)?;
-    let folder = file.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = file.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 

@@ -138,8 +138,8 @@ impl Fsms {
 
     /// Returns the recent timer traps of the local replica.
     pub(super) fn traps(&self, group: GroupId) -> Vec<Trap> {
-        let published = self.hosted().get(&group).map(|it| it.published.clone());
-        published.map_or_else(Vec::new, |it| it.traps())
+        let published = self.hosted().get(&group).map(|hosted| hosted.published.clone());
+        published.map_or_else(Vec::new, |published| published.traps())
     }
 
     /// Stops running a group's fsm.
@@ -213,7 +213,7 @@ impl Fsms {
         let hosted = self.hosted();
         hosted
             .get(&group)
-            .is_some_and(|it| it.published.has_links())
+            .is_some_and(|hosted| hosted.published.has_links())
     }
 
     /// Returns the reason that a group's fsm cannot be exported, if this node has found one.
@@ -258,7 +258,7 @@ impl Fsms {
             true => self.readers.len(),
             false => 1,
         };
-        let waits = hosted.lanes.iter().take(most).map(|it| it.wait().max(MUCH));
+        let waits = hosted.lanes.iter().take(most).map(|lane| lane.wait().max(MUCH));
         let lane = match waits.zip(0..).min() {
             Some((wait, lane)) if wait == MUCH || hosted.lanes.len() >= most => lane,
             _ => {

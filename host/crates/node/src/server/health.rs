@@ -159,7 +159,7 @@ impl Notable {
     /// Returns the notable fsms by name.
     fn fsms(&self) -> BTreeMap<&str, &Fsm> {
         let groups = self.groups.iter();
-        groups.filter_map(|it| self.directory.fsm_of(*it)).collect()
+        groups.filter_map(|group| self.directory.fsm_of(*group)).collect()
     }
 }
 
@@ -233,7 +233,7 @@ impl Monitor {
             // Requests go to the other replicas of an fsm that moves.
             if fsm
                 .replica_set()
-                .is_some_and(|it| !it.nodes.contains(&self.node))
+                .is_some_and(|set| !set.nodes.contains(&self.node))
                 || fsm.coming().contains(&self.node)
             {
                 continue;
@@ -261,7 +261,7 @@ impl Monitor {
         let mut agenda = self.agenda.lock().unwrap_or_else(PoisonError::into_inner);
         agenda.groups.extend(self.known.lag.take_doubted());
         let directory = agenda.update(&self.known);
-        agenda.groups.retain(|it| self.is_notable(&directory, *it));
+        agenda.groups.retain(|group| self.is_notable(&directory, *group));
         Notable {
             directory,
             groups: agenda.groups.clone(),
@@ -306,7 +306,7 @@ impl Monitor {
                 .set(Unfit::Stall, is_stalled.then(|| words.into()));
             self.known.lag.set_stalled(is_stalled);
             let system = self.known.worker(GroupId::SYSTEM);
-            let lags = system.and_then(|it| self.known.lag.lags(&it, Instant::now()));
+            let lags = system.and_then(|status| self.known.lag.lags(&status, Instant::now()));
             self.known.set_behind(lags.is_some());
         }
     }
@@ -327,7 +327,7 @@ impl Monitor {
                 let wanted = notable.directory.wanted(fsm);
                 let nodes = wanted.voters.iter().chain(&wanted.learners);
                 let mut reports = nodes.filter_map(|node| survey.get(node));
-                reports.any(|it| !it.troubles.contains_key(&fsm.group.0))
+                reports.any(|report| !report.troubles.contains_key(&fsm.group.0))
             };
             let found = stuck
                 .iter()
@@ -417,24 +417,24 @@ impl Monitor {
     /// that woke them.
     fn leads_with_dormant_timers(&self, group: GroupId) -> bool {
         let status = self.known.worker(group);
-        let tables = status.as_ref().and_then(|it| it.tables.as_ref());
-        tables.is_some_and(|it| it.timers.dormant > 0)
+        let tables = status.as_ref().and_then(|status| status.tables.as_ref());
+        tables.is_some_and(|tables| tables.timers.dormant > 0)
             && self.known.leader(group) == Some(self.node)
     }
 
     fn report(&self) -> Report {
         // Run these checks first, so that a node that reports having caught up also lists its lagging replicas.
-        let failing: Vec<Check> = self.own_checks().into_iter().filter(|it| !it.ok).collect();
+        let failing: Vec<Check> = self.own_checks().into_iter().filter(|check| !check.ok).collect();
         let notable = self.notable();
         let fsms = notable.fsms().into_values();
         let here = fsms.filter(|fsm| self.known.counts_here(&notable.directory, fsm));
         let groups: Vec<_> = here.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
         let those = |is: &dyn Fn(GroupId) -> bool| {
-            groups.iter().filter(|it| is(**it)).map(|it| it.0).collect()
+            groups.iter().filter(|group| is(**group)).map(|group| group.0).collect()
         };
         let troubles = groups
             .iter()
-            .filter_map(|it| Some((it.0, self.trouble(*it)?)));
+            .filter_map(|group| Some((group.0, self.trouble(*group)?)));
         // A backlog ages without any change notification, so the agenda would miss it.
         let (mut work, mut linked) = (self.work_report(&notable), Vec::new());
         for group in self.couriers.led() {
@@ -466,7 +466,7 @@ impl Monitor {
             unfilled: those(&|group| {
                 let status = self.known.worker(group);
                 self.known.leader(group) == Some(self.node)
-                    && status.is_some_and(|it| self.known.awaits_restore(&it))
+                    && status.is_some_and(|status| self.known.awaits_restore(&status))
             }),
             dormant: those(&|group| self.leads_with_dormant_timers(group)),
             at_limits: AtLimits::among(notable.fsms(), &self.known, &self.fsms),
@@ -481,7 +481,7 @@ impl Monitor {
                 _ => self
                     .clocks
                     .clock_info()
-                    .and_then(|it| it.ahead.first().map(|_| TimeTrouble::Ahead)),
+                    .and_then(|clock| clock.ahead.first().map(|_| TimeTrouble::Ahead)),
             },
         }
     }

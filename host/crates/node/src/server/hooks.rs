@@ -90,7 +90,7 @@ impl Hooks {
         latest: impl FnOnce() -> Arc<DirectoryState>,
     ) -> Attempt {
         let found = directory.link(sender, link);
-        let Some((tenant, Some(hook))) = found.map(|it| (&it.tenant, &it.hook)) else {
+        let Some((tenant, Some(hook))) = found.map(|link| (&link.tenant, &link.hook)) else {
             return Attempt::NotSent(format!("link {link} leads to no hook"));
         };
         let is_current = move || {

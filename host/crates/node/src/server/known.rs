@@ -223,7 +223,7 @@ impl Known {
     /// The term of a group, if the replica here leads in it.
     pub(super) fn led_term(&self, group: GroupId) -> Option<u64> {
         let leaders = self.leaders();
-        leaders.get(&group).filter(|it| it.leads).map(|it| it.term)
+        leaders.get(&group).filter(|change| change.leads).map(|change| change.term)
     }
 
     pub(super) fn set_leader(&self, change: LeaderChange) {
@@ -320,7 +320,7 @@ impl Known {
 
     /// Whether the replica here leads its group.
     pub(super) fn leads(&self, group: GroupId) -> bool {
-        self.leaders().get(&group).is_some_and(|it| it.leads)
+        self.leaders().get(&group).is_some_and(|change| change.leads)
     }
 
     /// The quarantine of this node's replica of a group, if it is in one.

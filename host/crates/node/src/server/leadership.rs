@@ -120,9 +120,9 @@ impl Leaderships {
     /// Returns the fsms that this node leads, for a peer.
     pub(crate) fn leading_here(&self) -> Leading {
         let directory = self.known.directory();
-        let groups = directory.fsms.values().map(|it| it.group);
-        let led = groups.filter(|it| self.known.leader(*it) == Some(self.node));
-        led.filter_map(|it| Some((it.0, self.known.term(it)?)))
+        let groups = directory.fsms.values().map(|fsm| fsm.group);
+        let led = groups.filter(|group| self.known.leader(*group) == Some(self.node));
+        led.filter_map(|group| Some((group.0, self.known.term(group)?)))
             .collect()
     }
 
@@ -130,7 +130,7 @@ impl Leaderships {
     async fn led_elsewhere(&self, deadline: Instant) -> BTreeMap<GroupId, (Term, NodeId)> {
         let (directory, mut found) = (self.known.directory(), BTreeMap::new());
         let is_remote = |group: GroupId| self.known.worker(group).is_none();
-        if !directory.fsms.values().any(|it| is_remote(it.group)) {
+        if !directory.fsms.values().any(|fsm| is_remote(fsm.group)) {
             return found;
         }
         let (deadline, mut asked) = (
@@ -138,9 +138,9 @@ impl Leaderships {
             JoinSet::new(),
         );
         for &node in directory.members.nodes.keys() {
-            let features = self.peers.introduction(node).map(|it| it.features);
+            let features = self.peers.introduction(node).map(|peer| peer.features);
             if node != self.node
-                && features.is_some_and(|it| it.contains(Feature::Placement.name()))
+                && features.is_some_and(|features| features.contains(Feature::Placement.name()))
             {
                 let peers = Arc::clone(&self.peers);
                 asked.spawn(async move {
@@ -150,7 +150,7 @@ impl Leaderships {
             }
         }
         for (node, leading) in asked.join_all().await.into_iter().flatten() {
-            for (group, term) in leading.into_iter().filter(|it| is_remote(GroupId(it.0))) {
+            for (group, term) in leading.into_iter().filter(|entry| is_remote(GroupId(entry.0))) {
                 // Prefer the highest term, because a deposed leader may not have noticed yet.
                 let newest = found.entry(GroupId(group)).or_insert((term, node));
                 *newest = (term, node).max(*newest);
@@ -493,7 +493,7 @@ fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result
     if able.contains(&node.0) {
         return Ok(());
     }
-    let witness = set.witnesses.iter().any(|it| it.node == node);
+    let witness = set.witnesses.iter().any(|witness| witness.node == node);
     let node = node.0;
     Err(Why::CannotLead {
         node,

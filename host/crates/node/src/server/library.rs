@@ -174,10 +174,10 @@ impl Library {
         let (files, owners) = (self.files.clone(), self.upload_owners.clone());
         let removed = blocking(move || {
             let removed = uses.end(what, since, || match what {
-                Attachment::Plugin(digest) => plugins.remove(digest).map_err(|it| it.to_string()),
+                Attachment::Plugin(digest) => plugins.remove(digest).map_err(|error| error.to_string()),
                 Attachment::Image(digest) => {
                     owners.forget(digest).map_err(|error| error.to_string())?;
-                    files.remove_image(&digest).map_err(|it| it.to_string())
+                    files.remove_image(&digest).map_err(|error| error.to_string())
                 }
             });
             removed.transpose()

@@ -90,10 +90,10 @@ impl Links {
         deadline: Instant,
     ) -> Result<FsmLinks, ApiError> {
         let group = self.group_of(fsm, deadline).await?;
-        let sender = self.known.directory().fsm(name.fsm).map(|it| it.group);
-        let route = sender.and_then(|it| self.route(it, name));
+        let sender = self.known.directory().fsm(name.fsm).map(|fsm| fsm.group);
+        let route = sender.and_then(|group| self.route(group, name));
         // Without a route to this fsm, the sender's queue of that name may belong to another receiver.
-        let route = route.filter(|it| it.receiver == Receiver::Fsm(group));
+        let route = route.filter(|route| route.receiver == Receiver::Fsm(group));
         if let Some(sender) = sender.filter(|_| route.is_some()) {
             self.remove(name, (sender, route), give_up, deadline)
                 .await?;
@@ -174,7 +174,7 @@ impl Links {
         deadline: Instant,
     ) -> Result<(), ApiError> {
         if !give_up {
-            let generation = route.map_or(0, |it| it.generation);
+            let generation = route.map_or(0, |route| route.generation);
             self.reader
                 .close_if_empty(name, sender, generation, deadline)
                 .await?;
@@ -187,9 +187,9 @@ impl Links {
                 expected,
             };
             let recorded = self.router.record(DirectoryCommand::Links(step), deadline);
-            recorded.await.map_err(|it| match give_up {
-                true => ApiError::from(it),
-                false => LinkError::HalfRemoved(it.why.to_string()).of(name),
+            recorded.await.map_err(|failure| match give_up {
+                true => ApiError::from(failure),
+                false => LinkError::HalfRemoved(failure.why.to_string()).of(name),
             })?;
         }
         Ok(())
@@ -221,7 +221,7 @@ impl Links {
         let is_over = |ends: &Ends| {
             ends.outgoing
                 .get(name.link)
-                .is_none_or(|it| it.generation == 0)
+                .is_none_or(|queue| queue.generation == 0)
                 || self.route(sender, name).is_some()
         };
         self.wait_for(name, sender, is_over, deadline).await
@@ -235,7 +235,7 @@ impl Links {
         deadline: Instant,
     ) -> Result<bool, Failure> {
         let ends = self.reader.ends(receiver, deadline).await?;
-        let Some(generation) = ends.incoming(&sender).map(|it| it.generation) else {
+        let Some(generation) = ends.incoming(&sender).map(|end| end.generation) else {
             return Ok(false);
         };
         // The link may have been created again.
@@ -244,7 +244,7 @@ impl Links {
         if routes
             .incoming
             .get(&sender.fsm)
-            .is_none_or(|it| !it.contains(&sender.link))
+            .is_none_or(|links| !links.contains(&sender.link))
         {
             self.couriers
                 .propose(receiver, LinkEntry::End { sender, generation }, deadline)
@@ -282,7 +282,7 @@ impl Links {
     ) -> Result<FsmLinks, ApiError> {
         let group = self.group_of(name.fsm, deadline).await?;
         let ends = self.reader.ends(group, deadline).await?;
-        if !ends.names().any(|it| it == name.link) {
+        if !ends.names().any(|link| link == name.link) {
             return Err(LinkError::Missing.of(name));
         }
         self.couriers.propose(group, entry, deadline).await?;
@@ -322,6 +322,6 @@ impl Links {
         self.known
             .directory()
             .link(sender, name.link)
-            .map(|it| it.route)
+            .map(|link| link.route)
     }
 }

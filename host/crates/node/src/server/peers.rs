@@ -94,7 +94,7 @@ impl Peers {
         if node == self.node {
             return Some(self.transport.introduction());
         }
-        let state = self.transport.peer_state(node).filter(|it| it.connected)?;
+        let state = self.transport.peer_state(node).filter(|state| state.connected)?;
         Some(state.introduction.unwrap_or_else(|| Introduction {
             release: UNNAMED_RELEASE.to_owned(),
             ..Introduction::default()
@@ -115,7 +115,7 @@ impl Peers {
     pub(super) fn epochs_of(&self, node: NodeId) -> Vec<u32> {
         self.transport
             .peer_state(node)
-            .map_or_else(Vec::new, |it| it.epochs)
+            .map_or_else(Vec::new, |state| state.epochs)
     }
 
     /// Sends a call of any kind to one node, and waits for its reply.

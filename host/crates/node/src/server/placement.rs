@@ -120,7 +120,7 @@ impl Placements {
         let rule = directory.placement.of(tenant_of(name));
         rule.check_count(count).map_err(Why::Directory)?;
         let mut nodes = self.known.all_nodes();
-        nodes.retain(|id| directory.members.nodes.get(id).is_none_or(|it| !it.leaving));
+        nodes.retain(|id| directory.members.nodes.get(id).is_none_or(|node| !node.leaving));
         let (nodes, zones) = (nodes.len(), self.settings.get().raft.commit_zones as usize);
         let words = match usize::from(count) {
             count if count > nodes => format!(
@@ -176,7 +176,7 @@ pub(crate) fn moves(directory: &DirectoryState) -> Vec<ReplicaMove> {
 
 fn move_of(name: &str, fsm: &Fsm) -> Option<ReplicaMove> {
     let set = fsm.replica_set().filter(|_| fsm.is_moving())?;
-    let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|it| it.0).collect();
+    let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
     let mut shown = ReplicaMove::default();
     (shown.fsm, shown.reason) = (name.to_owned(), set.reason.word().to_owned());
     (shown.from, shown.to) = (ids(fsm.going()), ids(fsm.coming()));
@@ -189,7 +189,7 @@ fn holders(fsm: &Fsm) -> impl Iterator<Item = u64> {
     if fsm.replica_set().is_none() {
         present.voters.append(&mut present.learners);
     }
-    present.voters.into_iter().map(|it| it.0)
+    present.voters.into_iter().map(|node| node.0)
 }
 
 fn overview(directory: &DirectoryState) -> ClusterPlacement {
@@ -201,7 +201,7 @@ fn overview(directory: &DirectoryState) -> ClusterPlacement {
         .map(|(name, rule)| (name.clone(), shown(*rule)))
         .collect();
     all.replace_after_seconds = rules.replace_after_seconds;
-    all.replicas = directory.members.nodes.keys().map(|it| (it.0, 0)).collect();
+    all.replicas = directory.members.nodes.keys().map(|node| (node.0, 0)).collect();
     for node in directory.fsms.values().flat_map(holders) {
         all.replicas.entry(node).and_modify(|count| *count += 1);
     }
@@ -214,7 +214,7 @@ fn replicas(directory: &DirectoryState, name: String) -> Result<FsmReplicas, Fai
         return Err(Why::NoFsm { name }.into());
     };
     let mut its = FsmReplicas::default();
-    its.replicas = fsm.replica_set().map(|it| it.count);
+    its.replicas = fsm.replica_set().map(|set| set.count);
     its.nodes = holders(fsm).collect();
     its.moving = move_of(&name, fsm);
     its.rule = shown(directory.placement.of(tenant_of(&name)));

@@ -55,7 +55,7 @@ impl<T> Queue<T> {
             return;
         }
         state.items.push_back(item);
-        if state.waits_until.is_none_or(|it| it > latest) {
+        if state.waits_until.is_none_or(|deadline| deadline > latest) {
             self.wake(state);
         }
     }
@@ -190,7 +190,7 @@ mod tests {
         let hours = Duration::from_hours;
         for (sleep, is_woken) in [(Some(1), false), (Some(3), true), (None, true)] {
             let queue = Queue::new();
-            queue.state.lock().unwrap().waits_until = sleep.map(|it| Instant::now() + hours(it));
+            queue.state.lock().unwrap().waits_until = sleep.map(|count| Instant::now() + hours(count));
             queue.push_within(1, hours(2));
             let state = queue.state.lock().unwrap();
             assert_eq!((state.items.len(), state.woken), (1, is_woken), "{sleep:?}");

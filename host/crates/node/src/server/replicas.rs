@@ -68,14 +68,14 @@ impl Replicas {
     /// Fails fast on the leader if the fsm is halted, quarantined, retired or awaiting a restore.
     pub(crate) fn check_serving(&self, group: GroupId) -> Result<(), Failure> {
         let status = self.known.worker(group);
-        let cause = match status.as_ref().map(|it| &it.state) {
+        let cause = match status.as_ref().map(|status| &status.state) {
             Some(state @ (WorkerState::Halted { .. } | WorkerState::Quarantined(_))) => {
                 describe(state)
             }
             Some(WorkerState::Retired) => RETIRED.into(),
             _ if status
                 .as_ref()
-                .is_some_and(|it| self.known.awaits_restore(it)) =>
+                .is_some_and(|status| self.known.awaits_restore(status)) =>
             {
                 AWAITS_RESTORE.into()
             }
@@ -90,7 +90,7 @@ impl Replicas {
     /// Fails if the local replica is waiting for a restore to provide its initial state.
     pub(crate) fn check_filled(&self, group: GroupId) -> Result<(), Failure> {
         let status = self.known.worker(group);
-        if status.is_some_and(|it| self.known.awaits_restore(&it)) {
+        if status.is_some_and(|status| self.known.awaits_restore(&status)) {
             let cause = AWAITS_RESTORE.into();
             return Err(Why::Ended { cause }.into());
         }
@@ -101,7 +101,7 @@ impl Replicas {
     /// its outcome would be unknown.
     pub(crate) fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
         let status = self.known.worker(group);
-        if status.is_some_and(|it| it.state == WorkerState::Retired) {
+        if status.is_some_and(|status| status.state == WorkerState::Retired) {
             let cause = RETIRED.into();
             return Err(Why::Ended { cause }.into());
         }
@@ -120,9 +120,9 @@ impl Replicas {
             fsm.is_some_and(|(_, fsm)| directory.wanted(fsm).learners.contains(&self.node))
         };
         group == GroupId::SYSTEM
-            || set.voters.iter().any(|it| it.node == self.node)
+            || set.voters.iter().any(|voter| voter.node == self.node)
             || self.known.leader(group) == Some(self.node)
-            || (set.learners.iter().any(|it| it.node == self.node) && stays_learner())
+            || (set.learners.iter().any(|learner| learner.node == self.node) && stays_learner())
     }
 
     /// Whether the replica here is settled and keeps up.
@@ -191,12 +191,12 @@ impl Replicas {
             Ok(CallReply::Applied { replayed, .. }) => (Ended::Applied, usize::from(*replayed)),
             Ok(CallReply::Run { each, .. }) => {
                 let count = |is: fn(&&RunReply) -> bool| each.iter().filter(is).count();
-                let failed = count(|it| matches!(it, RunReply::Failed(..)));
+                let failed = count(|reply| matches!(reply, RunReply::Failed(..)));
                 self.metrics.raft.proposed(Ended::NotApplied, failed);
                 commands = each.len() - failed;
                 (
                     Ended::Applied,
-                    count(|it| matches!(it, RunReply::Ok { replayed: true, .. })),
+                    count(|reply| matches!(reply, RunReply::Ok { replayed: true, .. })),
                 )
             }
             Ok(_) => (Ended::Applied, 0),
@@ -213,7 +213,7 @@ impl Replicas {
         self.metrics.raft.proposed(ended, commands);
         self.metrics.api.replays.inc_by(replayed as u64);
         // A command that failed in the guest was still committed.
-        let was_committed = result.as_ref().err().is_none_or(|it| it.index.is_some());
+        let was_committed = result.as_ref().err().is_none_or(|failure| failure.index.is_some());
         if ended == Ended::Applied || was_committed {
             let took = began.elapsed().as_secs_f64();
             self.metrics.raft.commit_latency.observe(took);
@@ -337,7 +337,7 @@ impl Replicas {
         let is_passed_on = async {
             loop {
                 sleep(LAG_LOOK_INTERVAL).await;
-                if self.known.worker(group).is_some_and(|it| stands_still(&it)) {
+                if self.known.worker(group).is_some_and(|status| stands_still(&status)) {
                     self.check_leads(group)?;
                 }
             }
@@ -378,8 +378,8 @@ impl Replicas {
 
     /// Whether the replica here applies what is committed, as far as this node knows.
     pub(crate) fn keeps_up(&self, group: GroupId) -> bool {
-        let status = self.known.worker(group).filter(|it| is_at_work(&it.state));
-        let lags = |it: Arc<WorkerStatus>| self.known.lag.lags(&it, Instant::now()).is_some();
+        let status = self.known.worker(group).filter(|status| is_at_work(&status.state));
+        let lags = |status: Arc<WorkerStatus>| self.known.lag.lags(&status, Instant::now()).is_some();
         !status.is_none_or(lags) && !self.takes_no_entries(group)
     }
 
@@ -402,7 +402,7 @@ impl Replicas {
     pub(crate) async fn follow(&self, group: GroupId, index: Index, deadline: Instant) {
         let status = self.known.watch_worker(group);
         if let Some(mut status) = status {
-            let ended = status.wait_for(|it| it.applied >= index || !is_at_work(&it.state));
+            let ended = status.wait_for(|status| status.applied >= index || !is_at_work(&status.state));
             tokio::select! {
                 _ = timeout_at(halfway(deadline), ended) => {}
                 () = self.falls_behind(group) => {}
@@ -438,7 +438,7 @@ impl Replicas {
             let follows = self.known.leader(group) != Some(self.node);
             self.known
                 .worker(group)
-                .filter(|it| follows && stands_still(it))
+                .filter(|status| follows && stands_still(status))
         });
         tokio::select! {
             biased;
@@ -560,7 +560,7 @@ pub(crate) fn state_of(known: &Known, status: &WorkerStatus) -> FsmState {
         | WorkerState::WaitingForSnapshot { .. }
         | WorkerState::WaitingForUpgrade { .. } => FsmState::Waiting,
         WorkerState::Failed { .. } | WorkerState::Halted { .. } => FsmState::Halted,
-        WorkerState::Quarantined(it) if it.is_outvoted() => FsmState::Quarantined,
+        WorkerState::Quarantined(quarantine) if quarantine.is_outvoted() => FsmState::Quarantined,
         WorkerState::Quarantined(_) => FsmState::Diverged,
         WorkerState::Retired => FsmState::Retired,
     }

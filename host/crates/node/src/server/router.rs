@@ -174,7 +174,7 @@ impl Router {
     /// unhealthy. A healthy replica instead gets read points through consensus, which batches readers.
     fn other_leader(&self, call: &Call) -> Option<NodeId> {
         let group = call.group()?;
-        let leader = self.known.leader(group).filter(|it| *it != self.node)?;
+        let leader = self.known.leader(group).filter(|leader| *leader != self.node)?;
         let reads_here = matches!(call, Call::ReadPoint(_)) && self.replicas.serves_reads(group);
         (!reads_here).then_some(leader)
     }
@@ -235,7 +235,7 @@ impl Router {
             return Vec::new();
         };
         let mut nodes: Vec<NodeId> = match &fsm.members {
-            Some(members) => members.all().map(|it| it.node).collect(),
+            Some(members) => members.all().map(|member| member.node).collect(),
             None => fsm.nodes.clone(),
         };
         nodes.extend(directory.wanted(fsm).voters);
@@ -259,7 +259,7 @@ impl Router {
             let call: Call = request::OpenSession { group }.into();
             let answer = self.ask_members(group, &call, deadline).await?;
             // A release without sessions cannot read it.
-            if answer.is_err_and(|it| it.code() == Code::BadRequest) {
+            if answer.is_err_and(|failure| failure.code() == Code::BadRequest) {
                 return None;
             }
         }
@@ -298,7 +298,7 @@ impl Router {
         deadline: Instant,
     ) -> Result<Done<Applied>, Failure> {
         let command = command.encode();
-        let here = |it| self.replicas.encoded_here(it, deadline);
+        let here = |request| self.replicas.encoded_here(request, deadline);
         let result = self.change(request::Directory { command }, deadline, here);
         result.await.map_err(directory_refusal)
     }
@@ -321,9 +321,9 @@ impl Router {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let done = self.submit(&command, deadline).await?;
-        done.then(|it| {
+        done.then(|applied| {
             self.replicas
-                .wait_applied(GroupId::SYSTEM, it.index, deadline)
+                .wait_applied(GroupId::SYSTEM, applied.index, deadline)
         })
         .await
     }
@@ -348,7 +348,7 @@ impl Router {
         deadline: Instant,
     ) -> Result<Index, Failure> {
         let (asked, began) = (self.known.freshness.now(), StdInstant::now());
-        let here = |it| self.replicas.read_point_here(it, deadline);
+        let here = |request| self.replicas.read_point_here(request, deadline);
         let index = self
             .at_leader(request::ReadPoint { group, lease }, deadline, here)
             .await?;
@@ -368,7 +368,7 @@ impl Router {
 
     /// Whether an fsm certainly waits for its first state. The replica here may merely be behind, so the leader is asked.
     pub(crate) async fn awaits_restore(&self, group: GroupId, deadline: Instant) -> bool {
-        let has_none = self.known.worker(group).is_none_or(|it| it.spec.is_none());
+        let has_none = self.known.worker(group).is_none_or(|status| status.spec.is_none());
         if !has_none || !self.known.directory().is_for_restore(group) {
             return false;
         }
@@ -376,7 +376,7 @@ impl Router {
         if self.known.worker(group).is_none() && self.replicas.is_elsewhere(group) {
             let here = |_| std::future::ready(Err(Why::NotHosted.into()));
             let described = self.at_leader(request::Describe { group }, deadline, here);
-            let why = described.await.err().map(|it| it.why);
+            let why = described.await.err().map(|failure| failure.why);
             return matches!(why, Some(Why::Ended { cause }) if cause == AWAITS_RESTORE);
         }
         let Ok(point) = self.confirm(group, false, deadline).await else {

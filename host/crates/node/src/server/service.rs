@@ -189,7 +189,7 @@ impl Service for Owners {
 
     fn follow(&self, filter: EventFilter, from: Option<u64>) -> Result<Subscriber, ApiError> {
         let directory = self.parts.known.directory();
-        let named = filter.fsm.as_ref().and_then(|it| directory.fsms.get(it));
+        let named = filter.fsm.as_ref().and_then(|name| directory.fsms.get(name));
         let followed = self.parts.known.events.subscribe(filter, from);
         let mut followed =
             followed.map_err(|error| ApiError::new(Code::Busy, error.to_string()))?;
@@ -308,13 +308,13 @@ impl MethodService for Owners {
 
     fn allows_origin(&self, origin: &str) -> bool {
         let mut allowed = self.parts.settings.file.allowed_origins.iter();
-        allowed.any(|it| it.trim_end_matches('/').eq_ignore_ascii_case(origin))
+        allowed.any(|allowed| allowed.trim_end_matches('/').eq_ignore_ascii_case(origin))
     }
 
     fn allows_name(&self, name: &str) -> bool {
         let allowed = self.parts.settings.file.allowed_origins.iter();
-        let mut names = allowed.filter_map(|it| it.split_once("://")?.1.split([':', '/']).next());
-        names.any(|it| it.eq_ignore_ascii_case(name))
+        let mut names = allowed.filter_map(|origin| origin.split_once("://")?.1.split([':', '/']).next());
+        names.any(|allowed| allowed.eq_ignore_ascii_case(name))
     }
 }
 
@@ -450,7 +450,7 @@ impl TenantService for Owners {
     fn connect(&self, tenant: &str) -> Result<Connected, ApiError> {
         let connection = self.parts.known.connect(tenant);
         Ok(Box::new(
-            connection.map_err(|it| Failure::from(Why::Directory(it)))?,
+            connection.map_err(|refusal| Failure::from(Why::Directory(refusal)))?,
         ))
     }
 }

@@ -206,7 +206,7 @@ impl Settings {
         let config = merge(&self.reread(), &next)?;
         self.set_level(&config)?;
         self.kept
-            .update(|it| it.changes.clone_from(&next))
+            .update(|contents| contents.changes.clone_from(&next))
             .map_err(ChangeError::NotKept)?;
         *changes = next;
         Ok(self.publish(config))

@@ -180,14 +180,14 @@ impl Poller {
                 let worker = |group: &_| Some((*group, (*self.known.worker(*group)?).clone()));
                 view.workers = only.iter().filter_map(worker).collect();
                 let some =
-                    move |node: &Node| only.iter().filter_map(|it| node.status(*it)).collect();
+                    move |node: &Node| only.iter().filter_map(|group| node.status(*group)).collect();
                 self.inbox.look(some).await
             }
         };
         let Some(groups) = groups else {
             return false;
         };
-        view.groups = groups.into_iter().map(|it| (it.group, it)).collect();
+        view.groups = groups.into_iter().map(|status| (status.group, status)).collect();
         view.directory = self.known.latest_directory();
         let transport = &self.peers.transport;
         let own = epochs().iter().map(|epoch| epoch.number);
@@ -274,7 +274,7 @@ impl Errands {
     /// Logs a failure. Repeated failures are logged at debug level, because some tasks retry forever.
     fn report(&mut self, errand: &ReconcileTask, failure: Option<Failure>) {
         let reason = failure.map(|failure| failure.to_string());
-        let before = self.failed.iter().position(|(it, _)| it == errand);
+        let before = self.failed.iter().position(|(failed, _)| failed == errand);
         let before = before.and_then(|at| self.failed.remove(at));
         let Some(reason) = reason else {
             return;

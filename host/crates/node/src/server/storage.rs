@@ -111,7 +111,7 @@ pub(super) fn sound_floor(files: &SnapshotFiles, group: GroupId, floor: &Floor) 
     if let Some(snapshot) = floor.snapshot.as_ref().filter(|_| floor.base().is_some())
         && files
             .open(group, snapshot.last, &snapshot.digest)
-            .is_ok_and(|it| !it.files().is_empty())
+            .is_ok_and(|file| !file.files().is_empty())
         && let Err(error @ (SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })) =
             files.verify(group, snapshot.last, &snapshot.digest)
     {

@@ -33,7 +33,7 @@ pub(super) struct Memory {
 /// Fails if the resource limits are too low or the compiler cannot be sandboxed. Runs before any write.
 pub(super) fn check(config: &Config) -> anyhow::Result<()> {
     for (resource, least, what, flag) in LEAST {
-        if let Some(granted) = getrlimit(resource).current.filter(|it| *it < least) {
+        if let Some(granted) = getrlimit(resource).current.filter(|limit| *limit < least) {
             bail!(
                 "{what} is limited to {} MiB, which is too little for a node: run `ulimit {flag} unlimited` first",
                 granted >> 20

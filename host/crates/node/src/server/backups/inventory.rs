@@ -72,7 +72,7 @@ impl Inventories {
             fsms.filter(|(name, fsm)| is_saved(fsm) && scope.covers(&Scope::Fsm((*name).clone())));
         let fsms = Vec::from_iter(fsms);
         let nodes = directory.members.nodes.iter();
-        let nodes = nodes.filter(|(_, it)| it.role != NodeRole::Witness && !it.leaving);
+        let nodes = nodes.filter(|(_, node)| node.role != NodeRole::Witness && !node.leaving);
         let mut inventory = Inventory {
             cluster: self.settings.file.cluster.clone(),
             scope: scope_of(&scope),
@@ -88,20 +88,20 @@ impl Inventories {
                 .collect(),
             lineage: directory.lineage.as_ref().map(record_of),
             placement: rules(&directory, &scope, access),
-            links: links(&directory, &fsms.iter().map(|it| it.1.group).collect()),
+            links: links(&directory, &fsms.iter().map(|entry| entry.1.group).collect()),
             ..Inventory::default()
         };
         for end in inventory
             .links
             .iter_mut()
-            .flat_map(|it| [&mut it.from, &mut it.to])
+            .flat_map(|link| [&mut link.from, &mut link.to])
         {
-            end.take_if(|it| !access.allows(Role::Read, &Scope::Fsm(it.clone())));
+            end.take_if(|fsm| !access.allows(Role::Read, &Scope::Fsm(fsm.clone())));
         }
         if !matches!(scope, Scope::Fsm(_)) {
             inventory.last_joined = fsms
                 .iter()
-                .filter_map(|(name, it)| Some(((*name).clone(), directory.last_joined(it.group)?)))
+                .filter_map(|(name, fsm)| Some(((*name).clone(), directory.last_joined(fsm.group)?)))
                 .collect();
         }
         if !inventory.links.is_empty() {
@@ -142,7 +142,7 @@ impl Inventories {
         });
         let values = all
             .into_iter()
-            .map(|(key, it)| Some((key, serde_json::to_value(it).ok()?)));
+            .map(|(key, value)| Some((key, serde_json::to_value(value).ok()?)));
         values.flatten().collect()
     }
 }
@@ -187,9 +187,9 @@ fn needs_progress(routes: &Routes) -> bool {
 fn record(fsm: &Fsm) -> FsmRecord {
     let placement = match &fsm.placement {
         Placement::All | Placement::Replicas(_) => None,
-        Placement::Nodes(nodes) => Some(nodes.iter().map(|it| it.0).collect()),
+        Placement::Nodes(nodes) => Some(nodes.iter().map(|node| node.0).collect()),
     };
-    let replicas = fsm.replica_set().map(|it| it.count);
+    let replicas = fsm.replica_set().map(|set| set.count);
     FsmRecord {
         placement,
         replicas,
@@ -200,10 +200,10 @@ fn record(fsm: &Fsm) -> FsmRecord {
 pub(super) fn links(directory: &DirectoryState, groups: &BTreeSet<GroupId>) -> Vec<LinkRecord> {
     let mut all = BTreeSet::new();
     for &group in groups {
-        all.extend(directory.links_of(group).map(|it| (group, it.0.as_str())));
+        all.extend(directory.links_of(group).map(|link| (group, link.0.as_str())));
         all.extend(directory.links_to(group));
     }
-    let name_of = |group| directory.fsm_of(group).map(|it| it.0.to_owned());
+    let name_of = |group| directory.fsm_of(group).map(|entry| entry.0.to_owned());
     let records = all.into_iter().filter_map(|(sender, name)| {
         let link = directory.link(sender, name)?;
         Some(LinkRecord {
@@ -213,7 +213,7 @@ pub(super) fn links(directory: &DirectoryState, groups: &BTreeSet<GroupId>) -> V
                 Receiver::Fsm(group) => name_of(group),
                 Receiver::Hook { .. } => None,
             },
-            origin: link.hook.as_ref().map(|it| it.url.to_string()),
+            origin: link.hook.as_ref().map(|hook| hook.url.to_string()),
             queue_bytes: link.route.queue_bytes,
             is_open: false,
             is_ordered: match link.route.receiver {
@@ -236,10 +236,10 @@ fn rules(
     let tenants = all
         .tenants
         .iter()
-        .filter(|it| has_tenant(scope, access, it.0));
+        .filter(|entry| has_tenant(scope, access, entry.0));
     let mut rules = PlacementRecord {
         tenants: tenants
-            .map(|(name, it)| (name.clone(), record(*it)))
+            .map(|(name, rule)| (name.clone(), record(*rule)))
             .collect(),
         ..PlacementRecord::default()
     };
@@ -252,7 +252,7 @@ fn rules(
 
 /// Returns true if the backup includes the tenant's settings.
 fn has_tenant(scope: &Scope, access: &AccessToken, name: &str) -> bool {
-    scope.tenant().is_none_or(|it| it == name)
+    scope.tenant().is_none_or(|tenant| tenant == name)
         && access.allows(Role::Read, &Scope::Tenant(name.to_owned()))
 }
 
@@ -265,7 +265,7 @@ fn plugins(
     // The directory records an upgrade only after the fsm has applied it, so include the planned plugin too.
     let used = fsms
         .iter()
-        .flat_map(|(_, it)| it.planned.into_iter().chain([it.plugin]));
+        .flat_map(|(_, fsm)| fsm.planned.into_iter().chain([fsm.plugin]));
     let used = BTreeSet::from_iter(used);
     let its = directory.plugins.iter().filter(|(digest, _)| match scope {
         Scope::Cluster => true,
@@ -274,16 +274,16 @@ fn plugins(
     });
     let records = its.map(|(digest, plugin)| {
         let owners = directory.owners_of(digest);
-        let owners = owners.filter(|owner| scope.tenant().is_none_or(|it| it == *owner));
+        let owners = owners.filter(|owner| scope.tenant().is_none_or(|tenant| tenant == *owner));
         let record = PluginRecord {
             name: plugin.name.clone(),
             version: plugin.version.clone(),
             owners: owners.cloned().collect(),
-            signers: directory.signers_of(digest).map(|it| Hash(it.0)).collect(),
+            signers: directory.signers_of(digest).map(|signer| Hash(signer.0)).collect(),
             is_readable: access
                 .scope
                 .tenant()
-                .is_none_or(|it| directory.owns(it, digest)),
+                .is_none_or(|tenant| directory.owns(tenant, digest)),
         };
         (Hash(digest.0), record)
     });
@@ -302,9 +302,9 @@ fn tenants(
         let signers = directory.signers.get(name).into_iter().flatten();
         let record = TenantRecord {
             quotas: quotas
-                .map(|(it, most)| (it.word().to_owned(), *most))
+                .map(|(quota, most)| (quota.word().to_owned(), *most))
                 .collect(),
-            signers: signers.map(|it| Hash(it.0)).collect(),
+            signers: signers.map(|signer| Hash(signer.0)).collect(),
             id: directory.tenant_id(name).map(|id| Hash(id.0)),
             created: directory.tenant_created(name),
         };
@@ -320,7 +320,7 @@ fn tokens(directory: &DirectoryState) -> BTreeMap<Hash, TokenRecord> {
             role: token.role.word().to_owned(),
             scope: scope_of(&token.scope),
             expires: token.expires,
-            parent: token.parent.map(|it| Hash(it.0)),
+            parent: token.parent.map(|parent| Hash(parent.0)),
         };
         (Hash(digest.0), record)
     });

@@ -121,7 +121,7 @@ impl Runner {
             (Step::Survey, Some(repository), _) => {
                 let contents = Contents::of(repository).await.map(Arc::new);
                 opened.contents = contents.as_ref().ok().cloned();
-                return contents.map_or_else(|it| failed("", &it), |it| self.surveyed(&it));
+                return contents.map_or_else(|error| failed("", &error), |contents| self.surveyed(&contents));
             }
             (Step::Verify(id), _, Some(contents)) => {
                 return self.verify(Arc::clone(contents), id).await;
@@ -185,7 +185,7 @@ impl Runner {
             fsms: taken.manifest.states.len() as u64,
             bytes: taken.manifest.bytes(),
             written_bytes: taken.written_bytes,
-            error: taken.lacks().map(|it| short(&it)),
+            error: taken.lacks().map(|missing| short(&missing)),
             backup: Some(taken.id),
         })
     }
@@ -203,12 +203,12 @@ impl Runner {
         let turn = Arc::clone(&self.verifying).lock_owned().await;
         let verdict = scratch::verify(&self.source.library, (contents, id.clone()), turn).await;
         let fsms = match verdict {
-            Ok(verdict) => verdict.fsms.map_err(|it| it.to_string()),
+            Ok(verdict) => verdict.fsms.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         match fsms {
             Ok(fsms) => {
-                let not_compared = fsms.values().filter(|it| it.unverified.is_some()).count();
+                let not_compared = fsms.values().filter(|fsm| fsm.unverified.is_some()).count();
                 info!(backup = id, not_compared, "a scheduled backup was verified");
                 Report::Done
             }

@@ -116,12 +116,12 @@ impl Schedules {
                 found,
             } = Verification::of(&directory);
             schedule.verify_every_seconds = Some(every_seconds);
-            status.verified_age_seconds = found.time.map(|it| now.saturating_sub(it));
+            status.verified_age_seconds = found.time.map(|time| now.saturating_sub(time));
             (status.hurt, status.may_not_delete) = (found.hurt, found.may_not_delete);
         }
         status.schedule = Some(schedule);
         status.pruning_suspended = directory.needs_backup_review();
-        status.running_on = backups.running.map(|it| it.node.0);
+        status.running_on = backups.running.map(|run| run.node.0);
         status.next = Some(backups.due(now));
         status.age_seconds = backups.last_good.map(|_| backups.age(now));
         status.failures = backups.failures;
@@ -144,8 +144,8 @@ fn bad_request(detail: impl Into<String>) -> ApiError {
 
 fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError> {
     let location = wanted.to.parse::<Location>();
-    let location = location.map_err(|it| bad_request(format!("to: {it}")))?;
-    if matches!(&location, Location::Folder(it) if it.is_relative()) {
+    let location = location.map_err(|error| bad_request(format!("to: {error}")))?;
+    if matches!(&location, Location::Folder(path) if path.is_relative()) {
         let words = format!("{location} is a relative path: specify the absolute path of a directory on the nodes");
         return Err(bad_request(words));
     }
@@ -153,7 +153,7 @@ fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError
     let key_file = wanted.key_file;
     if key_file
         .as_ref()
-        .is_some_and(|it| Path::new(it).is_relative())
+        .is_some_and(|path| Path::new(path).is_relative())
     {
         let words = "the key file has a relative path: specify the absolute path of a file on the nodes";
         return Err(bad_request(words));
@@ -162,7 +162,7 @@ fn checked(wanted: BackupSchedule) -> Result<directory::BackupSchedule, ApiError
         ("every", Some(wanted.every_seconds)),
         ("verify every", wanted.verify_every_seconds),
     ] {
-        if let Some(seconds) = seconds.filter(|it| !(1..=MAX_EVERY_SECONDS).contains(it)) {
+        if let Some(seconds) = seconds.filter(|seconds| !(1..=MAX_EVERY_SECONDS).contains(seconds)) {
             let words = format!("invalid interval `{name}` of {seconds} s: expected 1 to {MAX_EVERY_SECONDS}");
             return Err(bad_request(words));
         }

@@ -92,7 +92,7 @@ impl Scratch for OnNode {
             return Err("nobody waits any more".into());
         }
         let (plugins, digest) = (&self.library.plugins, fsm.header.spec.plugin);
-        let pages = fsm.header.image.as_ref().map_or(0, |it| it.pages);
+        let pages = fsm.header.image.as_ref().map_or(0, |image| image.pages);
         // Rows need disk space instead of memory.
         let rows = fsm.header.rows.as_ref().map_or(0, plain_bytes);
         if rows > 0 && self.library.room.check(rows, 0).is_err() {
@@ -110,7 +110,7 @@ impl Scratch for OnNode {
         // The fsm may have been upgraded or removed since.
         if !plugins.is_stored(&digest) {
             let added = self.library.add_plugin(digest, file.clone(), None);
-            self.runtime.block_on(added).map_err(|it| it.to_string())?;
+            self.runtime.block_on(added).map_err(|error| error.to_string())?;
         }
         Ok(Some(Arc::clone(&self.sandboxes) as _))
     }

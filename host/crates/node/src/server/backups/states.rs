@@ -197,7 +197,7 @@ impl States {
             };
             let wanted = directory.wanted(fsm);
             let nodes = wanted.voters.iter().chain(&wanted.learners);
-            let lost: Option<Vec<_>> = nodes.map(|it| survey.get(it)?.lost_file(group)).collect();
+            let lost: Option<Vec<_>> = nodes.map(|node| survey.get(node)?.lost_file(group)).collect();
             if let Some(file) = lost.and_then(|mut all| all.pop()) {
                 return file;
             }
@@ -212,7 +212,7 @@ impl States {
     ) -> Result<Taken, ApiError> {
         let deadline = budget.deadline();
         let confirmed = self.router.confirm(group, false, deadline).await;
-        let acknowledged = confirmed.map_err(|it| it.of(fsm, &self.known.hints))?;
+        let acknowledged = confirmed.map_err(|failure| failure.of(fsm, &self.known.hints))?;
         // Try an existing snapshot first, to avoid waking a sleeping fsm that has not changed.
         if !self.damaged().contains(&group)
             && let Ok(opened) = self.open(group, acknowledged, may_fetch, budget).await
@@ -228,7 +228,7 @@ impl States {
             false,
             budget.deadline(),
         );
-        match taken.await.map(|it| it.done.index) {
+        match taken.await.map(|checkpoint| checkpoint.done.index) {
             Ok(index) => Ok(match self.open_own(group, index).await {
                 Ok(opened) => Taken::Opened(opened),
                 Err(why) => Taken::Elsewhere(index, why),
@@ -299,12 +299,12 @@ impl States {
     fn lacks_image(&self, group: GroupId, layers: &Layers) -> bool {
         let header = layers
             .last()
-            .and_then(|it| SnapshotHeader::decode(it.header()).ok());
+            .and_then(|layer| SnapshotHeader::decode(layer.header()).ok());
         let is_logical = self
             .known
             .worker(group)
-            .is_some_and(|it| it.mode == Mode::Logical);
-        !is_logical && header.is_none_or(|it| it.image.is_none())
+            .is_some_and(|status| status.mode == Mode::Logical);
+        !is_logical && header.is_none_or(|header| header.image.is_none())
     }
 
     /// Opens a snapshot at index `at_least` or later, preferring a local one.
@@ -325,7 +325,7 @@ impl States {
         let worker = self.known.worker(group).ok_or(NotOpened::NotHosted)?;
         let (through, files) = (worker.gives_snapshots_through(), self.library.files.clone());
         let newest = on_disk(move || files.newest(group, through)).await?;
-        let newest = newest.filter(|it| it.0.index >= at_least);
+        let newest = newest.filter(|snapshot| snapshot.0.index >= at_least);
         let (last, digest) = newest.ok_or(NotOpened::TooOld)?;
         let (files, own) = (self.library.files.clone(), Some((last, digest)));
         let layers = on_disk(move || {
@@ -357,9 +357,9 @@ impl States {
         let (members, mut nodes) = (self.router.members_of(group), self.known.all_nodes());
         // A node that is leaving may still have the only replica.
         nodes.extend(&members);
-        nodes.sort_by_key(|it| (!members.contains(it), *it));
+        nodes.sort_by_key(|node| (!members.contains(node), *node));
         nodes.dedup();
-        nodes.retain(|it| *it != self.known.node);
+        nodes.retain(|node| *node != self.known.node);
         for node in nodes {
             let fetched = match self.peers.reaches(node) {
                 true => self.fetch(node, group, at_least, budget).await,
@@ -396,7 +396,7 @@ impl States {
         let kept = Arc::clone(&self.library.kept);
         let scratch = on_disk(move || Ok::<_, TransferError>(kept.scratch())).await?;
         let (files, folder) = scratch.map_err(NotOpened::Scratch)?;
-        let (mut file, files) = on_disk(move || files.receive(group).map(|it| (it, files))).await?;
+        let (mut file, files) = on_disk(move || files.receive(group).map(|writer| (writer, files))).await?;
         while let Some(bytes) = coming.read().await? {
             file = on_disk(move || file.write(&bytes).map(|()| file)).await?;
         }
@@ -457,7 +457,7 @@ impl States {
                         sender.blocking_send(Kind::Failed.encode(error.to_string().as_bytes()));
                 }
             });
-        spawned.map_err(|it| ApiError::new(Code::Busy, format!("cannot start a thread: {it}")))?;
+        spawned.map_err(|error| ApiError::new(Code::Busy, format!("cannot start a thread: {error}")))?;
         Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
     }
 }

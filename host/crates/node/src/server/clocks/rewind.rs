@@ -122,8 +122,8 @@ impl Rewinds {
         done.accepted = self.accept_everywhere(true, deadline).await.accepted;
 
         let directory = self.known.directory();
-        let fsms = directory.fsms.values().filter(|it| !it.retiring);
-        let groups = fsms.map(|it| it.group).chain([GroupId::SYSTEM]).collect();
+        let fsms = directory.fsms.values().filter(|fsm| !fsm.retiring);
+        let groups = fsms.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
         // A group that has no leader must leave time for the others.
         let half = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
         let found = self.ask_leaders(groups, false, half).await;
@@ -153,7 +153,7 @@ impl Rewinds {
         }
         let groups = rewound.ahead.into_iter();
         let groups =
-            groups.filter_map(|(it, time)| self.clocks.time_ahead(it, time.saturating_sub(to)));
+            groups.filter_map(|(group, time)| self.clocks.time_ahead(group, time.saturating_sub(to)));
         done.groups = groups.collect();
         done.groups.sort_by(|a, b| a.fsm.cmp(&b.fsm));
         Ok(done)
@@ -171,7 +171,7 @@ impl Rewinds {
             for group in groups.by_ref().take(MAX_ASKED - asked.len()) {
                 let this = Arc::clone(self);
                 asked.spawn(async move {
-                    let here = |it| this.rewind_here(it, deadline);
+                    let here = |request| this.rewind_here(request, deadline);
                     (
                         group,
                         this.router
@@ -260,7 +260,7 @@ impl Rewinds {
     fn unfinished(&self, failed: &[(GroupId, Failure)]) -> Failure {
         let directory = self.known.directory();
         let named = failed.iter().take(MAX_NAMED).map(|(group, failure)| {
-            let name = directory.fsm_of(*group).map_or("the cluster directory", |it| it.0);
+            let name = directory.fsm_of(*group).map_or("the cluster directory", |entry| entry.0);
             format!("{name}: {failure}")
         });
         let words = format!(

@@ -82,10 +82,10 @@ impl Fitness {
 
     /// Returns a failing `/readyz` check for each active reason.
     pub(crate) fn checks(&self) -> impl Iterator<Item = Check> {
-        self.reasons().into_iter().map(|it| Check {
-            name: it.reason,
+        self.reasons().into_iter().map(|unfit| Check {
+            name: unfit.reason,
             ok: false,
-            detail: Some(it.detail),
+            detail: Some(unfit.detail),
         })
     }
 }

@@ -63,7 +63,7 @@ impl Backlog {
     /// Returns how long the thread has waited for the disk.
     pub(crate) fn stall(&self) -> Duration {
         let began = *self.began.lock().unwrap_or_else(PoisonError::into_inner);
-        began.map(|it| it.elapsed()).unwrap_or_default()
+        began.map(|start| start.elapsed()).unwrap_or_default()
     }
 
     fn note_work(&self, began: Option<Instant>) {

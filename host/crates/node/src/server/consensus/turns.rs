@@ -67,7 +67,7 @@ impl Turns {
             events: Vec::new(),
             out: Outbox::default(),
         }));
-        while self.take(inbox).is_some_and(|it| inbox.items.wait(it)) {}
+        while self.take(inbox).is_some_and(|sleep| inbox.items.wait(sleep)) {}
     }
 
     /// Drops the node, after waiting for any inline turn to finish.
@@ -92,7 +92,7 @@ impl Turns {
             .polled
             .node
             .deadline()
-            .map_or(MAX_SLEEP, |it| it.since(now));
+            .map_or(MAX_SLEEP, |deadline| deadline.since(now));
         let sleep = sleep.clamp(MIN_SLEEP, MAX_SLEEP);
         running.wakes_at = now + sleep;
         Some(sleep)
@@ -124,7 +124,7 @@ impl Turns {
 
 impl Running {
     fn is_due_before(&self, time: coracle_proto::Instant) -> bool {
-        self.polled.node.deadline().is_some_and(|it| it < time)
+        self.polled.node.deadline().is_some_and(|deadline| deadline < time)
     }
 
     fn turn(&mut self, inbox: &Inbox, taker: Taker) {

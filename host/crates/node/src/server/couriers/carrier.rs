@@ -98,14 +98,14 @@ impl Carrier {
                     .await;
                 Completion::Proposed(
                     ticket,
-                    entered.map(drop).map_err(|it| error_at("sender", &it)),
+                    entered.map(drop).map_err(|failure| error_at("sender", &failure)),
                 )
             }
             Action::Deliver { ticket, to, parcel } => {
                 let request = request::Deliver { group: to, parcel };
-                let here = |it| self.deliver_here(it, deadline);
+                let here = |request| self.deliver_here(request, deadline);
                 let reply = self.router.propose(to, request, deadline, here).await;
-                Completion::Delivered(ticket, reply.map_err(|it| error_at("receiver", &it)))
+                Completion::Delivered(ticket, reply.map_err(|failure| error_at("receiver", &failure)))
             }
             Action::Request { ticket, message } => {
                 let has_left = AtomicBool::new(false);
@@ -119,7 +119,7 @@ impl Carrier {
                     true = cancelled => Err(Why::NotLeader.into()),
                     tried = Box::pin(request) => tried,
                 };
-                let attempt = tried.unwrap_or_else(|it| Attempt::NotSent(error_at("sender", &it)));
+                let attempt = tried.unwrap_or_else(|failure| Attempt::NotSent(error_at("sender", &failure)));
                 Completion::Tried(ticket, attempt)
             }
         }
@@ -184,13 +184,13 @@ impl Carrier {
             // Catch up first, because a stale directory could resurrect a removed link.
             LinkEntry::Open { link, route } | LinkEntry::OpenHook { link, route, .. } => {
                 Box::pin(self.router.catch_up(deadline)).await?;
-                if self.known.directory().link(group, link).map(|it| it.route) != Some(*route) {
+                if self.known.directory().link(group, link).map(|link| link.route) != Some(*route) {
                     return Err(route_changed());
                 }
             }
             // The count is zero because the worker charges for the callbacks that the receipts trigger.
             LinkEntry::Receipts { receipts, .. } => {
-                let log_bytes = Some(receipts.iter().map(|it| it.answer.size()).sum());
+                let log_bytes = Some(receipts.iter().map(|receipt| receipt.answer.size()).sum());
                 self.throttle
                     .wait(
                         Work {
@@ -224,14 +224,14 @@ impl Carrier {
             let work = Work {
                 group,
                 count: commands.len(),
-                log_bytes: Some(commands.iter().map(|it| it.len()).sum()),
+                log_bytes: Some(commands.iter().map(|command| command.len()).sum()),
             };
             self.throttle.wait(work, deadline).await?
         } else {
             None
         };
         let entry = parcel.into_body();
-        let entry = entry.map_err(|it| Failure::not_applied(Code::BadRequest, it.to_string()))?;
+        let entry = entry.map_err(|error| Failure::not_applied(Code::BadRequest, error.to_string()))?;
         let event = |waiter| Event::ProposeHost {
             group,
             entry,
@@ -263,7 +263,7 @@ impl Carrier {
             .fsm_of(group)
             .map(|(name, _)| batch_limit(&directory, tenant_of(name)));
         limit
-            .and_then(|it| it.try_into().ok())
+            .and_then(|limit| limit.try_into().ok())
             .unwrap_or(usize::MAX)
     }
 
@@ -301,7 +301,7 @@ impl Carrier {
         usage.charge(group, (1, HOOK_REQUEST_FUEL + message.command.len() as u64));
         self.check_running(group)?;
         let directory = self.known.directory();
-        if directory.link(group, link).map(|it| &it.route) != routes.outgoing.get(link) {
+        if directory.link(group, link).map(|link| &link.route) != routes.outgoing.get(link) {
             return Err(route_changed());
         }
         let latest = || {

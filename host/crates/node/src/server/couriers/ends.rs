@@ -71,37 +71,37 @@ impl Ends {
     /// Summarizes `view` at `time`, in nanoseconds since the Unix epoch.
     pub(super) fn of(view: &LinkView, time: u64) -> Self {
         let outgoing = view.links.all_outgoing();
-        let incoming = view.links.all_incoming().map(|(sender, it)| ReceivingEnd {
+        let incoming = view.links.all_incoming().map(|(sender, end)| ReceivingEnd {
             sender: sender.clone(),
-            generation: it.generation,
-            is_held: it.is_held,
-            acknowledged: it.acknowledged,
-            applied: it.applied(),
+            generation: end.generation,
+            is_held: end.is_held,
+            acknowledged: end.acknowledged,
+            applied: end.applied(),
         });
         let answers = view.answers.iter();
         Self {
             index: view.index,
             outgoing: outgoing
-                .map(|(link, it)| (link.clone(), SendingEnd::of(it, time)))
+                .map(|(link, queue)| (link.clone(), SendingEnd::of(queue, time)))
                 .collect(),
             incoming: incoming.collect(),
             answer_bytes: answers
                 .clone()
-                .map(|(link, it)| (link.clone(), it.bytes))
+                .map(|(link, answers)| (link.clone(), answers.bytes))
                 .collect(),
             answers: answers
-                .map(|(link, it)| (link.clone(), (it.count, it.dormant)))
+                .map(|(link, answers)| (link.clone(), (answers.count, answers.dormant)))
                 .collect(),
             ..Self::default()
         }
     }
 
     pub(crate) fn incoming(&self, sender: &Sender) -> Option<&ReceivingEnd> {
-        self.incoming.iter().find(|it| it.sender == *sender)
+        self.incoming.iter().find(|end| end.sender == *sender)
     }
 
     pub(crate) fn backlog(&self, link: &str) -> u64 {
-        self.outgoing.get(link).map_or(0, |it| it.backlog)
+        self.outgoing.get(link).map_or(0, |queue| queue.backlog)
     }
 
     /// Returns the distinct names of the links that have a queue or pending answers.
@@ -109,7 +109,7 @@ impl Ends {
         let closed = self
             .answers
             .keys()
-            .filter(|it| !self.outgoing.contains_key(*it));
+            .filter(|link| !self.outgoing.contains_key(*link));
         self.outgoing.keys().chain(closed)
     }
 }
@@ -117,7 +117,7 @@ impl Ends {
 impl SendingEnd {
     fn of(queue: &Outgoing, time: u64) -> Self {
         let oldest = queue.messages(0).next();
-        let outcomes = MessageOutcome::ALL.map(|it| it.name().to_owned());
+        let outcomes = MessageOutcome::ALL.map(|outcome| outcome.name().to_owned());
         Self {
             generation: queue.generation,
             state: queue.state,
@@ -127,7 +127,7 @@ impl SendingEnd {
             backlog: queue.backlog() as u64,
             bytes: queue.bytes(),
             queue_bytes: queue.queue_bytes,
-            age_ms: oldest.map(|(_, it)| time.saturating_sub(it.time) / NANOS_PER_MILLI),
+            age_ms: oldest.map(|(_, message)| time.saturating_sub(message.time) / NANOS_PER_MILLI),
             outcomes: outcomes.into_iter().zip(queue.outcomes).collect(),
             last_reason: queue.last_reason.clone(),
             retry_not_found_ms: queue.is_hook.then_some(queue.policy.retry_not_found_ms),

@@ -43,7 +43,7 @@ pub(crate) fn list(directory: &DirectoryState, fsm: &str, group: GroupId, ends: 
 
 fn show_route(shown: &mut OutgoingLink, directory: &DirectoryState, link: &Link) {
     (shown.state, shown.queue_bytes) = (LinkState::Opening, link.route.queue_bytes);
-    shown.origin = link.hook.as_ref().map(|it| it.url.to_string());
+    shown.origin = link.hook.as_ref().map(|hook| hook.url.to_string());
     match link.route.receiver {
         Receiver::Fsm(to) => shown.to = directory.fsm_of(to).map(|(name, _)| name.to_owned()),
         Receiver::Hook { is_ordered } => (shown.hook, shown.ordered) = (true, is_ordered),
@@ -63,7 +63,7 @@ fn show_queue(shown: &mut OutgoingLink, queue: &SendingEnd) {
     (shown.backlog_bytes, shown.queue_bytes) = (queue.bytes, queue.queue_bytes);
     shown.retry_not_found_ms = queue.retry_not_found_ms;
     shown.outcomes.clone_from(&queue.outcomes);
-    shown.last_reason = Some(queue.last_reason.clone()).filter(|it| !it.is_empty());
+    shown.last_reason = Some(queue.last_reason.clone()).filter(|reason| !reason.is_empty());
 }
 
 pub(crate) fn show_hold(shown: &mut OutgoingLink, reason: HoldReason) {
@@ -115,7 +115,7 @@ mod tests {
         let shown = all
             .outgoing
             .iter()
-            .map(|it| (it.name.as_str(), it.state, it.backlog, it.answers));
+            .map(|link| (link.name.as_str(), link.state, link.backlog, link.answers));
         assert_eq!(
             Vec::from_iter(shown),
             [

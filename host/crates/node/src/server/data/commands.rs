@@ -82,17 +82,17 @@ impl Commands {
         // Without the feature no method could say "not yet", and the leader may not know the request.
         let applied =
             if is_tentative && Box::pin(self.router.uses(Feature::Methods, deadline)).await? {
-                let here = |it| self.try_here(it, deadline);
+                let here = |request| self.try_here(request, deadline);
                 Box::pin(
                     self.router
                         .propose(group, request::Try(apply), deadline, here),
                 )
                 .await
             } else {
-                let here = |it| self.apply_here(it, deadline);
+                let here = |request| self.apply_here(request, deadline);
                 self.router.propose(group, apply, deadline, here).await
             };
-        let applied = match applied.inspect_err(|it| metered.fail(it)) {
+        let applied = match applied.inspect_err(|failure| metered.fail(failure)) {
             Ok(applied) => applied,
             Err(failure) => {
                 return Err(Box::pin(self.explain(
@@ -121,7 +121,7 @@ impl Commands {
         deadline: Instant,
     ) -> Result<Option<SessionId>, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
-        let here = |it| self.open_here(it, deadline);
+        let here = |request| self.open_here(request, deadline);
         let open = request::OpenSession { group };
         let since = match self.router.at_leader(open, deadline, here).await {
             Ok(Some(index)) => index,
@@ -190,9 +190,9 @@ impl Commands {
             caller: Some(principal.to_owned()),
             bodies: Arc::clone(&bodies),
         };
-        let here = |it| self.run_here(it, deadline);
+        let here = |request| self.run_here(request, deadline);
         let ran = self.router.propose(group, run, deadline, here).await;
-        let Ran { each, withheld } = ran.inspect_err(|it| metered.fail(it))?;
+        let Ran { each, withheld } = ran.inspect_err(|failure| metered.fail(failure))?;
         metered.end(each.iter().map(Ending::from));
         // Measure memory only for the first failure, because a batch may have hundreds.
         let (mut answers, mut is_first) = (Vec::with_capacity(each.len()), true);
@@ -236,7 +236,7 @@ impl Commands {
     ) -> ApiError {
         let hit = failure
             .limit()
-            .filter(|it| it.name == "memory_bytes")
+            .filter(|limit| limit.name == "memory_bytes")
             .cloned();
         let error = failure.of(fsm, &self.known.hints);
         let Some(hit) = hit else {
@@ -372,7 +372,7 @@ impl Commands {
         deadline: Instant,
     ) -> Result<bool, Failure> {
         let (group, key) = (self.router.group_of(fsm, deadline).await?, hash_key(key));
-        let here = |it| self.recall_here(it, deadline);
+        let here = |request| self.recall_here(request, deadline);
         match self
             .router
             .at_leader(request::Recall { group, key }, deadline, here)
@@ -399,7 +399,7 @@ impl Commands {
                 .is_none()
         };
         let index: Index = self.inbox.wait_for(deadline, tell).await?;
-        Ok(Some(index).filter(|it| *it > 0))
+        Ok(Some(index).filter(|index| *index > 0))
     }
 
     async fn propose<T: Reply>(

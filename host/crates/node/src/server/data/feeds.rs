@@ -126,7 +126,7 @@ impl Feeds {
         };
         tokio::select! {
             biased;
-            _ = closed.wait_for(|it| *it) => Err(Why::Stopping.into()),
+            _ = closed.wait_for(|is_closed| *is_closed) => Err(Why::Stopping.into()),
             page = read => page,
         }
     }
@@ -165,7 +165,7 @@ impl Feeds {
             stirred: reading.stirred,
             wait_ms: wait.min(REMOTE_WAIT).as_millis() as u32,
         };
-        let here = |it| self.read_at_leader(it, deadline);
+        let here = |request| self.read_at_leader(request, deadline);
         self.router.at_leader(request, deadline, here).await
     }
 

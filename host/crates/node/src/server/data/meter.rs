@@ -118,7 +118,7 @@ impl Metered<'_> {
         let schema = meter.methods.last_schema(group);
         let words = std::mem::take(&mut self.bodies)
             .iter()
-            .map(|it| schema.as_ref().map(|_| method_of(it)));
+            .map(|body| schema.as_ref().map(|_| method_of(body)));
         let mut calls = words.zip(endings).peekable();
         let mut groups = meter.metrics.methods.groups();
         let counted = groups.entry(group).or_default();
@@ -128,7 +128,7 @@ impl Metered<'_> {
                 count += 1;
             }
             // Use only method names from the schema as labels. Anything else is client data.
-            let method = word.and_then(|it| Some(&schema.as_ref()?.method(it)?.name));
+            let method = word.and_then(|name| Some(&schema.as_ref()?.method(name)?.name));
             counted
                 .of(method.map_or("", String::as_str), kind)
                 .count(count, ending.problem, took);

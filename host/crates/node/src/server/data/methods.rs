@@ -66,13 +66,13 @@ impl Methods {
     ) -> Result<Arc<Schema>, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         let status = self.known.worker(group);
-        let status = status.filter(|it| !current && it.state == WorkerState::Running);
+        let status = status.filter(|status| !current && status.state == WorkerState::Running);
         let status = status.filter(|_| self.replicas.serves_reads(group));
-        if let Some(schema) = status.and_then(|it| it.schema.clone()) {
+        if let Some(schema) = status.and_then(|status| status.schema.clone()) {
             return Ok(schema);
         }
         let (plugin, at) = (self.listed_plugin(group), Instant::now());
-        if !current && let Some(schema) = plugin.and_then(|it| self.fetched_for(group, it)) {
+        if !current && let Some(schema) = plugin.and_then(|plugin| self.fetched_for(group, plugin)) {
             return Ok(schema);
         }
         // Boxing keeps this rare path out of the future that every call allocates and copies.
@@ -93,7 +93,7 @@ impl Methods {
     fn listed_plugin(&self, group: GroupId) -> Option<Digest> {
         let directory = self.known.directory();
         let (_, fsm) = directory.fsm_of(group)?;
-        let stays = fsm.planned.is_none_or(|it| it == fsm.plugin);
+        let stays = fsm.planned.is_none_or(|planned| planned == fsm.plugin);
         (stays && self.replicas.keeps_up(GroupId::SYSTEM)).then_some(fsm.plugin)
     }
 
@@ -113,7 +113,7 @@ impl Methods {
         if let Some(status) = self.known.worker(group) {
             return status.schema.clone();
         }
-        self.fetched().get(&group).map(|it| Arc::clone(&it.schema))
+        self.fetched().get(&group).map(|cached| Arc::clone(&cached.schema))
     }
 
     pub(crate) async fn timers(&self, fsm: &str, deadline: Instant) -> Result<FsmTimers, Failure> {
@@ -130,7 +130,7 @@ impl Methods {
     ) -> Result<FsmTimers, Failure> {
         let mut timers = self.timers(fsm, deadline).await?;
         let group = self.router.group_of(fsm, deadline).await?;
-        let lacks_reason = |it: &FailedTimer| it.reason.is_none();
+        let lacks_reason = |timer: &FailedTimer| timer.reason.is_none();
         if timers.failures.iter().any(lacks_reason)
             && self.replicas.keeps_up(group)
             && let Ok(index) = self.router.confirm(group, false, halfway(deadline)).await
@@ -142,7 +142,7 @@ impl Methods {
             .failures
             .iter_mut()
             .rev()
-            .filter(|it| lacks_reason(it))
+            .filter(|timer| lacks_reason(timer))
         {
             let found = traps.iter().rposition(|trap| {
                 trap.method == failed.method && trap.due / NANOS_PER_MILLI == failed.due_ms
@@ -156,7 +156,7 @@ impl Methods {
         if !self.router.uses(Feature::Methods, deadline).await? {
             return Err(Why::NoMethods.into());
         }
-        let here = |it| self.describe_here(it, deadline);
+        let here = |request| self.describe_here(request, deadline);
         self.router
             .at_leader(request::Describe { group }, deadline, here)
             .await
@@ -174,7 +174,7 @@ impl Methods {
         let tables = status.tables.clone().ok_or(Why::NoMethods)?;
         let schema = status.schema.as_deref().ok_or(Why::NotHosted)?;
         let schema = serde_json::to_string(schema);
-        let schema = schema.map_err(|it| Failure::not_applied(Code::Internal, it.to_string()))?;
+        let schema = schema.map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
         Ok(Described { schema, tables })
     }
 }
@@ -201,6 +201,6 @@ fn failed_timer(failure: &TimerFailure) -> FailedTimer {
     let mut failed = FailedTimer::default();
     (failed.method, failed.code) = (failure.method.clone(), code);
     failed.due_ms = failure.due / NANOS_PER_MILLI;
-    failed.reason = words.map(|it| String::from_utf8_lossy(it).into_owned());
+    failed.reason = words.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     failed
 }

@@ -55,7 +55,7 @@ impl Pulses {
             let words = format!("the replica on {} cannot serve requests: {behind}", self.known.node);
             return Err(Failure::not_applied(Code::Unavailable, words));
         }
-        match silent_since.is_none_or(|it| now - it < LEADER_SILENCE_TIMEOUT) {
+        match silent_since.is_none_or(|since| now - since < LEADER_SILENCE_TIMEOUT) {
             true => Ok(()),
             false => Err(Why::NoLeader.into()),
         }

@@ -150,11 +150,11 @@ impl Queries {
         let mut metered = self.meter.begin(group, Sent::Queries, &queries);
         let batch = (Arc::clone(&queries), caller);
         let answered = self.answer_in(group, batch, options, deadline).await;
-        let mut answered = answered.inspect_err(|it| metered.fail(it))?;
-        let failures = answered.each.iter_mut().filter_map(|it| it.as_mut().err());
+        let mut answered = answered.inspect_err(|failure| metered.fail(failure))?;
+        let failures = answered.each.iter_mut().filter_map(|result| result.as_mut().err());
         failures.for_each(tell_apart);
-        let failures = answered.each.iter().map(|it| it.as_ref().err());
-        metered.end(failures.map(|it| it.map(Ending::from).unwrap_or_default()));
+        let failures = answered.each.iter().map(|result| result.as_ref().err());
+        metered.end(failures.map(|failure| failure.map(Ending::from).unwrap_or_default()));
         Ok(answered)
     }
 
@@ -222,7 +222,7 @@ impl Queries {
                 body: queries[at].clone(),
             };
             async move {
-                let here = |it| self.query_here(it, deadline);
+                let here = |request| self.query_here(request, deadline);
                 let queried = self.router.at_leader(query, deadline, here).await?;
                 Ok((queried.index, queried.reply.into()))
             }
@@ -349,8 +349,8 @@ impl Queries {
         // If the replica was removed meanwhile, "not yet" cannot be distinguished from a refusal.
         let status = self.known.worker(group).ok_or(Why::NotHosted)?;
         if status.schema.is_none() {
-            let failures = each.iter_mut().filter_map(|it| it.as_mut().err());
-            failures.for_each(|it| it.index = None);
+            let failures = each.iter_mut().filter_map(|result| result.as_mut().err());
+            failures.for_each(|failure| failure.index = None);
         }
         Ok(each)
     }
@@ -365,7 +365,7 @@ impl Queries {
             && self.fsms.tell(group, Task::Wake).is_none()
         {
             // If the fsm does not wake, the query reports why.
-            let _awake = timeout_at(deadline, status.wait_for(|it| !sleeps(it))).await;
+            let _awake = timeout_at(deadline, status.wait_for(|status| !sleeps(status))).await;
         }
     }
 }

@@ -134,7 +134,7 @@ impl Waits {
         while let Some(read) = self.next_read(group) {
             let page = tokio::select! {
                 page = self.read(group, read) => page,
-                () = arrived.notified(), if read.is_none_or(|it| it.may_wait) => continue,
+                () = arrived.notified(), if read.is_none_or(|read| read.may_wait) => continue,
                 never = self.wake_on_time(group) => match never {},
             };
             let (mut by_group, now) = (self.by_group(), self.clock.now());
@@ -161,8 +161,8 @@ impl Waits {
     /// `None`.
     fn next_read(&self, group: GroupId) -> Option<Option<Read>> {
         let mut by_group = self.by_group();
-        let waiters = by_group.get_mut(&group).filter(|it| !it.room.is_empty());
-        let read = waiters.map(|it| it.room.next_read());
+        let waiters = by_group.get_mut(&group).filter(|waiters| !waiters.room.is_empty());
+        let read = waiters.map(|waiters| waiters.room.next_read());
         if read.is_none() {
             by_group.remove(&group);
         }
@@ -204,7 +204,7 @@ impl Waits {
             let next = self
                 .by_group()
                 .get_mut(&group)
-                .and_then(|it| it.wake_due(now));
+                .and_then(|waiters| waiters.wake_due(now));
             sleep(next.map_or(CHECK_INTERVAL, |at| at.since(now))).await;
         }
     }

@@ -75,7 +75,7 @@ impl Cancellations {
             self.cancel_atomically(group, deadline).await?;
             return Ok(Removed { name: fsm });
         }
-        let here = |it| self.cancel_here(it, deadline);
+        let here = |request| self.cancel_here(request, deadline);
         let request = request::CancelRestore { group };
         let cancelled = async {
             let done = self.router.change(request, deadline, here).await?;
@@ -85,7 +85,7 @@ impl Cancellations {
         // If another request has removed the group meanwhile, no leader will answer.
         tokio::select! {
             Ok(()) = self.lifecycle.wait_gone(group, deadline) => {}
-            cancelled = cancelled => cancelled.map_err(|it| it.of(&fsm, &self.known.hints))?,
+            cancelled = cancelled => cancelled.map_err(|failure| failure.of(&fsm, &self.known.hints))?,
         }
         Ok(Removed { name: fsm })
     }
@@ -163,7 +163,7 @@ impl Cancellations {
     /// leader.
     async fn remove(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         loop {
-            let here = |it| self.remove_here(it, deadline);
+            let here = |request| self.remove_here(request, deadline);
             let request = request::RemoveRetired { group };
             match self.router.change(request, deadline, here).await {
                 Err(_) if Instant::now() + RETRY_PAUSE < deadline => sleep(RETRY_PAUSE).await,
@@ -183,7 +183,7 @@ impl Cancellations {
             .await?;
         let directory = self.known.directory();
         // The entry identifies the fsm by name, and a retiring fsm's name may be reused before the entry is applied.
-        let Some((name, _)) = directory.fsm_of(group).filter(|it| !it.1.retiring) else {
+        let Some((name, _)) = directory.fsm_of(group).filter(|entry| !entry.1.retiring) else {
             return Ok(());
         };
         let remove = request::RemoveFsm { name: name.into() };

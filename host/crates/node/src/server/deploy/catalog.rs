@@ -222,7 +222,7 @@ impl Catalog {
             for node in staging
                 .nodes
                 .iter_mut()
-                .filter(|it| it.stage != Stage::Unknown)
+                .filter(|node| node.stage != Stage::Unknown)
             {
                 (node.stage, node.seconds) = (Stage::Missing, 0);
             }
@@ -245,7 +245,7 @@ impl Catalog {
                     }
                 };
                 let (stage, seconds) =
-                    staged.map_or((Stage::Unknown, 0), |it| (it.stage, it.seconds));
+                    staged.map_or((Stage::Unknown, 0), |staged| (staged.stage, staged.seconds));
                 NodeStaging {
                     node: node.0,
                     stage,
@@ -272,7 +272,7 @@ impl Catalog {
         // Catch up first, or the plugin would be deleted as unknown to the local directory.
         self.router.catch_up(deadline).await?;
         let directory = self.known.directory();
-        let bytes = directory.plugins.get(&plugin).map_or(0, |it| it.bytes);
+        let bytes = directory.plugins.get(&plugin).map_or(0, |plugin| plugin.bytes);
         self.library.check_room(&plugin, bytes)?;
         // The requester waits for all nodes, so fail if this node's disk stalls.
         let stalls = async {

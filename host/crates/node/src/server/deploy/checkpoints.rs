@@ -79,9 +79,9 @@ impl Checkpoints {
             .index;
         self.wait_saved(group, index, deadline).await;
         let verification = match foreseen {
-            Some(it) => Some(
+            Some(precheck) => Some(
                 self.verifier
-                    .after_export(&name, (it, index), deadline)
+                    .after_export(&name, (precheck, index), deadline)
                     .await?,
             ),
             None => wanted.export.then(forced),
@@ -117,7 +117,7 @@ impl Checkpoints {
         entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        let waits = |it: Arc<WorkerStatus>| matches!(it.state, WorkerState::WaitingForRoom { .. });
+        let waits = |status: Arc<WorkerStatus>| matches!(status.state, WorkerState::WaitingForRoom { .. });
         let lacks_room = async {
             sleep(ROOM_TIMEOUT).await;
             while !self.known.worker(group).is_some_and(waits) {
@@ -142,7 +142,7 @@ impl Checkpoints {
         let status = self.known.watch_worker(group);
         if let Some(mut status) = status {
             let saved = status
-                .wait_for(|it| it.snapshot_index >= index || it.state != WorkerState::Running);
+                .wait_for(|status| status.snapshot_index >= index || status.state != WorkerState::Running);
             tokio::select! {
                 _ = timeout_at(deadline - LAST_MOMENT, saved) => {}
                 () = self.replicas.falls_behind(group) => {}

@@ -97,7 +97,7 @@ impl Creator {
             .stage_everywhere(plugin, None, deadline)
             .await?;
         let commands = self.commands(&request, deadline).await?;
-        let mut each = join_all(commands.iter().map(|it| self.propose(it, deadline))).await;
+        let mut each = join_all(commands.iter().map(|command| self.propose(command, deadline))).await;
         if !request.for_restore {
             self.starts.settle(&mut each, deadline).await;
         }
@@ -180,7 +180,7 @@ impl Creator {
         let (fsm, system) = (&request.fsm, GroupId::SYSTEM);
         let (tenant, plugin) = (tenant_of(&fsm.name), fsm.plugin);
         if request.more.len() >= MAX_CREATED_FSMS
-            || request.names().any(|it| tenant_of(it) != tenant)
+            || request.names().any(|name| tenant_of(name) != tenant)
         {
             let words = format!("a batch may contain at most {MAX_CREATED_FSMS} fsms, which must belong to the \
                  same tenant");
@@ -201,7 +201,7 @@ impl Creator {
             return Err(Why::NoPlugin { plugin }.into());
         }
         self.known.usage.check(tenant)?;
-        if request.names().all(|it| directory.fsm(it).is_none()) {
+        if request.names().all(|name| directory.fsm(name).is_none()) {
             directory
                 .check_room(&new_fsm(fsm, &fsm.name, Vec::new()))
                 .map_err(Why::Directory)?;
@@ -226,7 +226,7 @@ impl Creator {
         let names = Vec::from_iter(
             request
                 .names()
-                .filter(|it| directory.fsm(it).is_none())
+                .filter(|name| directory.fsm(name).is_none())
                 .cloned(),
         );
         let bases = self.last_indexes(&directory, &names, deadline).await;
@@ -343,7 +343,7 @@ impl Creator {
     pub(crate) fn last_indexes_here(&self, names: &[String]) -> Vec<Index> {
         names
             .iter()
-            .map(|it| self.library.removed_fsms.last_index(it))
+            .map(|name| self.library.removed_fsms.last_index(name))
             .collect()
     }
 

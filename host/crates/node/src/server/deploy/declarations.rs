@@ -17,7 +17,7 @@ struct Declaration {
 
 /// Returns the changes to methods, topics and types. A plugin without a schema declares none.
 pub(super) fn changes(old: Option<&Schema>, new: Option<&Schema>) -> [Vec<MethodChange>; 3] {
-    let [old, new] = [old, new].map(|it| it.map(declarations).unwrap_or_default());
+    let [old, new] = [old, new].map(|schema| schema.map(declarations).unwrap_or_default());
     [0, 1, 2].map(|kind| changed(&old[kind], &new[kind]))
 }
 
@@ -56,8 +56,8 @@ fn changed(old: &Declarations, new: &Declarations) -> Vec<MethodChange> {
         let (before, after) = (old.get(name), new.get(name));
         let mut change = MethodChange::default();
         change.name.clone_from(name);
-        [change.before, change.after] = [before, after].map(|it| Some(it?.shown.clone()));
-        (before.map(|it| &it.compared) != after.map(|it| &it.compared)).then_some(change)
+        [change.before, change.after] = [before, after].map(|declaration| Some(declaration?.shown.clone()));
+        (before.map(|old| &old.compared) != after.map(|new| &new.compared)).then_some(change)
     };
     names.into_iter().filter_map(change).collect()
 }
@@ -84,15 +84,15 @@ mod tests {
     #[test]
     fn a_changed_type_is_shown_by_its_field_and_by_what_uses_it() {
         let (old, new) = (schema("integer", "integer"), schema("string", "number"));
-        let line = |it: MethodChange| format!("{} => {}", it.before.unwrap(), it.after.unwrap());
+        let line = |change: MethodChange| format!("{} => {}", change.before.unwrap(), change.after.unwrap());
         let found =
-            changes(Some(&old), Some(&new)).map(|it| Vec::from_iter(it.into_iter().map(line)));
+            changes(Some(&old), Some(&new)).map(|changes| Vec::from_iter(changes.into_iter().map(line)));
         let wanted = [
             ["query last() -> Order => query last() -> Order"],
             ["total: integer => total: number"],
             ["Order.id: integer => Order.id: string"],
         ];
         assert_eq!(found, wanted);
-        assert_eq!(changes(None, Some(&new)).map(|it| it.len()), [2, 1, 2]);
+        assert_eq!(changes(None, Some(&new)).map(|changes| changes.len()), [2, 1, 2]);
     }
 }

@@ -24,30 +24,30 @@ pub(super) fn replayed(
     shown.examples = found.examples.iter().map(answer).collect();
     shown.fired_timers = Some(listed(
         &found.timers,
-        |it| (Some(it.at.0), short(&it.at.1)),
-        |it| outcome(Some(it)),
+        |difference| (Some(difference.at.0), short(&difference.at.1)),
+        |result| outcome(Some(result)),
     ));
-    shown.pending_timers = Some(listed(&ends.timers, |it| (None, short(&it.at)), timer));
+    shown.pending_timers = Some(listed(&ends.timers, |difference| (None, short(&difference.at)), timer));
     shown.events = Some(listed(
         &found.events,
-        |it| {
-            let event = it.was.as_ref().or(it.would_be.as_ref());
+        |difference| {
+            let event = difference.was.as_ref().or(difference.would_be.as_ref());
             (
-                Some(it.at),
-                event.map(|it| short(&it.0)).unwrap_or_default(),
+                Some(difference.at),
+                event.map(|event| short(&event.0)).unwrap_or_default(),
             )
         },
         |(topic, data)| format!("{} {}", short(topic), short(data)),
     ));
-    let link = |it: &ValueDifference<Index, Message>| {
-        let sent = it.was.as_ref().or(it.would_be.as_ref());
+    let link = |difference: &ValueDifference<Index, Message>| {
+        let sent = difference.was.as_ref().or(difference.would_be.as_ref());
         (
-            Some(it.at),
-            sent.map(|it| short(&it.link)).unwrap_or_default(),
+            Some(difference.at),
+            sent.map(|message| short(&message.link)).unwrap_or_default(),
         )
     };
-    shown.sends = Some(listed(&found.sends, link, message)).filter(|it| it.count > 0);
-    shown.deliveries = Some(found.deliveries).filter(|it| *it > 0);
+    shown.sends = Some(listed(&found.sends, link, message)).filter(|sends| sends.count > 0);
+    shown.deliveries = Some(found.deliveries).filter(|count| *count > 0);
     match ends.state {
         Ok(state) => shown.state = Some(values(&state)),
         Err(why) => shown.no_state = Some(short(why)),
@@ -56,7 +56,7 @@ pub(super) fn replayed(
 }
 
 pub(super) fn values(found: &DifferenceSummary<String, String>) -> Differences {
-    listed(found, |it| (None, it.at.clone()), String::clone)
+    listed(found, |difference| (None, difference.at.clone()), String::clone)
 }
 
 /// Describes each kind of difference that a rollback by replay would cause, other than changed answers.
@@ -69,7 +69,7 @@ pub(super) fn losses(replay: &Replayed) -> Vec<String> {
     ];
     let lines = kinds
         .into_iter()
-        .filter_map(|(what, it)| loss(what, it.as_ref()?));
+        .filter_map(|(what, differences)| loss(what, differences.as_ref()?));
     let unknown = replay.no_state.iter();
     let unknown = unknown.map(|why| format!("the state may differ, and cannot be compared: {why}"));
     lines.chain(unknown).collect()
@@ -80,7 +80,7 @@ pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
     let sends = replay.sends.iter().filter_map(|found| {
         let first = found.examples.first()?;
         let [was, would_be] =
-            [&first.was, &first.would_be].map(|it| it.as_deref().unwrap_or("none"));
+            [&first.was, &first.would_be].map(|value| value.as_deref().unwrap_or("none"));
         Some(format!(
             "messages sent would differ: {}, such as `{was}`, which would be `{would_be}`",
             found.count
@@ -88,7 +88,7 @@ pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
     });
     let deliveries = replay
         .deliveries
-        .map(|it| format!("outcomes of messages received would differ: {it}"));
+        .map(|count| format!("outcomes of messages received would differ: {count}"));
     let all = Vec::from_iter(sends.chain(deliveries)).join("; ");
     let hint = "`coracle fsm history` shows whether a rollback with `--code` is available";
     (!all.is_empty()).then(|| format!("{all}; other fsms or webhooks may already have acted on the originals; \
@@ -105,11 +105,11 @@ fn listed<Place, Value>(
     place: impl Fn(&ValueDifference<Place, Value>) -> (Option<Index>, String),
     value: impl Fn(&Value) -> String,
 ) -> Differences {
-    let example = |it: &ValueDifference<Place, Value>| {
+    let example = |difference: &ValueDifference<Place, Value>| {
         let mut shown = OtherValue::default();
-        (shown.index, shown.name) = place(it);
-        shown.was = it.was.as_ref().map(&value);
-        shown.would_be = it.would_be.as_ref().map(&value);
+        (shown.index, shown.name) = place(difference);
+        shown.was = difference.was.as_ref().map(&value);
+        shown.would_be = difference.would_be.as_ref().map(&value);
         shown
     };
     let mut shown = Differences::default();
@@ -119,9 +119,9 @@ fn listed<Place, Value>(
 }
 
 fn message(message: &Message) -> String {
-    let callback = message.callback.as_ref().map(|it| {
-        let when = if it.takes_success { "then" } else { "bounced" };
-        format!(" {when} {}", short(&it.command))
+    let callback = message.callback.as_ref().map(|callback| {
+        let when = if callback.takes_success { "then" } else { "bounced" };
+        format!(" {when} {}", short(&callback.command))
     });
     format!(
         "{} {}{}",

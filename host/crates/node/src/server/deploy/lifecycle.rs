@@ -119,7 +119,7 @@ impl Lifecycle {
         };
         let group = created
             .and_then(Created::only)
-            .map_err(|it| it.of(&name, &self.known.hints))?;
+            .map_err(|failure| failure.of(&name, &self.known.hints))?;
         // The creation has succeeded, even if this node has not caught up.
         self.wait_hosted(group, halfway(deadline)).await;
         Ok(match self.known.directory().fsm_of(group) {
@@ -179,7 +179,7 @@ impl Lifecycle {
             self.router.catch_up(deadline).await?;
             if names
                 .iter()
-                .any(|it| self.known.directory().fsm(it).is_none())
+                .any(|name| self.known.directory().fsm(name).is_none())
             {
                 self.placements.check_count(name, count)?;
             }
@@ -192,13 +192,13 @@ impl Lifecycle {
         ];
         let first = names
             .iter()
-            .find_map(|it| Some(self.known.directory().fsm(it)?.limits));
+            .find_map(|name| Some(self.known.directory().fsm(name)?.limits));
         Ok(request::CreateFsms {
             fsm: request::CreateFsm {
                 name: name.clone(),
                 plugin: Digest(spec.plugin.0),
                 config: spec.config.clone(),
-                limits: first.filter(|it| possible.contains(it)).unwrap_or(usual),
+                limits: first.filter(|limits| possible.contains(limits)).unwrap_or(usual),
             },
             more: more.to_vec(),
             replicas: options.replicas,
@@ -226,7 +226,7 @@ impl Lifecycle {
         }
         let directory = self.known.directory();
         let quotas = directory.tenants.get(tenant_of(name));
-        let has_quota = quotas.is_some_and(|it| it.contains_key(&Quota::MemoryBytes));
+        let has_quota = quotas.is_some_and(|quotas| quotas.contains_key(&Quota::MemoryBytes));
         Ok(match !has_timers || has_quota || are_saved(&spec.limits) {
             true => with_few_timers(),
             false => new_fsm_limits(),
@@ -263,7 +263,7 @@ impl Lifecycle {
         self.use_features(&request, deadline).await?;
         let router = &self.router;
         if request.replicas.is_some() || !request.more.is_empty() {
-            let here = |it| self.creator.create(it, deadline);
+            let here = |request| self.creator.create(request, deadline);
             return Ok(router.change(request, deadline, here).await?.reply());
         }
         let (fsm, here) = (request.fsm, |fsm| {
@@ -273,11 +273,11 @@ impl Lifecycle {
             (false, 0) => router.change(fsm, deadline, here).await,
             (false, _) => {
                 let request = request::CreateFsmAbove { fsm, base };
-                router.change(request, deadline, |it| here(it.fsm)).await
+                router.change(request, deadline, |request| here(request.fsm)).await
             }
             (true, _) => {
                 let request = request::CreateFsmForRestore { fsm, base };
-                router.change(request, deadline, |it| here(it.fsm)).await
+                router.change(request, deadline, |request| here(request.fsm)).await
             }
         };
         Ok(Created(vec![Ok(done?.reply())]))
@@ -413,9 +413,9 @@ impl Lifecycle {
     ) -> Result<Removed, ApiError> {
         let closed = self.links.close_all(&name, group, deadline).await?;
         let remove = request::RemoveFsm { name: name.clone() };
-        let here = |it| self.remove_here(it, deadline);
+        let here = |request| self.remove_here(request, deadline);
         let done = self.router.change(remove, deadline, here).await;
-        let done = done.map_err(|it| after_closing(it.into(), &name, closed))?;
+        let done = done.map_err(|failure| after_closing(failure.into(), &name, closed))?;
         done.then(|()| self.wait_gone(group, deadline)).await?;
         Ok(Removed { name })
     }
@@ -457,9 +457,9 @@ impl Lifecycle {
         let fsms = directory.fsms.iter().filter(|(name, _)| may_read(name));
         let infos = fsms.map(|(name, fsm)| async {
             // Ask the leader only if the replica and the directory disagree.
-            let spec = self.known.worker(fsm.group).and_then(|it| it.spec.clone());
+            let spec = self.known.worker(fsm.group).and_then(|status| status.spec.clone());
             let listed = (fsm.plugin, directory.limits_of(fsm));
-            let agrees = spec.is_none_or(|it| (it.plugin, it.limits) == listed);
+            let agrees = spec.is_none_or(|spec| (spec.plugin, spec.limits) == listed);
             let may_be_current = agrees || self.may_be_current(fsm.group, deadline).await;
             self.fsm_info(name, fsm, may_be_current)
         });
@@ -485,7 +485,7 @@ impl Lifecycle {
     /// Returns false if the local replica fails to reach the leader's read index within a short timeout.
     async fn may_be_current(&self, group: GroupId, deadline: Instant) -> bool {
         let leader = self.known.leader(group);
-        if leader.is_none_or(|it| it == self.known.node) || !self.replicas.keeps_up(group) {
+        if leader.is_none_or(|leader| leader == self.known.node) || !self.replicas.keeps_up(group) {
             return true;
         }
         let soon = || halfway(deadline).min(Instant::now() + REPLICA_TIMEOUT);

@@ -157,8 +157,8 @@ impl Plans {
         let rows = self
             .known
             .worker(group)
-            .and_then(|it| Some(it.rows.as_ref()?.bytes()));
-        if let Some(rows) = rows.filter(|it| *it > runs.limits.store_bytes) {
+            .and_then(|status| Some(status.rows.as_ref()?.bytes()));
+        if let Some(rows) = rows.filter(|bytes| *bytes > runs.limits.store_bytes) {
             let most = runs.limits.store_bytes;
             plan.refusal.get_or_insert(format!("the tables use {rows} bytes, but `store_bytes` is {most}: raise \
                  the limit with `coracle fsm limits`"));
@@ -226,7 +226,7 @@ impl Plans {
         self.replicas
             .wait_at_work(group, acknowledged, deadline)
             .await?;
-        let spec = self.known.worker(group).and_then(|it| it.spec.clone());
+        let spec = self.known.worker(group).and_then(|status| status.spec.clone());
         Ok((
             group,
             spec.ok_or_else(|| Why::Starting { fsm: name.into() })?,
@@ -293,10 +293,10 @@ impl Plans {
         work: impl FnOnce(StateRelay<'_>) -> Result<T, RoundTripError> + Send + 'static,
     ) -> Result<T, RoundTripError> {
         let now = self.known.time.now();
-        let done = self.checks.beside(group, deadline, move |it| {
-            let trip = RoundTrip::new(&*it.context.machines, None, it.allowance)
+        let done = self.checks.beside(group, deadline, move |check| {
+            let trip = RoundTrip::new(&*check.context.machines, None, check.allowance)
                 .with_conversion_fuel(PLAN_FUEL);
-            work(StateRelay::begin(trip, it.context, (group, it.published), now)?)
+            work(StateRelay::begin(trip, check.context, (group, check.published), now)?)
         });
         done.await?
     }
@@ -315,8 +315,8 @@ impl Plans {
 
     fn timers(&self, group: GroupId) -> u64 {
         let status = self.known.worker(group);
-        let tables = status.as_ref().and_then(|it| it.tables.as_ref());
-        tables.map_or(0, |it| it.timers.pending + it.timers.dormant)
+        let tables = status.as_ref().and_then(|status| status.tables.as_ref());
+        tables.map_or(0, |tables| tables.timers.pending + tables.timers.dormant)
     }
 
     /// Counts the timers for which `plugin` has no method. This takes a snapshot if the fsm has any timers.
@@ -372,11 +372,11 @@ impl Plans {
             return Ok(false);
         };
         let schema = self.schema(plugin).await?;
-        let queued = view.links.all_outgoing().flat_map(|it| it.1.messages(0));
-        let mut callbacks = queued.filter_map(|it| it.1.callback.as_ref());
+        let queued = view.links.all_outgoing().flat_map(|link| link.1.messages(0));
+        let mut callbacks = queued.filter_map(|queued| queued.1.callback.as_ref());
         Ok(!view.answers.is_empty()
             || (schema.is_none() && !view.links.is_empty())
-            || callbacks.any(|it| !takes_answers(schema.as_deref(), &it.command)))
+            || callbacks.any(|callback| !takes_answers(schema.as_deref(), &callback.command)))
     }
 
     async fn count_in_snapshot(

@@ -65,13 +65,13 @@ impl Probations {
                 judge.done(now, &errand, result);
             }
             let directory = self.known.directory();
-            if calm.as_ref().is_some_and(|it| Arc::ptr_eq(it, &directory)) {
+            if calm.as_ref().is_some_and(|previous| Arc::ptr_eq(previous, &directory)) {
                 continue;
             }
             let histories = &directory.histories;
-            let is_calm = histories.iter().all(|(_, it)| it.probation().is_none());
+            let is_calm = histories.iter().all(|(_, history)| history.probation().is_none());
             calm = is_calm.then(|| Arc::clone(&directory));
-            for errand in judge.poll(now, &directory, |it| self.replica(it)) {
+            for errand in judge.poll(now, &directory, |group| self.replica(group)) {
                 let this = Arc::clone(&self);
                 errands.spawn(async move {
                     let result = this.carry_out(&errand).await.map_err(|error| ProbationTaskError {
@@ -88,7 +88,7 @@ impl Probations {
         let mut replica = self.known.replica(group)?;
         if replica.dormant_due > 0 {
             let kept = self.known.directory().histories.get(group)?.kept;
-            replica.upgraded = kept.and_then(|it| self.kept.time_of(group, it.upgrade));
+            replica.upgraded = kept.and_then(|kept| self.kept.time_of(group, kept.upgrade));
         }
         Some(replica)
     }

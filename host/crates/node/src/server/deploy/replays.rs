@@ -175,7 +175,7 @@ impl Replays {
         let this = Arc::clone(self);
         let done = self
             .checks
-            .beside(group, deadline, move |it| work(&this, it))
+            .beside(group, deadline, move |check| work(&this, check))
             .await;
         if matches!(done, Ok(Err(_))) {
             // Discard corrupt files, or every retry would start from the same one.
@@ -195,7 +195,7 @@ impl Replays {
     }
 
     fn applied(&self, group: GroupId) -> Index {
-        self.known.worker(group).map_or(0, |it| it.applied)
+        self.known.worker(group).map_or(0, |status| status.applied)
     }
 
     /// Finds the earliest start that no successful upgrade or restore follows: a snapshot, or the fsm's creation.
@@ -236,7 +236,7 @@ impl Replays {
             }
         }
         // A change that no snapshot follows must have failed, so the last start is still valid.
-        let place = places.iter().find(|it| it.0 >= after).or(places.last());
+        let place = places.iter().find(|start| start.0 >= after).or(places.last());
         place
             .cloned()
             .context("the node has no snapshot of the running plugin")
@@ -260,7 +260,7 @@ impl Replays {
         }
         let stores = scratch
             .each_ref()
-            .map(|it| Arc::new(it.0.clone()) as Arc<dyn SnapshotStore>);
+            .map(|store| Arc::new(store.0.clone()) as Arc<dyn SnapshotStore>);
         Ok(Run {
             rerun: Rerun::begin(group, &beside.context.machines, stores, snapshot, other)?,
             log: &*library.kept,
@@ -284,7 +284,7 @@ impl Run<'_> {
             (self.allowance)(0).map_err(|why| anyhow!(why))?;
             self.rerun.step(entry, skipped.contains(&entry.index))?;
             self.range.1 = entry.index;
-            Ok(until.is_none_or(|it| Instant::now() < it))
+            Ok(until.is_none_or(|deadline| Instant::now() < deadline))
         })
     }
 

@@ -123,12 +123,12 @@ impl Restores {
             fresh: restore.fresh,
         };
         let restored = if self.revisions.are_noted(true, deadline).await {
-            let here = |it| self.restore_here_by(it, deadline);
+            let here = |request| self.restore_here_by(request, deadline);
             self.router
                 .change(request::RestoreBy(restore, by), deadline, here)
                 .await
         } else {
-            let here = |it| self.restore_here(it, deadline);
+            let here = |request| self.restore_here(request, deadline);
             self.router.change(restore, deadline, here).await
         };
         let index = restored
@@ -181,7 +181,7 @@ impl Restores {
             revisions.enter(group, revision, entry, deadline).await
         };
         let directory = self.known.directory();
-        let name = directory.fsm_of(group).map_or("the fsm", |it| it.0);
+        let name = directory.fsm_of(group).map_or("the fsm", |entry| entry.0);
         let restored = self
             .revisions
             .change_in(upload.turn, group, name, upload.deadline, enter)
@@ -399,11 +399,11 @@ fn check_may_run(directory: &DirectoryState, fsm: &str, plugin: Digest) -> Resul
 
 /// Refuses a file with more messages, answers or outcomes than any links that the tenant may give this fsm could hold.
 fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> Result<(), Failure> {
-    let queued = view.links.all_outgoing().map(|it| it.1.bytes());
-    let bytes: u64 = queued.chain(view.answers.values().map(|it| it.bytes)).sum();
-    let kept = view.links.all_incoming().map(|it| it.1.bytes());
+    let queued = view.links.all_outgoing().map(|link| link.1.bytes());
+    let bytes: u64 = queued.chain(view.answers.values().map(|answers| answers.bytes)).sum();
+    let kept = view.links.all_incoming().map(|link| link.1.bytes());
     let kept: u64 = kept
-        .map(|it| it.saturating_sub(MAX_ANSWER_BYTES as u64))
+        .map(|bytes| bytes.saturating_sub(MAX_ANSWER_BYTES as u64))
         .sum();
     let needed = bytes.div_ceil(QUEUE_OVERSHOOT);
     if kept > MAX_KEPT_BYTES || needed > MAX_OUTGOING_LINKS as u64 * MAX_QUEUE_BYTES {
@@ -418,13 +418,13 @@ fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> R
     );
     let granted = directory
         .links_of(group)
-        .map(|it| it.1.route.queue_bytes)
+        .map(|link| link.1.route.queue_bytes)
         .sum();
     let (more, used) = (
         needed.saturating_sub(granted),
         directory.routed_queue_bytes(tenant),
     );
-    match directory.tenants.get(tenant).and_then(|it| it.get(&quota)) {
+    match directory.tenants.get(tenant).and_then(|quotas| quotas.get(&quota)) {
         Some(&most) if more > most.saturating_sub(used) => {
             Err(Why::Directory(Refusal::OverQuota {
                 tenant: tenant.to_owned(),

@@ -64,17 +64,17 @@ impl Retention {
             sleep(INTERVAL).await;
             let (known, here) = (&self.known, self.library.kept.list());
             let (time, directory) = (known.time.now(), known.directory());
-            if here.is_empty() && calm.as_ref().is_some_and(|it| Arc::ptr_eq(it, &directory)) {
+            if here.is_empty() && calm.as_ref().is_some_and(|previous| Arc::ptr_eq(previous, &directory)) {
                 continue;
             }
             let is_calm = here.is_empty() && {
                 let mut histories = directory.histories.iter();
-                histories.all(|(_, it)| it.pending.is_none() && it.kept.is_none())
+                histories.all(|(_, history)| history.pending.is_none() && history.kept.is_none())
             };
             calm = is_calm.then(|| Arc::clone(&directory));
             let chores = self
                 .keeper
-                .poll(time, &directory, |it| known.replica(it), &here);
+                .poll(time, &directory, |group| known.replica(group), &here);
             for chore in chores {
                 if let Err(failure) = self.carry_out(chore).await {
                     debug!(%failure, "cannot update the retained rollback data; will retry");
@@ -121,7 +121,7 @@ impl Retention {
             RetentionTask::Measure(stretch) => {
                 let library = Arc::clone(&self.library);
                 let bytes = blocking(move || measure(&library, stretch)).await;
-                let bytes = bytes.map_err(|it| Failure::not_applied(Code::Internal, it))?;
+                let bytes = bytes.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
                 self.keeper.measured(stretch, bytes);
             }
             RetentionTask::CatchUp => {
@@ -169,8 +169,8 @@ fn measure(library: &Library, stretch: RetainedRange) -> anyhow::Result<u64> {
     let file = kept
         .get(group, stretch.upgrade)
         .filter(|_| stretch.after.is_none());
-    let file = file.and_then(|it| kept.files.open(group, it.last, &it.digest).ok());
-    let mut bytes = file.map_or(0, |it| unlinked_bytes(it.as_ref()));
+    let file = file.and_then(|snapshot| kept.files.open(group, snapshot.last, &snapshot.digest).ok());
+    let mut bytes = file.map_or(0, |file| unlinked_bytes(file.as_ref()));
     let entries = (stretch.after.unwrap_or(stretch.upgrade), stretch.through);
     read_log(&**kept, group, entries, |entry| {
         bytes += entry.payload.len() as u64 + ENTRY_OVERHEAD;

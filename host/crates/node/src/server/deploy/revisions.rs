@@ -216,7 +216,7 @@ impl Revisions {
         changed: Result<Entered, Failure>,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        let is_refused = matches!(&changed, Err(it) if it.outcome() == Outcome::NotApplied);
+        let is_refused = matches!(&changed, Err(failure) if failure.outcome() == Outcome::NotApplied);
         // Leave time for the refusal to reach the client.
         let until = halfway(deadline).min(Instant::now() + NOTE_TIMEOUT);
         if is_refused && let Err(failure) = self.withdraw_plan(group, plugin, until).await {
@@ -263,7 +263,7 @@ impl Revisions {
 
     fn is_planned(&self, group: GroupId, plugin: Digest) -> bool {
         let directory = self.known.directory();
-        let planned = directory.fsm_of(group).and_then(|it| it.1.planned);
+        let planned = directory.fsm_of(group).and_then(|entry| entry.1.planned);
         planned == Some(plugin)
     }
 
@@ -288,11 +288,11 @@ impl Revisions {
     /// supports at least the first epoch with images.
     fn common_epoch(&self) -> Option<u32> {
         let own = || epochs().iter().map(|epoch| epoch.number);
-        let assumed = own().find(|it| Gate::Images.is_open_in(*it));
+        let assumed = own().find(|epoch| Gate::Images.is_open_in(*epoch));
         let mut others = self.known.all_nodes();
         others.retain(|node| *node != self.known.node);
         let said = Vec::from_iter(others.into_iter().map(|node| self.peers.epochs_of(node)));
-        own().rfind(|epoch| Some(*epoch) == assumed || said.iter().all(|it| it.contains(epoch)))
+        own().rfind(|epoch| Some(*epoch) == assumed || said.iter().all(|epochs| epochs.contains(epoch)))
     }
 
     /// Creates a revision that will follow the entry `seen`.
@@ -360,8 +360,8 @@ impl Revisions {
             false => Err(Why::NotLeader.into()),
         };
         let fate = match &entered {
-            Ok(it) => ProposalOutcome::Succeeded(it.index),
-            Err(it) if it.outcome() == Outcome::NotApplied => ProposalOutcome::Refused,
+            Ok(entry) => ProposalOutcome::Succeeded(entry.index),
+            Err(failure) if failure.outcome() == Outcome::NotApplied => ProposalOutcome::Refused,
             Err(_) => ProposalOutcome::Unknown,
         };
         if let Some(step) = revising.end(fate, self.known.time.now())
@@ -412,7 +412,7 @@ impl Revisions {
         self.router.catch_up(deadline).await?;
         let directory = self.known.directory();
         let history = directory.histories.get(group);
-        let Some(history) = history.filter(|it| it.pending.is_some()) else {
+        let Some(history) = history.filter(|history| history.pending.is_some()) else {
             return Ok(());
         };
         // Without this check, the pending revision could belong to a newer leader that is still working on it.

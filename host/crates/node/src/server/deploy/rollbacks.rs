@@ -150,16 +150,16 @@ impl Rollbacks {
     async fn pause_couriers(&self, name: &str, deadline: Instant) -> Vec<Pause> {
         let (directory, mut groups) = (self.known.directory(), BTreeSet::new());
         // Pause nothing unless there is an upgrade to undo.
-        if let Some(group) = directory.fsm(name).map(|it| it.group)
+        if let Some(group) = directory.fsm(name).map(|fsm| fsm.group)
             && directory.is_linked(group)
             && undoable(&directory, group, way_of(Way::Replay), None).is_ok()
         {
-            groups.extend(directory.links_to(group).map(|it| it.0).chain([group]));
+            groups.extend(directory.links_to(group).map(|link| link.0).chain([group]));
         }
         let by = deadline.min(Instant::now() + PAUSE_TIMEOUT);
         let pauses = groups
             .into_iter()
-            .map(|it| self.couriers.pause(it, MAX_PAUSE, by));
+            .map(|group| self.couriers.pause(group, MAX_PAUSE, by));
         join_all(pauses).await.into_iter().flatten().collect()
     }
 
@@ -208,7 +208,7 @@ impl Rollbacks {
         };
         let entered = self
             .router
-            .change(asked, deadline, |it| self.roll_back_here(it, deadline));
+            .change(asked, deadline, |request| self.roll_back_here(request, deadline));
         let entered = entered.await.map(Done::reply);
         drop(pause);
         // If the upgrade can still be undone, the leader's only conflict is with entries that followed the replay.
@@ -432,7 +432,7 @@ impl Rollbacks {
             .await?;
         if let StateAfter::Replayed { image, after } = asked.entry.state {
             // Check early, to avoid transferring a large file for nothing.
-            let applied = self.known.worker(group).map_or(0, |it| it.applied);
+            let applied = self.known.worker(group).map_or(0, |status| status.applied);
             self.check_quiet(group, (after, applied)).await?;
             self.library
                 .image_everywhere(group, image, deadline)
@@ -506,7 +506,7 @@ impl Rollbacks {
                 ..
             }) => Err(overtaken(seen)),
             entered => entered.inspect(
-                |it| info!(%group, upgrade, index = it.index, %way, "an upgrade was rolled back"),
+                |entry| info!(%group, upgrade, index = entry.index, %way, "an upgrade was rolled back"),
             ),
         }
     }
@@ -563,23 +563,23 @@ fn losses(plan: &RollbackPlan) -> Vec<String> {
     let dropped = plan
         .dropped_fields
         .iter()
-        .map(|it| format!("the field {it} is dropped"));
+        .map(|field| format!("the field {field} is dropped"));
     let reset = plan
         .reset_fields
         .iter()
-        .map(|it| format!("the field {it} is reset to its default"));
+        .map(|field| format!("the field {field} is reset to its default"));
     let timers = plan.dropped_timers.iter();
     let timers = timers
         .map(|(method, count)| format!("the timers of `{}` are dropped: {count}", short(method)));
-    let answers = plan.replay.iter().filter(|it| it.differences > 0);
-    let answers = answers.map(|it| {
+    let answers = plan.replay.iter().filter(|replay| replay.differences > 0);
+    let answers = answers.map(|replay| {
         format!(
             "{} of {} acknowledged answers would differ",
-            it.differences, it.commands
+            replay.differences, replay.commands
         )
     });
     let changed = plan.changed_values.iter();
-    let changed = changed.filter_map(|it| differences::loss("values of the state", it));
+    let changed = changed.filter_map(|values| differences::loss("values of the state", values));
     let replayed = plan.replay.iter().flat_map(differences::losses);
     let fields = dropped.chain(reset).chain(changed);
     fields

@@ -91,8 +91,8 @@ impl Snapshots {
         deadline: Instant,
     ) -> Result<Box<dyn OpenSnapshot>, ApiError> {
         let (info, reader) = match (self.opened(&fsm, index, deadline).await, index) {
-            (Ok(it), _) if it.reader.files().is_empty() => (it.info, it.reader),
-            (Ok(it), _) => self.downloads.of(it.info).await?,
+            (Ok(opened), _) if opened.reader.files().is_empty() => (opened.info, opened.reader),
+            (Ok(opened), _) => self.downloads.of(opened.info).await?,
             (Err(gone), Some(index)) if gone.code() == Code::NotFound => {
                 let group = self.router.resolve(&fsm, deadline).await?.group;
                 self.downloads
@@ -113,7 +113,7 @@ impl Snapshots {
             return Err(self.replicas.not_hosted(group));
         }
         // Refuse only an outvoted replica. If a divergence is undecided, the operator may want a copy of each state.
-        if let Some(why) = self.known.quarantine(group).filter(|it| it.is_outvoted()) {
+        if let Some(why) = self.known.quarantine(group).filter(|quarantine| quarantine.is_outvoted()) {
             return Err(Why::Ended {
                 cause: why.to_string(),
             }

@@ -58,7 +58,7 @@ impl Starts {
                 .get(&group)
                 .cloned()
                 .unwrap_or_else(|| Err(Why::Unfinished.into()));
-            if matches!(outcome, Err(it) if matches!(it.why, Why::NotStarted { .. }))
+            if matches!(outcome, Err(failure) if matches!(failure.why, Why::NotStarted { .. }))
                 && let Err(failure) = self.remove(group, deadline).await
             {
                 *outcome = Err(failure.in_doubt());
@@ -82,8 +82,8 @@ impl Starts {
                 .into_iter()
                 .map(|(node, groups)| self.ask(node, groups, deadline));
             ended.extend(join_all(asked).await.into_iter().flatten());
-            open.retain(|it| {
-                !ended.contains_key(it) && self.known.directory().fsm_of(*it).is_some()
+            open.retain(|group| {
+                !ended.contains_key(group) && self.known.directory().fsm_of(*group).is_some()
             });
             if open.is_empty() || Instant::now() + RETRY_PAUSE >= deadline {
                 break;
@@ -99,9 +99,9 @@ impl Starts {
         let voters = directory.fsm_of(group).map(|(_, fsm)| fsm.present().voters);
         let can_say = |node: &NodeId| {
             let introduction = self.peers.introduction(*node);
-            introduction.is_some_and(|it| it.features.contains(Feature::Placement.name()))
+            introduction.is_some_and(|peer| peer.features.contains(Feature::Placement.name()))
         };
-        let others = voters.filter(|it| !it.contains(&own)).into_iter().flatten();
+        let others = voters.filter(|voters| !voters.contains(&own)).into_iter().flatten();
         let others = Vec::from_iter(others.filter(can_say));
         round.checked_rem(others.len()).map_or(own, |at| others[at])
     }
@@ -124,9 +124,9 @@ impl Starts {
         };
         let outcomes = groups
             .into_iter()
-            .zip(answer.into_iter().flat_map(|it| it.0));
+            .zip(answer.into_iter().flat_map(|created| created.0));
         outcomes
-            .filter(|(_, it)| !matches!(it, Err(it) if it.why == Why::Unfinished))
+            .filter(|(_, outcome)| !matches!(outcome, Err(outcome) if outcome.why == Why::Unfinished))
             .collect()
     }
 

@@ -108,12 +108,12 @@ impl Upgrades {
                 .await?;
         }
         let upgraded = if self.revisions.are_noted(is_other, deadline).await {
-            let here = |it| self.upgrade_here_by(it, deadline);
+            let here = |request| self.upgrade_here_by(request, deadline);
             self.router
                 .change(request::UpgradeBy(upgrade, by, probation), deadline, here)
                 .await
         } else {
-            let here = |it| self.upgrade_here(it, deadline);
+            let here = |request| self.upgrade_here(request, deadline);
             self.router.change(upgrade, deadline, here).await
         };
         let change = PluginChange::Upgrade(DigestHex(plugin.0));
@@ -133,7 +133,7 @@ impl Upgrades {
         let here = self
             .known
             .worker(group)
-            .and_then(|it| Some(it.spec.as_ref()?.plugin));
+            .and_then(|status| Some(status.spec.as_ref()?.plugin));
         here.or_else(|| Some(self.known.directory().fsm_of(group)?.1.plugin))
     }
 
@@ -188,7 +188,7 @@ impl Upgrades {
         };
         let set = self
             .router
-            .change(set, deadline, |it| self.limit_here(it, deadline));
+            .change(set, deadline, |request| self.limit_here(request, deadline));
         let index = set
             .await
             .map_err(|failure| failure.of(&name, &self.known.hints))?

@@ -194,7 +194,7 @@ impl Verifier {
     ) -> Result<(Finding, Option<Index>), Failure> {
         let runs = || {
             let status = self.known.worker(group);
-            status.filter(|it| matches!(it.state, WorkerState::Starting | WorkerState::Running))
+            status.filter(|status| matches!(status.state, WorkerState::Starting | WorkerState::Running))
         };
         // An upgrade goes unverified only if the leader could not rehearse it either.
         let may_pass = || successor.is_none() || self.known.leader(group) == Some(self.node);
@@ -218,7 +218,7 @@ impl Verifier {
                 };
             }
         }
-        let stuck = self.known.worker(group).filter(|it| stands_still(it));
+        let stuck = self.known.worker(group).filter(|status| stands_still(status));
         if let Some(status) = stuck.filter(|_| !may_pass()) {
             return Err(elsewhere(describe(&status.state)));
         }
@@ -244,7 +244,7 @@ impl Verifier {
         let file = self.snapshots.opened(name, index, deadline).await?;
         let (group, subject) = (GroupId(file.info.group), Subject::File(file.reader));
         let status = self.known.worker(group);
-        if status.is_some_and(|it| it.state == WorkerState::Running && it.mode == Mode::Logical) {
+        if status.is_some_and(|status| status.state == WorkerState::Running && status.mode == Mode::Logical) {
             return Ok(Err(Unverified::NoImages.into()));
         }
         Ok(self.checks.check(group, subject, halfway(deadline)).await)

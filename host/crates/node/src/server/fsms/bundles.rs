@@ -56,7 +56,7 @@ impl Bundles {
         let (snapshot, entries) = self.history(status.group, plugin, quarantine.through)?;
         let (entries, plugin) = (recording::encode(&entries), self.plugins.read(plugin)?);
         let bytes =
-            snapshot.as_ref().map_or(0, |it| it.bytes) + (entries.len() + plugin.len()) as u64;
+            snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes) + (entries.len() + plugin.len()) as u64;
         self.room.check(bytes, 0)?;
 
         let (draft, path) = (
@@ -87,17 +87,17 @@ impl Bundles {
     ) -> anyhow::Result<(Option<SnapshotInfo>, Vec<Entry>)> {
         let floor = self.log.floor(group).context("the fsm was removed")?;
         let (base, floor) = (floor.base().unwrap_or(0), floor.last.index);
-        let is_its = |it: &SnapshotInfo| {
-            SnapshotHeader::decode(&it.header).is_ok_and(|header| header.spec.plugin == plugin)
+        let is_its = |snapshot: &SnapshotInfo| {
+            SnapshotHeader::decode(&snapshot.header).is_ok_and(|header| header.spec.plugin == plugin)
         };
         let needs_more = |entry: &Entry| {
             entry.kind == EntryKind::Normal
-                && attachment_of(&entry.payload).is_some_and(|it| it != Attachment::Plugin(plugin))
+                && attachment_of(&entry.payload).is_some_and(|attachment| attachment != Attachment::Plugin(plugin))
         };
         let snapshots = self.files.list(group)?.into_iter().filter(is_its).map(Some);
         let mut newest = None;
         for begin in std::iter::once(None).chain(snapshots) {
-            let entries = match begin.as_ref().map_or(base, |it| it.last.index) {
+            let entries = match begin.as_ref().map_or(base, |snapshot| snapshot.last.index) {
                 after if after == through => Vec::new(),
                 after if (floor..through).contains(&after) => {
                     self.log
@@ -125,7 +125,7 @@ impl Bundles {
             },
             heads: trail
                 .iter()
-                .map(|it| (it.index, DigestHex(it.head.0)))
+                .map(|point| (point.index, DigestHex(point.head.0)))
                 .collect(),
         }
     }

@@ -150,7 +150,7 @@ impl Checks {
     /// with a warning that it may need to clear, runs these checks.
     fn begins(&self, group: GroupId, idle: Duration, interval: Duration) -> bool {
         let status = self.known.worker(group);
-        let Some((stamp, status)) = status.and_then(|it| Some((Stamp::of(&it)?, it))) else {
+        let Some((stamp, status)) = status.and_then(|status| Some((Stamp::of(&status)?, status))) else {
             return false;
         };
         let leads = self.known.leader(group) == Some(self.known.node);
@@ -191,7 +191,7 @@ impl Checks {
             .fsms
             .hosted()
             .get(&group)
-            .map(|it| it.published.clone());
+            .map(|hosted| hosted.published.clone());
         let published = published.ok_or(Unverified::NotRunning)?;
         let (checks, (answer, answered)) = (Arc::clone(self), oneshot::channel());
         let thread = std::thread::Builder::new().name("check".into());
@@ -302,7 +302,7 @@ impl Checks {
 
 /// Returns true if a round trip uses the running plugin. Only then does it predict the result of an export.
 fn is_own(successor: Option<Digest>, status: &WorkerStatus) -> bool {
-    successor.is_none() || successor == status.spec.as_ref().map(|it| it.plugin)
+    successor.is_none() || successor == status.spec.as_ref().map(|spec| spec.plugin)
 }
 
 /// Returns true if a round trip completed all its calls, so that its resource needs are known.

@@ -83,7 +83,7 @@ mod tests {
         stretches
             .iter()
             .map(pause)
-            .map(|it| it.as_millis())
+            .map(|pause| pause.as_millis())
             .collect()
     }
 

@@ -101,7 +101,7 @@ mod tests {
                     with(Some(Digest([1; 32])), Finding::Outvoted(None)),
                 ),
             ],
-            |it| serde_json::to_vec(it).unwrap(),
+            |quarantine| serde_json::to_vec(quarantine).unwrap(),
             |bytes| serde_json::from_slice(bytes).unwrap(),
         );
     }

@@ -47,7 +47,7 @@ impl Load {
     /// Estimates the wait of a new query. A running query is assumed to need as long again as it has taken so far.
     pub(super) fn wait(&self) -> Duration {
         let backlog = self.backlog();
-        let running = backlog.began.map(|it| it.elapsed()).unwrap_or_default();
+        let running = backlog.began.map(|start| start.elapsed()).unwrap_or_default();
         running.max(backlog.each * backlog.queries)
     }
 

@@ -72,7 +72,7 @@ impl Record {
     ) -> bool {
         let is_replaced = self
             .checked
-            .is_some_and(|it| it.beginnings != stamp.beginnings);
+            .is_some_and(|checked| checked.beginnings != stamp.beginnings);
         if self.checked == Some(stamp) || (self.lacks_snapshot && !is_replaced) {
             return false;
         }
@@ -108,10 +108,10 @@ impl Record {
         let objection = finding.as_ref().err();
         self.checked = stamp;
         self.lacks_snapshot = objection.is_some_and(RoundTripError::lacks_snapshot);
-        let flaw = objection.filter(|it| it.refuses() && !self.lacks_snapshot);
-        let flaw = flaw.map(|it| Flaw {
+        let flaw = objection.filter(|objection| objection.refuses() && !self.lacks_snapshot);
+        let flaw = flaw.map(|objection| Flaw {
             index,
-            reason: it.to_string().chars().take(MAX_REASON_LETTERS).collect(),
+            reason: objection.to_string().chars().take(MAX_REASON_LETTERS).collect(),
         });
         match (std::mem::replace(&mut self.flaw, flaw.clone()), flaw) {
             (None, Some(Flaw { index, reason })) => Some(Newer::FsmUnexportable { index, reason }),
@@ -183,7 +183,7 @@ mod tests {
 
         let starved = Err(Unverified::Host("no memory".into()).into());
         assert_eq!(record.note(Some(stamp(2, 3)), 7, &starved), None);
-        assert_eq!(record.flaw().map(|it| it.index), Some(6));
+        assert_eq!(record.flaw().map(|flaw| flaw.index), Some(6));
         assert!(record.is_due(stamp(2, 3), HOUR, HOUR, then + HOUR));
 
         let mended = Some(Newer::FsmExportable { index: 8 });

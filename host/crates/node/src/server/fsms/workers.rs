@@ -276,9 +276,9 @@ impl WorkerActor {
             .reports
             .known
             .worker(group)
-            .filter(|it| it.tables.is_some())
+            .filter(|status| status.tables.is_some())
         {
-            let progress = Progress::RowBytes(status.rows.as_ref().map_or(0, |it| it.bytes()));
+            let progress = Progress::RowBytes(status.rows.as_ref().map_or(0, |rows| rows.bytes()));
             self.reports.inbox.push(Event::Worker { group, progress });
         }
     }
@@ -291,8 +291,8 @@ impl WorkerActor {
             .fsm_of(self.group)
             .map(|(name, _)| tenant_of(name));
         let throttled = tenant.and_then(|tenant| known.usage.check(tenant).err());
-        throttled.map_or(0, |it| {
-            let wait = it.retry_seconds.saturating_mul(1_000_000_000);
+        throttled.map_or(0, |throttled| {
+            let wait = throttled.retry_seconds.saturating_mul(1_000_000_000);
             known.time.now().saturating_add(wait)
         })
     }
@@ -342,8 +342,8 @@ impl WorkerActor {
         let more = |of: fn(&Totals) -> u64| of(&now.totals).saturating_sub(of(&before.totals));
         let cost = Cost {
             time: began.elapsed(),
-            commands: more(|it| it.commands),
-            fuel: more(|it| it.fuel + it.fuel_of_failed + it.fuel_of_undone),
+            commands: more(|totals| totals.commands),
+            fuel: more(|totals| totals.fuel + totals.fuel_of_failed + totals.fuel_of_undone),
         };
         self.reports
             .metrics
@@ -421,7 +421,7 @@ impl Actor for WorkerActor {
         };
         // Apply replayed and new entries in separate turns, so that events are published for the new ones.
         let repeated = self.inherited.saturating_sub(self.applied);
-        let repeated = usize::try_from(repeated).ok().filter(|it| *it > 0);
+        let repeated = usize::try_from(repeated).ok().filter(|count| *count > 0);
         let entries = entries.min(repeated.unwrap_or(entries));
         let (reports, more) = self.worker.run(entries.min(ENTRIES_PER_TURN));
         let took = processor_time().saturating_sub(before_run);

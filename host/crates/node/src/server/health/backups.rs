@@ -23,7 +23,7 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, now: u64) {
         return;
     };
     let (verification, feature) = (Verification::of(directory), Feature::VerifiedBackups);
-    health.backup_verified_age_seconds = verification.found.time.map(|it| now.saturating_sub(it));
+    health.backup_verified_age_seconds = verification.found.time.map(|time| now.saturating_sub(time));
     let mut findings = Vec::from_iter(of_runs(backups, now));
     findings.extend(directory.needs_backup_review().then(|| {
         Finding::new(
@@ -87,7 +87,7 @@ fn of_verification(
     [overdue, hurt, unpruned]
         .into_iter()
         .flatten()
-        .map(|it| it.with_lasting(true))
+        .map(|finding| finding.with_lasting(true))
 }
 
 fn of_runs(backups: &Backups, now: u64) -> Option<Finding> {

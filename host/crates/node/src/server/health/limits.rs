@@ -55,9 +55,9 @@ impl AtLimits {
                 leads.then(|| of_commands(name, status.totals.last_commands, &spec.limits, hints));
             let state = fsms
                 .expected_needs(&status)
-                .map(|it| of_state(name, it, &spec.limits, hints));
+                .map(|needs| of_state(name, needs, &spec.limits, hints));
             let rows = status.rows.as_ref().filter(|_| leads);
-            let rows = rows.map(|it| of_rows(name, it.bytes(), &spec.limits, hints));
+            let rows = rows.map(|rows| of_rows(name, rows.bytes(), &spec.limits, hints));
             for (all, finding) in [
                 (&mut found.commands, commands),
                 (&mut found.states, state),

@@ -48,8 +48,8 @@ pub(super) fn findings(
         let outgoing = links
             .outgoing
             .iter()
-            .flat_map(|it| [of_queue(fsm, it), of_answers(fsm, it)]);
-        let incoming = links.incoming.iter().map(|it| of_receiver(fsm, it));
+            .flat_map(|link| [of_queue(fsm, link), of_answers(fsm, link)]);
+        let incoming = links.incoming.iter().map(|link| of_receiver(fsm, link));
         found.extend(outgoing.chain(incoming).flatten().enumerate());
     }
     // Interleave the fsms, so that one with many links does not crowd out the others.
@@ -59,13 +59,13 @@ pub(super) fn findings(
         let problem = format!("further problems with links: {rest}");
         finding(problem, "`coracle status` lists all links".into())
     });
-    let named = found.into_iter().take(MAX_NAMED).map(|(_, it)| it);
+    let named = found.into_iter().take(MAX_NAMED).map(|(_, finding)| finding);
     named.chain(rest).collect()
 }
 
 /// Adds the link findings that the leaders have reported.
 pub(super) fn add(health: &mut Health, survey: &Survey) {
-    for finding in survey.values().flat_map(|it| &it.links) {
+    for finding in survey.values().flat_map(|report| &report.links) {
         health.condition = health.condition.max(finding.condition);
         health.findings.push(finding.clone());
     }
@@ -162,8 +162,8 @@ mod tests {
 
     fn problems<const N: usize>(led: [FsmLinks; N]) -> Vec<String> {
         let found = findings(led.into_iter(), &BTreeSet::new());
-        assert!(found.iter().all(|it| it.lasting));
-        found.into_iter().map(|it| it.problem).collect()
+        assert!(found.iter().all(|finding| finding.lasting));
+        found.into_iter().map(|finding| finding.problem).collect()
     }
 
     #[test]
@@ -172,12 +172,12 @@ mod tests {
         (end.from, end.name, end.state) = (Some("a".into()), "in".into(), LinkState::Held);
         receiver.incoming.push(end);
         let led = [
-            sender("a", |it| (it.state, it.backlog) = (LinkState::Held, 0)),
-            sender("b", |it| it.full = true),
-            sender("c", |it| {
-                (it.age_ms, it.last_error) = (Some(300_000), Some("no leader".into()))
+            sender("a", |link| (link.state, link.backlog) = (LinkState::Held, 0)),
+            sender("b", |link| link.full = true),
+            sender("c", |link| {
+                (link.age_ms, link.last_error) = (Some(300_000), Some("no leader".into()))
             }),
-            sender("d", |it| it.dormant_answers = 1),
+            sender("d", |link| link.dormant_answers = 1),
             receiver,
         ];
         let wanted = [
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn an_fsm_with_many_links_hides_no_other() {
-        let [mut many, one] = ["many", "one"].map(|fsm| sender(fsm, |it| it.full = true));
+        let [mut many, one] = ["many", "one"].map(|fsm| sender(fsm, |link| link.full = true));
         many.outgoing = vec![many.outgoing[0].clone(); MAX_NAMED + 4];
         let found = problems([many, one]);
         assert!(found[1].starts_with("one: "));

@@ -28,7 +28,7 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
     let nodes = members
         .nodes
         .keys()
-        .filter(|it| members.runs_fsms(**it))
+        .filter(|node| members.runs_fsms(**node))
         .count();
     let mut topics = BTreeMap::<Topic, Vec<&str>>::new();
     for (name, fsm) in directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring) {
@@ -38,13 +38,13 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
         let voters = fsm.present().voters;
         let short = (voters.len() < set.count.into()).then(|| {
             let lacks_nodes = nodes <= voters.len();
-            let mut others = survey.keys().filter(|it| !voters.contains(*it));
-            match lacks_nodes || others.any(|it| members.runs_fsms(*it)) {
+            let mut others = survey.keys().filter(|node| !voters.contains(*node));
+            match lacks_nodes || others.any(|node| members.runs_fsms(*node)) {
                 true => Topic::Short { lacks_nodes },
                 false => Topic::Stranded,
             }
         });
-        let moves = match fsm.coming().iter().all(|it| survey.contains_key(it)) {
+        let moves = match fsm.coming().iter().all(|node| survey.contains_key(node)) {
             true => fsm.is_moving().then_some(Topic::Moves(set.reason)),
             false => Some(Topic::Held),
         };
@@ -125,7 +125,7 @@ mod tests {
             members: None,
         };
         directory.fsms = Fsms::from_iter([("kv".to_owned(), fsm)]);
-        let survey: Survey = (1..=up).map(|it| (NodeId(it), Report::default())).collect();
+        let survey: Survey = (1..=up).map(|id| (NodeId(id), Report::default())).collect();
         let mut health = Health::default();
         add(&mut health, &directory, &survey);
         assert_eq!((health.condition, health.findings.len()), (Degraded, 1));

@@ -88,7 +88,7 @@ impl Reporter {
             let mut timers =
                 (*timers != TimerStatus::default()).then(|| timers_of(name, timers))?;
             // The monitor role may not read text from guests.
-            timers.failures.iter_mut().for_each(|it| it.reason = None);
+            timers.failures.iter_mut().for_each(|timer| timer.reason = None);
             Some(timers)
         });
         report.timers = timers.collect();
@@ -97,7 +97,7 @@ impl Reporter {
             links
                 .outgoing
                 .iter_mut()
-                .for_each(|it| it.last_reason = None);
+                .for_each(|link| link.last_reason = None);
             (!links.is_empty()).then_some(links)
         });
         report.links = links.collect();

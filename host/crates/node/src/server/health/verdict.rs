@@ -127,7 +127,7 @@ pub(super) fn judge(
             .members
             .nodes
             .get(node)
-            .is_none_or(|it| it.role.votes())
+            .is_none_or(|member| member.role.votes())
     };
     let system = Voters {
         group: GroupId::SYSTEM,
@@ -172,8 +172,8 @@ fn judge_groups<'a>(
                     || matches!(spare, Err(Lack::Majority | Lack::Restore)));
             (!is_expected).then_some(Topic::Replica(*node, trouble))
         });
-        let is_unexportable = survey.values().any(|it| it.unexportable.contains(group));
-        let has_dormant = survey.values().any(|it| it.dormant.contains(group));
+        let is_unexportable = survey.values().any(|report| report.unexportable.contains(group));
+        let has_dormant = survey.values().any(|report| report.dormant.contains(group));
         let others = [
             lacks,
             is_unexportable.then_some(Topic::Unexportable),
@@ -191,11 +191,11 @@ fn judge_groups<'a>(
     health.findings = of_nodes.chain(lost).chain(of_groups).collect();
     health
         .findings
-        .sort_by_key(|it| std::cmp::Reverse(it.condition));
+        .sort_by_key(|finding| std::cmp::Reverse(finding.condition));
     health.condition = health
         .findings
         .first()
-        .map(|it| it.condition)
+        .map(|finding| finding.condition)
         .unwrap_or_default();
     (health.nodes, health.answering) = (nodes.len() as u64, survey.len() as u64);
     health.survives = survives as u64;
@@ -273,7 +273,7 @@ mod tests {
     fn judged_by<const N: usize>(reports: [Option<Report>; N]) -> (Condition, u64) {
         let nodes: Vec<_> = (1..=N as u64).map(NodeId).collect();
         let up = nodes.iter().zip(reports);
-        let survey = up.filter_map(|(node, it)| Some((*node, it?))).collect();
+        let survey = up.filter_map(|(node, report)| Some((*node, report?))).collect();
         verdict(&nodes, &[], &survey)
     }
 
@@ -399,13 +399,13 @@ mod tests {
             ];
             let survey: Survey = up
                 .iter()
-                .map(|it| (NodeId(*it), Report::default()))
+                .map(|id| (NodeId(*id), Report::default()))
                 .collect();
             let nodes = [1, 2, 3, 4, 5].map(NodeId);
             let lost = vec![Finding::new(Unavailable, "kv", "coracle fsm recover")];
             let found = judge_groups(groups.into_iter(), |_| None, &nodes, &survey, lost).findings;
             ["coracle fsm recover", "coracle recover"]
-                .map(|words| found.iter().any(|it| it.remedy.contains(words)))
+                .map(|words| found.iter().any(|finding| finding.remedy.contains(words)))
         };
         assert_eq!(remedies(&[1, 2, 3]), [true, false]);
         assert_eq!(remedies(&[3]), [false, true]);

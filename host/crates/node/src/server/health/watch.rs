@@ -107,7 +107,7 @@ impl Watcher {
     /// Returns the position that the leader of each quiescent group announced when the group went quiet.
     async fn silent(&self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
         let mut followed = groups.to_vec();
-        followed.retain(|it| !self.known.leads(*it));
+        followed.retain(|group| !self.known.leads(*group));
         followed.truncate(SILENT_IN_ONE_LOOK);
         let found = self.inbox.look(move |node| {
             let said = |group: GroupId| -> Option<(GroupId, Seen)> {
@@ -124,7 +124,7 @@ impl Watcher {
         let Some(status) = self.inbox.look(move |node| node.status(group)).await else {
             return;
         };
-        let (commit, applied) = status.map_or((0, 0), |it| (it.raft.commit, it.applied));
+        let (commit, applied) = status.map_or((0, 0), |status| (status.raft.commit, status.applied));
         if commit == 0 {
             self.known.lag.has_loaded(group);
         }
@@ -183,7 +183,7 @@ impl Watch<'_> {
             let answered: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
             self.seen.extend(answered.into_iter().flatten());
             let mut pause = PAUSE;
-            for group in groups.into_iter().filter(|it| lag.is_unconfirmed(*it)) {
+            for group in groups.into_iter().filter(|group| lag.is_unconfirmed(*group)) {
                 match Instant::now() < give_up {
                     true => pause = FIRST_PAUSE,
                     false => watcher.go_by_own_log(group).await,

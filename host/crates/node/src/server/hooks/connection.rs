@@ -215,8 +215,8 @@ impl Drop for Connection {
 /// Returns true if `error` is the normal end of a body without a length. Many servers close without a TLS
 /// `close_notify`.
 fn is_end_of_body(headers: &HeaderMap, error: &hyper::Error) -> bool {
-    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
-    cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
+    let cause = error.source().and_then(|source| source.downcast_ref::<io::Error>());
+    cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof)
         && !headers.contains_key(header::CONTENT_LENGTH)
         && !headers.contains_key(header::TRANSFER_ENCODING)
 }

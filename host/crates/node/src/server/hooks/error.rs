@@ -65,7 +65,7 @@ impl TryError {
     /// CA's.
     pub(super) fn of_handshake(error: io::Error) -> Self {
         let cause = error.get_ref();
-        match cause.and_then(|it| it.downcast_ref::<rustls::Error>()) {
+        match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
             Some(rustls::Error::InvalidCertificate(CertificateError::Other(_))) => {
                 Self::UnfitCertificate(error)
             }

@@ -77,7 +77,7 @@ impl Guard {
     ) -> Result<Vec<SocketAddr>, TryError> {
         let hosts = directory.hook_hosts(tenant);
         // Check before resolving, because a DNS lookup alone can exfiltrate data.
-        if !hosts.iter().any(|it| it.covers(url)) {
+        if !hosts.iter().any(|host| host.covers(url)) {
             let (tenant, host) = (tenant.to_owned(), format!("{}:{}", url.host(), url.port()));
             return Err(TryError::Unlisted { tenant, host });
         }
@@ -110,9 +110,9 @@ impl Guard {
     ) -> Result<(), TryError> {
         let ip = destination(address.ip());
         // Nodes listen on all their interfaces and announce only one, so any private address with such a port may be theirs.
-        if nodes.is_some_and(|it| !is_global(ip) || it.contains(&ip) || self.network.is_local(ip)) {
+        if nodes.is_some_and(|ips| !is_global(ip) || ips.contains(&ip) || self.network.is_local(ip)) {
             Err(TryError::Node(address))
-        } else if hosts.iter().any(|it| it.address() == Some(address)) {
+        } else if hosts.iter().any(|host| host.address() == Some(address)) {
             Ok(())
         } else if !is_global(ip) {
             Err(TryError::NotGlobal(address))
@@ -133,13 +133,13 @@ impl Guard {
         for node in directory.members.nodes.values() {
             let http = address::of_member(node);
             if let Ok(quic) = node.quic.parse::<Address>() {
-                listeners.extend(http.as_ref().map(|it| quic.with_port(it.port())));
+                listeners.extend(http.as_ref().map(|http| quic.with_port(http.port())));
                 let bootstrap = quic.with_port(quic.port().saturating_add(PORT_DISTANCE));
                 listeners.extend([bootstrap, quic]);
             }
             listeners.extend(http);
         }
-        listeners.retain(|it| it.port() == port);
+        listeners.retain(|listener| listener.port() == port);
         listeners.dedup();
         let mut ips = Vec::new();
         for listener in &listeners {
@@ -175,7 +175,7 @@ fn is_global(ip: IpAddr) -> bool {
             .any(|&(network, bits)| is_in(ip.to_bits(), (u32::from_be_bytes(network), bits))),
         IpAddr::V6(ip) => {
             let first = (ip.to_bits() >> 96) as u32;
-            is_in(first, GLOBAL_V6) && !SPECIAL_V6.iter().any(|it| is_in(first, *it))
+            is_in(first, GLOBAL_V6) && !SPECIAL_V6.iter().any(|network| is_in(first, *network))
         }
     }
 }

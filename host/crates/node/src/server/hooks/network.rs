@@ -31,7 +31,7 @@ pub(super) struct SystemNetwork;
 
 impl Network for SystemNetwork {
     fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
-        Box::pin(async move { Ok(lookup_host((name, 0)).await?.map(|it| it.ip()).collect()) })
+        Box::pin(async move { Ok(lookup_host((name, 0)).await?.map(|address| address.ip()).collect()) })
     }
 
     fn dial(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
@@ -57,7 +57,7 @@ impl Network for SystemNetwork {
     }
 
     fn roots_file(&self) -> PathBuf {
-        let named = std::env::var_os("SSL_CERT_FILE").filter(|it| !it.is_empty());
+        let named = std::env::var_os("SSL_CERT_FILE").filter(|path| !path.is_empty());
         named.map_or_else(coracle_os::authorities_file, PathBuf::from)
     }
 }

@@ -66,9 +66,9 @@ impl<'a> Payload<'a> {
         let (id, body) = (self.message.id.to_string(), self.body());
         let prefix = format!("{id}.{}.", now.as_secs());
         let secrets = hook.secrets(u64::try_from(now.as_nanos()).unwrap_or(u64::MAX));
-        let tags = secrets.map(|it| it.sign(&[prefix.as_bytes(), &body]));
+        let tags = secrets.map(|secret| secret.sign(&[prefix.as_bytes(), &body]));
         let signatures =
-            Vec::from_iter(tags.map(|it| format!("v1,{}", BASE64.encode(it.as_ref()))));
+            Vec::from_iter(tags.map(|tag| format!("v1,{}", BASE64.encode(tag.as_ref()))));
         Request::post(hook.url.secret_path())
             .header(header::HOST, hook.url.authority())
             .header(header::USER_AGENT, "coracle")

@@ -45,12 +45,12 @@ impl Pool {
     /// Takes the most recently used connection to `server` at one of `addresses`.
     pub(super) fn take(&self, server: &str, addresses: &[SocketAddr]) -> Option<Connection> {
         let mut state = self.unexpired();
-        let at = state.idle.iter().rposition(|it| {
-            it.server == server
-                && addresses.contains(&it.connection.address)
-                && it.connection.is_ready()
+        let at = state.idle.iter().rposition(|idle| {
+            idle.server == server
+                && addresses.contains(&idle.connection.address)
+                && idle.connection.is_ready()
         })?;
-        state.idle.remove(at).map(|it| it.connection)
+        state.idle.remove(at).map(|idle| idle.connection)
     }
 
     pub(super) fn put(self: &Arc<Self>, server: String, connection: Connection) {
@@ -82,7 +82,7 @@ impl Pool {
     fn unexpired(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        while state.idle.front().is_some_and(|it| it.until <= now) {
+        while state.idle.front().is_some_and(|idle| idle.until <= now) {
             state.idle.pop_front();
         }
         state

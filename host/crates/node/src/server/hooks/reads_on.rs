@@ -39,7 +39,7 @@ impl AsyncWrite for ReadsOn {
     ) -> Poll<io::Result<usize>> {
         match Pin::new(&mut self.0).poll_write_vectored(context, parts) {
             Poll::Ready(Err(error)) if is_closed(&error) => {
-                Poll::Ready(Ok(parts.iter().map(|it| it.len()).sum()))
+                Poll::Ready(Ok(parts.iter().map(|part| part.len()).sum()))
             }
             written => written,
         }

@@ -60,7 +60,7 @@ impl Resolver {
         let name = name.to_owned();
         let mut lookup = self.lookup((tenant.to_owned(), name.clone()));
         let ended = timeout(LOOKUP_TIMEOUT, lookup.wait_for(Option::is_some)).await;
-        match ended.ok().and_then(|it| it.ok()?.clone()) {
+        match ended.ok().and_then(|result| result.ok()?.clone()) {
             Some(found) => found.map_err(|reason| TryError::Unresolved { name, reason }),
             None => Err(TryError::SlowLookup(name)),
         }

@@ -46,7 +46,7 @@ impl Slots {
         }
         // Remove unused keys before the map grows.
         if by_key.len() == by_key.capacity() {
-            by_key.retain(|_, it| it.strong_count() > 0);
+            by_key.retain(|_, semaphore| semaphore.strong_count() > 0);
         }
         let semaphore = Arc::new(Semaphore::new(self.limit));
         by_key.insert(key.to_owned(), Arc::downgrade(&semaphore));

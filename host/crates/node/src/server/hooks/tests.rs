@@ -61,7 +61,7 @@ fn directory(tenant: &str, hosts: &str, url: &str) -> DirectoryState {
         version: "1".into(),
         bytes: 1,
     };
-    let hosts = hosts.split_whitespace().map(|it| it.parse().unwrap());
+    let hosts = hosts.split_whitespace().map(|host| host.parse().unwrap());
     let mut state = DirectoryState::default();
     for command in [
         C::FoundCluster {
@@ -162,7 +162,7 @@ impl Rig {
 fn ips(addresses: &str) -> Vec<IpAddr> {
     addresses
         .split_whitespace()
-        .map(|it| it.parse().unwrap())
+        .map(|address| address.parse().unwrap())
         .collect()
 }
 
@@ -182,7 +182,7 @@ fn ok() -> Attempt {
 fn not_sent(attempt: Attempt, words: &str) {
     let is_right = |reason: &str| reason.contains(words) && !reason.contains("hidden");
     assert!(
-        matches!(&attempt, Attempt::NotSent(it) if is_right(it)),
+        matches!(&attempt, Attempt::NotSent(actual) if is_right(actual)),
         "{attempt:?}"
     );
 }
@@ -333,7 +333,7 @@ async fn a_connection_serves_one_tenant_host_and_address_and_closes_when_idle() 
     );
     rig.name("pay.test", "127.0.0.1");
     not_sent(rig.send("pay.test", URL).await, "not a global");
-    rig.until(|it| it.closed > dials).await;
+    rig.until(|seen| seen.closed > dials).await;
 }
 
 #[tokio::test]
@@ -425,12 +425,12 @@ async fn silent_servers_take_only_their_share() {
             format!("http://{name}/silent")
         }));
         let beside = async {
-            rig.until(|it| it.requests.len() >= share).await;
+            rig.until(|seen| seen.requests.len() >= share).await;
             assert_eq!(rig.send_as(neighbour, "pay.test", URL).await, ok());
             assert_eq!(rig.world().requests.len(), share + 1);
         };
         rig.while_stuck(&urls, beside).await;
-        rig.until(|it| it.closed >= share).await;
+        rig.until(|seen| seen.closed >= share).await;
     }
 }
 
@@ -438,8 +438,8 @@ async fn silent_servers_take_only_their_share() {
 async fn silent_name_servers_take_only_their_share() {
     for (names, share, neighbour) in [(1, 1, "shop"), (100, MAX_TENANT_LOOKUPS, "bank")] {
         let rig = Rig::new();
-        let urls = Vec::from_iter((0..100).map(|it| format!("http://s{}.test", it % names)));
-        rig.while_stuck(&urls, rig.until(|it| it.lookups >= share))
+        let urls = Vec::from_iter((0..100).map(|number| format!("http://s{}.test", number % names)));
+        rig.while_stuck(&urls, rig.until(|seen| seen.lookups >= share))
             .await;
         assert_eq!(rig.send_as(neighbour, "pay.test", URL).await, ok());
         assert_eq!(rig.world().lookups, share + 1);
@@ -450,7 +450,7 @@ async fn silent_name_servers_take_only_their_share() {
 async fn a_request_stays_if_its_link_or_the_list_has_changed_while_it_waited() {
     let (rig, message) = (Rig::new(), message(CALL));
     let [first, mut relinked, delisted] =
-        ["pay.test", "pay.test", ""].map(|it| directory("shop", it, URL));
+        ["pay.test", "pay.test", ""].map(|hosts| directory("shop", hosts, URL));
     relinked.apply(10, 0, link(URL, "A")).unwrap();
     for latest in [relinked, delisted] {
         let tried = rig

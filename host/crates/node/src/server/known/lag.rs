@@ -79,7 +79,7 @@ impl Lag {
     pub(crate) fn is_unconfirmed(&self, group: GroupId) -> bool {
         self.groups()
             .get(&group)
-            .is_some_and(|it| it.is_unconfirmed)
+            .is_some_and(|replica| replica.is_unconfirmed)
     }
 
     /// Records that the group has reached `index`, while the local replica is at `applied`.
@@ -110,7 +110,7 @@ impl Lag {
     pub(crate) fn lacks_snapshot(&self, status: &WorkerStatus) -> bool {
         let all = self.groups();
         all.get(&status.group)
-            .is_some_and(|it| status.applied < it.snapshot)
+            .is_some_and(|replica| status.applied < replica.snapshot)
     }
 
     /// Returns the groups whose target has been updated since the last call.
@@ -120,8 +120,8 @@ impl Lag {
 
     /// Returns true if a running replica is behind, or will be unless it makes progress.
     pub(crate) fn owes(&self, group: GroupId, applied: Index) -> bool {
-        self.groups().get(&group).is_some_and(|it| {
-            it.is_unconfirmed || it.target.is_some_and(|(wanted, _)| applied < wanted)
+        self.groups().get(&group).is_some_and(|replica| {
+            replica.is_unconfirmed || replica.target.is_some_and(|(wanted, _)| applied < wanted)
         })
     }
 
@@ -151,7 +151,7 @@ impl Lag {
             return Some(Behind::Stalled);
         }
         let behind = self.judge(status.group, status.applied, false, now);
-        behind.filter(|it| *it != Behind::Unconfirmed)
+        behind.filter(|reason| *reason != Behind::Unconfirmed)
     }
 
     fn judge(&self, group: GroupId, applied: Index, loads: bool, now: Instant) -> Option<Behind> {

@@ -34,7 +34,7 @@ impl Output {
         let time_ms = self.time.now() / 1_000_000;
         let mut lines = self.lines();
         let line = OutputLine {
-            number: lines.of(group).next_back().map_or(1, |it| it.number + 1),
+            number: lines.of(group).next_back().map_or(1, |line| line.number + 1),
             time_ms,
             level: LEVELS.get(usize::from(level)).unwrap_or(&"error"),
             text: text.to_owned(),
@@ -45,7 +45,7 @@ impl Output {
     pub(crate) fn after(&self, group: GroupId, number: u64) -> Vec<OutputLine> {
         self.lines()
             .of(group)
-            .filter(|it| it.number > number)
+            .filter(|line| line.number > number)
             .cloned()
             .collect()
     }

@@ -52,8 +52,8 @@ impl<T, const EACH: usize, const ALL: usize> Recent<T, EACH, ALL> {
         self.groups
             .get(&group)
             .into_iter()
-            .flat_map(|it| &it.each)
-            .map(|it| &it.0)
+            .flat_map(|records| &records.each)
+            .map(|record| &record.0)
     }
 
     pub(crate) fn forget(&mut self, group: GroupId) {
@@ -100,7 +100,7 @@ mod tests {
         let mut push = |group, record| {
             recent.push(GroupId(group), record, 1);
             (1..=5)
-                .flat_map(|it| recent.of(GroupId(it)))
+                .flat_map(|id| recent.of(GroupId(id)))
                 .copied()
                 .collect::<Vec<_>>()
         };

@@ -67,7 +67,7 @@ impl Accounts {
         }
         // A name may be reused between two polls. For a tenant without an id, only the audit trail shows that.
         let deeds = directory.trail.deeds.iter();
-        let news = Vec::from_iter(deeds.filter(|it| it.number > self.directory.trail.last));
+        let news = Vec::from_iter(deeds.filter(|record| record.number > self.directory.trail.last));
         for tenant in self.directory.tenants.keys() {
             let is_replaced = match self.directory.tenant_id(tenant) {
                 Some(id) => directory.tenant_id(tenant) != Some(id),
@@ -130,7 +130,7 @@ mod tests {
             let checked = accounts.shares.check(Instant(0), &directory, "shop");
             assert_eq!(checked.is_err(), directory.tenants.contains_key("shop"));
         }
-        accounts.shares.totals().map(|it| it.1.throttled).sum()
+        accounts.shares.totals().map(|total| total.1.throttled).sum()
     }
 
     #[test]

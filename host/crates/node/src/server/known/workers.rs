@@ -59,12 +59,12 @@ pub(crate) fn stands_still(status: &WorkerStatus) -> bool {
 
 impl Workers {
     pub(super) fn get(&self, group: GroupId) -> Option<&watch::Sender<Arc<WorkerStatus>>> {
-        self.all.get(&group).map(|it| &it.status)
+        self.all.get(&group).map(|worker| &worker.status)
     }
 
     pub(super) fn statuses(&self) -> impl Iterator<Item = (GroupId, Arc<WorkerStatus>)> {
         let all = self.all.iter();
-        all.map(|(group, it)| (*group, it.status.borrow().clone()))
+        all.map(|(group, worker)| (*group, worker.status.borrow().clone()))
     }
 
     pub(super) fn add(&mut self, group: GroupId, status: WorkerStatus) {
@@ -133,8 +133,8 @@ impl Workers {
     }
 
     pub(super) fn standing_still(&self) -> Vec<Arc<WorkerStatus>> {
-        let workers = self.standing_still.iter().filter_map(|it| self.get(*it));
-        workers.map(|it| it.borrow().clone()).collect()
+        let workers = self.standing_still.iter().filter_map(|group| self.get(*group));
+        workers.map(|status| status.borrow().clone()).collect()
     }
 
     /// Returns the groups whose log time is after `time`, with their log times.
@@ -142,9 +142,9 @@ impl Workers {
         if self.latest <= time {
             return Vec::new();
         }
-        let times = self.statuses().map(|(group, it)| (group, it.totals.time));
+        let times = self.statuses().map(|(group, status)| (group, status.totals.time));
         let later: Vec<_> = times.filter(|(_, logged)| *logged > time).collect();
-        self.latest = later.iter().map(|it| it.1).max().unwrap_or(time);
+        self.latest = later.iter().map(|entry| entry.1).max().unwrap_or(time);
         later
     }
 }
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn each_subscriber_hears_once_of_what_has_come_worked_or_gone() {
         let mut workers = two_workers();
-        let take = |it: &mut Workers| Vec::from_iter(it.take_news(Subscriber::Health));
+        let take = |workers: &mut Workers| Vec::from_iter(workers.take_news(Subscriber::Health));
         assert_eq!(take(&mut workers), [GROUP, SLEEPER]);
         assert!(take(&mut workers).is_empty());
         for time in 11..20 {

@@ -70,14 +70,14 @@ impl Spreader {
         let directory = self.known.directory();
         let survey = self.monitor.survey(deadline).await;
         let mut drained: BTreeSet<_> = self.known.all_nodes().into_iter().collect();
-        drained.retain(|node| survey.get(node).is_none_or(|it| it.unwilling));
+        drained.retain(|node| survey.get(node).is_none_or(|report| report.unwilling));
         // The final counts use this list, because this node may not know the new leaders by then.
         let led = self.led_fsms(&directory, deadline).await;
         // A transfer to a replica that cannot take over would hold the group's commands up.
         let is_ready = |step: &Move| {
             survey
                 .get(&step.to)
-                .is_some_and(|it| it.could_lead(step.group))
+                .is_some_and(|report| report.could_lead(step.group))
         };
         let moves = steward::spread(&directory, &drained, &led);
         let (moves, early): (Vec<_>, Vec<_>) = moves.into_iter().partition(is_ready);
@@ -123,7 +123,7 @@ impl Spreader {
         let moved: BTreeMap<_, _> = spread
             .moved
             .iter()
-            .map(|it| (it.fsm.clone(), it.to))
+            .map(|moved| (moved.fsm.clone(), moved.to))
             .collect();
         for led in led {
             let leader = moved.get(&led.fsm).copied().unwrap_or(led.leader.0);
@@ -154,7 +154,7 @@ impl Spreader {
                 .known
                 .all_nodes()
                 .iter()
-                .filter(|it| **it < self.node)
+                .filter(|node| **node < self.node)
                 .count();
             sleep(CHECK_INTERVAL * before as u32).await;
             for round in 0..rounds {
@@ -195,7 +195,7 @@ impl Spreader {
         let placed = fsms.filter(|fsm| matches!(fsm.placement, Placement::Replicas { .. }));
         let arrived = placed.filter_map(|fsm| {
             let mut voters = fsm.members.as_ref()?.voters.iter();
-            let own = voters.find(|it| it.node == self.node && it.born > 0)?;
+            let own = voters.find(|voter| voter.node == self.node && voter.born > 0)?;
             Some((fsm.group, *own))
         });
         arrived.collect()
@@ -208,7 +208,7 @@ impl Spreader {
             .members
             .nodes
             .get(&self.node)
-            .is_some_and(|it| it.staged.is_some());
+            .is_some_and(|node| node.staged.is_some());
         let mut fsms = directory
             .fsms
             .values()
@@ -216,8 +216,8 @@ impl Spreader {
         !is_staged
             && fsms.all(|fsm| {
                 let worker = self.known.worker(fsm.group);
-                let votes = worker.is_some_and(|it| {
-                    it.configuration
+                let votes = worker.is_some_and(|status| {
+                    status.configuration
                         .voters
                         .iter()
                         .any(|id| id.node == self.node)
@@ -233,24 +233,24 @@ impl Spreader {
         loop {
             sleep(CHECK_INTERVAL).await;
             let mut waiting = self.known.standing_still();
-            waiting.retain(|it| self.known.leader(it.group) == Some(self.node));
-            waiting.retain(|it| matches!(it.state, WorkerState::WaitingForPlugin { .. }));
-            let now = waiting.iter().map(|it| it.group).collect();
+            waiting.retain(|status| self.known.leader(status.group) == Some(self.node));
+            waiting.retain(|status| matches!(status.state, WorkerState::WaitingForPlugin { .. }));
+            let now = waiting.iter().map(|status| status.group).collect();
             // Require two consecutive checks, because cached code loads quickly.
-            waiting.retain(|it| before.contains(&it.group));
+            waiting.retain(|status| before.contains(&status.group));
             before = now;
             if waiting.is_empty() {
                 continue;
             }
             let survey = self.monitor.survey(Instant::now() + CHECK_INTERVAL).await;
-            for group in waiting.iter().map(|it| it.group) {
+            for group in waiting.iter().map(|status| status.group) {
                 let status = self.inbox.status(group).await;
-                let Some(set) = status.map(|it| it.raft.configuration) else {
+                let Some(set) = status.map(|status| status.raft.configuration) else {
                     continue;
                 };
-                let mut able = set.voters.difference(&set.witnesses).map(|it| it.node);
+                let mut able = set.voters.difference(&set.witnesses).map(|voter| voter.node);
                 if let Some(to) =
-                    able.find(|it| survey.get(it).is_some_and(|it| it.could_lead(group)))
+                    able.find(|node| survey.get(node).is_some_and(|report| report.could_lead(group)))
                 {
                     let handed = self
                         .leaderships
@@ -287,7 +287,7 @@ impl Spreader {
             (None, None) => Configuration::initial(fsm.nodes.iter().copied()),
         };
         let wanted = directory.wanted(fsm).voters;
-        set.voters.retain(|it| wanted.contains(&it.node));
+        set.voters.retain(|voter| wanted.contains(&voter.node));
         set
     }
 }

@@ -62,7 +62,7 @@ impl Library {
             .await
             .ok()
             .flatten()
-            .map_or(0, |it| it.bytes().min(self.most_rows()));
+            .map_or(0, |rows| rows.bytes().min(self.most_rows()));
         self.check_image(end, rows)?;
         let what = Attachment::Image(image);
         let check = |used| self.check_share(tenant, used, more, rows);
@@ -100,16 +100,16 @@ impl Library {
             let own = directory
                 .fsms
                 .iter()
-                .filter(|it| has_store && Some(tenant_of(it.0)) == tenant);
+                .filter(|entry| has_store && Some(tenant_of(entry.0)) == tenant);
             let rows = own
-                .map(|it| directory.limits_of(it.1).store_bytes)
+                .map(|entry| directory.limits_of(entry.1).store_bytes)
                 .fold(rows, u64::saturating_add);
             let allowed = quotas.and_then(|quotas| quotas.get(&Quota::StoreBytes));
-            let messages = quotas.and_then(|it| it.get(&Quota::MessageBytes).copied());
+            let messages = quotas.and_then(|quotas| quotas.get(&Quota::MessageBytes).copied());
             let messages =
                 messages.or_else(|| directory.usage(tenant?).remove(&Quota::MessageBytes));
             let most = most.saturating_add(messages.unwrap_or(0).saturating_mul(QUEUE_OVERSHOOT));
-            image_of(most.saturating_add(allowed.map_or(rows, |it| rows.min(*it))))
+            image_of(most.saturating_add(allowed.map_or(rows, |quota| rows.min(*quota))))
         });
         if used.saturating_add(more) > most {
             let tenant = tenant.unwrap_or_default().to_owned();
@@ -220,8 +220,8 @@ impl Library {
         let headers = blocking(move || files.image_layer_headers(&image))
             .await
             .map_err(internal)?;
-        let mut headers = headers.iter().flat_map(|it| SnapshotHeader::decode(it));
-        Ok(headers.any(|it| it.rows.is_some() || it.spec.limits.need_store()))
+        let mut headers = headers.iter().flat_map(|bytes| SnapshotHeader::decode(bytes));
+        Ok(headers.any(|header| header.rows.is_some() || header.spec.limits.need_store()))
     }
 
     /// Returns the links in a local image. Unreadable links give `None`, and the worker then refuses the file.
@@ -231,7 +231,7 @@ impl Library {
             read_links(
                 files
                     .open_image(&image)
-                    .map_err(|it| it.to_string())?
+                    .map_err(|error| error.to_string())?
                     .as_mut(),
             )
         });
@@ -243,7 +243,7 @@ impl Library {
         let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
         let present = blocking(move || {
             let present = saved::present_image(&files, image);
-            present.inspect(|it| uses.note(Attachment::Image(*it)))
+            present.inspect(|digest| uses.note(Attachment::Image(*digest)))
         });
         present.await.map_err(internal)
     }
@@ -279,7 +279,7 @@ impl Library {
         let (directory, status) = (self.known.directory(), self.known.worker(group)?);
         let is_placed = directory.fsm_of(group)?.1.placement != Placement::All;
         let set = &status.configuration;
-        let voters: Vec<_> = set.voters.iter().map(|it| it.node).collect();
+        let voters: Vec<_> = set.voters.iter().map(|voter| voter.node).collect();
         (is_placed && set.witnesses.is_empty() && voters.contains(&self.known.node))
             .then_some(voters)
     }

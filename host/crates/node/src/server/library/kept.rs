@@ -58,7 +58,7 @@ impl KeptStates {
         let scratch = data.join(FOLDER).join(SCRATCH);
         empty_folder(&scratch).with_context(|| format!("cannot empty {}", scratch.display()))?;
         let mut unread = BTreeSet::from_iter(disk.list(Path::new(FOLDER))?);
-        let groups: BTreeSet<_> = unread.iter().filter_map(|it| group_of(it)).collect();
+        let groups: BTreeSet<_> = unread.iter().filter_map(|path| group_of(path)).collect();
         let mut all = All::new();
         for group in groups {
             for file in files.list(group)? {
@@ -77,8 +77,8 @@ impl KeptStates {
             }
         }
         // Delete corrupt files. This only costs this node a rollback option.
-        let mut damaged = unread.iter().filter(|it| group_of(it).is_some());
-        damaged.try_for_each(|it| disk.remove(it))?;
+        let mut damaged = unread.iter().filter(|path| group_of(path).is_some());
+        damaged.try_for_each(|path| disk.remove(path))?;
         Ok(Self {
             files,
             data: data.to_owned(),
@@ -186,7 +186,7 @@ impl KeptStates {
     /// order.
     fn hold_log(&self, all: &All, group: GroupId, inbox: &Inbox) {
         let first = of(all, group)
-            .map(|it| it.last.index)
+            .map(|snapshot| snapshot.last.index)
             .filter(|index| self.has_log(group, *index))
             .map(|index| self.first_uncopied(group, index))
             .min();
@@ -198,7 +198,7 @@ impl KeptStates {
 
     fn has_log(&self, group: GroupId, from: Index) -> bool {
         let from = self.first_uncopied(group, from);
-        self.log.floor(group).is_some_and(|it| it.last.index < from)
+        self.log.floor(group).is_some_and(|floor| floor.last.index < from)
     }
 
     /// The first entry since an upgrade for which a replay needs this replica's own log.
@@ -229,13 +229,13 @@ impl KeptStates {
     pub(crate) fn list(&self) -> LocalRevisions {
         let places: Vec<_> = self.all().keys().copied().collect();
         let places = places.into_iter();
-        places.map(|it| (it, self.has_log(it.0, it.1))).collect()
+        places.map(|place| (place, self.has_log(place.0, place.1))).collect()
     }
 
     /// Returns the entries that retained snapshots prove to have succeeded, in ascending order, with the file that each
     /// names.
     pub(crate) fn marks(&self, group: GroupId) -> Vec<(Index, Attachment)> {
-        let indexes: Vec<_> = of(&self.all(), group).map(|it| it.last.index).collect();
+        let indexes: Vec<_> = of(&self.all(), group).map(|snapshot| snapshot.last.index).collect();
         let named = |index| Some((index, self.named_by(group, index)?));
         indexes.into_iter().filter_map(named).collect()
     }
@@ -257,14 +257,14 @@ impl KeptStates {
     /// Verifies a group's retained states in full, and removes the corrupt ones. Returns true if there were any.
     pub(crate) fn remove_damaged(&self, group: GroupId, inbox: &Inbox) -> bool {
         let mut damaged: Vec<_> = of(&self.all(), group).cloned().collect();
-        damaged.retain(|it| {
-            self.has_damaged_segment(group, it.last.index)
+        damaged.retain(|snapshot| {
+            self.has_damaged_segment(group, snapshot.last.index)
                 || matches!(
-                    self.files.verify(group, it.last, &it.digest),
+                    self.files.verify(group, snapshot.last, &snapshot.digest),
                     Err(SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })
                 )
         });
-        for index in damaged.iter().map(|it| it.last.index) {
+        for index in damaged.iter().map(|snapshot| snapshot.last.index) {
             warn!(%group, index, "a snapshot retained for rollback is damaged on this disk, and is discarded");
             if let Err(error) = self.remove(group, index, inbox) {
                 warn!(%group, index, %error, "cannot delete the damaged rollback snapshot; will retry at the next \
@@ -333,7 +333,7 @@ impl LogReader for KeptStates {
 
 fn of(all: &All, group: GroupId) -> impl Iterator<Item = &SnapshotRef> {
     all.range((group, 0)..=(group, Index::MAX))
-        .map(|(_, it)| it)
+        .map(|(_, snapshot)| snapshot)
 }
 
 fn group_of(file: &Path) -> Option<GroupId> {

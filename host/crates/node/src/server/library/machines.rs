@@ -165,8 +165,8 @@ impl Machines for Sandboxes {
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
         let restores = source.is_some();
-        self.started(spec, restores, |it| {
-            it.start_again(spec, environment, source, slack)
+        self.started(spec, restores, |machines| {
+            machines.start_again(spec, environment, source, slack)
         })
     }
 
@@ -178,8 +178,8 @@ impl Machines for Sandboxes {
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
         let restores = source.is_some();
-        self.started(spec, restores, |it| {
-            it.start(spec, environment, source, slack)
+        self.started(spec, restores, |machines| {
+            machines.start(spec, environment, source, slack)
         })
     }
 }

@@ -42,14 +42,14 @@ impl RemovedFsms {
     /// Returns the last index of the removed fsm `name`, or 0 if none is remembered.
     pub(crate) fn last_index(&self, name: &str) -> Index {
         let all = self.all();
-        all.iter().rfind(|it| it.0 == name).map_or(0, |it| it.1)
+        all.iter().rfind(|entry| entry.0 == name).map_or(0, |entry| entry.1)
     }
 
     pub(crate) fn note(&self, name: &str, index: Index) -> io::Result<()> {
         let _writing = self.writing.lock();
         let index = index.max(self.last_index(name));
         let mut all = self.all();
-        all.retain(|it| it.0 != name);
+        all.retain(|entry| entry.0 != name);
         all.push_back((name.to_owned(), index));
         if all.len() > MAX_REMOVED_FSMS {
             all.pop_front();

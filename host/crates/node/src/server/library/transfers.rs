@@ -337,7 +337,7 @@ impl Transfers {
         let reached = self
             .known
             .worker(group)
-            .map_or(0, |it| it.gives_snapshots_through());
+            .map_or(0, |status| status.gives_snapshots_through());
         if reached < at_least {
             self.checkpoint_for_peer(group, at_least);
         }
@@ -361,8 +361,8 @@ impl Transfers {
     /// Proposes a checkpoint for a peer with corrupt rows. It needs a snapshot after its last entry, which an idle fsm
     /// would never take.
     fn checkpoint_for_peer(&self, group: GroupId, at_least: Index) {
-        let can_help = self.known.worker(group).is_some_and(|it| {
-            it.rows.is_some() && it.state == WorkerState::Running && at_least <= it.applied + 1
+        let can_help = self.known.worker(group).is_some_and(|status| {
+            status.rows.is_some() && status.state == WorkerState::Running && at_least <= status.applied + 1
         });
         let mut healings = self.healings.lock().unwrap_or_else(PoisonError::into_inner);
         healings.retain(|_, at| at.elapsed() < HEALING_PAUSE);

@@ -73,8 +73,8 @@ impl Turns {
     /// Returns the stage of a plugin's most advanced compilation, and when that stage began.
     pub(super) fn stage(&self, plugin: &Digest) -> Option<(Stage, Instant)> {
         let queue = self.queue();
-        let its = queue.tickets.iter().filter(|it| it.plugin == *plugin);
-        let furthest = its.min_by_key(|it| (!it.runs(), it.since))?;
+        let its = queue.tickets.iter().filter(|ticket| ticket.plugin == *plugin);
+        let furthest = its.min_by_key(|ticket| (!ticket.runs(), ticket.since))?;
         Some(match furthest.runs() {
             true => (Stage::Compiling, furthest.since),
             false => (Stage::Waiting, furthest.since),
@@ -120,9 +120,9 @@ impl Queue {
     }
 
     fn next(&self) -> Option<usize> {
-        let running: Vec<&Ticket> = self.tickets.iter().filter(|it| it.runs()).collect();
+        let running: Vec<&Ticket> = self.tickets.iter().filter(|ticket| ticket.runs()).collect();
         let may_run = |ticket: &Ticket| {
-            let alike = || running.iter().filter(|it| it.purpose == ticket.purpose);
+            let alike = || running.iter().filter(|other| other.purpose == ticket.purpose);
             let most = if ticket.tenant.is_empty() {
                 MAX_COMMON
             } else {
@@ -130,9 +130,9 @@ impl Queue {
             };
             running.len() < MAX_COMPILATIONS
                 && alike().count() < MAX_COMPILATIONS - 1
-                && alike().filter(|it| it.tenant == ticket.tenant).count() < most
+                && alike().filter(|other| other.tenant == ticket.tenant).count() < most
                 // Wait for a running compilation of the same plugin, and reuse its code.
-                && running.iter().all(|it| it.plugin != ticket.plugin)
+                && running.iter().all(|other| other.plugin != ticket.plugin)
         };
         self.tickets.iter().position(may_run)
     }
@@ -147,12 +147,12 @@ impl Ticket {
 impl Drop for Turn {
     fn drop(&mut self) {
         let mut queue = self.turns.queue();
-        let Some(at) = queue.tickets.iter().position(|it| it.id == self.id) else {
+        let Some(at) = queue.tickets.iter().position(|ticket| ticket.id == self.id) else {
             return;
         };
         let ended = queue.tickets.remove(at);
         if ended.runs() {
-            queue.tickets.sort_by_key(|it| it.tenant == ended.tenant);
+            queue.tickets.sort_by_key(|ticket| ticket.tenant == ended.tenant);
             queue.call_next();
         }
     }
@@ -172,8 +172,8 @@ mod tests {
 
     fn running(turns: &Turns) -> Vec<String> {
         let queue = turns.queue();
-        let running = queue.tickets.iter().filter(|it| it.runs());
-        let mut tenants: Vec<_> = running.map(|it| it.tenant.clone()).collect();
+        let running = queue.tickets.iter().filter(|ticket| ticket.runs());
+        let mut tenants: Vec<_> = running.map(|ticket| ticket.tenant.clone()).collect();
         tenants.sort();
         tenants
     }
@@ -208,9 +208,9 @@ mod tests {
     #[test]
     fn a_plugin_is_compiled_once_at_a_time_and_who_gives_up_leaves() {
         let (turns, plugin) = (Turns::default(), Digest([7; 32]));
-        let [first, second] = ["a", "b"].map(|it| turns.join(Purpose::Upload, it, plugin).0);
+        let [first, second] = ["a", "b"].map(|tenant| turns.join(Purpose::Upload, tenant, plugin).0);
         assert_eq!(running(&turns), ["a"]);
-        assert_eq!(turns.stage(&plugin).map(|it| it.0), Some(Stage::Compiling));
+        assert_eq!(turns.stage(&plugin).map(|stage| stage.0), Some(Stage::Compiling));
         drop((second, first));
         assert_eq!(turns.stage(&plugin), None);
     }

@@ -52,7 +52,7 @@ impl Links {
                 .await?;
             // The queue of an earlier link of this name must not go to the new receiver.
             let closed = self.wait_closed(name, sender, deadline).await;
-            closed.map_err(|it| Failure::not_applied(Code::Unavailable, it.to_string()))?;
+            closed.map_err(|error| Failure::not_applied(Code::Unavailable, error.to_string()))?;
         }
         let mut new = NewLink {
             queue_bytes: wanted.queue_bytes,
@@ -61,7 +61,7 @@ impl Links {
                 (_, true) => Resumption::Resend,
                 _ => Resumption::Exact,
             },
-            expected: Some(route.map_or(0, |it| it.generation)),
+            expected: Some(route.map_or(0, |route| route.generation)),
             ..NewLink::new(sender, name.link, target)
         };
         let (own, other) = self.both_ends(name, &new, deadline).await?;
@@ -70,16 +70,16 @@ impl Links {
             if is_guessed && may_be_copy(name, &new, &own, other.as_ref()) {
                 return Err(LinkError::NoReceiver.of(name));
             }
-            check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|it| it.of(name))?;
+            check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|error| error.of(name))?;
         }
         if let Some(other) = &other
             && let Some(gap) = Gap::find(&self.known.directory(), name, &new, &own, other)
         {
             return Err(LinkError::Gap(gap).of(name));
         }
-        check_size(&new, route, &own).map_err(|it| it.of(name))?;
+        check_size(&new, route, &own).map_err(|error| error.of(name))?;
         new.is_open =
-            check_resumption(name, &new, &own, other.as_ref()).map_err(|it| it.of(name))?;
+            check_resumption(name, &new, &own, other.as_ref()).map_err(|error| error.of(name))?;
         new.seen = own.index;
         let needs_receiver = other.is_some() || !is_resize(&new, &own);
         if wanted.retry_not_found_ms.is_some() {
@@ -147,7 +147,7 @@ impl Links {
         wanted: &SetLink,
         route: Option<Route>,
     ) -> Result<(LinkTarget, Option<String>), ApiError> {
-        let (directory, had) = (self.known.directory(), route.map(|it| it.receiver));
+        let (directory, had) = (self.known.directory(), route.map(|route| route.receiver));
         let other_receiver = || {
             refusal(LinkRefusal::OtherReceiver {
                 link: name.link.into(),
@@ -177,7 +177,7 @@ impl Links {
             let error = ApiError::from(Failure::from(Why::NoFsm { name: to }));
             return Err(error.with_hint("specify the receiving fsm with --to, or a webhook with --url"));
         };
-        match had.is_none_or(|it| it == Receiver::Fsm(receiver.group)) {
+        match had.is_none_or(|previous| previous == Receiver::Fsm(receiver.group)) {
             true => Ok((LinkTarget::Fsm(receiver.group), Some(to))),
             false => Err(other_receiver()),
         }
@@ -196,7 +196,7 @@ impl Links {
         let directory = self.known.directory();
         let hosts = directory.hook_hosts(tenant_of(name.fsm));
         if let Some(url) = &url {
-            check_listed(url, hosts).map_err(|it| it.of(name))?;
+            check_listed(url, hosts).map_err(|error| error.of(name))?;
         }
         Ok(LinkTarget::Hook {
             url,
@@ -236,7 +236,7 @@ impl Links {
             LinkTarget::Fsm(receiver)
                 if new.resumption == Resumption::Exact || new.expected == Some(0) =>
             {
-                let compare = own.window.take().map(|it| (name.sender(), it));
+                let compare = own.window.take().map(|window| (name.sender(), window));
                 let request = LinkEnds {
                     compare,
                     window_of: Some(new.link.clone()),
@@ -271,13 +271,13 @@ impl Links {
         let generation = u64::from_le_bytes(generation);
         let opened = |ends: &Ends| {
             let queue = ends.outgoing.get(name.link);
-            let is_enough = !needs_receiver && queue.is_some_and(|it| it.generation >= generation);
+            let is_enough = !needs_receiver && queue.is_some_and(|queue| queue.generation >= generation);
             has_opened(ends, name.link, generation, seen).or(is_enough.then_some(true))
         };
         let ends = self
-            .wait_for(name, sender, |it| opened(it).is_some(), deadline)
+            .wait_for(name, sender, |ends| opened(ends).is_some(), deadline)
             .await;
-        let ends = ends.map_err(|it| LinkError::NotOpen(it).of(name))?;
+        let ends = ends.map_err(|obstacle| LinkError::NotOpen(obstacle).of(name))?;
         if opened(&ends) != Some(true) {
             return Err(LinkError::HeldAgain.of(name));
         }
@@ -290,7 +290,7 @@ impl Links {
 
 fn parse<T: FromStr<Err = HookError>>(text: Option<&str>) -> Result<Option<T>, ApiError> {
     let parsed = text.map(T::from_str).transpose();
-    parsed.map_err(|it| ApiError::new(Code::BadRequest, it.to_string()))
+    parsed.map_err(|error| ApiError::new(Code::BadRequest, error.to_string()))
 }
 
 fn refusal(refusal: LinkRefusal) -> ApiError {
@@ -300,13 +300,13 @@ fn refusal(refusal: LinkRefusal) -> ApiError {
 /// Refuses a URL that the tenant's allowlist can never permit.
 fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
     let port = url.port();
-    if !hosts.iter().any(|it| it.covers(url)) {
+    if !hosts.iter().any(|host| host.covers(url)) {
         let host = format!("{}:{port}", url.host());
         return Err(LinkError::UnlistedHost { host });
     }
     let mut addresses = hosts.iter().filter_map(HookHost::address);
     let may_be_plain =
-        addresses.any(|it| it.port() == port && url.ip().is_none_or(|ip| ip == it.ip()));
+        addresses.any(|address| address.port() == port && url.ip().is_none_or(|ip| ip == address.ip()));
     match url.is_https() || may_be_plain {
         true => Ok(()),
         false => Err(LinkError::PlainHttp { port }),
@@ -316,7 +316,7 @@ fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
 /// Returns true if a queue without a route may belong to a restored copy. Even an empty queue would carry the copy's
 /// later messages.
 fn may_be_copy(name: LinkName<'_>, new: &NewLink, own: &Ends, other: Option<&Ends>) -> bool {
-    let is_known = other.is_some_and(|it| it.incoming(&name.sender()).is_some());
+    let is_known = other.is_some_and(|ends| ends.incoming(&name.sender()).is_some());
     let resends = new.resumption == Resumption::Resend && own.backlog(name.link) > 0;
     resends || (own.outgoing.contains_key(name.link) && !is_known)
 }
@@ -327,7 +327,7 @@ fn is_resize(new: &NewLink, own: &Ends) -> bool {
         && own.outgoing.get(&new.link).is_some_and(|queue| {
             !queue.is_held()
                 && new.expected == Some(queue.generation)
-                && new.queue_bytes.is_some_and(|it| it != queue.queue_bytes)
+                && new.queue_bytes.is_some_and(|bytes| bytes != queue.queue_bytes)
         })
 }
 
@@ -336,7 +336,7 @@ fn check_size(new: &NewLink, route: Option<Route>, own: &Ends) -> Result<(), Lin
     let Some(queue) = own.outgoing.get(&new.link) else {
         return Ok(());
     };
-    let had = route.map(|it| it.queue_bytes);
+    let had = route.map(|route| route.queue_bytes);
     let bytes = new.queue_bytes.or(had).unwrap_or(DEFAULT_QUEUE_BYTES);
     let answers = own.answer_bytes.get(&new.link).copied().unwrap_or(0);
     let used = queue.bytes.saturating_add(answers);
@@ -359,7 +359,7 @@ fn check_room(
             most,
         })
     };
-    if own.names().count() >= MAX_OUTGOING_LINKS && !own.names().any(|it| it == name.link) {
+    if own.names().count() >= MAX_OUTGOING_LINKS && !own.names().any(|link| link == name.link) {
         return too_many(name.fsm, MAX_OUTGOING_LINKS);
     }
     match other {
@@ -390,14 +390,14 @@ fn check_resumption(
     if new.resumption != Resumption::Exact {
         return Ok(false);
     }
-    let end = other.and_then(|it| it.incoming(&name.sender()));
+    let end = other.and_then(|ends| ends.incoming(&name.sender()));
     let is_taken =
-        other.is_none() || end.is_some_and(|it| !it.is_held && it.generation >= queue.generation);
+        other.is_none() || end.is_some_and(|end| !end.is_held && end.generation >= queue.generation);
     match queue.state {
         // Messages are flowing, so the two reads do not form a consistent cut and cannot be compared.
         LinkState::Open if is_taken => Ok(new.expected == Some(queue.generation)),
         LinkState::Opening { .. } => Ok(false),
-        _ if other.is_some_and(|it| it.continues) => Ok(false),
+        _ if other.is_some_and(|ends| ends.continues) => Ok(false),
         _ => Err(LinkError::Inexact(Risk::of(queue, end))),
     }
 }
@@ -494,7 +494,7 @@ mod tests {
     fn ends_without_a_route_count_toward_the_limit_and_can_be_linked_again() {
         let mut own = ends();
         own.answers
-            .extend((2..MAX_OUTGOING_LINKS).map(|it| (it.to_string(), (1, 1))));
+            .extend((2..MAX_OUTGOING_LINKS).map(|number| (number.to_string(), (1, 1))));
         assert!(check_room(LinkName::new("bank", "new"), &own, None).is_err());
         assert!(check_room(NAME, &own, None).is_ok());
     }
@@ -517,7 +517,7 @@ mod tests {
             ("http://a.test:81", "192.0.2.1:82", false),
             ("http://a.test:81", "192.0.2.1:81", true),
         ] {
-            let hosts = HookHosts::from(["a.test:81", address].map(|it| it.parse().unwrap()));
+            let hosts = HookHosts::from(["a.test:81", address].map(|host| host.parse().unwrap()));
             let checked = check_listed(&url.parse().unwrap(), &hosts);
             assert_eq!(checked.is_ok(), is_listed, "{url} {address}");
         }

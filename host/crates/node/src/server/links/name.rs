@@ -19,7 +19,7 @@ impl<'a> LinkName<'a> {
 
     /// Returns the key under which the receiver knows the link.
     pub(super) fn sender(self) -> Sender {
-        let local = self.fsm.split_once('/').map_or(self.fsm, |it| it.1);
+        let local = self.fsm.split_once('/').map_or(self.fsm, |parts| parts.1);
         Sender {
             fsm: local.to_owned(),
             link: self.link.to_owned(),

@@ -82,11 +82,11 @@ impl LinkReader {
         if let Some(failure) = &failure {
             show_unknown(&mut all, failure);
         }
-        let receivers = all.outgoing.iter().filter_map(|it| it.to.as_ref());
-        let senders = all.incoming.iter().filter_map(|it| it.from.as_ref());
+        let receivers = all.outgoing.iter().filter_map(|link| link.to.as_ref());
+        let senders = all.incoming.iter().filter_map(|link| link.from.as_ref());
         let others = receivers
             .chain(senders)
-            .filter_map(|it| Some((it.clone(), directory.fsm(it)?.group)));
+            .filter_map(|name| Some((name.clone(), directory.fsm(name)?.group)));
         let mut asked = self.ends_of_each(others.collect(), soon(deadline));
         while let Some((other, _, ends)) = asked.next().await {
             join(&mut all, &other, &ends);
@@ -123,14 +123,14 @@ impl LinkReader {
         deadline: Instant,
     ) -> Result<usize, ApiError> {
         let directory = self.known.directory();
-        if directory.fsm(fsm).is_none_or(|it| it.retiring) {
+        if directory.fsm(fsm).is_none_or(|fsm| fsm.retiring) {
             return Ok(0);
         }
         // Check first, so that a refusal rarely leaves some links closed.
         self.check_no_backlog(fsm, group, deadline).await?;
         let incoming = BTreeSet::from_iter(directory.links_to(group));
         let outgoing =
-            BTreeSet::from_iter(directory.links_of(group).map(|it| (group, it.0.as_str())));
+            BTreeSet::from_iter(directory.links_of(group).map(|link| (group, link.0.as_str())));
         // The symmetric difference excludes links from the fsm to itself.
         let (links, mut closed) = (Vec::from_iter(&incoming ^ &outgoing), 0);
         for (sender, link) in links {
@@ -141,7 +141,7 @@ impl LinkReader {
             };
             let (name, generation) = (LinkName::new(from, link), wanted.route.generation);
             let closing = self.close_if_empty(name, sender, generation, deadline);
-            closing.await.map_err(|it| after_closing(it, fsm, closed))?;
+            closing.await.map_err(|error| after_closing(error, fsm, closed))?;
             closed += 1;
         }
         Ok(closed)
@@ -163,10 +163,10 @@ impl LinkReader {
         }
         let senders = directory
             .links_to(group)
-            .filter_map(|(it, _)| Some((directory.fsm_of(it)?.0.to_owned(), it)));
+            .filter_map(|(sender, _)| Some((directory.fsm_of(sender)?.0.to_owned(), sender)));
         let mut asked = self.ends_of_each(senders.collect(), halfway(deadline));
         while let Some((name, sender, ends)) = asked.next().await {
-            for (_, link) in directory.links_to(group).filter(|it| it.0 == sender) {
+            for (_, link) in directory.links_to(group).filter(|link| link.0 == sender) {
                 check_empty(LinkName::new(&name, link), &ends)?;
             }
         }
@@ -192,7 +192,7 @@ impl LinkReader {
                 let local = self
                     .fsms
                     .links(group)
-                    .map(|it| self.couriers.ends(group, &it));
+                    .map(|view| self.couriers.ends(group, &view));
                 (local.unwrap_or_default(), Some(failure))
             }
         }
@@ -222,7 +222,7 @@ impl LinkReader {
         if !self.known.directory().uses(Feature::Messages) {
             return Ok(Ends::default());
         }
-        let here = |it| self.ends_here(it, deadline);
+        let here = |request| self.ends_here(request, deadline);
         let Observed(json) = Box::pin(self.router.at_leader(request, deadline, here)).await?;
         serde_json::from_str(&json).map_err(|_| Why::Nonsense.into())
     }
@@ -248,16 +248,16 @@ impl LinkReader {
                 outgoing: view.links.ended_outgoing(link),
                 incoming: view.links.ended_incoming(link),
             }),
-            window: window_of.and_then(|it| Some(view.links.outgoing(&it)?.window())),
+            window: window_of.and_then(|link| Some(view.links.outgoing(&link)?.window())),
             continues: compare.is_some_and(|(sender, window)| {
                 view.links
                     .incoming(&sender)
-                    .is_some_and(|it| it.continues(&window))
+                    .is_some_and(|end| end.continues(&window))
             }),
             ..self.couriers.ends(group, &view)
         };
         let json = serde_json::to_string(&ends).map(Observed);
-        json.map_err(|it| Failure::not_applied(Code::Internal, it.to_string()))
+        json.map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))
     }
 }
 
@@ -287,7 +287,7 @@ pub(super) fn check_empty(
     name: LinkName<'_>,
     sender: &Result<Ends, Failure>,
 ) -> Result<(), ApiError> {
-    match sender.as_ref().map(|it| it.backlog(name.link)) {
+    match sender.as_ref().map(|ends| ends.backlog(name.link)) {
         Ok(0) => Ok(()),
         Ok(backlog) => Err(LinkError::Backlog(backlog).of(name)),
         Err(failure) => Err(LinkError::UnknownBacklog(error_at("sender", failure)).of(name)),
@@ -309,10 +309,10 @@ fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
     for link in all
         .outgoing
         .iter_mut()
-        .filter(|it| it.to.as_deref() == Some(other))
+        .filter(|link| link.to.as_deref() == Some(other))
     {
         let sender = LinkName::new(&all.fsm, &link.name).sender();
-        match ends.as_ref().map(|it| it.incoming(&sender)) {
+        match ends.as_ref().map(|ends| ends.incoming(&sender)) {
             Ok(Some(end))
                 if end.is_held && matches!(link.state, LinkState::Open | LinkState::Unknown) =>
             {
@@ -327,13 +327,13 @@ fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
     for link in all
         .incoming
         .iter_mut()
-        .filter(|it| it.from.as_deref() == Some(other))
+        .filter(|link| link.from.as_deref() == Some(other))
     {
         let queue = ends
             .as_ref()
             .ok()
-            .and_then(|it| it.outgoing.get(&link.name));
-        if queue.is_some_and(|it| it.is_held()) {
+            .and_then(|ends| ends.outgoing.get(&link.name));
+        if queue.is_some_and(|queue| queue.is_held()) {
             link.state = LinkState::Held;
         }
     }
@@ -341,9 +341,9 @@ fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
 
 /// Returns true if a link appears to be opening or closing, which a stale directory can also cause.
 fn is_changing(all: &FsmLinks) -> bool {
-    let outgoing = all.outgoing.iter().map(|it| it.state);
-    let mut states = outgoing.chain(all.incoming.iter().map(|it| it.state));
-    states.any(|it| matches!(it, LinkState::Opening | LinkState::Closed))
+    let outgoing = all.outgoing.iter().map(|link| link.state);
+    let mut states = outgoing.chain(all.incoming.iter().map(|link| link.state));
+    states.any(|state| matches!(state, LinkState::Opening | LinkState::Closed))
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ pub(crate) async fn allow_names(
 /// Refuses a new node that has no address family in common with a member. A name that does not resolve yet may have any.
 pub(super) async fn check_family(state: &DirectoryState, new: &Address) -> Result<(), Failure> {
     let mut members = Vec::new();
-    for (id, node) in state.members.nodes.iter().filter(|(_, it)| !it.leaving) {
+    for (id, node) in state.members.nodes.iter().filter(|(_, node)| !node.leaving) {
         members.extend(address(&node.quic).ok().map(|at| (*id, at)));
     }
     let theirs: Vec<_> = members.iter().map(|(_, at)| families(at)).collect();

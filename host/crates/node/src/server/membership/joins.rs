@@ -67,7 +67,7 @@ impl Joins {
                 again: false,
             }),
             // The features in the request take precedence over the release inferred from the connection.
-            Ok(request) if outdated && request.fields().is_ok_and(|it| it.features.is_none()) => {
+            Ok(request) if outdated && request.fields().is_ok_and(|fields| fields.features.is_none()) => {
                 Err(Refused {
                     message: format!("the new node runs version 0.1.0 (461fb13); {STOP_ALL}"),
                     again: false,
@@ -82,7 +82,7 @@ impl Joins {
                 };
                 let admitted = self
                     .router
-                    .change(join, deadline, |it| self.admit_here(it, deadline));
+                    .change(join, deadline, |request| self.admit_here(request, deadline));
                 admitted.await.map(Done::reply).map_err(refused)
             }
         };

@@ -105,7 +105,7 @@ impl Members {
         };
         let changed = self
             .router
-            .change(change, deadline, |it| self.change_here(it, deadline));
+            .change(change, deadline, |request| self.change_here(request, deadline));
         let changed = changed.await.map_err(directory_refusal)?.reply();
         Ok(MemberChanged {
             index: changed.index,

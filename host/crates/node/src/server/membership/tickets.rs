@@ -65,7 +65,7 @@ impl Tickets {
         let id = u64::from_le_bytes(id.try_into().expect("invariant: 8 of 24 bytes"));
         let expires = Duration::from_nanos(self.known.time.now()) + ttl;
         let directory = self.known.worker(GroupId::SYSTEM);
-        if directory.is_some_and(|it| Duration::from_nanos(it.totals.time) >= expires) {
+        if directory.is_some_and(|status| Duration::from_nanos(status.totals.time) >= expires) {
             let words = "the ticket would already be expired, because the cluster directory's time is ahead of \
                  the system clocks: see `coracle time rewind`";
             return Err(Failure::not_applied(Code::Conflict, words));
@@ -106,7 +106,7 @@ impl Tickets {
         let stay =
             nodes.filter(|(id, node)| !node.leaving && node.role.votes() && **id != self.node);
         let others = stay.filter_map(|(_, node)| node.quic.parse().ok());
-        let own = self.settings.file.own_peer().map(|it| it.quic.clone());
+        let own = self.settings.file.own_peer().map(|peer| peer.quic.clone());
         own.into_iter().chain(others).take(MAX_ADDRESSES).collect()
     }
 

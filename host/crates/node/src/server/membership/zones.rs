@@ -20,24 +20,24 @@ pub(crate) async fn zone_status(
     groups: &[GroupStatus],
 ) -> Option<ZoneStatus> {
     let (zones, directory) = (zones(inbox).await.ok()?, known.directory());
-    let system = groups.iter().find(|it| it.group == GroupId::SYSTEM);
+    let system = groups.iter().find(|status| status.group == GroupId::SYSTEM);
     let zone_of = |node| zones.of(node).map(str::to_owned);
-    let voters = system.map(|it| full_voters(&it.raft.configuration));
+    let voters = system.map(|status| full_voters(&status.raft.configuration));
     let voters = voters.into_iter().flatten();
     let is_stalled = |group: &GroupStatus| {
         !zones.are_spanned(&group.raft.configuration, |node| peers.reaches(node))
     };
     let stalled = groups.iter().filter(|group| is_stalled(group));
-    let stalled = stalled.filter_map(|it| Some(directory.fsm_of(it.group)?.0.to_owned()));
+    let stalled = stalled.filter_map(|status| Some(directory.fsm_of(status.group)?.0.to_owned()));
 
     let mut status = ZoneStatus::default();
     status.zone = zone_of(known.node);
     status.commit_zones = zones.needed() as u64;
-    status.voters = voters.map(|it| VoterZone::new(it.0, zone_of(it))).collect();
+    status.voters = voters.map(|node| VoterZone::new(node.0, zone_of(node))).collect();
     status.directory_stalled = system.is_some_and(is_stalled);
     status.stalled_fsms = stalled.collect();
     status.stalled_fsms.sort_unstable();
-    let is_named = status.zone.is_some() || status.voters.iter().any(|it| it.zone.is_some());
+    let is_named = status.zone.is_some() || status.voters.iter().any(|voter| voter.zone.is_some());
     (is_named || zones.are_awaited()).then_some(status)
 }
 

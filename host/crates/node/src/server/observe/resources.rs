@@ -64,7 +64,7 @@ impl Gauges {
             node: node.0,
             zone: match node == self.known.node {
                 true => self.settings.file.zone.clone(),
-                false => self.peers.introduction(node).and_then(|it| it.zone),
+                false => self.peers.introduction(node).and_then(|peer| peer.zone),
             },
             resources,
         });
@@ -84,7 +84,7 @@ impl Gauges {
             disk,
             memory_bytes: coracle_os::usage().memory_bytes,
             memory_limit_bytes: coracle_os::memory_limit(),
-            fsm_memory_bytes: workers.map(|it| it.memory_bytes).sum(),
+            fsm_memory_bytes: workers.map(|status| status.memory_bytes).sum(),
             processors: available_parallelism().map_or(1, NonZero::get),
             cpu_seconds: cpu.unwrap_or_default().as_secs_f64(),
             uptime_seconds: self.started.elapsed().as_secs_f64(),
@@ -92,7 +92,7 @@ impl Gauges {
             directory_index: self
                 .known
                 .worker(GroupId::SYSTEM)
-                .map_or(0, |it| it.applied),
+                .map_or(0, |status| status.applied),
             draining: self.fitness.is_draining(),
             unfit: self.fitness.reasons(),
         }
@@ -108,7 +108,7 @@ impl Gauges {
             kept.1
         });
         // A total size of zero means that the operating system reported nothing.
-        measured.await.ok().filter(|it| it.total_bytes > 0)
+        measured.await.ok().filter(|disk| disk.total_bytes > 0)
     }
 }
 

@@ -78,7 +78,7 @@ impl SlowLog {
         }
         all.commands.extend(self.list_here(&wanted));
         all.commands
-            .sort_by_key(|it| Reverse((it.time_ms, it.index)));
+            .sort_by_key(|command| Reverse((command.time_ms, command.index)));
         all.commands.truncate(limit);
         all.missing.sort_unstable();
         all.threshold_ms = self.settings.get().metrics.slow_command_ms;
@@ -89,7 +89,7 @@ impl SlowLog {
         let (directory, records) = (self.known.directory(), self.records());
         let found = within(&directory, &wanted.scope).flat_map(|(_, fsm)| records.of(fsm.group));
         let mut found: Vec<_> = found.collect();
-        found.sort_by_key(|it| Reverse((it.time_ms, it.index)));
+        found.sort_by_key(|command| Reverse((command.time_ms, command.index)));
         found.into_iter().take(wanted.limit).cloned().collect()
     }
 
@@ -127,7 +127,7 @@ impl SlowLog {
             }
             let timings = self.timings(round.iter().filter_map(place).collect()).await;
             for slow in round {
-                let (group, entry) = (slow.group, place(&slow).and_then(|it| timings.get(&it)));
+                let (group, entry) = (slow.group, place(&slow).and_then(|key| timings.get(&key)));
                 let Some(record) = self.record(slow, entry) else {
                     continue;
                 };
@@ -147,7 +147,7 @@ impl SlowLog {
             entries.len(),
             BTreeMap::from_iter(self.timings_here(&entries)),
         );
-        entries.retain(|it| !found.contains_key(it));
+        entries.retain(|key| !found.contains_key(key));
         let mut answers = self.survey.ask::<Timings, _>(
             &request::Timings { entries },
             Instant::now() + 2 * SURVEY_TIMEOUT,
@@ -172,10 +172,10 @@ impl SlowLog {
             Some(code) => Problem::new(code, "").exact_code().into(),
         };
         record.total_ms = millis(slow.took);
-        record.entry = entry.cloned().map(|mut it| {
-            let rest = record.total_ms - it.log_ms - it.quorum_ms - it.guest_ms;
-            it.queue_ms = (rest.max(0.0) * 1e3).round() / 1e3;
-            it
+        record.entry = entry.cloned().map(|mut timing| {
+            let rest = record.total_ms - timing.log_ms - timing.quorum_ms - timing.guest_ms;
+            timing.queue_ms = (rest.max(0.0) * 1e3).round() / 1e3;
+            timing
         });
         Some(record)
     }
@@ -186,7 +186,7 @@ impl SlowLog {
         let directory = self.known.directory();
         for group in groups
             .into_iter()
-            .filter(|it| directory.fsm_of(*it).is_none())
+            .filter(|group| directory.fsm_of(*group).is_none())
         {
             self.metrics.methods.groups().remove(&group);
             self.records().forget(group);
@@ -220,12 +220,12 @@ fn log(record: &SlowCommand) {
         count = record.count,
         index = record.index,
         outcome = record.outcome,
-        fuel = entry.map(|it| it.fuel),
+        fuel = entry.map(|entry| entry.fuel),
         total_ms = record.total_ms,
-        queue_ms = entry.map(|it| it.queue_ms),
-        log_ms = entry.map(|it| it.log_ms),
-        quorum_ms = entry.map(|it| it.quorum_ms),
-        guest_ms = entry.map(|it| it.guest_ms),
+        queue_ms = entry.map(|entry| entry.queue_ms),
+        log_ms = entry.map(|entry| entry.log_ms),
+        quorum_ms = entry.map(|entry| entry.quorum_ms),
+        guest_ms = entry.map(|entry| entry.guest_ms),
         "a command was slow"
     );
 }

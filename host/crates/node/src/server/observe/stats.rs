@@ -110,7 +110,7 @@ impl Statistics {
             page: page.iter().map(|(_, fsm)| fsm.group).collect(),
         };
         let answers = self.count_everywhere(&request, deadline).await;
-        let nodes = answers.keys().map(|it| it.0).collect();
+        let nodes = answers.keys().map(|node| node.0).collect();
         let mut replicas = match (&wanted.scope, page.first()) {
             (Scope::Fsm(_), Some((_, fsm))) => replicas(&directory, fsm, &answers),
             _ => Vec::new(),
@@ -157,7 +157,7 @@ impl Statistics {
         let mut all = BTreeMap::from([(self.known.node, self.count_here(request))]);
         let mut answers = self.survey.ask::<Counted, _>(request, deadline);
         while let Some((node, answer)) = answers.next().await {
-            all.extend(answer.map(|it| (node, it)));
+            all.extend(answer.map(|counters| (node, counters)));
         }
         all
     }
@@ -170,8 +170,8 @@ impl Statistics {
             for (sum, row) in sum.page.iter_mut().zip(counted.page) {
                 sum.replica = sum.replica.take().or(row.replica);
                 merge(&mut sum.traffic, &row.traffic);
-                for it in row.methods.0 {
-                    sum.methods.of(&it.method, it.kind).merge(&it.calls);
+                for method_stats in row.methods.0 {
+                    sum.methods.of(&method_stats.method, method_stats.kind).merge(&method_stats.calls);
                 }
             }
         }
@@ -224,10 +224,10 @@ impl Statistics {
     /// Adds an fsm's traffic to `sum`. Locks once per fsm, because commands need the same lock.
     fn add_traffic(&self, sum: &mut Traffic, group: GroupId) {
         let groups = self.metrics.methods.groups();
-        for it in groups.get(&group).into_iter().flat_map(|it| &it.0) {
-            match it.kind {
-                CallKind::Command => sum.commands.merge(&it.calls),
-                CallKind::Query => sum.queries.merge(&it.calls),
+        for method_stats in groups.get(&group).into_iter().flat_map(|traffic| &traffic.0) {
+            match method_stats.kind {
+                CallKind::Command => sum.commands.merge(&method_stats.calls),
+                CallKind::Query => sum.queries.merge(&method_stats.calls),
             }
         }
     }
@@ -253,18 +253,18 @@ impl Statistics {
         status: Option<&WorkerStatus>,
     ) -> Replica {
         let digest = status
-            .and_then(|it| it.spec.as_ref())
-            .map_or(fsm.plugin, |it| it.plugin);
+            .and_then(|status| status.spec.as_ref())
+            .map_or(fsm.plugin, |spec| spec.plugin);
         let (plugin, mut work) = (directory.plugins.get(&digest), Work::default());
         add_work(&mut work, status);
         Replica {
             state: self.state(directory, fsm, status).to_string(),
-            leader: self.known.leader(fsm.group).map(|it| it.0),
+            leader: self.known.leader(fsm.group).map(|node| node.0),
             plugin: digest.to_string(),
-            plugin_name: plugin.map(|it| it.name.clone()).unwrap_or_default(),
-            plugin_version: plugin.map(|it| it.version.clone()).unwrap_or_default(),
-            applied_index: status.map_or(0, |it| it.applied),
-            timers: status.and_then(|it| Some(it.tables.as_ref()?.timers.pending)),
+            plugin_name: plugin.map(|plugin| plugin.name.clone()).unwrap_or_default(),
+            plugin_version: plugin.map(|plugin| plugin.version.clone()).unwrap_or_default(),
+            applied_index: status.map_or(0, |status| status.applied),
+            timers: status.and_then(|status| Some(status.tables.as_ref()?.timers.pending)),
             work,
         }
     }
@@ -276,9 +276,9 @@ fn replicas(
     fsm: &Fsm,
     answers: &BTreeMap<NodeId, Counted>,
 ) -> Vec<ReplicaRow> {
-    let row = |node: &NodeId| answers.get(node).and_then(|it| it.page.first());
+    let row = |node: &NodeId| answers.get(node).and_then(|counters| counters.page.first());
     let hosts = answers.keys();
-    let hosts = hosts.filter(|node| row(node).is_some_and(|it| it.replica.is_some()));
+    let hosts = hosts.filter(|node| row(node).is_some_and(|row| row.replica.is_some()));
     let mut roles: BTreeMap<_, _> = hosts.map(|node| (*node, "leaving")).collect();
     let mut wanted = directory.wanted(fsm);
     if directory.members.nodes.is_empty() {
@@ -295,28 +295,28 @@ fn replicas(
         node: node.0,
         role,
         answers: answers.contains_key(&node),
-        replica: row(&node).and_then(|it| it.replica.clone()),
-        chain: row(&node).and_then(|it| it.chain.clone()),
+        replica: row(&node).and_then(|row| row.replica.clone()),
+        chain: row(&node).and_then(|row| row.chain.clone()),
     });
     rows.collect()
 }
 
 fn tables_of(status: &WorkerStatus) -> impl Iterator<Item = FsmTable> {
-    status.rows.iter().flat_map(|it| it.visible()).map(|it| {
+    status.rows.iter().flat_map(|rows| rows.visible()).map(|stored| {
         let mut table = FsmTable::default();
-        (table.name, table.rows, table.bytes) = (it.name.clone(), it.rows(), it.bytes);
+        (table.name, table.rows, table.bytes) = (stored.name.clone(), stored.rows(), stored.bytes);
         table
     })
 }
 
 /// The tables of the first fsm in the answers. A replica that has not opened its snapshot yet knows of none.
 fn newest_tables(answers: &BTreeMap<NodeId, Counted>) -> Vec<FsmTable> {
-    let rows = answers.values().filter_map(|it| it.page.first());
+    let rows = answers.values().filter_map(|counters| counters.page.first());
     let newest = rows.max_by_key(|row| {
-        let applied = row.replica.as_ref().map(|it| it.applied_index);
+        let applied = row.replica.as_ref().map(|replica| replica.applied_index);
         (applied, row.tables.len())
     });
-    newest.map(|it| it.tables.clone()).unwrap_or_default()
+    newest.map(|row| row.tables.clone()).unwrap_or_default()
 }
 
 /// Adds the work of the fsms without a replica on the node `asked`, counting one replica of each.

@@ -73,7 +73,7 @@ async fn ask_one<T: DeserializeOwned>(
 ) -> Option<T> {
     peers
         .introduction(node)
-        .filter(|it| it.features.contains(Feature::Observe.name()))?;
+        .filter(|peer| peer.features.contains(Feature::Observe.name()))?;
     let Observed(json) = peers.ask(node, request, deadline).await.ok()?;
     serde_json::from_str(&json).ok()
 }

@@ -100,7 +100,7 @@ fn read_back(
             read => read?,
         };
         entries.extend(read.iter().map(in_words));
-        bytes += read.iter().map(|it| it.payload.len()).sum::<usize>();
+        bytes += read.iter().map(|entry| entry.payload.len()).sum::<usize>();
         if bytes >= READ_BYTES {
             break;
         }
@@ -110,7 +110,7 @@ fn read_back(
 }
 
 fn in_words(entry: &Entry) -> LoggedEntry {
-    let shown = |it: &[u8]| String::from_utf8_lossy(&it[..it.len().min(SHOWN_BYTES)]).into_owned();
+    let shown = |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]).into_owned();
     let (time, content) = content(entry);
     let (text, count, commands) = match content {
         Content::Other(text) => (Some(text), 0, Vec::new()),
@@ -126,7 +126,7 @@ fn in_words(entry: &Entry) -> LoggedEntry {
     LoggedEntry {
         index: entry.index,
         term: entry.term,
-        time_ms: time.map(|it| it / 1_000_000),
+        time_ms: time.map(|nanos| nanos / 1_000_000),
         text,
         count,
         commands,

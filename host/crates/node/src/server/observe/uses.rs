@@ -12,10 +12,10 @@ use crate::api::observe::{MAX_ROWS, Names, PluginUse, PluginUses};
 pub(crate) fn plugin_uses(directory: &DirectoryState, scope: &Scope) -> PluginUses {
     let tenant = scope.tenant();
     let visible = directory.plugins.keys();
-    let visible = visible.filter(|it| tenant.is_none_or(|tenant| directory.may_use(tenant, it)));
+    let visible = visible.filter(|digest| tenant.is_none_or(|tenant| directory.may_use(tenant, digest)));
     let unused = visible.map(|digest| {
         let owners = directory.owners_of(digest);
-        let owners = owners.filter(|it| tenant.is_none_or(|tenant| tenant == it.as_str()));
+        let owners = owners.filter(|owner| tenant.is_none_or(|tenant| tenant == owner.as_str()));
         let unused = PluginUse {
             digest: digest.to_string(),
             tenants: owners.cloned().collect(),
@@ -25,11 +25,11 @@ pub(crate) fn plugin_uses(directory: &DirectoryState, scope: &Scope) -> PluginUs
     });
     let mut plugins: BTreeMap<_, _> = unused.collect();
     for (name, fsm) in within(directory, scope).filter(|(_, fsm)| !fsm.retiring) {
-        if let Some(it) = plugins.get_mut(&fsm.plugin) {
-            add(&mut it.run_by, name);
+        if let Some(usage) = plugins.get_mut(&fsm.plugin) {
+            add(&mut usage.run_by, name);
         }
-        if let Some(it) = kept_plugin(directory, fsm).and_then(|it| plugins.get_mut(&it)) {
-            add(&mut it.kept_by, name);
+        if let Some(usage) = kept_plugin(directory, fsm).and_then(|digest| plugins.get_mut(&digest)) {
+            add(&mut usage.kept_by, name);
         }
     }
     PluginUses {
@@ -41,7 +41,7 @@ pub(crate) fn plugin_uses(directory: &DirectoryState, scope: &Scope) -> PluginUs
 fn kept_plugin(directory: &DirectoryState, fsm: &Fsm) -> Option<Digest> {
     let history = directory.histories.get(fsm.group)?;
     let upgrade = history.kept.as_ref()?.upgrade;
-    let revision = history.revisions.iter().find(|it| it.index == upgrade)?;
+    let revision = history.revisions.iter().find(|revision| revision.index == upgrade)?;
     Some(revision.from)
 }
 

@@ -43,7 +43,7 @@ impl Party {
             Call::CreateFsm(fsm) | Call::CreateFsmAbove(request::CreateFsmAbove { fsm, .. }) => {
                 named(&fsm.name)
             }
-            Call::CreateFsmForRestore(it) => named(&it.fsm.name),
+            Call::CreateFsmForRestore(request) => named(&request.fsm.name),
             Call::RemoveFsm(fsm) => named(&fsm.name),
             // No fsm has these names.
             Call::Stage(stage) => named(&format!("{}/", directory.first_owner(&stage.plugin))),
@@ -208,7 +208,7 @@ mod tests {
     fn slow_fsms_leave_room_for_another_of_any_tenant() {
         for tenant in ["", "mallory/"] {
             let ways = Ways::default();
-            let _slow = [1, 2, 3, 4].map(|it| fill(&ways, &format!("{tenant}slow{it}"), 0));
+            let _slow = [1, 2, 3, 4].map(|number| fill(&ways, &format!("{tenant}slow{number}"), 0));
             assert!(fill(&ways, &format!("{tenant}healthy"), 0).len() >= FEW);
             assert!(fill(&ways, "alice/kv", 0).len() >= 30);
         }
@@ -218,7 +218,7 @@ mod tests {
     fn a_tenant_gets_no_more_by_many_fsms_or_large_commands() {
         for bytes in [0, 1 << 20] {
             let ways = Ways::default();
-            let many = (0..1000).flat_map(|it| fill(&ways, &format!("mallory/f{it}"), bytes));
+            let many = (0..1000).flat_map(|number| fill(&ways, &format!("mallory/f{number}"), bytes));
             let many: Vec<_> = many.collect();
             assert!(many.len() <= PERMITS / 2, "{}", many.len());
             assert!(many.len() * bytes <= MAX_INBOUND_REQUEST_BYTES / 2);
@@ -230,7 +230,7 @@ mod tests {
     fn the_node_itself_and_other_peers_find_room_on_a_full_way() {
         let ways = Ways::default();
         let _all: Vec<_> = (0..1000)
-            .map(|it| fill(&ways, &format!("f{it}"), 0))
+            .map(|number| fill(&ways, &format!("f{number}"), 0))
             .collect();
         let enters = |peer, party| ways.enter(peer, party, 0).now_or_never().is_some();
         assert!(!enters(PEER, Party::named("late", 1)));

@@ -92,7 +92,7 @@ impl Mover {
                 let directory = self.known.watch_worker(GroupId::SYSTEM);
                 let moves = self.with(|placer, directory| placer.turn(self.clock.now(), directory));
                 let directory = directory.filter(|_| moves.is_some());
-                join_all(moves.iter().flatten().map(|it| self.propose(it))).await;
+                join_all(moves.iter().flatten().map(|command| self.propose(command))).await;
                 sleep(TURN_PAUSE).await;
                 tokio::select! {
                     () = self.surveyed.notified() => {}

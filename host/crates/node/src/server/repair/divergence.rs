@@ -211,7 +211,7 @@ impl Divergence {
         };
         let ended = || match (
             ruling.finding,
-            self.known.quarantine(group).map(|it| it.is_outvoted()),
+            self.known.quarantine(group).map(|quarantine| quarantine.is_outvoted()),
         ) {
             (Finding::Right | Finding::Reinstated, None)
             | (Finding::Outvoted(_), Some(true))
@@ -258,7 +258,7 @@ impl Divergence {
             rulings.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
         for (before, (node, ruling)) in rulings.iter().enumerate() {
             let brought = self.bring(*node, group, *ruling, deadline).await;
-            brought.map_err(|it| if before > 0 { it.in_doubt() } else { it })?;
+            brought.map_err(|failure| if before > 0 { failure.in_doubt() } else { failure })?;
         }
         Ok(rulings
             .iter()

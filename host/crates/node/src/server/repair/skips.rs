@@ -72,7 +72,7 @@ impl Skips {
             force,
         };
         self.router
-            .change(skip, deadline, |it| self.skip_here(it, deadline))
+            .change(skip, deadline, |request| self.skip_here(request, deadline))
             .await?
             .reply();
         Ok(Skipped { index })

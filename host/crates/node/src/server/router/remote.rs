@@ -26,7 +26,7 @@ impl RemoteLeaders {
         if all.len() >= MAX_REMEMBERED {
             all.clear();
         }
-        all.extend(leader.map(|it| (group, it)));
+        all.extend(leader.map(|node| (group, node)));
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
@@ -70,10 +70,10 @@ pub(super) async fn search<T, F: Future<Output = Result<T, Failure>>>(
     // the retries.
     let leaders: Vec<_> = refusals.values().filter_map(Failure::leader).collect();
     let leads =
-        |node: &NodeId, it: &Failure| leaders.contains(node) && it.code() != Code::NotLeader;
+        |node: &NodeId, failure: &Failure| leaders.contains(node) && failure.code() != Code::NotLeader;
     let (node, failure) = refusals
         .into_iter()
-        .max_by_key(|(node, it)| (leads(node, it), it.code() == Code::NotLeader, it.is_final()))?;
+        .max_by_key(|(node, failure)| (leads(node, failure), failure.code() == Code::NotLeader, failure.is_final()))?;
     Some((leads(&node, &failure).then_some(node), Err(failure)))
 }
 
@@ -102,7 +102,7 @@ mod tests {
     async fn among(answers: &[Answer]) -> (Option<u64>, Answer) {
         let ask = |node: NodeId| ready(answers[node.0 as usize].clone());
         let (leader, answer) = search((0..3).map(NodeId), |_| true, ask).await.unwrap();
-        (leader.map(|it| it.0), answer)
+        (leader.map(|node| node.0), answer)
     }
 
     #[tokio::test]
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn only_so_many_leaders_are_remembered() {
         let (leaders, last) = (RemoteLeaders::default(), MAX_REMEMBERED as u64);
-        (0..=last).for_each(|it| leaders.set(GroupId(it), Some(NodeId(1))));
+        (0..=last).for_each(|id| leaders.set(GroupId(id), Some(NodeId(1))));
         assert_eq!(leaders.get(GroupId(0)), None);
         assert_eq!(leaders.get(GroupId(last)), Some(NodeId(1)));
     }

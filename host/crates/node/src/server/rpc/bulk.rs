@@ -58,7 +58,7 @@ pub(crate) struct LinkedLengths(pub(crate) Vec<u64>);
 impl LinkedLengths {
     pub(crate) fn of(files: &[TreeFile]) -> Self {
         match files.len() <= MAX_LINKED_LENGTHS {
-            true => Self(files.iter().map(|it| it.bytes).collect()),
+            true => Self(files.iter().map(|file| file.bytes).collect()),
             false => Self::default(),
         }
     }

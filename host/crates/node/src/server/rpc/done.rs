@@ -171,13 +171,13 @@ mod tests {
             bodies: vec![Bytes::new(); 3].into(),
         });
         let failed = [trapped(), logged(Why::SessionEnded)];
-        let each = failed.map(|it| RunReply::Failed(Box::new(it), None)).into();
+        let each = failed.map(|failure| RunReply::Failed(Box::new(failure), None)).into();
         let withheld = false;
         let told = in_doubt(&call).answered(CallReply::Run { each, withheld });
         let CallReply::Run { each, withheld } = told else {
             panic!("{told:?}");
         };
-        let outcomes = each.iter().map(|it| match it {
+        let outcomes = each.iter().map(|reply| match reply {
             RunReply::Failed(failure, _) => failure.outcome(),
             _ => Outcome::Applied,
         });

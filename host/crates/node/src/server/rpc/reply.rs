@@ -376,7 +376,7 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
         } => Ok(CallReply::Run {
             each: answers
                 .into_iter()
-                .map(|it| RunReply::of(it, index))
+                .map(|answer| RunReply::of(answer, index))
                 .collect(),
             withheld,
         }),

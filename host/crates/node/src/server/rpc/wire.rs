@@ -18,7 +18,7 @@ const NAMED: u8 = 20;
 impl Call {
     /// Encodes the call for a peer. Omits the caller's name if none of the peer's epochs supports callers.
     pub(crate) fn encode_for(&self, epochs: impl FnOnce() -> Vec<u32>) -> Bytes {
-        let is_read = |_: &&String| epochs().into_iter().any(|it| Gate::Callers.is_open_in(it));
+        let is_read = |_: &&String| epochs().into_iter().any(|epoch| Gate::Callers.is_open_in(epoch));
         self.encode_with(self.caller().filter(is_read))
     }
 

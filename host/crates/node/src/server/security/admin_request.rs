@@ -134,7 +134,7 @@ impl AdminRequests {
         let Some((&by, _)) = directory
             .access
             .iter()
-            .find(|(_, it)| it.is_lasting_admin())
+            .find(|(_, token)| token.is_lasting_admin())
         else {
             let words = "the cluster has no token yet: see `coracle token enable`, or `access.admin` in the configuration";
             return Err(Failure::not_applied(Code::Conflict, words));
@@ -149,7 +149,7 @@ impl AdminRequests {
             target: format!("/v1/access/{}", access::id(&digest)),
             outcome: None,
         };
-        if !directory.trail.deeds.iter().any(|it| it.id == id) {
+        if !directory.trail.deeds.iter().any(|record| record.id == id) {
             self.router
                 .record(DirectoryCommand::BeginDeed { id, deed }, deadline)
                 .await?;

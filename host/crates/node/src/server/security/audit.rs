@@ -109,7 +109,7 @@ impl Audit {
         let deeds = deeds[first_of_its_own(&deeds, &caller.access.scope)..]
             .iter()
             .copied();
-        let deeds = deeds.filter(|it| caller.access.allows(Role::Admin, &it.deed.place));
+        let deeds = deeds.filter(|record| caller.access.allows(Role::Admin, &record.deed.place));
         Ok(AuditTrail {
             deeds: deeds.map(told).collect(),
         })
@@ -145,21 +145,21 @@ fn first_of_its_own(deeds: &[&Written], scope: &Scope) -> usize {
     let Some(tenant) = scope.tenant() else {
         return 0;
     };
-    let removes = |it: &&Written| {
-        let may_be_done = it
+    let removes = |record: &&Written| {
+        let may_be_done = record
             .deed
             .outcome
             .as_deref()
-            .is_none_or(|it| MAY_BE_DONE.contains(&it));
+            .is_none_or(|outcome| MAY_BE_DONE.contains(&outcome));
         may_be_done
-            && match it.deed.operation.as_str() {
-                "removeFsm" | "cancelRestore" => it.deed.place == *scope,
-                _ => it.deed.is_removal_of_tenant(tenant),
+            && match record.deed.operation.as_str() {
+                "removeFsm" | "cancelRestore" => record.deed.place == *scope,
+                _ => record.deed.is_removal_of_tenant(tenant),
             }
     };
     // An evicted removal is older than all cluster-scoped records that remain.
     let may_lack_one = deeds.len() >= MAX_DEEDS && tenant != DEFAULT_TENANT;
-    let oldest = deeds.iter().position(|it| it.deed.place == Scope::Cluster);
+    let oldest = deeds.iter().position(|record| record.deed.place == Scope::Cluster);
     let removal = deeds.iter().rposition(removes).map(|at| at + 1);
     removal.max(oldest.filter(|_| may_lack_one)).unwrap_or(0)
 }

@@ -109,7 +109,7 @@ impl Certificates {
     pub(crate) fn identity(&self) -> Result<Identity, Failure> {
         let tls = &self.settings.file.tls;
         let trusted = authorities(&read(&tls.ca)?).map_err(internal)?;
-        let signs_for = trusted.iter().filter(|it| self.authority_of(it).is_ok());
+        let signs_for = trusted.iter().filter(|certificate| self.authority_of(certificate).is_ok());
         Ok(Identity {
             certificate: read(&tls.cert)?,
             signs_for: signs_for.cloned().collect(),
@@ -189,7 +189,7 @@ impl Certificates {
     pub(crate) fn lacks_authority(&self) -> bool {
         let trusted = &self.known.directory().authorities.trusted;
         !self.settings.file.authority_key().exists()
-            || !trusted.iter().all(|it| self.authority_of(it).is_ok())
+            || !trusted.iter().all(|certificate| self.authority_of(certificate).is_ok())
     }
 
     /// Stores exactly the available keys of the `trusted` CAs, taken from the key file and from `more`.
@@ -205,8 +205,8 @@ impl Certificates {
         let all = format!("{old}\n{more}");
         let keys = trusted
             .iter()
-            .filter_map(|it| Authority::find(it, &all).ok());
-        let keys: String = keys.map(|it| it.key_pem().to_owned()).collect();
+            .filter_map(|certificate| Authority::find(certificate, &all).ok());
+        let keys: String = keys.map(|authority| authority.key_pem().to_owned()).collect();
         if keys != old && !keys.is_empty() {
             replace(&path, &keys, PRIVATE_FILE).map_err(internal)?;
         }

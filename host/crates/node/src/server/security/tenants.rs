@@ -144,9 +144,9 @@ impl Tenants {
         let hosts: Result<BTreeSet<HookHost>, _> = wanted
             .hosts
             .iter()
-            .map(|it| it.parse::<HookHost>())
+            .map(|host| host.parse::<HookHost>())
             .collect();
-        let hosts = hosts.map_err(|it| ApiError::new(Code::BadRequest, it.to_string()))?;
+        let hosts = hosts.map_err(|error| ApiError::new(Code::BadRequest, error.to_string()))?;
         let wanted = listed(&hosts);
         // An unchanged list must not enable the feature, which would prevent a downgrade.
         if self.hook_hosts(name, deadline).await? != wanted {
@@ -286,7 +286,7 @@ mod tests {
             .as_array()
             .into_iter()
             .flatten()
-            .filter_map(|it| it.as_str())
+            .filter_map(|word| word.as_str())
             .collect();
         assert_eq!(words, Vec::from_iter(Quota::all().map(Quota::word)));
     }

@@ -62,7 +62,7 @@ pub(in crate::server) fn is_migrated(disk: &dyn Disk) -> Result<bool, KeptFileEr
 /// Reads whether this node has a configured admin token and whether it was recovered.
 fn own(config: &Config) -> LocalAccess {
     // A recovery by 461fb13 cannot have lost a token.
-    let recovered = recover::marker(&config.data_dir).is_some_and(|it| it.release.is_some());
+    let recovered = recover::marker(&config.data_dir).is_some_and(|marker| marker.release.is_some());
     let admin = config.access.admin.is_some();
     LocalAccess { admin, recovered }
 }
@@ -175,7 +175,7 @@ impl Tokenless {
     }
 
     fn seems_migrated(&self, directory: &DirectoryState) -> bool {
-        let says_so = |node: &NodeId| self.peers.introduction(*node).is_some_and(|it| it.migrated);
+        let says_so = |node: &NodeId| self.peers.introduction(*node).is_some_and(|peer| peer.migrated);
         let nodes = directory.members.nodes.keys().copied();
         let migrated: BTreeSet<NodeId> = nodes.filter(says_so).collect();
         came_by_migration(directory, &migrated)
@@ -197,7 +197,7 @@ impl Tokenless {
             .await?;
         let directory = self.known.directory();
         let found = directory.access.get(&token);
-        if !found.is_some_and(|it| it.allows(Role::Admin, &Scope::Cluster)) {
+        if !found.is_some_and(|token| token.allows(Role::Admin, &Scope::Cluster)) {
             let error = ApiError::new(
                 Code::Conflict,
                 "access tokens are already enabled, and the given token is not an admin token",
@@ -253,7 +253,7 @@ impl Tokenless {
             .members
             .nodes
             .keys()
-            .all(|it| self.peers.reaches(*it));
+            .all(|node| self.peers.reaches(*node));
         match leads && all_there && self.is_tokenless() {
             true => {
                 self.features

@@ -209,7 +209,7 @@ impl Tokens {
     async fn client_certificate(&self, csr: &str, deadline: Instant) -> Result<String, ApiError> {
         let csr = request_from_pem(csr).map_err(|e| malformed(&e))?;
         let here =
-            |it: request::CertifyClient| ready(self.certificates.certify_client_here(&it.csr));
+            |request: request::CertifyClient| ready(self.certificates.certify_client_here(&request.csr));
         let signed = self
             .router
             .at_leader(request::CertifyClient { csr }, deadline, here);
@@ -309,6 +309,6 @@ fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
 
 /// Converts an API role to a directory role.
 fn role(role: AccessRole) -> Result<Role, ApiError> {
-    let found = Role::ALL.into_iter().find(|it| it.word() == role.word());
+    let found = Role::ALL.into_iter().find(|candidate| candidate.word() == role.word());
     found.ok_or_else(|| ApiError::new(Code::BadRequest, format!("this node does not support the role {role}")))
 }

@@ -36,7 +36,7 @@ impl RequiredFeatures {
     pub(crate) fn add(&mut self, features: &BTreeSet<String>) -> io::Result<()> {
         if !features.is_subset(&self.features) {
             let all = &self.features | features;
-            self.file.update(|it| it.features.clone_from(&all))?;
+            self.file.update(|contents| contents.features.clone_from(&all))?;
             self.features = all;
         }
         Ok(())

@@ -96,7 +96,7 @@ impl OwnCopies {
         if !leaves_few_copies(&configuration, changes, is_given_up) {
             return Ok(false);
         }
-        let verified = self.sound().get(&group).map(|it| it.0);
+        let verified = self.sound().get(&group).map(|entry| entry.0);
         if verified == Some(configuration.index) {
             return Ok(false);
         }
@@ -111,14 +111,14 @@ impl OwnCopies {
 
     /// Takes a checkpoint of an fsm whose tables are open. They may have files that only the next snapshot would link.
     async fn link_tables(&self, group: GroupId) -> Result<(), Failure> {
-        let has_open_tables = self.known.worker(group).is_some_and(|it| {
-            it.rows.is_some() && it.state == WorkerState::Running && it.mode != Mode::Asleep
+        let has_open_tables = self.known.worker(group).is_some_and(|status| {
+            status.rows.is_some() && status.state == WorkerState::Running && status.mode != Mode::Asleep
         });
         let Some(mut worker) = self.known.watch_worker(group).filter(|_| has_open_tables) else {
             return Ok(());
         };
         let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
-        let stops = async { worker.wait_for(|it| stands_still(it)).await.is_ok() };
+        let stops = async { worker.wait_for(|status| stands_still(status)).await.is_ok() };
         let taken = tokio::select! {
             taken = self.replicas.host_entry(group, Body::Checkpoint, deadline) => taken,
             _ = stops => Err(unverified("the replica is stuck")),
@@ -131,7 +131,7 @@ impl OwnCopies {
         };
         while Instant::now() < deadline {
             let newest = self.status(group).await?.snapshot;
-            if newest.is_some_and(|it| it.last.index >= index) {
+            if newest.is_some_and(|snapshot| snapshot.last.index >= index) {
                 return Ok(());
             }
             sleep(LOOK_INTERVAL).await;
@@ -150,7 +150,7 @@ impl OwnCopies {
             return Ok(());
         };
         // A busy fsm may have a newer snapshot on the same files. Only a report about the newest starts a repair.
-        if let Some(last) = self.status(group).await?.snapshot.map(|it| it.last) {
+        if let Some(last) = self.status(group).await?.snapshot.map(|snapshot| snapshot.last) {
             self.inbox.push(Event::SnapshotDamaged { group, last });
         }
         sleep(REPAIR_PAUSE).await;

@@ -107,7 +107,7 @@ mod tests {
             bytes: Arc::default(),
             copies: Arc::default(),
         };
-        let sums = [(1, 10), (2, 5), (1, 11)].map(|it| budget.count_copy(GroupId(it.0), it.1));
+        let sums = [(1, 10), (2, 5), (1, 11)].map(|copy| budget.count_copy(GroupId(copy.0), copy.1));
         assert_eq!(sums, [10, 15, 16]);
     }
 

@@ -88,9 +88,9 @@ impl States {
         for mut link in routed {
             let is_within = link
                 .ends()
-                .is_some_and(|ends| ends.iter().all(|it| states.contains_key(*it)));
+                .is_some_and(|ends| ends.iter().all(|fsm| states.contains_key(*fsm)));
             link.is_open =
-                is_within && continues(&link, &states).map_err(|it| conflict(it.to_string()))?;
+                is_within && continues(&link, &states).map_err(|error| conflict(error.to_string()))?;
             if link.is_open {
                 let json = serde_json::to_vec(&link).expect("invariant: plain data encodes");
                 head.push(Kind::Links.encode(&json));
@@ -98,7 +98,7 @@ impl States {
         }
         head.push(Kind::End.encode(&[]));
         let each = stream::iter(files).flat_map(move |(group, opened)| {
-            self.stream(group, opened).unwrap_or_else(|it| failed(&it))
+            self.stream(group, opened).unwrap_or_else(|error| failed(&error))
         });
         Ok(stream::iter(head).chain(each).boxed())
     }
@@ -129,7 +129,7 @@ impl States {
             pauses.push(self.couriers.pause(group, at_most, by));
             takes.push(async move {
                 let taken = self.current((fsm, group), false, budget).await;
-                taken.map(|it| (at, it))
+                taken.map(|snapshot| (at, snapshot))
             });
         }
         let _paused: Vec<_> = stream::iter(pauses)
@@ -157,7 +157,7 @@ impl States {
         mut opened: Opened,
     ) -> Result<(Option<Ends>, Opened), String> {
         let own = opened.own;
-        let read = blocking(move || Ends::read(opened.file.as_mut()).map(|it| (it, opened))).await;
+        let read = blocking(move || Ends::read(opened.file.as_mut()).map(|ends| (ends, opened))).await;
         if let Some(file) = own.filter(|_| read.is_err()) {
             self.suspect(group, file).await;
         }

@@ -71,14 +71,14 @@ impl Downloads {
         source: Option<DigestHex>,
     ) -> Result<Option<Found>, Failure> {
         let (info, file) = match self.copies().get_mut(&place) {
-            Some(copy) if source.is_none_or(|it| it == copy.source) => {
+            Some(copy) if source.is_none_or(|digest| digest == copy.source) => {
                 copy.asked = Instant::now();
                 (copy.info.clone(), copy.file.try_clone())
             }
             _ => return Ok(None),
         };
         let layers = blocking(move || anyhow::Ok(layers_of_file(file?, "to download".into())?));
-        Ok(layers.await.map_err(internal)?.pop().map(|it| (info, it)))
+        Ok(layers.await.map_err(internal)?.pop().map(|layer| (info, layer)))
     }
 
     /// Opens or creates the copy of a snapshot. Writing continues if the client gives up, so that a retry finds the
@@ -130,17 +130,17 @@ impl Downloads {
             }
             this.kept(place, source).await
         });
-        let found = written.await.map_err(|it| internal(it.to_string()))??;
+        let found = written.await.map_err(|error| internal(error.to_string()))??;
         found.ok_or_else(|| internal("the copy was deleted before it could be opened".into()))
     }
 
     fn make_room(&self, bytes: u64) -> Result<(), Failure> {
         // Evict nothing if the new copy would not fit anyway.
-        let kept = self.copies().values().map(|it| it.info.bytes).sum();
+        let kept = self.copies().values().map(|copy| copy.info.bytes).sum();
         self.library.room.check_copy(bytes, kept)?;
         loop {
             let (room, mut copies) = (self.library.room.check_copy(bytes, 0), self.copies());
-            let oldest = copies.iter().min_by_key(|it| it.1.asked).map(|it| *it.0);
+            let oldest = copies.iter().min_by_key(|entry| entry.1.asked).map(|entry| *entry.0);
             match oldest.filter(|_| room.is_err() || copies.len() >= MAX_COPIES) {
                 Some(place) => copies.remove(&place),
                 None => return Ok(room?),
@@ -166,7 +166,7 @@ impl Downloads {
         let (copy, this) = (copy.await?, Arc::downgrade(self));
         self.copies().insert(place, copy);
         tokio::spawn(async move {
-            while let Some(left) = this.upgrade().and_then(|it| it.expire(place)) {
+            while let Some(left) = this.upgrade().and_then(|downloads| downloads.expire(place)) {
                 sleep(left).await;
             }
         });
@@ -176,7 +176,7 @@ impl Downloads {
     /// Removes expired copies, and returns the remaining lifetime of the copy for `place`.
     fn expire(&self, place: (GroupId, Index)) -> Option<Duration> {
         let mut copies = self.copies();
-        copies.retain(|_, it| it.asked.elapsed() < IDLE_TIME);
+        copies.retain(|_, copy| copy.asked.elapsed() < IDLE_TIME);
         Some(IDLE_TIME.saturating_sub(copies.get(&place)?.asked.elapsed()))
     }
 

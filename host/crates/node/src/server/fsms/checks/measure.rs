@@ -43,18 +43,18 @@ impl Checks {
         let status = self
             .known
             .worker(group)
-            .filter(|it| it.mode == Mode::Imaged)?;
+            .filter(|status| status.mode == Mode::Imaged)?;
         let wide = self.widened(&status.spec.as_ref()?.limits);
         if self.is_checking(group) || !self.has_headroom(status.memory_bytes) {
             return None;
         }
         let now = self.known.time.now();
-        let measure = move |it: Beside<'_>| {
+        let measure = move |check: Beside<'_>| {
             let command = (
                 &command.body[..],
                 command.caller.as_deref().map(str::as_bytes),
             );
-            memory_for_command(it.context, (group, it.published), (now, &wide), command)
+            memory_for_command(check.context, (group, check.published), (now, &wide), command)
         };
         let deadline = deadline.min(Instant::now() + COMMAND_MEASURE_TIMEOUT);
         self.beside(group, deadline, measure).await.ok()?
@@ -62,7 +62,7 @@ impl Checks {
 
     fn is_checking(&self, group: GroupId) -> bool {
         let turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.get(&group).is_some_and(|it| it.try_lock().is_err())
+        turns.get(&group).is_some_and(|lock| lock.try_lock().is_err())
     }
 
     /// Returns the closure that performs a measurement. If a raised limit is still too low, it reports that limit's
@@ -74,18 +74,18 @@ impl Checks {
         hit: HitLimit,
     ) -> impl FnOnce(Beside<'_>) -> Option<RequiredLimits> + use<> {
         let checks = Arc::clone(self);
-        move |it| {
+        move |check| {
             let (status, began) = (checks.known.worker(group)?, StdInstant::now());
             let wide = checks.widened(&status.spec.as_ref()?.limits);
             let is_wider = HitLimit::new(&wide, &hit.name, None).value > hit.value;
-            let trip = RoundTrip::new(&*it.context.machines, successor, it.allowance).under(wide);
+            let trip = RoundTrip::new(&*check.context.machines, successor, check.allowance).under(wide);
             let now = checks.known.time.now();
             let tried =
-                is_wider.then(|| trip.measure_running(it.context, (group, it.published), now));
+                is_wider.then(|| trip.measure_running(check.context, (group, check.published), now));
             let (finding, mut needs) =
-                tried.map_or((None, RequiredLimits::default()), |it| (Some(it.0), it.1));
+                tried.map_or((None, RequiredLimits::default()), |result| (Some(result.0), result.1));
             if !finding.as_ref().is_some_and(is_measured) {
-                let again = finding.as_ref().and_then(|it| it.as_ref().err()?.limit());
+                let again = finding.as_ref().and_then(|finding| finding.as_ref().err()?.limit());
                 let ceilings = checks.known.hints.ceilings;
                 match again.unwrap_or(&hit).name.as_str() {
                     "memory_bytes" => needs.memory_bytes = ceilings.memory_bytes,

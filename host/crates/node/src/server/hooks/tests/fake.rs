@@ -139,7 +139,7 @@ async fn serve(stream: impl Stream, world: &Mutex<World>) -> io::Result<()> {
         }
         let length = request
             .lines()
-            .find_map(|it| it.strip_prefix("content-length: "));
+            .find_map(|line| line.strip_prefix("content-length: "));
         let mut body = (&mut stream).take(length.unwrap().parse().unwrap());
         body.read_to_string(&mut request).await?;
         let is_silent = request.starts_with("POST /silent");

@@ -30,7 +30,7 @@ impl Rounds {
     }
 
     pub(super) fn stir_all(&mut self) {
-        self.active = self.led.iter().map(|it| (*it, ROUNDS_AFTER)).collect();
+        self.active = self.led.iter().map(|group| (*group, ROUNDS_AFTER)).collect();
     }
 
     /// Stops tracking a group that this node no longer leads.
@@ -55,7 +55,7 @@ impl Rounds {
         let mut questions = Vec::new();
         self.active.retain(|group, left| {
             let index = due(*group);
-            questions.extend(index.map(|it| (*group, it)));
+            questions.extend(index.map(|index| (*group, index)));
             *left = index.map_or(*left - 1, |_| ROUNDS_AFTER);
             *left > 0
         });
@@ -81,7 +81,7 @@ mod tests {
 
     fn at_rest() -> Rounds {
         let mut rounds = Rounds::default();
-        (1..=200).for_each(|it| rounds.stir(GroupId(it)));
+        (1..=200).for_each(|id| rounds.stir(GroupId(id)));
         assert_eq!(looks(&mut rounds, 2, None).len(), 400);
         rounds
     }
