@@ -7,5 +7,5 @@ def test_pages_are_copied_and_the_compiler_is_not_confined(home):
     home.link(TARGET / "debug/coracle-portable")
     home.journey("javascript")
     log = (home.folder / "n1.log").read_text()
-    assert "cannot share pages" in log
-    assert "there is no seccomp" in log
+    assert "large fsms will be slow" in log
+    assert "seccomp is unavailable" in log

@@ -65,7 +65,7 @@ def test_the_service_from_its_installation_to_its_purge(server, tmp_path):
     server("coracle snapshot take kv; systemctl reload coracle")
     # The node names each way of paging that it lacks. The unit takes none away.
     free = server("CORACLE_LOG=info coracle demo --nodes 1 --exec /dev/null 2>&1")
-    for lack in ["large fsms pause", "large fsms are slow"]:
+    for lack in ["large fsms will pause", "large fsms will be slow"]:
         assert (lack in (tmp_path / "log").read_text()) == (lack in free)
 
     sign = unit("WatchdogTimestampMonotonic")
@@ -96,7 +96,7 @@ def test_the_manuals_way_to_a_folder_for_backups(server, tmp_path):
     inside = "nsenter -m -t $(systemctl show coracle --value -p MainPID)"
     assert "Read-only" in server(f"{inside} touch /srv/backups/file 2>&1 || true")
 
-    section = (ROOT / "docs/operators/containers.md").read_text().split("### A folder for backups")[1]
+    section = (ROOT / "docs/operators/containers.md").read_text().split("### Backup directory")[1]
     server(section.split("```")[1].removeprefix("sh"))
     server("coracle health --wait 1m; coracle backup schedule /srv/backups --every 1h --keep 2")
     eventually(lambda: server("coracle backup verify /srv/backups 2>&1"))

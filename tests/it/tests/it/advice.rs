@@ -161,7 +161,7 @@ fn an_fsm_without_a_survivor_is_removed_only_after_its_backup_is_verified() {
 
     for problem in [
         "kv: no majority",
-        "newer: no majority of the voters answers, no usable replica does, and",
+        "newer: no majority of the voters is reachable, no usable replica is reachable, and",
     ] {
         let hint = remedy(&cluster, problem);
         assert!(
@@ -218,9 +218,9 @@ fn an_fsm_is_salvaged_from_the_folder_of_a_removed_node() {
     has(&report, "ONLY ON THE LOST NODES: sole");
     cluster.start_node(3);
     cluster.wait_for_exit(3);
-    has(&cluster.log(3), "keep its data folder");
+    has(&cluster.log(3), "keep its data directory");
     let hint = remedy(&cluster, "sole: no majority");
-    assert!(hint.starts_with("keep the data folder of n3"), "{hint}");
+    assert!(hint.starts_with("keep the data directory of n3"), "{hint}");
 
     // Stopping the other nodes stands in for the manual's machine without a network.
     cluster.kill(1);
@@ -255,7 +255,7 @@ fn a_sole_replica_without_its_snapshot_is_replaced_only_if_a_backup_exists() {
         std::fs::remove_file(file).unwrap();
     }
     cluster.start_node(1);
-    let hint = remedy(&cluster, "kv: without a sound snapshot");
+    let hint = remedy(&cluster, "kv: missing an intact snapshot");
     let group = json(&cluster, "fsm show kv")["group"].as_u64().unwrap();
     let saved = cluster.folder().join("saved");
     assert!(

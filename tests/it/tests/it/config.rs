@@ -111,7 +111,7 @@ fn sighup_takes_the_hot_settings_of_the_file_and_a_wrong_file_changes_nothing() 
 
     reload(
         "entries = 77\nbytes = 8000000\nkeep = 5",
-        "snapshot.keep is not as in the file",
+        "snapshot.keep in the configuration file",
     );
     assert_eq!(entries(), ("77".to_owned(), "file".to_owned()));
     assert_eq!(value(&cluster, 1, "snapshot.bytes").0, "9000000");
@@ -119,7 +119,7 @@ fn sighup_takes_the_hot_settings_of_the_file_and_a_wrong_file_changes_nothing() 
 
     reload(
         "entries = 88\nentrys = 1",
-        "the configuration stays as it was",
+        "cannot reload the configuration",
     );
     cluster.coracle_ok(&["config", "unset", "snapshot.bytes"]);
     assert_eq!(entries().0, "77");

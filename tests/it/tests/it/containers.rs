@@ -181,7 +181,7 @@ fn a_volume_without_inodes_is_full_and_everybody_is_told_so() {
         fill();
         let health = cluster.coracle(&["health"]);
         let said = String::from_utf8_lossy(&health.stdout).into_owned();
-        let is_true = health.status.code() == Some(7) && said.contains("room on their disks");
+        let is_true = health.status.code() == Some(7) && said.contains("enough free disk space");
         is_true.then_some(()).ok_or(said)
     });
 

@@ -174,6 +174,6 @@ fn a_client_whose_token_has_ended_is_not_known_by_its_certificate() {
     coracle_it::eventually("the certificate to be of no use", || {
         let shown = show(&short, &cluster, "/v1/fsms/kv/apply");
         let answer = String::from_utf8_lossy(&shown.stdout).into_owned();
-        answer.contains("has ended").then_some(()).ok_or(answer)
+        answer.contains("has expired").then_some(()).ok_or(answer)
     });
 }

@@ -58,7 +58,7 @@ fn one_that_is_no_member_gets_no_leadership_and_the_leader_stays() {
 
     assert_eq!(output.status.code(), Some(6));
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("n9 has no vote there"), "{said}");
+    assert!(said.contains("n9 is not a voter"), "{said}");
     cluster.coracle_ok(&["leader", "verify", "--fsm", "kv"]);
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
 }

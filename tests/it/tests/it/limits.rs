@@ -140,7 +140,7 @@ fn health_warns_if_most_commands_end_at_a_limit_and_not_if_they_trap() {
     repeat("roll");
     let said = warning(
         &cluster,
-        "probe: 9 of its last 16 commands have ended at a limit, the last at `command_fuel`",
+        "probe: 9 of its last 16 commands exceeded a limit, most recently `command_fuel`",
     );
     assert!(
         metric(

@@ -406,7 +406,7 @@ fn a_probation_is_refused_if_the_old_code_cannot_read_the_new_state() {
         &cluster,
         "upgrade kv @kv-v2 --probation 5",
         CONFLICT,
-        &["fails the rehearsal"],
+        &["fails its dry run"],
     );
     expect(
         &cluster,

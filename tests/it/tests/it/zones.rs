@@ -114,7 +114,7 @@ fn the_rule_is_refused_while_it_would_stop_an_fsm() {
         });
     };
     for id in 1..=3 {
-        reload(id, "commit_zones = 2", "commit_zones = 0", "was read again");
+        reload(id, "commit_zones = 2", "commit_zones = 0", "was reloaded");
     }
     let enable = "config set raft.commit_zones 2 --all-nodes";
     for placement in ["--node n1,n2", "--replicas 1"] {

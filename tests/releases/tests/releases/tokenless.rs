@@ -244,7 +244,7 @@ fn a_node_that_missed_the_first_token_lets_nobody_in() {
     coracle_ok(&cluster, &["recover", folder, "--yes"]);
     cluster.start_node(3);
     stays_closed_until(&cluster, 3, &[401]);
-    until_logged(&cluster, 3, "nobody can get in:");
+    until_logged(&cluster, 3, "no client can authenticate:");
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn a_marker_on_a_minority_opens_nothing_and_the_named_remedy_works() {
     let mut cluster = started(3, &[1]);
     for id in cluster.ids() {
         stays_closed_until(&cluster, id, &[401]);
-        until_logged(&cluster, id, "nobody can get in:");
+        until_logged(&cluster, id, "no client can authenticate:");
         assert!(cluster.log(id).contains("sha256sum"));
     }
     assert!(!coracle(&cluster, &["token", "enable"]).status.success());

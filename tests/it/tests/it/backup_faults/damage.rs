@@ -97,7 +97,7 @@ fn in_the_repository_it_is_healed_by_the_next_run_or_health_says_so() {
             if kind == "backups" && file.exists() {
                 has(
                     &String::from_utf8_lossy(&cluster.coracle(&["health"]).stdout),
-                    "a backup is hurt",
+                    "a backup is damaged",
                 );
                 let hurt = crate::probe::metric(&cluster, 1, "coracle_backups_hurt");
                 assert_eq!(hurt, 1.0);

@@ -58,7 +58,7 @@ fn it_runs_once_prunes_its_own_outlives_its_node_and_shows_its_failures() {
     has(&by(&cluster, TOKEN, &schedule, 1), "the key in");
     has(
         &by(&cluster, TOKEN, "backup schedule saved", 1),
-        "whole path",
+        "absolute path",
     );
     let misspelt = serde_json::json!({"to": saved, "every_seconds": 9, "keep": 1, "key": key});
     assert_eq!(

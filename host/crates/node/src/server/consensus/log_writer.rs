@@ -188,8 +188,8 @@ fn run<S: Store>(
 fn report_room(room: Level, inbox: &Inbox, fitness: &Fitness, metrics: &Metrics) {
     let found = match room {
         Level::Ample | Level::Tight => None,
-        Level::Low => Some("the node's free disk space is below storage.low_water_bytes"),
-        Level::Exhausted => Some("the node's disk is full, so its replicas are falling behind"),
+        Level::Low => Some("the free space on its disk is below storage.low_water_bytes"),
+        Level::Exhausted => Some("its disk is full, so its replicas are falling behind"),
     };
     metrics.store.low.set(i64::from(found.is_some()));
     inbox.take_commands(room < Level::Exhausted);

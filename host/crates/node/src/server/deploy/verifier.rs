@@ -253,7 +253,7 @@ impl Verifier {
 
 /// Returns the verification result for a check that the client chose to skip.
 pub(super) fn forced() -> Verification {
-    Verification::not_verified("the check was skipped with `--force`")
+    Verification::not_verified("it was forced")
 }
 
 fn unchecked(failure: &Failure) -> RoundTripError {

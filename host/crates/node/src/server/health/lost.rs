@@ -177,7 +177,7 @@ impl Situation {
         if !self.to_salvage.is_empty() {
             steps += &format!(
                 "keep the data directory of {}, which may hold the only current copy, and follow \"Salvage an \
-                 fsm\" in docs/placement.md. Only if that data is gone, ",
+                 fsm\" in docs/operators/placement.md. Only if that data is gone, ",
                 node_list(&self.to_salvage)
             );
         }

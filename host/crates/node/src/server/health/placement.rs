@@ -136,6 +136,6 @@ mod tests {
     fn waiting_for_a_replica_is_advised_only_if_a_node_that_answers_can_take_it() {
         assert!(remedy(3, 2).starts_with("wait"));
         assert!(remedy(3, 1).contains("start those that are down"));
-        assert!(remedy(1, 1).starts_with("let nodes join"));
+        assert!(remedy(1, 1).starts_with("add nodes"));
     }
 }

@@ -301,7 +301,8 @@ pub(crate) fn removed_message(node: NodeId, stop: Stop) -> String {
     format!(
         "{node} was removed from the cluster{said} and cannot rejoin: keep its data directory until `coracle \
          health` reports no unavailable fsm, because the directory may hold an fsm's only copy (see \"Salvage an \
-         fsm\" in docs/placement.md). To reuse this host, join as a new node: run `coracle ticket create` on a \
+         fsm\" in docs/operators/placement.md). To reuse this host, join as a new node: \
+         run `coracle ticket create` on a \
          member, then `coracle start NEW_FOLDER --join TICKET` here"
     )
 }
