@@ -17,7 +17,7 @@ use super::tenant::tenant_of;
 pub const MAX_ACCESS_TOKENS: usize = 4096;
 
 /// The maximum number of tokens that one non-admin token may create.
-pub(super) const MAX_MADE_TOKENS: usize = 64;
+pub(super) const MAX_CHILD_TOKENS: usize = 64;
 
 /// The principal of a cluster's first token.
 pub const FIRST_PRINCIPAL: &str = "admin";
@@ -39,7 +39,7 @@ pub enum Role {
 
 impl Ord for Role {
     fn cmp(&self, other: &Self) -> Ordering {
-        let rank = |role| Self::ALL.iter().position(|it| it == role);
+        let rank = |role| Self::ALL.iter().position(|ranked| ranked == role);
         rank(self).cmp(&rank(other))
     }
 }
@@ -161,7 +161,7 @@ impl AccessToken {
         let ends_in_time = match (self.expires, parent.expires) {
             (_, None) => true,
             (None, Some(_)) => false,
-            (Some(own), Some(most)) => own <= most,
+            (Some(own), Some(latest)) => own <= latest,
         };
         parent.allows(self.role, &self.scope) && ends_in_time
     }
@@ -193,15 +193,18 @@ impl DirectoryState {
             Scope::Fsm(name) => check_fsm_name(name)?,
             Scope::Tenant(name) => check_name(name)?,
         }
-        let maker = self.access.get(&by).filter(|maker| !maker.has_ended(time));
-        let maker = maker.ok_or(Refusal::UnknownAccess)?;
-        if maker.parent.is_some() || !token.is_within(maker) {
+        let creator = self
+            .access
+            .get(&by)
+            .filter(|creator| !creator.has_ended(time));
+        let creator = creator.ok_or(Refusal::UnknownAccess)?;
+        if creator.parent.is_some() || !token.is_within(creator) {
             return Err(Refusal::MoreAccess);
         }
         token.parent = None;
-        if !maker.allows(Role::Admin, &Scope::Cluster) {
+        if !creator.allows(Role::Admin, &Scope::Cluster) {
             token.parent = Some(by);
-            token.principal = format!("{}/{}", maker.principal, token.principal);
+            token.principal = format!("{}/{}", creator.principal, token.principal);
         }
         if let Some(known) = self.access.get(&digest) {
             let same = *known == token;
@@ -209,19 +212,23 @@ impl DirectoryState {
         }
         // Remove expired children first, or short-lived tokens would fill the list.
         self.access
-            .retain(|_, it| it.parent != Some(by) || !it.has_ended(time));
-        let made = |it: &&AccessToken| it.parent == Some(by);
-        if self.access.values().filter(made).count() >= MAX_MADE_TOKENS {
+            .retain(|_, child| child.parent != Some(by) || !child.has_ended(time));
+        let is_child = |child: &&AccessToken| child.parent == Some(by);
+        if self.access.values().filter(is_child).count() >= MAX_CHILD_TOKENS {
             return Err(Refusal::TooManyAccess);
         }
         if self.access.len() >= MAX_ACCESS_TOKENS {
             // The children of an expired token have expired too.
-            let lasting = self.access.iter().filter(|(_, it)| !it.has_ended(time));
-            let lasting: AccessTokens = lasting.map(|(id, it)| (*id, it.clone())).collect();
-            if lasting.len() >= MAX_ACCESS_TOKENS {
+            let unexpired = self
+                .access
+                .iter()
+                .filter(|(_, known)| !known.has_ended(time));
+            let unexpired: AccessTokens =
+                unexpired.map(|(id, known)| (*id, known.clone())).collect();
+            if unexpired.len() >= MAX_ACCESS_TOKENS {
                 return Err(Refusal::TooManyAccess);
             }
-            self.access = lasting;
+            self.access = unexpired;
         }
         self.access.insert(digest, token);
         Ok(Vec::new())
@@ -268,15 +275,15 @@ mod tests {
         }
     }
 
-    /// The bearer of token `by` makes token `number`.
+    /// Creates token `number` on behalf of token `by`.
     fn create(
         state: &mut DirectoryState,
         (number, by): (u8, u8),
         token: AccessToken,
     ) -> Result<(), Refusal> {
         let (digest, by) = (Digest([number; 32]), Digest([by; 32]));
-        let made = state.apply(2, NOW, C::CreateAccess { digest, by, token });
-        made.map(drop)
+        let created = state.apply(2, NOW, C::CreateAccess { digest, by, token });
+        created.map(drop)
     }
 
     fn revoke(state: &mut DirectoryState, number: u8) -> Result<(), Refusal> {
@@ -415,7 +422,7 @@ mod tests {
     fn nobody_takes_all_the_room_there_is_for_tokens() {
         let mut state = founded();
         create(&mut state, (2, 1), token(Role::Read, kv())).expect("is made");
-        for number in 0..MAX_MADE_TOKENS as u8 {
+        for number in 0..MAX_CHILD_TOKENS as u8 {
             create(&mut state, (100 + number, 2), token(Role::Read, kv())).expect("is made");
         }
         let refused = create(&mut state, (3, 2), token(Role::Read, kv()));

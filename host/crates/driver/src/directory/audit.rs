@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::access::Scope;
-use super::deeds::Deeds;
+use super::audit_records::AuditRecords;
 use super::state::CommandResult;
 
 /// The maximum size of a text field in bytes. Longer texts are truncated.
@@ -13,7 +13,7 @@ const MAX_TEXT: usize = 256;
 
 /// An audited operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deed {
+pub struct AuditedOperation {
     /// The first eight bytes of the access token's digest.
     pub token: u64,
     /// The token's principal.
@@ -34,24 +34,29 @@ pub struct Deed {
 pub struct Trail {
     /// The number of writes to the trail so far.
     pub last: u64,
-    pub deeds: Deeds,
+    pub deeds: AuditRecords,
 }
 
 /// A record in the audit trail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Written {
+pub struct AuditRecord {
     /// A random id, chosen by the node that performs the operation.
     pub id: u64,
     /// The value of [`Trail::last`] when this was last written.
     pub number: u64,
     /// The operation's start time, in nanoseconds since the Unix epoch.
     pub time: u64,
-    pub deed: Deed,
+    pub deed: AuditedOperation,
 }
 
 impl Trail {
     /// Records the start of an operation.
-    pub(super) fn begin_deed(&mut self, time: u64, id: u64, mut deed: Deed) -> CommandResult {
+    pub(super) fn record_start(
+        &mut self,
+        time: u64,
+        id: u64,
+        mut deed: AuditedOperation,
+    ) -> CommandResult {
         let texts = [
             &mut deed.principal,
             &mut deed.from,
@@ -63,7 +68,7 @@ impl Trail {
         }
         self.last += 1;
         let number = self.last;
-        self.deeds.add(Written {
+        self.deeds.add(AuditRecord {
             id,
             number,
             time,
@@ -73,7 +78,7 @@ impl Trail {
     }
 
     /// Records an operation's outcome, unless its record has been evicted.
-    pub(super) fn end_deed(&mut self, id: u64, mut outcome: String) -> CommandResult {
+    pub(super) fn record_outcome(&mut self, id: u64, mut outcome: String) -> CommandResult {
         outcome.truncate(outcome.floor_char_boundary(MAX_TEXT));
         if let Some(written) = self.deeds.get_mut(id) {
             self.last += 1;
@@ -87,11 +92,11 @@ impl Trail {
 #[cfg(test)]
 mod tests {
     use super::super::DirectoryCommand as C;
-    use super::super::{DirectoryState, MAX_DEEDS};
+    use super::super::{DirectoryState, MAX_AUDIT_RECORDS};
     use super::*;
 
-    fn deed(fsm: &str) -> Deed {
-        Deed {
+    fn deed(fsm: &str) -> AuditedOperation {
+        AuditedOperation {
             token: 7,
             principal: "alice".into(),
             from: "127.0.0.1:1".into(),
@@ -108,7 +113,7 @@ mod tests {
         begun.expect("is written down");
     }
 
-    fn deeds(state: &DirectoryState) -> Vec<&Written> {
+    fn deeds(state: &DirectoryState) -> Vec<&AuditRecord> {
         state.trail.deeds.iter().collect()
     }
 
@@ -136,11 +141,11 @@ mod tests {
         for id in 2..2000 {
             begin(&mut state, id, "shop/orders");
         }
-        // A node that has read the state counts as the others do.
+        // Decoding must rebuild the record count of each tenant.
         state = DirectoryState::decode(&state.encode()).expect("decodes");
         begin(&mut state, 2000, "shop/orders");
         let deeds = deeds(&state);
-        assert_eq!(deeds.len(), MAX_DEEDS);
+        assert_eq!(deeds.len(), MAX_AUDIT_RECORDS);
         assert_eq!((deeds[0].id, deeds[1].id), (1, 1002));
     }
 

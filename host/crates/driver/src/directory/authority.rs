@@ -54,7 +54,7 @@ impl Authorities {
                 }
                 if [&old, &new]
                     .iter()
-                    .any(|it| it.len() > MAX_CERTIFICATE_BYTES)
+                    .any(|certificate| certificate.len() > MAX_CERTIFICATE_BYTES)
                 {
                     return Err(Refusal::Malformed);
                 }

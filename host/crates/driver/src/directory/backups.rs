@@ -115,7 +115,7 @@ impl Backups {
     }
 
     fn end(&mut self, index: Index, ended: u64, outcome: BackupOutcome) {
-        let Some(start) = self.running.take_if(|it| it.index == index) else {
+        let Some(start) = self.running.take_if(|run| run.index == index) else {
             return;
         };
         match outcome.error {
@@ -144,13 +144,14 @@ impl DirectoryState {
             (BackupStep::SetVerified(schedule, every), _) => {
                 self.set_schedule(time, Some(schedule), Some(every));
             }
-            (BackupStep::Want, Some(it)) => it.is_wanted = true,
-            (BackupStep::Begin(node), Some(it)) => {
-                (it.running, it.is_wanted) = (Some(BackupStart { index, node, time }), false);
+            (BackupStep::Want, Some(backups)) => backups.is_wanted = true,
+            (BackupStep::Begin(node), Some(backups)) => {
+                (backups.running, backups.is_wanted) =
+                    (Some(BackupStart { index, node, time }), false);
             }
-            (BackupStep::End(began, outcome), Some(it)) => it.end(began, time, outcome),
-            (BackupStep::Verified(began, found), Some(it)) => {
-                if it.running.is_some_and(|run| run.index == began) {
+            (BackupStep::End(began, outcome), Some(backups)) => backups.end(began, time, outcome),
+            (BackupStep::Verified(began, found), Some(backups)) => {
+                if backups.running.is_some_and(|run| run.index == began) {
                     let before = Verification::of(self);
                     self.verification = Some(Verification { found, ..before });
                 }
@@ -163,8 +164,8 @@ impl DirectoryState {
     fn set_schedule(&mut self, time: u64, schedule: Option<BackupSchedule>, every: Option<u64>) {
         self.recoveries.needs_backup_review = false;
         match (schedule, &mut self.backups) {
-            (Some(schedule), Some(it)) if it.schedule.to == schedule.to => {
-                (it.schedule, it.is_wanted, it.running) = (schedule, true, None);
+            (Some(schedule), Some(backups)) if backups.schedule.to == schedule.to => {
+                (backups.schedule, backups.is_wanted, backups.running) = (schedule, true, None);
             }
             (schedule, backups) => {
                 self.verification = None;

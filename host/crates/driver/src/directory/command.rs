@@ -7,7 +7,7 @@ use coracle_proto::{GroupId, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::access::AccessToken;
-use super::audit::Deed;
+use super::audit::AuditedOperation;
 use super::authority::AuthorityStep;
 use super::backups::BackupStep;
 use super::fsm::{GroupMembers, NewFsm, Placement};
@@ -138,7 +138,7 @@ pub enum DirectoryCommand {
     BeginDeed {
         /// A random id, chosen by the node that received the request.
         id: u64,
-        deed: Deed,
+        deed: AuditedOperation,
     },
     /// Records an audited operation's error code, or an empty string for success. Idempotent.
     EndDeed { id: u64, outcome: String },
@@ -194,7 +194,8 @@ pub enum DirectoryCommand {
 impl DirectoryCommand {
     /// Encodes the command, prefixed with its version.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("invariant: serializing to memory cannot fail")
+        postcard::to_extend(self, vec![VERSION])
+            .expect("invariant: serializing to memory cannot fail")
     }
 
     /// Returns true if the encoded command creates an fsm. The group id is the entry's index, so an entry can create
@@ -212,7 +213,7 @@ impl DirectoryCommand {
 
     /// Returns true if the encoded command needs significant disk space. Other commands are small, and many free space
     /// or revoke access, so a nearly full disk does not block them.
-    pub(crate) fn takes_room(bytes: &[u8]) -> bool {
+    pub(crate) fn needs_disk_space(bytes: &[u8]) -> bool {
         Self::creates_a_group(bytes)
             || matches!(
                 Self::decode(bytes),

@@ -79,7 +79,7 @@ impl Fsm {
         !self.retiring
             && self
                 .replica_set()
-                .is_some_and(|it| it.nodes.contains(&node))
+                .is_some_and(|set| set.nodes.contains(&node))
     }
 
     /// Returns the nodes chosen for the fsm that do not vote yet.
@@ -91,7 +91,7 @@ impl Fsm {
         set.nodes
             .iter()
             .copied()
-            .filter(|it| !voters.contains(it))
+            .filter(|node| !voters.contains(node))
             .collect()
     }
 
@@ -106,7 +106,7 @@ impl Fsm {
             witnesses,
         } = self.present();
         let all = voters.into_iter().chain(learners).chain(witnesses);
-        all.filter(|it| !set.nodes.contains(it)).collect()
+        all.filter(|node| !set.nodes.contains(node)).collect()
     }
 
     /// Returns true if its members are not yet on the nodes that the cluster has chosen.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::fsm::{Fsm, Placement};
 use super::pages::Pages;
-use super::tenant::{Needs, tenant_of};
+use super::tenant::{ResourceTotals, tenant_of};
 
 /// The fsms, encoded as a map by name. Clones share unchanged data, because the directory is cloned for every entry of
 /// group 0.
@@ -18,7 +18,7 @@ pub struct Fsms {
     by_name: Pages<String, Fsm>,
     names: Pages<GroupId, String>,
     /// The resource totals per tenant, so that quota checks need not scan all fsms.
-    needs: Pages<String, Needs>,
+    totals: Pages<String, ResourceTotals>,
 }
 
 impl Fsms {
@@ -68,23 +68,23 @@ impl Fsms {
     }
 
     /// Returns the total initial limits of a tenant's fsms, or `None` if it has no fsm.
-    pub(super) fn needs_of(&self, tenant: &str) -> Option<Needs> {
-        self.needs.get(tenant).map(|(_, needs)| *needs)
+    pub(super) fn totals_of(&self, tenant: &str) -> Option<ResourceTotals> {
+        self.totals.get(tenant).map(|(_, totals)| *totals)
     }
 
-    fn change_needs(&mut self, tenant: &str, change: impl FnOnce(&mut Needs)) {
-        let mut needs = self.needs_of(tenant).unwrap_or_default();
-        change(&mut needs);
-        if needs == Needs::default() {
-            self.needs.remove(tenant);
+    fn update_totals(&mut self, tenant: &str, change: impl FnOnce(&mut ResourceTotals)) {
+        let mut totals = self.totals_of(tenant).unwrap_or_default();
+        change(&mut totals);
+        if totals == ResourceTotals::default() {
+            self.totals.remove(tenant);
         } else {
-            self.needs.insert(tenant.to_owned(), needs);
+            self.totals.insert(tenant.to_owned(), totals);
         }
     }
 
     pub(super) fn insert(&mut self, name: String, fsm: Fsm) {
         self.remove(&name);
-        self.change_needs(tenant_of(&name), |it| it.take(&fsm.limits));
+        self.update_totals(tenant_of(&name), |totals| totals.add(&fsm.limits));
         self.names.insert(fsm.group, name.clone());
         self.by_name.insert(name, fsm);
     }
@@ -92,18 +92,19 @@ impl Fsms {
     pub(super) fn remove(&mut self, name: &str) {
         if let Some(removed) = self.by_name.remove(name) {
             self.names.remove(&removed.1.group);
-            self.change_needs(tenant_of(name), |it| it.give_back(&removed.1.limits));
+            self.update_totals(tenant_of(name), |totals| totals.subtract(&removed.1.limits));
         }
     }
 
     /// Applies `change` to the node list of each fsm that is placed on named nodes.
-    pub(super) fn change_places(&mut self, change: impl Fn(&mut Vec<NodeId>)) {
+    pub(super) fn update_named_nodes(&mut self, change: impl Fn(&mut Vec<NodeId>)) {
         let before = self.clone();
         for (name, _) in before
             .iter()
             .filter(|(_, fsm)| matches!(fsm.placement, Placement::Nodes(_)))
         {
-            if let Some(Placement::Nodes(nodes)) = self.get_mut(name).map(|it| &mut it.placement) {
+            if let Some(Placement::Nodes(nodes)) = self.get_mut(name).map(|fsm| &mut fsm.placement)
+            {
                 change(nodes);
             }
         }

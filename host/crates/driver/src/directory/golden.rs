@@ -19,7 +19,7 @@ fn plugin() -> Plugin {
     }
 }
 
-/// The defaults of the time in which the oldest file was written.
+/// The default limits of the release that wrote the oldest golden file.
 fn limits() -> Limits {
     Limits {
         state_fuel_per_mib: 200_000_000,
@@ -266,8 +266,8 @@ fn revision() -> Revision {
 
 const SIGNER: Signer = Signer([4; 32]);
 
-fn deed() -> Deed {
-    Deed {
+fn deed() -> AuditedOperation {
+    AuditedOperation {
         token: 70_000,
         principal: "alice".into(),
         from: "127.0.0.1:1".into(),
@@ -409,8 +409,8 @@ fn state() -> DirectoryState {
         placement: Placement::Nodes(vec![NODE]),
         members: Some(members()),
     };
-    let mut deeds = Deeds::default();
-    deeds.add(Written {
+    let mut deeds = AuditRecords::default();
+    deeds.add(AuditRecord {
         id: 8,
         number: 2,
         time: 1_800_000_000_000_000_000,

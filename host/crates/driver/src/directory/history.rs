@@ -139,7 +139,9 @@ impl History {
     /// The upgrade that can be undone.
     pub fn upgrade(&self) -> Option<&Revision> {
         let index = self.kept?.upgrade;
-        self.revisions.iter().rfind(|it| it.index == index)
+        self.revisions
+            .iter()
+            .rfind(|revision| revision.index == index)
     }
 
     /// Returns the last upgrade's probation, while it is running.
@@ -147,35 +149,37 @@ impl History {
         self.upgrade()?
             .probation
             .as_ref()
-            .filter(|it| it.end.is_none())
+            .filter(|probation| probation.end.is_none())
     }
 
     /// Whether replicas are to keep the snapshot of the entry at this index, and the log from there on.
     pub fn wants(&self, index: Index) -> bool {
-        self.pending.as_ref().is_some_and(|it| it.index <= index)
+        self.pending
+            .as_ref()
+            .is_some_and(|pending| pending.index <= index)
             || self
                 .kept
-                .is_some_and(|it| it.upgrade == index && it.released.is_none())
+                .is_some_and(|kept| kept.upgrade == index && kept.released.is_none())
     }
 
     /// Returns true if replicas retain a state for a rollback, or are about to.
     pub fn keeps_a_state(&self) -> bool {
-        self.pending.is_some() || self.kept.is_some_and(|it| it.released.is_none())
+        self.pending.is_some() || self.kept.is_some_and(|kept| kept.released.is_none())
     }
 
     /// Returns the plugins that a rollback needs.
     pub(super) fn plugins(&self) -> impl Iterator<Item = Digest> {
         let revisions = self.pending.iter().chain(self.upgrade());
-        revisions.flat_map(|it| [it.from, it.to])
+        revisions.flat_map(|revision| [revision.from, revision.to])
     }
 
-    fn take(&mut self, step: HistoryStep) {
+    fn apply(&mut self, step: HistoryStep) {
         use HistoryStep as S;
-        let last = self.revisions.last().map_or(0, |it| it.index);
+        let last = self.revisions.last().map_or(0, |revision| revision.index);
         match (step, &mut self.kept) {
             (S::Begin(revision), _) if revision.index > last => self.pending = Some(revision),
             (S::End(revision), _) if revision.index > last => self.add(revision),
-            (S::Abandon(index), _) => drop(self.pending.take_if(|it| it.index == index)),
+            (S::Abandon(index), _) => drop(self.pending.take_if(|pending| pending.index == index)),
             (S::Measure(index, bytes), Some(kept))
                 if kept.upgrade == index && kept.released.is_none() =>
             {
@@ -195,7 +199,8 @@ impl History {
     }
 
     fn add(&mut self, revision: Revision) {
-        self.pending.take_if(|it| it.index <= revision.index);
+        self.pending
+            .take_if(|pending| pending.index <= revision.index);
         let is_other = revision.from != revision.to;
         if is_other {
             self.end_probation(match revision.by {
@@ -220,7 +225,7 @@ impl History {
         if self.revisions.len() > MAX_REVISIONS {
             let is_needed = self
                 .kept
-                .is_some_and(|it| it.upgrade == self.revisions[0].index);
+                .is_some_and(|kept| kept.upgrade == self.revisions[0].index);
             self.revisions.remove(usize::from(is_needed));
         }
     }
@@ -236,7 +241,7 @@ impl History {
             .revisions
             .iter_mut()
             .rev()
-            .find_map(|it| it.probation.as_mut())
+            .find_map(|revision| revision.probation.as_mut())
         {
             last.end.get_or_insert(end);
         }
@@ -286,9 +291,9 @@ impl Histories {
         self.0.remove(&group);
     }
 
-    pub(super) fn take(&mut self, group: GroupId, step: HistoryStep) {
+    pub(super) fn apply(&mut self, group: GroupId, step: HistoryStep) {
         let mut history = self.get(group).cloned().unwrap_or_default();
-        history.take(step);
+        history.apply(step);
         self.remove(group);
         self.0.insert(group, history);
     }
@@ -302,23 +307,23 @@ impl DirectoryState {
         let tenant = tenant_of(name).to_owned();
         // A restore may have given the name of a retiring fsm to another group, which would not have the change.
         if matches!(step, HistoryStep::Begin(_)) && self.uses(Feature::Operations) {
-            self.linkable(group)?;
+            self.active_name(group)?;
         }
         // Only `Measure` increases usage, so no other step may release a state for limits that are only reserved.
         let may_release =
             matches!(step, HistoryStep::Measure(..)) || !self.uses(Feature::Operations);
-        self.histories.take(group, step);
+        self.histories.apply(group, step);
         if may_release {
-            self.fit_kept(&tenant);
+            self.release_over_quota(&tenant);
         }
-        self.forget_plugins();
+        self.evict_unused();
         Ok(Vec::new())
     }
 
     /// The bytes that each replica keeps for a rollback, for the fsms of a tenant that keep any.
     pub(super) fn kept_sizes(&self, tenant: &str) -> Vec<(u64, GroupId)> {
         let sizes = self.histories.iter().filter_map(|(group, history)| {
-            let kept = history.kept.filter(|it| it.bytes > 0)?;
+            let kept = history.kept.filter(|kept| kept.bytes > 0)?;
             let (name, _) = self.fsm_of(*group)?;
             (tenant_of(name) == tenant).then_some((kept.bytes, *group))
         });
@@ -326,9 +331,13 @@ impl DirectoryState {
     }
 
     /// Releases retained states, largest first, until the tenant is within its quota, so that they never block an fsm.
-    pub(super) fn fit_kept(&mut self, tenant: &str) {
+    pub(super) fn release_over_quota(&mut self, tenant: &str) {
         let quota = Quota::SnapshotBytes;
-        let Some(most) = self.tenants.get(tenant).and_then(|it| it.get(&quota)) else {
+        let Some(most) = self
+            .tenants
+            .get(tenant)
+            .and_then(|quotas| quotas.get(&quota))
+        else {
             return;
         };
         let mut excess = self

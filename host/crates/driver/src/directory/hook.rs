@@ -37,7 +37,9 @@ const HTTPS_PORT: u16 = 443;
 pub enum HookError {
     #[error("a webhook URL must begin with https:// or http://")]
     Scheme,
-    #[error("a webhook URL must contain no user or password: authenticate requests by their signature instead")]
+    #[error(
+        "a webhook URL must contain no user or password: authenticate requests by their signature instead"
+    )]
     UserInfo,
     #[error(
         "a webhook URL must have at most {MAX_URL_BYTES} bytes and no fragment: percent-encode spaces and other \
@@ -202,7 +204,7 @@ impl FromStr for HookUrl {
         }
         let (host, port) = host_and_port(authority)?;
         let is_allowed =
-            |it: u8| it.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/?%[]".contains(&it);
+            |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/?%[]".contains(&byte);
         if text.len() > MAX_URL_BYTES || !path.bytes().all(is_allowed) {
             return Err(HookError::Characters);
         }
@@ -304,8 +306,11 @@ fn host_and_port(text: &str) -> Result<(String, Option<u16>), HookError> {
 }
 
 fn ip_of(host: &str) -> Option<IpAddr> {
-    match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
-        Some(inner) => Ipv6Addr::from_str(inner).ok().map(|it| it.to_canonical()),
+    match host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
+        Some(inner) => Ipv6Addr::from_str(inner).ok().map(|ip| ip.to_canonical()),
         None => Ipv4Addr::from_str(host).ok().map(IpAddr::V4),
     }
 }
@@ -313,12 +318,12 @@ fn ip_of(host: &str) -> Option<IpAddr> {
 /// Validates a host name. The last label must start with a letter, because resolvers treat `127.1` and `0x7f000001` as
 /// addresses.
 fn is_host_name(host: &str) -> bool {
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_allowed);
     let last = host.rsplit('.').next().unwrap_or_default();
     host.len() <= MAX_HOST_BYTES
         && host.split('.').all(is_label)
-        && last.starts_with(|it: char| it.is_ascii_alphabetic())
+        && last.starts_with(|first: char| first.is_ascii_alphabetic())
 }
 
 #[cfg(test)]

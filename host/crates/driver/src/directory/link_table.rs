@@ -84,23 +84,31 @@ impl LinkTable {
 
     pub(super) fn insert(&mut self, sender: GroupId, name: String, link: Link) {
         self.remove(sender, &name);
-        self.change_bytes(&link.tenant, |it| it.saturating_add(link.route.queue_bytes));
+        self.change_bytes(&link.tenant, |total| {
+            total.saturating_add(link.route.queue_bytes)
+        });
         if let Receiver::Fsm(receiver) = link.route.receiver {
-            self.change_ends(receiver, |it| it.incoming.insert((sender, name.clone())));
+            self.change_ends(receiver, |ends| {
+                ends.incoming.insert((sender, name.clone()))
+            });
         }
         if let Some(overlap) = link.overlap(sender, &name) {
             self.overlaps.insert(overlap, ());
         }
-        self.change_ends(sender, |it| it.outgoing.insert(name, link));
+        self.change_ends(sender, |ends| ends.outgoing.insert(name, link));
     }
 
     pub(super) fn remove(&mut self, sender: GroupId, name: &str) {
-        let Some(link) = self.change_ends(sender, |it| it.outgoing.remove(name)) else {
+        let Some(link) = self.change_ends(sender, |ends| ends.outgoing.remove(name)) else {
             return;
         };
-        self.change_bytes(&link.tenant, |it| it.saturating_sub(link.route.queue_bytes));
+        self.change_bytes(&link.tenant, |total| {
+            total.saturating_sub(link.route.queue_bytes)
+        });
         if let Receiver::Fsm(receiver) = link.route.receiver {
-            self.change_ends(receiver, |it| it.incoming.remove(&(sender, name.into())));
+            self.change_ends(receiver, |ends| {
+                ends.incoming.remove(&(sender, name.into()))
+            });
         }
         if let Some(overlap) = link.overlap(sender, name) {
             self.overlaps.remove(&overlap);
@@ -109,20 +117,20 @@ impl LinkTable {
 
     /// Forgets the replaced secrets that have ceased to sign. No reply depends on them, so older releases may keep theirs.
     pub(super) fn forget_secrets(&mut self, time: u64) {
-        let all = self.overlaps.iter().map(|it| &it.0);
+        let all = self.overlaps.iter().map(|entry| &entry.0);
         let ended = all.take_while(|(end, ..)| *end <= time).cloned().collect();
         self.bound_overlaps(ended, time);
     }
 
     /// Keeps a secret that was replaced while the clock was ahead from signing until that time comes.
     pub(super) fn rewind_secrets(&mut self, to: u64) {
-        let all = self.overlaps.iter().map(|it| it.0.clone()).collect();
+        let all = self.overlaps.iter().map(|entry| entry.0.clone()).collect();
         self.bound_overlaps(all, to);
     }
 
     fn bound_overlaps(&mut self, overlaps: Vec<Overlap>, time: u64) {
         for (_, sender, name) in overlaps {
-            let link = self.ends(sender).and_then(|it| it.outgoing.get(&name));
+            let link = self.ends(sender).and_then(|ends| ends.outgoing.get(&name));
             let mut link = link
                 .expect("invariant: every replaced secret belongs to an existing link")
                 .clone();
@@ -137,7 +145,11 @@ impl LinkTable {
     pub(super) fn remove_fsm(&mut self, group: GroupId) {
         self.joined.remove(&group);
         let Ends { outgoing, incoming } = self.ends(group).cloned().unwrap_or_default();
-        for (sender, name) in outgoing.into_keys().map(|it| (group, it)).chain(incoming) {
+        for (sender, name) in outgoing
+            .into_keys()
+            .map(|name| (group, name))
+            .chain(incoming)
+        {
             self.remove(sender, &name);
         }
     }

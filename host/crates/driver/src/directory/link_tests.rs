@@ -32,7 +32,7 @@ fn state() -> DirectoryState {
     state
 }
 
-/// Also checks that a refusal changes nothing, and that a snapshot loses nothing.
+/// Applies a change, and checks that a refusal changes nothing and that a snapshot loses nothing.
 fn apply(state: &mut DirectoryState, command: C) -> Result<Vec<u8>, Refusal> {
     let before = state.clone();
     let result = state.apply(NOW, NOW, command);
@@ -66,10 +66,10 @@ fn secret(byte: u8) -> HookSecret {
     text.parse().expect("a secret")
 }
 
-/// One with a URL is ordered.
+/// Builds a request for a webhook, which is ordered if `url` is given.
 fn hook(url: Option<&str>, byte: u8) -> NewLink {
     let target = LinkTarget::Hook {
-        url: url.map(|it| it.parse().expect("a URL")),
+        url: url.map(|text| text.parse().expect("a URL")),
         secret: Some(secret(byte)),
         is_ordered: url.map(|_| true),
     };
@@ -160,7 +160,7 @@ fn a_late_repetition_gives_nothing_up_and_ends_nothing() {
         apply(&mut state, unlink(Some(NOW + 1))).expect("is gone");
         assert_eq!(state.linked_groups().count(), 0);
     }
-    let joined = [BANK, SAVINGS, FOREIGN].map(|it| state.last_joined(it));
+    let joined = [BANK, SAVINGS, FOREIGN].map(|group| state.last_joined(group));
     assert_eq!(joined, [Some(NOW), Some(NOW), None]);
     assert_eq!(link(&mut state, sized("to", 2000)), Ok(NOW + 2));
 }
@@ -210,7 +210,7 @@ fn a_courier_sees_each_change_of_url_or_secret() {
     }
 }
 
-/// A state whose hook has got the secret 78 in place of 77 at this time.
+/// Returns a state in which the webhook's secret was rotated from 77 to 78 at the given time.
 fn rotated(time: u64) -> DirectoryState {
     let mut state = state();
     for new in [hook(Some("https://a.test/"), 77), hook(None, 78)] {
@@ -221,7 +221,7 @@ fn rotated(time: u64) -> DirectoryState {
 }
 
 fn secrets_at(state: &DirectoryState, time: u64) -> Vec<HookSecret> {
-    let hook = state.link(BANK, "pay").and_then(|it| it.hook.as_ref());
+    let hook = state.link(BANK, "pay").and_then(|link| link.hook.as_ref());
     hook.expect("a hook").secrets(time).cloned().collect()
 }
 
@@ -230,7 +230,8 @@ fn a_replaced_secret_is_forgotten_at_the_first_change_after_its_day() {
     let restarted = DirectoryState::decode(&rotated(NOW).encode()).expect("a state");
     let end = NOW + SECRET_OVERLAP;
     for mut state in [rotated(NOW), restarted] {
-        let is_stored = |it: &DirectoryState| it.encode().windows(24).any(|key| key == [77; 24]);
+        let is_stored =
+            |state: &DirectoryState| state.encode().windows(24).any(|key| key == [77; 24]);
         state.apply(NOW, end - 1, shop(&[])).expect("is applied");
         state.apply(NOW, end, create("No")).expect_err("a bad name");
         assert!(is_stored(&state));
@@ -266,7 +267,7 @@ fn the_old_secret_does_not_sign_for_another_server() {
         let mut state = state();
         link(&mut state, hook(Some("https://a.test/"), 77)).expect("is made");
         link(&mut state, hook(Some(url), 78)).expect("is changed");
-        let changed = state.link(BANK, "pay").and_then(|it| it.hook.as_ref());
+        let changed = state.link(BANK, "pay").and_then(|link| link.hook.as_ref());
         assert_eq!(changed.expect("a hook").secrets(NOW).count(), secrets);
     }
 }
@@ -398,7 +399,7 @@ fn the_refusals_of_links_have_their_golden_bytes() {
     ];
     check(
         "golden/directory-link-refusals.v1.hex",
-        &refusals.map(|(name, it)| (name, Refusal::Link(it))),
+        &refusals.map(|(name, refusal)| (name, Refusal::Link(refusal))),
         Refusal::encode,
         |bytes| Refusal::decode(bytes).expect("a refusal"),
     );

@@ -92,11 +92,17 @@ pub enum LinkRefusal {
          and '.', and not only dots"
     )]
     BadName { link: String },
-    #[error("the queue size of a link must be {MIN_QUEUE_BYTES} to {MAX_QUEUE_BYTES} bytes, not {bytes}")]
+    #[error(
+        "the queue size of a link must be {MIN_QUEUE_BYTES} to {MAX_QUEUE_BYTES} bytes, not {bytes}"
+    )]
     BadQueueBytes { bytes: u64 },
-    #[error("a link must stay within its tenant: choose a receiver that belongs to tenant {tenant}")]
+    #[error(
+        "a link must stay within its tenant: choose a receiver that belongs to tenant {tenant}"
+    )]
     OtherTenant { tenant: String },
-    #[error("link {link} already has a different receiver: remove the link first, with `coracle fsm unlink`")]
+    #[error(
+        "link {link} already has a different receiver: remove the link first, with `coracle fsm unlink`"
+    )]
     OtherReceiver { link: String },
     #[error("link {link} was changed by another request: check `coracle fsm links` and try again")]
     OtherGeneration { link: String },
@@ -136,14 +142,16 @@ impl DirectoryState {
     pub fn routes(&self, group: GroupId) -> Routes {
         let local_name = |group| {
             let name = self.fsm_of(group).map_or("", |(name, _)| name);
-            name.split_once('/').map_or(name, |it| it.1).to_owned()
+            name.split_once('/')
+                .map_or(name, |parts| parts.1)
+                .to_owned()
         };
         let outgoing = self.links_of(group);
         let mut routes = Routes {
             fsm: local_name(group),
             generation: self.links.generation,
             outgoing: outgoing
-                .map(|(name, it)| (name.clone(), it.route))
+                .map(|(name, link)| (name.clone(), link.route))
                 .collect(),
             deferring: self.deferring_links(group),
             has_progress: self.uses(Feature::Progress),
@@ -200,13 +208,13 @@ impl DirectoryState {
     /// The links on which a group sends, by name.
     pub fn links_of(&self, sender: GroupId) -> impl Iterator<Item = (&String, &Link)> {
         let ends = self.links.ends(sender).into_iter();
-        ends.flat_map(|it| &it.outgoing)
+        ends.flat_map(|ends| &ends.outgoing)
     }
 
     /// The senders and names of the links that lead to a group.
     pub fn links_to(&self, receiver: GroupId) -> impl Iterator<Item = (GroupId, &str)> {
         let ends = self.links.ends(receiver).into_iter();
-        ends.flat_map(|it| &it.incoming)
+        ends.flat_map(|ends| &ends.incoming)
             .map(|(sender, link)| (*sender, link.as_str()))
     }
 
@@ -227,18 +235,21 @@ impl DirectoryState {
 
     /// The generation with which a group last became an end of a new link between fsms, even if that is gone.
     pub fn last_joined(&self, group: GroupId) -> Option<u64> {
-        self.links.joined.get(&group).map(|it| it.1)
+        self.links.joined.get(&group).map(|entry| entry.1)
     }
 
     /// Returns the hosts that a tenant's hooks may reach.
     pub fn hook_hosts(&self, tenant: &str) -> &HookHosts {
         static NONE: HookHosts = HookHosts::new();
-        self.links.hosts.get(tenant).map_or(&NONE, |it| &it.1)
+        self.links.hosts.get(tenant).map_or(&NONE, |entry| &entry.1)
     }
 
     /// The hosts that hooks may reach, for each tenant that has any.
     pub fn all_hook_hosts(&self) -> impl Iterator<Item = (&String, &HookHosts)> {
-        self.links.hosts.iter().map(|(tenant, it)| (tenant, it))
+        self.links
+            .hosts
+            .iter()
+            .map(|(tenant, hosts)| (tenant, hosts))
     }
 
     /// Records the options of a restored hook, which apply again once somebody gives it an address.
@@ -257,7 +268,7 @@ impl DirectoryState {
         check_link_name(name)?;
         let receiver = Receiver::Hook { is_ordered };
         self.check_ends(sender, receiver)?;
-        let tenant = tenant_of(self.linkable(sender)?).to_owned();
+        let tenant = tenant_of(self.active_name(sender)?).to_owned();
         let queue_bytes = queue_bytes.clamp(MIN_QUEUE_BYTES, MAX_QUEUE_BYTES);
         self.check_quotas(&tenant, [(Quota::MessageBytes, queue_bytes)])?;
         let target = LinkTarget::Hook {
@@ -313,23 +324,30 @@ impl DirectoryState {
 
     pub(super) fn set_link(&mut self, index: Index, time: u64, new: NewLink) -> CommandResult {
         check_link_name(&new.link)?;
-        let tenant = tenant_of(self.linkable(new.sender)?).to_owned();
+        let tenant = tenant_of(self.active_name(new.sender)?).to_owned();
         let old = self.link(new.sender, &new.link);
-        let had = old.map(|it| it.route);
-        check_generation(&new.link, had.map_or(0, |it| it.generation), new.expected)?;
+        let previous = old.map(|link| link.route);
+        check_generation(
+            &new.link,
+            previous.map_or(0, |route| route.generation),
+            new.expected,
+        )?;
         let (receiver, hook) = receiver_of(&new.link, new.target, old, time)?;
         if old.is_none() {
             self.check_ends(new.sender, receiver)?;
         }
-        let had_bytes = had.map(|it| it.queue_bytes);
-        let bytes = new.queue_bytes.or(had_bytes).unwrap_or(DEFAULT_QUEUE_BYTES);
+        let previous_bytes = previous.map(|route| route.queue_bytes);
+        let bytes = new
+            .queue_bytes
+            .or(previous_bytes)
+            .unwrap_or(DEFAULT_QUEUE_BYTES);
         if !(MIN_QUEUE_BYTES..=MAX_QUEUE_BYTES).contains(&bytes) {
             return Err(LinkRefusal::BadQueueBytes { bytes }.into());
         }
-        let more = bytes.saturating_sub(had_bytes.unwrap_or(0));
+        let more = bytes.saturating_sub(previous_bytes.unwrap_or(0));
         self.check_quotas(&tenant, [(Quota::MessageBytes, more)])?;
-        let goes_on = new.is_open && new.resumption == Resumption::Exact;
-        let route = match had.filter(|it| goes_on && it.queue_bytes == bytes) {
+        let keeps_generation = new.is_open && new.resumption == Resumption::Exact;
+        let route = match previous.filter(|route| keeps_generation && route.queue_bytes == bytes) {
             Some(route) => Route { receiver, ..route },
             None => {
                 // A directory from a backup has forgotten generations, but its indexes jump ahead.
@@ -343,7 +361,7 @@ impl DirectoryState {
                 }
             }
         };
-        if let (None, Receiver::Fsm(to)) = (had, receiver) {
+        if let (None, Receiver::Fsm(to)) = (previous, receiver) {
             self.links.joined.insert(new.sender, route.generation);
             self.links.joined.insert(to, route.generation);
         }
@@ -357,7 +375,7 @@ impl DirectoryState {
     }
 
     /// Returns the name of a group's fsm. Fails if the fsm is unknown or retiring.
-    pub(super) fn linkable(&self, group: GroupId) -> Result<&str, Refusal> {
+    pub(super) fn active_name(&self, group: GroupId) -> Result<&str, Refusal> {
         match self.fsm_of(group) {
             Some((name, fsm)) if !fsm.retiring => Ok(name),
             Some((name, _)) => Err(Refusal::Retiring {
@@ -370,14 +388,14 @@ impl DirectoryState {
 
     /// Checks that another link from `sender` to `receiver` is allowed.
     fn check_ends(&self, sender: GroupId, receiver: Receiver) -> Result<(), Refusal> {
-        let from = self.linkable(sender)?;
+        let from = self.active_name(sender)?;
         if self.links_of(sender).count() >= MAX_OUTGOING_LINKS {
             return Err(LinkRefusal::TooManyOutgoing { fsm: from.into() }.into());
         }
         let Receiver::Fsm(receiver) = receiver else {
             return Ok(());
         };
-        let to = self.linkable(receiver)?;
+        let to = self.active_name(receiver)?;
         if tenant_of(to) != tenant_of(from) {
             let tenant = tenant_of(from).to_owned();
             return Err(LinkRefusal::OtherTenant { tenant }.into());
@@ -414,7 +432,7 @@ fn check_link_name(name: &str) -> Result<(), LinkRefusal> {
 }
 
 fn check_generation(link: &str, actual: u64, expected: Option<u64>) -> Result<(), LinkRefusal> {
-    match expected.is_none_or(|it| it == actual) {
+    match expected.is_none_or(|generation| generation == actual) {
         true => Ok(()),
         false => Err(LinkRefusal::OtherGeneration { link: link.into() }),
     }
@@ -427,17 +445,19 @@ fn receiver_of(
     old: Option<&Link>,
     time: u64,
 ) -> Result<(Receiver, Option<Hook>), LinkRefusal> {
-    let had = old.map(|it| it.route.receiver);
+    let previous = old.map(|link| link.route.receiver);
     match target {
-        LinkTarget::Fsm(group) if had.is_none_or(|it| it == Receiver::Fsm(group)) => {
+        LinkTarget::Fsm(group)
+            if previous.is_none_or(|receiver| receiver == Receiver::Fsm(group)) =>
+        {
             Ok((Receiver::Fsm(group), None))
         }
         LinkTarget::Hook {
             url,
             secret,
             is_ordered,
-        } if had.is_none_or(Receiver::is_hook) => {
-            let hook = match (old.and_then(|it| it.hook.clone()), url, secret) {
+        } if previous.is_none_or(Receiver::is_hook) => {
+            let hook = match (old.and_then(|link| link.hook.clone()), url, secret) {
                 // A new origin gets no secret overlap: it could replay requests signed with the old secret to the old
                 // server.
                 (Some(hook), Some(url), Some(secret)) if url.origin() != hook.url.origin() => {
@@ -453,7 +473,8 @@ fn receiver_of(
                 (None, Some(url), Some(secret)) => Hook::new(url, secret),
                 (None, ..) => return Err(LinkRefusal::IncompleteHook { link: link.into() }),
             };
-            let is_ordered = is_ordered.unwrap_or(had == Some(Receiver::Hook { is_ordered: true }));
+            let is_ordered =
+                is_ordered.unwrap_or(previous == Some(Receiver::Hook { is_ordered: true }));
             Ok((Receiver::Hook { is_ordered }, Some(hook)))
         }
         _ => Err(LinkRefusal::OtherReceiver { link: link.into() }),

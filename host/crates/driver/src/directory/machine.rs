@@ -98,7 +98,7 @@ impl Directory {
 
     /// Fails if this release lacks a feature in use, because it would misread later entries.
     fn check_features(&self) -> Result<(), Fault> {
-        let is_known = |name: &&String| Feature::ALL.iter().any(|it| it.name() == *name);
+        let is_known = |name: &&String| Feature::ALL.iter().any(|feature| feature.name() == *name);
         match self.state.features.iter().find(|name| !is_known(name)) {
             Some(name) => Err(Fault::Unsupported(format!(
                 "the cluster uses the feature {name}, which this version lacks"

@@ -1,4 +1,4 @@
-//! Nodes that come, change and go, and the tokens they come with.
+//! Tests of adding, changing and removing nodes, and of join tokens.
 
 use std::collections::BTreeSet;
 

@@ -46,7 +46,7 @@ impl ClusterMembers {
     pub fn runs_fsms(&self, node: NodeId) -> bool {
         let witness = NodeRole::Witness;
         self.staying(node)
-            .is_ok_and(|it| it.role != witness && it.staged != Some(witness))
+            .is_ok_and(|member| member.role != witness && member.staged != Some(witness))
     }
 
     /// Returns the nodes that have `role` and are not leaving.

@@ -5,10 +5,10 @@
 
 mod access;
 mod audit;
+mod audit_records;
 mod authority;
 mod backups;
 mod command;
-mod deeds;
 mod fsm;
 mod fsms;
 mod history;
@@ -37,13 +37,13 @@ mod verification;
 mod versions;
 
 pub use access::{AccessToken, AccessTokens, FIRST_PRINCIPAL, MAX_ACCESS_TOKENS, Role, Scope};
-pub use audit::{Deed, Trail, Written};
+pub use audit::{AuditRecord, AuditedOperation, Trail};
+pub use audit_records::{AuditRecords, MAX_AUDIT_RECORDS};
 pub use authority::{Authorities, AuthorityStep};
 pub use backups::{
     BackupOutcome, BackupRun, BackupSchedule, BackupStart, BackupStep, Backups, MAX_BACKUP_RUNS,
 };
 pub use command::DirectoryCommand;
-pub use deeds::{Deeds, MAX_DEEDS};
 pub use fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
 pub use fsms::Fsms;
 pub use history::{
@@ -71,6 +71,19 @@ pub use token::{JoinToken, MAX_TOKEN_USES, MAX_TOKENS};
 pub use verification::{
     DEFAULT_VERIFY_SECONDS, Lineage, MAX_ANCESTORS, Parting, Verification, Verified,
 };
+
+/// The former name of `AuditRecord`.
+#[deprecated(note = "renamed to `AuditRecord`")]
+pub use AuditRecord as Written;
+/// The former name of `AuditRecords`.
+#[deprecated(note = "renamed to `AuditRecords`")]
+pub use AuditRecords as Deeds;
+/// The former name of `AuditedOperation`.
+#[deprecated(note = "renamed to `AuditedOperation`")]
+pub use AuditedOperation as Deed;
+/// The former name of `MAX_AUDIT_RECORDS`.
+#[deprecated(note = "renamed to `MAX_AUDIT_RECORDS`")]
+pub use MAX_AUDIT_RECORDS as MAX_DEEDS;
 
 #[cfg(test)]
 mod golden;

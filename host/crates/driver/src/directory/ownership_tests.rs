@@ -81,7 +81,7 @@ fn shop(quotas: &[(Quota, u64)]) -> C {
 }
 
 fn audited_removal(id: u64) -> [C; 3] {
-    let deed = Deed {
+    let deed = AuditedOperation {
         token: 7,
         principal: "admin".into(),
         from: "127.0.0.1:1".into(),

@@ -92,7 +92,11 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         };
         let pages = own.iter().filter(move |page| !is_shared(page));
         let entries = pages.flat_map(|page| page.iter().map(Arc::as_ref));
-        entries.filter(|own| !other.get(&own.0).is_some_and(|it| std::ptr::eq(it, *own)))
+        entries.filter(|own| {
+            !other
+                .get(&own.0)
+                .is_some_and(|entry| std::ptr::eq(entry, *own))
+        })
     }
 
     /// Returns the page and offset of `key`, or `Err` with the position at which to insert it.
@@ -164,22 +168,22 @@ mod tests {
         let (mut pages, mut model) = (Pages::default(), BTreeMap::new());
         for step in 0..3 * KEYS {
             let (copy, before) = (pages.clone(), entries(&pages));
-            // Each round meets every key once.
+            // Each round visits every key once.
             let key = step * 389 % KEYS;
             match step / KEYS {
                 1 if key.is_multiple_of(2) => *pages.get_mut(&key).expect("is there") = step,
                 0 | 1 => pages.insert(key, step),
-                _ => assert_eq!(pages.remove(&key).map(|it| it.1), model.remove(&key)),
+                _ => assert_eq!(pages.remove(&key).map(|entry| entry.1), model.remove(&key)),
             }
             if step < 2 * KEYS {
                 model.insert(key, step);
             }
             assert_eq!(entries(&pages), Vec::from_iter(model.clone()));
             assert_eq!(pages.len(), model.len());
-            assert_eq!(pages.get(&key).map(|it| &it.1), model.get(&key));
+            assert_eq!(pages.get(&key).map(|entry| &entry.1), model.get(&key));
             assert_eq!(entries(&copy), before);
             let differ = pages.unshared(&copy).chain(copy.unshared(&pages));
-            let mut differ: Vec<u64> = differ.map(|it| it.0).collect();
+            let mut differ: Vec<u64> = differ.map(|entry| entry.0).collect();
             differ.dedup();
             assert_eq!(differ, [key]);
         }

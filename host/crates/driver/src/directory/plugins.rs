@@ -57,7 +57,7 @@ impl DirectoryState {
         self.plugins.insert(digest, plugin);
         // A repeated upload makes the plugin the newest again.
         self.unused.retain(|unused| *unused != digest);
-        self.forget_plugins();
+        self.evict_unused();
         Ok(Vec::new())
     }
 
@@ -89,8 +89,9 @@ impl DirectoryState {
                 None => {}
             }
         }
-        let (used, mut unused): (Vec<_>, Vec<_>) =
-            self.plugins_of(tenant).partition(|it| used.contains(it));
+        let (used, mut unused): (Vec<_>, Vec<_>) = self
+            .plugins_of(tenant)
+            .partition(|digest| used.contains(digest));
         let (used, all) = (used.len() as u64, (used.len() + unused.len()) as u64);
         if used >= *most {
             return Err(Refusal::OverQuota {
@@ -104,7 +105,7 @@ impl DirectoryState {
         unused.sort_by_key(|plugin| {
             (
                 kept.contains(plugin),
-                self.unused.iter().position(|it| it == plugin),
+                self.unused.iter().position(|digest| digest == plugin),
             )
         });
         let gone = usize::try_from((all + 1).saturating_sub(*most)).unwrap_or(usize::MAX);
@@ -172,7 +173,7 @@ impl DirectoryState {
             Some(fsm) => change(fsm),
             None => return Err(Refusal::UnknownGroup { group: group.0 }),
         }
-        self.forget_plugins();
+        self.evict_unused();
         Ok(Vec::new())
     }
 
@@ -183,7 +184,7 @@ impl DirectoryState {
     }
 
     /// Forgets plugins that no fsm uses, if there are too many of them.
-    pub(super) fn forget_plugins(&mut self) {
+    pub(super) fn evict_unused(&mut self) {
         let mut unused: BTreeSet<_> = self.plugins.keys().chain(&self.unused).copied().collect();
         let kept = self
             .histories
@@ -361,7 +362,7 @@ mod tests {
         let (group, to) = (fsm.group, fsm.plugin);
         let take = |state: &mut _, step| apply(state, 50, DirectoryCommand::Revise { group, step });
         let flood = |state: &mut _| {
-            (100..103).for_each(|it| apply(state, 50, large(it, MAX_UNUSED_PLUGIN_BYTES)))
+            (100..103).for_each(|number| apply(state, 50, large(number, MAX_UNUSED_PLUGIN_BYTES)))
         };
         apply(&mut state, 50, large(77, 1));
         for index in 1..100 {

@@ -187,7 +187,7 @@ impl DirectoryState {
         }
         self.members = members;
         self.fsms
-            .change_places(|nodes| nodes.retain(|node| !lost.contains(node)));
+            .update_named_nodes(|nodes| nodes.retain(|node| !lost.contains(node)));
         Ok(())
     }
 

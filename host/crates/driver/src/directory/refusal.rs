@@ -3,7 +3,7 @@
 use coracle_contract::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::access::{MAX_ACCESS_TOKENS, MAX_MADE_TOKENS};
+use super::access::{MAX_ACCESS_TOKENS, MAX_CHILD_TOKENS};
 use super::links::LinkRefusal;
 use super::members::{MAX_CLUSTER_NODES, MAX_CLUSTER_VOTERS, MAX_NODE_TEXT};
 use super::replicas::MAX_REPLICAS;
@@ -43,7 +43,9 @@ pub enum Refusal {
     )]
     BadName { name: String },
     /// The node list is empty or invalid.
-    #[error("invalid node list: expected at least one node, in ascending order and without duplicates")]
+    #[error(
+        "invalid node list: expected at least one node, in ascending order and without duplicates"
+    )]
     BadNodes,
     /// The settings are not sorted, or have a duplicate key.
     #[error("settings must be sorted by key, without duplicate keys")]
@@ -84,9 +86,7 @@ pub enum Refusal {
          a learner"
     )]
     TooManyVoters,
-    #[error(
-        "cluster full: the limit is {MAX_CLUSTER_NODES} nodes; remove one first"
-    )]
+    #[error("cluster full: the limit is {MAX_CLUSTER_NODES} nodes; remove one first")]
     ClusterFull,
     #[error("name taken: node {node} is called {name}: choose another with --name")]
     NodeNameTaken { name: String, node: u64 },
@@ -96,8 +96,10 @@ pub enum Refusal {
     )]
     AddressTaken { address: String, node: u64 },
     /// A node's name or address is invalid.
-    #[error("invalid node name or address {text:?}: expected 1 to {MAX_NODE_TEXT} printable characters (ASCII, \
-         without spaces)")]
+    #[error(
+        "invalid node name or address {text:?}: expected 1 to {MAX_NODE_TEXT} printable characters (ASCII, \
+         without spaces)"
+    )]
     BadNodeText { text: String },
     /// No such token: revoked, or expired long ago.
     #[error(
@@ -149,7 +151,7 @@ pub enum Refusal {
     )]
     MoreAccess,
     #[error(
-        "too many access tokens: the limits are {MAX_ACCESS_TOKENS} per cluster and {MAX_MADE_TOKENS} created by \
+        "too many access tokens: the limits are {MAX_ACCESS_TOKENS} per cluster and {MAX_CHILD_TOKENS} created by \
          one non-admin token; revoke some with `coracle token revoke`"
     )]
     TooManyAccess,
@@ -166,7 +168,9 @@ pub enum Refusal {
     #[error("the cluster has reached the limit of {MAX_TENANTS} tenants: remove one first")]
     TooManyTenants,
     /// The command would exceed a tenant's quota.
-    #[error("tenant {tenant} may have {most} {quota}: it uses {used}, and this request needs {more} more")]
+    #[error(
+        "tenant {tenant} may have {most} {quota}: it uses {used}, and this request needs {more} more"
+    )]
     OverQuota {
         tenant: String,
         quota: Quota,
@@ -186,7 +190,9 @@ pub enum Refusal {
          accepts more only from trusted signers"
     )]
     TooManySigners,
-    #[error("the certificate authority is being replaced: finish that first, with `coracle authority finish`")]
+    #[error(
+        "the certificate authority is being replaced: finish that first, with `coracle authority finish`"
+    )]
     AuthorityInUse,
     #[error(
         "no new certificate authority has signed the nodes' certificates: run `coracle authority replace` first"
@@ -218,7 +224,8 @@ pub enum Refusal {
 impl Refusal {
     /// Encodes the refusal as a replicated outcome.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("invariant: serializing to memory cannot fail")
+        postcard::to_extend(self, vec![VERSION])
+            .expect("invariant: serializing to memory cannot fail")
     }
 
     /// Decodes a refusal. Returns `None` if the bytes are malformed or have another version.

@@ -164,7 +164,7 @@ impl DirectoryState {
     ) -> CommandResult {
         let name = new.name.clone();
         if let Some(old) = self.fsms.get(&name) {
-            if !old.retiring && old.replica_set().is_none_or(|it| it.count != count) {
+            if !old.retiring && old.replica_set().is_none_or(|set| set.count != count) {
                 let group = old.group.0;
                 return Err(Refusal::NameTaken { name, group });
             }
@@ -220,7 +220,7 @@ impl DirectoryState {
                 reason,
             } => {
                 let set = self.fsm_of(group).and_then(|(_, fsm)| fsm.replica_set());
-                if let Some(count) = set.filter(|it| it.nodes == before).map(|it| it.count) {
+                if let Some(count) = set.filter(|set| set.nodes == before).map(|set| set.count) {
                     self.check_hosts(&after, &before)?;
                     let nodes = after;
                     self.set_replicas(

@@ -32,7 +32,7 @@ mod tests {
 
     #[test]
     fn nothing_that_had_ended_comes_back_and_nothing_lasts_longer() {
-        // The directory's own time counts too, if it is later than the one that it is told.
+        // The directory's own time counts too, if it is later than `from`.
         for (time, from) in [(10, 1000), (1000, 500)] {
             let mut state = DirectoryState::default();
             for (id, expires) in [(1, None), (2, Some(200)), (3, Some(1000)), (4, Some(1060))] {
@@ -53,9 +53,9 @@ mod tests {
             let command = DirectoryCommand::RewindTokens { from, to: 100 };
             state.apply(1, time, command).expect("is applied");
 
-            let access = state.access.values().map(|it| it.expires);
+            let access = state.access.values().map(|token| token.expires);
             assert_eq!(Vec::from_iter(access), [None, Some(160)]);
-            let tickets = state.members.tokens.values().map(|it| it.expires);
+            let tickets = state.members.tokens.values().map(|ticket| ticket.expires);
             assert_eq!(Vec::from_iter(tickets), [160]);
         }
     }

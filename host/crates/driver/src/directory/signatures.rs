@@ -56,7 +56,11 @@ impl DirectoryState {
         let signatures = self.signatures.entry(plugin).or_default();
         if signatures.len() >= MAX_SIGNERS && !signatures.contains(&signer) {
             // Evict untrusted signatures, or one tenant could lock out the signers of all others.
-            let trusts = |signer: &Signer| self.signers.values().any(|it| it.contains(signer));
+            let trusts = |signer: &Signer| {
+                self.signers
+                    .values()
+                    .any(|trusted| trusted.contains(signer))
+            };
             if !trusts(&signer) {
                 return Err(Refusal::TooManySigners);
             }

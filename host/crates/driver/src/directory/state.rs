@@ -99,7 +99,9 @@ impl DirectoryState {
 
     /// Returns an fsm's current limits.
     pub fn limits_of(&self, fsm: &Fsm) -> Limits {
-        self.limits.get(&fsm.group).map_or(fsm.limits, |it| it.0)
+        self.limits
+            .get(&fsm.group)
+            .map_or(fsm.limits, |change| change.0)
     }
 
     /// Returns the index before the first entry of a group's log.
@@ -110,11 +112,14 @@ impl DirectoryState {
     /// Returns the highest index of a group's log in the directory's records of its members, limits and revisions.
     pub fn highest_index_of(&self, group: GroupId) -> Index {
         let members = self.fsm_of(group).and_then(|(_, fsm)| fsm.members.as_ref());
-        let revision = self.histories.get(group).and_then(|it| it.revisions.last());
+        let revision = self
+            .histories
+            .get(group)
+            .and_then(|history| history.revisions.last());
         let known = [
-            members.map(|it| it.index),
-            self.limits.get(&group).map(|it| it.1),
-            revision.map(|it| it.index),
+            members.map(|members| members.index),
+            self.limits.get(&group).map(|change| change.1),
+            revision.map(|revision| revision.index),
         ];
         known.into_iter().flatten().max().unwrap_or(0)
     }
@@ -139,7 +144,8 @@ impl DirectoryState {
 
     /// Encodes the state in the oldest format version that loses no data.
     pub fn encode(&self) -> Vec<u8> {
-        let present = postcard::to_stdvec(self).expect("invariant: serializing to memory cannot fail");
+        let present =
+            postcard::to_stdvec(self).expect("invariant: serializing to memory cannot fail");
         let in_use = InUse {
             limits: !self.limits.is_empty(),
             features: !self.features.is_empty(),
@@ -243,9 +249,11 @@ impl DirectoryState {
                 node,
                 role,
                 expected,
-            } => self.change_node(node, |it| it.members.set_role(index, node, role, expected)),
+            } => self.change_node(node, |state| {
+                state.members.set_role(index, node, role, expected)
+            }),
             C::ReplaceNode { old, new, expected } => {
-                self.change_node(old, |it| it.replace_node(index, old, new, expected))
+                self.change_node(old, |state| state.replace_node(index, old, new, expected))
             }
             C::CompleteStaging { node, expected } => self.complete_staging(index, node, expected),
             C::SetNodeAddress {
@@ -260,7 +268,7 @@ impl DirectoryState {
                 expected,
             } => members.set_priority(index, node, priority, expected),
             C::RemoveNode { node, expected } => {
-                self.change_node(node, |it| it.members.remove(index, node, expected))
+                self.change_node(node, |state| state.members.remove(index, node, expected))
             }
             C::DropNode { node, expected } => self.drop_node(index, node, expected),
             C::CreateToken { id, token } => members.create_token(time, id, token),
@@ -285,8 +293,8 @@ impl DirectoryState {
                 plugin,
                 tenant,
             } => self.upload_plugin(digest, plugin, tenant),
-            C::BeginDeed { id, deed } => self.trail.begin_deed(time, id, deed),
-            C::EndDeed { id, outcome } => self.trail.end_deed(id, outcome),
+            C::BeginDeed { id, deed } => self.trail.record_start(time, id, deed),
+            C::EndDeed { id, outcome } => self.trail.record_outcome(id, outcome),
             C::SetSigners { tenant, signers } => self.set_signers(tenant, signers),
             C::SignPlugin { plugin, signer } => self.sign_plugin(plugin, signer),
             C::ReplaceAuthority(step) => self.authorities.replace(step),
@@ -361,12 +369,12 @@ impl DirectoryState {
             members: None,
         };
         self.fsms.insert(new.name.clone(), fsm);
-        self.fit_kept(tenant_of(&new.name));
+        self.release_over_quota(tenant_of(&new.name));
         self.bases.extend((base > 0).then_some((group, base)));
         // Recomputing the unused plugins may scan all fsms, and only a plugin's first fsm changes the result. Older
         // releases always recompute, and may find more after a migration.
         if self.unused.contains(&new.plugin) || !self.uses(Feature::CreateMany) {
-            self.forget_plugins();
+            self.evict_unused();
         }
         Ok(reply(group))
     }
@@ -450,10 +458,10 @@ impl DirectoryState {
         let before = self.clone();
         let reply = change(self)?;
         let fsms = self.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
-        let homeless = fsms
+        let without_voter = fsms
             .filter(|(_, fsm)| fsm.placement != Placement::All)
             .find(|(_, fsm)| self.wanted(fsm).voters.is_empty());
-        let Some((name, _)) = homeless else {
+        let Some((name, _)) = without_voter else {
             return Ok(reply);
         };
         let (name, node) = (name.clone(), node.0);
@@ -469,7 +477,7 @@ impl DirectoryState {
         expected: Option<Index>,
     ) -> CommandResult {
         let reply = self.members.replace(index, old, new, expected)?;
-        self.take_over(old, new);
+        self.add_to_placements(old, new);
         Ok(reply)
     }
 
@@ -484,14 +492,14 @@ impl DirectoryState {
         let reply = self.members.complete_staging(index, node, expected)?;
         // Fsms may have been placed on the old node since the replacement began.
         if let Some(old) = replaces {
-            self.take_over(old, node);
+            self.add_to_placements(old, node);
         }
         Ok(reply)
     }
 
     /// Adds `new` to every placement that names `old`.
-    fn take_over(&mut self, old: NodeId, new: NodeId) {
-        self.fsms.change_places(|nodes| {
+    fn add_to_placements(&mut self, old: NodeId, new: NodeId) {
+        self.fsms.update_named_nodes(|nodes| {
             if nodes.contains(&old)
                 && let Err(at) = nodes.binary_search(&new)
             {
@@ -504,7 +512,7 @@ impl DirectoryState {
         self.check_vacated(node)?;
         let reply = self.members.drop_node(index, node, expected)?;
         self.fsms
-            .change_places(|nodes| nodes.retain(|placed| *placed != node));
+            .update_named_nodes(|nodes| nodes.retain(|placed| *placed != node));
         Ok(reply)
     }
 
@@ -520,7 +528,7 @@ impl DirectoryState {
                 self.histories.remove(group);
                 self.operations.forget_group(group);
                 self.ownership.storage.remove(&group);
-                self.forget_plugins();
+                self.evict_unused();
                 Ok(Vec::new())
             }
             Some((_, false)) => Err(Refusal::NotRetiring { group: group.0 }),

@@ -104,7 +104,7 @@ pub fn tenant_of(fsm: &str) -> &str {
 }
 
 /// Returns the amount of each quota that an fsm with `limits` consumes.
-fn needs(limits: &Limits) -> [(Quota, u64); 4] {
+fn quota_usage(limits: &Limits) -> [(Quota, u64); 4] {
     // The defaults are free, so that fsms that predate these limits still fit their quotas.
     let usual = Limits::default();
     let timers = limits.timer_bytes.saturating_sub(usual.timer_bytes);
@@ -121,25 +121,25 @@ fn needs(limits: &Limits) -> [(Quota, u64); 4] {
     ]
 }
 
-/// The sums of [`needs`] for some fsms. They never saturate, so they do not depend on the order of changes.
+/// The sums of [`quota_usage`] for some fsms. They never saturate, so they do not depend on the order of changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Needs([u128; 4]);
+pub(super) struct ResourceTotals([u128; 4]);
 
-impl Needs {
-    pub(super) fn take(&mut self, limits: &Limits) {
-        for (sum, (_, more)) in self.0.iter_mut().zip(needs(limits)) {
+impl ResourceTotals {
+    pub(super) fn add(&mut self, limits: &Limits) {
+        for (sum, (_, more)) in self.0.iter_mut().zip(quota_usage(limits)) {
             *sum += u128::from(more);
         }
     }
 
-    pub(super) fn give_back(&mut self, limits: &Limits) {
-        for (sum, (_, less)) in self.0.iter_mut().zip(needs(limits)) {
+    pub(super) fn subtract(&mut self, limits: &Limits) {
+        for (sum, (_, less)) in self.0.iter_mut().zip(quota_usage(limits)) {
             *sum = sum.saturating_sub(u128::from(less));
         }
     }
 
     fn by_quota(self) -> impl Iterator<Item = (Quota, u64)> {
-        let quotas = needs(&Limits::default()).map(|(quota, _)| quota);
+        let quotas = quota_usage(&Limits::default()).map(|(quota, _)| quota);
         let sums = self.0.map(|sum| u64::try_from(sum).unwrap_or(u64::MAX));
         quotas.into_iter().zip(sums)
     }
@@ -158,7 +158,7 @@ impl DirectoryState {
             return Err(Refusal::TooManyTenants);
         }
         self.tenants.insert(name.clone(), quotas);
-        self.fit_kept(&name);
+        self.release_over_quota(&name);
         Ok(Vec::new())
     }
 
@@ -210,15 +210,15 @@ impl DirectoryState {
     /// Returns a tenant's usage without measured storage, and without rollback data, which is released on demand.
     fn reserved(&self, tenant: &str) -> Quotas {
         let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
-        let Some(mut sums) = self.fsms.needs_of(tenant) else {
+        let Some(mut sums) = self.fsms.totals_of(tenant) else {
             return used;
         };
         for (group, (limits, _)) in &self.limits {
             if let Some((name, fsm)) = self.fsm_of(*group)
                 && tenant_of(name) == tenant
             {
-                sums.give_back(&fsm.limits);
-                sums.take(limits);
+                sums.subtract(&fsm.limits);
+                sums.add(limits);
             }
         }
         used.extend(sums.by_quota());
@@ -231,7 +231,7 @@ impl DirectoryState {
     pub fn check_room(&self, new: &NewFsm) -> Result<(), Refusal> {
         let tenant = tenant_of(&new.name);
         self.check_tenant(tenant)?;
-        self.check_quotas(tenant, needs(&new.limits))
+        self.check_quotas(tenant, quota_usage(&new.limits))
     }
 
     /// Refuses a tenant that does not exist.
@@ -255,8 +255,8 @@ impl DirectoryState {
         if self.limits.get(&group).is_some_and(|last| seen < last.1) {
             return Ok(Vec::new());
         }
-        let mut more = needs(&limits);
-        for ((_, more), (_, had)) in more.iter_mut().zip(needs(&self.limits_of(fsm))) {
+        let mut more = quota_usage(&limits);
+        for ((_, more), (_, had)) in more.iter_mut().zip(quota_usage(&self.limits_of(fsm))) {
             *more = more.saturating_sub(had);
         }
         let tenant = tenant_of(name).to_owned();
@@ -267,7 +267,7 @@ impl DirectoryState {
             index < seen && limits.snapshot_bytes <= reserved.snapshot_bytes
         });
         if is_confirmed || !self.uses(crate::features::Feature::Operations) {
-            self.fit_kept(&tenant);
+            self.release_over_quota(&tenant);
         }
         Ok(Vec::new())
     }
@@ -278,7 +278,7 @@ impl DirectoryState {
         tenant: &str,
         more: impl IntoIterator<Item = (Quota, u64)>,
     ) -> Result<(), Refusal> {
-        let Some(quotas) = self.tenants.get(tenant).filter(|it| !it.is_empty()) else {
+        let Some(quotas) = self.tenants.get(tenant).filter(|quotas| !quotas.is_empty()) else {
             return Ok(());
         };
         let used = self.reserved(tenant);

@@ -4,7 +4,7 @@ use coracle_contract::Digest;
 use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
-use super::audit::Deed;
+use super::audit::AuditedOperation;
 use super::state::{CommandResult, DirectoryState};
 use super::tenant::{DEFAULT_TENANT, Quotas};
 use crate::Hasher;
@@ -136,7 +136,7 @@ impl DirectoryState {
     }
 }
 
-impl Deed {
+impl AuditedOperation {
     /// Whether this request is known to have removed the tenant.
     pub fn has_removed_tenant(&self, tenant: &str) -> bool {
         self.outcome.as_deref() == Some("") && self.is_removal_of_tenant(tenant)
@@ -145,12 +145,12 @@ impl Deed {
     /// Whether this request was to remove the tenant, regardless of its outcome.
     pub fn is_removal_of_tenant(&self, tenant: &str) -> bool {
         self.operation == "removeTenant"
-            && spells(self.target.rsplit('/').next().unwrap_or_default(), tenant)
+            && matches_percent_encoded(self.target.rsplit('/').next().unwrap_or_default(), tenant)
     }
 }
 
 /// Whether a part of a path is this name, with or without escapes.
-fn spells(part: &str, name: &str) -> bool {
+fn matches_percent_encoded(part: &str, name: &str) -> bool {
     let rest = name.bytes().try_fold(part, |rest, byte| {
         rest.strip_prefix(char::from(byte)).or_else(|| {
             let (escape, rest) = rest.split_at_checked(3)?;

@@ -40,7 +40,7 @@ fn retire(name: &str) -> DirectoryCommand {
     DirectoryCommand::RetireFsm { name: name.into() }
 }
 
-/// With the plugin registered.
+/// Returns a state in which the test plugin is registered.
 fn state() -> DirectoryState {
     let mut state = DirectoryState::default();
     state.apply(1, 0, register(PLUGIN)).expect("registers");
@@ -217,7 +217,7 @@ fn a_state_of_another_version_is_refused_by_its_version() {
     assert!(error.contains("version 99"), "{error}");
 }
 
-/// A source over bytes.
+/// A snapshot source that reads from memory.
 struct Bytes(Vec<u8>);
 
 impl Source for Bytes {

@@ -63,8 +63,11 @@ impl Verification {
 
     /// The seconds since the newest backup that is known to restore, or else since one could have been recorded.
     pub fn age(&self, directory: &DirectoryState, now: u64) -> u64 {
-        let scheduled = directory.backups.as_ref().map(|it| it.since);
-        let recorded = directory.lineage.as_ref().map(|it| it.time / 1_000_000);
+        let scheduled = directory.backups.as_ref().map(|backups| backups.since);
+        let recorded = directory
+            .lineage
+            .as_ref()
+            .map(|lineage| lineage.time / 1_000_000);
         now.saturating_sub(self.found.time.or(scheduled.max(recorded)).unwrap_or(now))
     }
 

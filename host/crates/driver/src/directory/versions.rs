@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 /// The version that has all fields.
-const PRESENT: u8 = 15;
+const CURRENT_VERSION: u8 = 15;
 
 /// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
 /// trail and for the authorities.
@@ -45,7 +45,7 @@ pub(super) struct InUse {
 }
 
 /// Converts the current encoding to the oldest lossless version, which older nodes can read and would write too.
-pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
+pub(super) fn pack(current: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
         InUse {
             recoveries: true, ..
@@ -73,25 +73,29 @@ pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
         InUse { limits: true, .. } => 4,
         _ => 3,
     };
-    [&[version], &present[..present.len() - missing(version)]].concat()
+    [
+        &[version],
+        &current[..current.len() - omitted_bytes(version)],
+    ]
+    .concat()
 }
 
 /// Converts a state of any version to the current encoding.
 pub(super) fn unpack(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     match bytes.split_first() {
-        Some((&PRESENT, rest)) => Ok(rest.into()),
-        Some((&version @ 1..PRESENT, rest)) => {
-            Ok([rest, &vec![0; missing(version)]].concat().into())
+        Some((&CURRENT_VERSION, rest)) => Ok(rest.into()),
+        Some((&version @ 1..CURRENT_VERSION, rest)) => {
+            Ok([rest, &vec![0; omitted_bytes(version)]].concat().into())
         }
         Some((version, _)) => Err(format!(
-            "unsupported directory state of version {version}: this build reads versions 1 to {PRESENT}"
+            "unsupported directory state of version {version}: this build reads versions 1 to {CURRENT_VERSION}"
         )),
         None => Err("empty directory state".into()),
     }
 }
 
 /// Returns the number of trailing bytes that `version` omits.
-fn missing(version: u8) -> usize {
+fn omitted_bytes(version: u8) -> usize {
     let later = ADDED.iter().filter(|(since, _)| *since > version);
     later.map(|(_, bytes)| bytes).sum()
 }

@@ -99,8 +99,8 @@ impl NodeConfig {
             ..self.raft.clone()
         };
         if group == GroupId::SYSTEM {
-            let seldom = config.election_timeout / SYSTEM_HEARTBEATS;
-            config.heartbeat_interval = config.heartbeat_interval.max(seldom);
+            let min_interval = config.election_timeout / SYSTEM_HEARTBEATS;
+            config.heartbeat_interval = config.heartbeat_interval.max(min_interval);
             config.quiesce_after = 0;
         }
         config

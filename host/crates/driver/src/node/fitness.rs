@@ -35,16 +35,16 @@ impl Unfit {
 pub(super) struct Fitness {
     reasons: BTreeSet<Unfit>,
     /// The node's priority while it is fit.
-    pub(super) given_priority: u8,
+    pub(super) configured_priority: u8,
     /// Nodes that would not take a leadership over.
     pub(super) unwilling: BTreeSet<NodeId>,
 }
 
 impl Fitness {
-    pub(super) fn new(given_priority: u8) -> Self {
+    pub(super) fn new(configured_priority: u8) -> Self {
         Self {
             reasons: BTreeSet::new(),
-            given_priority,
+            configured_priority,
             unwilling: BTreeSet::new(),
         }
     }
@@ -70,8 +70,8 @@ impl Fitness {
     /// Returns the effective election priority.
     pub(super) fn priority(&self) -> u8 {
         match self.is_unfit() {
-            true => self.given_priority.min(UNFIT_PRIORITY),
-            false => self.given_priority,
+            true => self.configured_priority.min(UNFIT_PRIORITY),
+            false => self.configured_priority,
         }
     }
 }

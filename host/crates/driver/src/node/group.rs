@@ -1,14 +1,13 @@
 //! A replica of one group: drives its Raft core and performs the core's effects.
 
-mod alarm;
 mod availability;
+mod batching;
 mod callers;
 mod catch_up;
 mod changes;
 mod checkpoint;
 mod creation;
 mod founding;
-mod gather;
 mod hand_over;
 mod indexes;
 mod members;
@@ -17,6 +16,7 @@ mod propose;
 mod recovery;
 mod skips;
 mod snapshot;
+mod timer_scheduler;
 mod witness;
 mod write_pause;
 
@@ -32,26 +32,26 @@ use coracle_proto::{
 use crate::task::{NotApplied, Task, WaiterId};
 use crate::{Floor, LogError, RecoveredGroup, SnapshotRef, Write, WriteKind, payload};
 
-use super::hosting::{Heritage, Succession};
+use super::hosting::{InheritedState, Succession};
 use super::queue::CommandQueue;
 use super::tail::Tail;
 use super::turn::Turn;
 use super::{GroupStatus, LeaderChange};
-use alarm::Alarm;
 use availability::Availability;
-use callers::Callers;
+use batching::Batching;
+use callers::CallerLogging;
 use changes::Changes;
 use checkpoint::Checkpoint;
 use creation::Creation;
 use founding::Founding;
-use gather::Gathering;
 use hand_over::HandOver;
 use indexes::Indexes;
-use notices::Notices;
-use propose::Verdict;
+use notices::CommitNotices;
+use propose::ProposalResult;
 use recovery::RECOVERY_LEADER;
 use skips::Skips;
 use snapshot::Snapshotting;
+use timer_scheduler::TimerScheduler;
 use write_pause::WritePause;
 
 pub use members::ReplicaKind;
@@ -84,14 +84,14 @@ pub(super) struct Group {
     /// The snapshot at the index to which a recovery has raised the worker, until it replaces the log.
     raised: Option<Box<SnapshotRef>>,
     /// Entries that lagging peers need from the log.
-    wanted: VecDeque<Wanted>,
+    wanted: VecDeque<LogRead>,
 
     queue: CommandQueue,
-    callers: Callers,
-    gathering: Gathering,
-    notices: Notices,
+    callers: CallerLogging,
+    batching: Batching,
+    notices: CommitNotices,
     /// The core's response to the current proposal.
-    verdict: Option<Verdict>,
+    proposal_result: Option<ProposalResult>,
     reads: BTreeMap<ReadId, WaiterId>,
     changes: Changes,
     skips: Skips,
@@ -105,13 +105,13 @@ pub(super) struct Group {
     /// The highest timestamp in the entries that this node has seen, excluding overwritten and rewound ones.
     time: u64,
     checkpoint: Checkpoint,
-    alarm: Alarm,
+    timer_scheduler: TimerScheduler,
     creation: Creation,
 }
 
 /// Entries that a peer needs from the log.
 #[derive(Debug)]
-struct Wanted {
+struct LogRead {
     to: ReplicaId,
     from: Index,
     through: Index,
@@ -128,7 +128,8 @@ impl Group {
         floor: Floor,
     ) -> Self {
         let initial = Initial {
-            hard_state: succession.map_or_else(HardState::default, |it| it.hard_state),
+            hard_state: succession
+                .map_or_else(HardState::default, |succession| succession.hard_state),
             floor: floor.last,
             last: floor.last.index,
             configurations: vec![floor.configuration.clone()],
@@ -195,10 +196,10 @@ impl Group {
             raised: None,
             wanted: VecDeque::new(),
             queue: CommandQueue::default(),
-            callers: Callers::default(),
-            gathering: Gathering::default(),
-            notices: Notices::default(),
-            verdict: None,
+            callers: CallerLogging::default(),
+            batching: Batching::default(),
+            notices: CommitNotices::default(),
+            proposal_result: None,
             reads: BTreeMap::new(),
             changes: Changes::default(),
             skips: Skips::default(),
@@ -209,7 +210,7 @@ impl Group {
             founding: None,
             time: 0,
             checkpoint: Checkpoint::default(),
-            alarm: Alarm::default(),
+            timer_scheduler: TimerScheduler::default(),
             creation: Creation::new(id),
         }
     }
@@ -231,17 +232,17 @@ impl Group {
             return None;
         }
         let core = self.raft.deadline().map(|(at, _)| at);
-        let gathered = self.gathering.deadline();
-        let gathered = gathered.filter(|_| !self.queue.is_empty());
+        let batch_deadline = self.batching.deadline();
+        let batch_deadline = batch_deadline.filter(|_| !self.queue.is_empty());
         let own = [
             self.changes.deadline(),
             self.skips.deadline(),
             self.write_pause.map(|pause| pause.until),
             self.hand_over.deadline(),
             self.founding_deadline(),
-            gathered,
+            batch_deadline,
             self.notices.deadline(),
-            self.alarm.deadline().filter(|_| self.leads()),
+            self.timer_scheduler.deadline().filter(|_| self.leads()),
         ];
         own.into_iter().flatten().chain(core).min()
     }
@@ -292,7 +293,7 @@ impl Group {
     }
 
     pub(super) fn has_due_timer(&self, time: u64) -> bool {
-        self.leads() && self.alarm.is_due(time)
+        self.leads() && self.timer_scheduler.is_due(time)
     }
 
     /// Whether this replica is known to lead.
@@ -303,10 +304,10 @@ impl Group {
     /// Handles all expired timers, including the core's.
     pub(super) fn timeout(&mut self, turn: &mut Turn<'_>) {
         self.notices.release(turn);
-        self.give_up_snapshots(turn);
+        self.report_unsent_snapshots(turn);
         self.release_log(turn);
         self.give_up_changes(turn);
-        self.end_leases(turn);
+        self.expire_leases(turn);
         self.write_pause.take_if(|pause| pause.until <= turn.now);
         self.hand_over(turn);
         self.found_again(turn);
@@ -341,7 +342,7 @@ impl Group {
             turn.refuse(waiter, refusal);
             return;
         }
-        let id = ReadId(turn.shared.name());
+        let id = ReadId(turn.shared.next_id());
         self.reads.insert(id, waiter);
         self.step(turn, Input::Read { id, mode });
     }
@@ -356,18 +357,22 @@ impl Group {
         self.recover(Availability::Halted);
         self.recover(Availability::Quarantined);
         self.recover(Availability::Starved);
-        self.forget_hand_over();
+        self.reset_backoff();
         // The worker has resumed after stalling at the end of the log.
         if index == self.indexes.applied() {
             return;
         }
         self.indexes.set_applied(index);
-        self.gathering.applied(turn.now, index);
-        self.checkpoint.reached(index);
-        let is_wanted = self.indexes.unapplied() > 0 || !self.queue.is_empty();
-        self.alarm
-            .reached(turn.now, index, is_wanted, turn.config.timer_interval);
-        self.creation.reached(index);
+        self.batching.applied(turn.now, index);
+        self.checkpoint.on_applied(index);
+        let has_other_work = self.indexes.unapplied() > 0 || !self.queue.is_empty();
+        self.timer_scheduler.on_applied(
+            turn.now,
+            index,
+            has_other_work,
+            turn.config.timer_interval,
+        );
+        self.creation.on_applied(index);
         // After a restart, group 0's hint marks the index from which the directory can be trusted.
         let every = match self.id {
             GroupId::SYSTEM => 1,
@@ -380,16 +385,16 @@ impl Group {
 
     /// Records that the worker is halted until it gets another snapshot or an entry is skipped.
     pub(super) fn halt(&mut self, turn: &mut Turn<'_>, reason: String) {
-        self.worsen(Availability::Halted, reason);
+        self.degrade(Availability::Halted, reason);
         self.want_hand_over(turn);
         self.refuse_waiting(turn);
     }
 
     /// Records that the worker is halted, and that its state may be wrong.
     pub(super) fn quarantine(&mut self, turn: &mut Turn<'_>, reason: String) {
-        self.worsen(Availability::Quarantined, reason.clone());
+        self.degrade(Availability::Quarantined, reason.clone());
         // Another replica may just have been allowed to continue, so reset the transfer backoff.
-        self.hand_over.end_rest();
+        self.hand_over.forget_transfers();
         self.halt(turn, reason);
     }
 
@@ -410,8 +415,8 @@ impl Group {
     }
 
     /// Returns the state that this replica's successor inherits, or `None` while the log's base is unknown.
-    pub(super) fn heritage(&self, proof: &Envelope) -> Option<Heritage> {
-        Some(Heritage {
+    pub(super) fn inherited_state(&self, proof: &Envelope) -> Option<InheritedState> {
+        Some(InheritedState {
             base: self.base?,
             create: self.creation.spec().cloned(),
             succession: Succession {
@@ -429,11 +434,13 @@ impl Group {
 
     /// Handles a worker that is stalled because there is no disk space for a checkpoint.
     pub(super) fn no_room(&mut self, turn: &mut Turn<'_>) {
-        if !self.stands_still() {
+        if !self.is_stalled() {
             self.want_hand_over(turn);
         }
-        self.worsen(Availability::NoRoom, String::new());
-        let refusal = self.short_of_room(turn).unwrap_or(NotApplied::DiskFull);
+        self.degrade(Availability::NoRoom, String::new());
+        let refusal = self
+            .disk_space_refusal(turn)
+            .unwrap_or(NotApplied::DiskFull);
         for waiter in self.queue.drain() {
             turn.refuse(waiter, refusal.clone());
         }
@@ -442,10 +449,10 @@ impl Group {
     /// Handles a worker that is stalled because there is no memory for its instance.
     pub(super) fn starved(&mut self, turn: &mut Turn<'_>, reason: String) {
         // The worker repeats this report after every retry.
-        if !self.stands_still() {
+        if !self.is_stalled() {
             self.want_hand_over(turn);
         }
-        self.worsen(Availability::Starved, reason.clone());
+        self.degrade(Availability::Starved, reason.clone());
         for waiter in self.queue.drain() {
             let reason = reason.clone();
             turn.refuse(waiter, NotApplied::Starved { reason });
@@ -476,13 +483,13 @@ impl Group {
         }
         let mut effects = std::mem::take(&mut self.effects);
         // Every node acts on the directory, so commit notices of group 0 are never delayed.
-        let may_wait = self.id != GroupId::SYSTEM && Notices::follow_from(&input);
+        let may_wait = self.id != GroupId::SYSTEM && CommitNotices::result_from(&input);
         self.raft.step(turn.now, input, &mut effects);
         if effects
             .iter()
-            .any(|it| matches!(it, Effect::LeaderChanged { .. }))
+            .any(|effect| matches!(effect, Effect::LeaderChanged { .. }))
         {
-            self.notices = Notices::default();
+            self.notices = CommitNotices::default();
         }
         for effect in effects.drain(..) {
             self.perform(turn, effect, may_wait);
@@ -497,7 +504,7 @@ impl Group {
                 hard_state,
                 entries,
             } => {
-                self.note_entries(turn, &entries);
+                self.on_appended(turn, &entries);
                 let kind = WriteKind::Append {
                     hard_state,
                     entries,
@@ -511,7 +518,7 @@ impl Group {
                 from,
                 through,
                 max_bytes,
-            } => self.wanted.push_back(Wanted {
+            } => self.wanted.push_back(LogRead {
                 to,
                 from,
                 through,
@@ -523,16 +530,16 @@ impl Group {
                 hard_state,
                 meta,
             } => self.install(turn, id, hard_state, &meta),
-            Effect::Commit { index } => self.committed_up_to(turn, index),
+            Effect::Commit { index } => self.on_commit(turn, index),
             Effect::Accepted {
                 id: ProposalId(_),
                 position,
-            } => self.verdict = Some(Verdict::Accepted(position)),
+            } => self.proposal_result = Some(ProposalResult::Accepted(position)),
             Effect::Refused {
                 id: ProposalId(_),
                 reason,
                 payload: _,
-            } => self.verdict = Some(Verdict::Refused(reason)),
+            } => self.proposal_result = Some(ProposalResult::Refused(reason)),
             Effect::ReadReady { id, index } => self.read_ready(turn, id, index),
             Effect::ReadRefused { id, reason } => self.read_refused(turn, id, reason),
             Effect::TransferEnded { id, outcome } => self.transferred(turn, id, outcome),
@@ -542,7 +549,7 @@ impl Group {
                 self.configuration_committed(turn, configuration);
             }
             Effect::LeaderChanged { term, leader } => {
-                self.leader_changed(
+                self.on_leader_changed(
                     turn,
                     term,
                     leader.filter(|leader| *leader != RECOVERY_LEADER),
@@ -564,16 +571,16 @@ impl Group {
         }
     }
 
-    fn committed_up_to(&mut self, turn: &mut Turn<'_>, index: Index) {
+    fn on_commit(&mut self, turn: &mut Turn<'_>, index: Index) {
         self.indexes.announce(index);
         self.recover(Availability::Uncommitted);
         self.task(turn, Task::Apply { through: index });
         self.release_holds(turn);
         self.settle_changes(turn);
-        self.forget_as_witness(turn);
+        self.compact_witness_log(turn);
     }
 
-    fn note_entries(&mut self, turn: &mut Turn<'_>, entries: &[Entry]) {
+    fn on_appended(&mut self, turn: &mut Turn<'_>, entries: &[Entry]) {
         for entry in entries {
             let is_stamped = entry.kind == EntryKind::Normal;
             let overwrites = entry.index <= self.indexes.last();
@@ -607,17 +614,18 @@ impl Group {
         }
     }
 
-    fn leader_changed(&mut self, turn: &mut Turn<'_>, term: Term, leader: Option<ReplicaId>) {
+    fn on_leader_changed(&mut self, turn: &mut Turn<'_>, term: Term, leader: Option<ReplicaId>) {
         (self.term, self.leader) = (term, leader);
         (self.write_pause, self.last_abort, self.last_operation) = (None, 0, 0);
-        self.creation.leader_changed();
-        self.gathering = Gathering::default();
-        self.checkpoint.leader_changed();
+        self.creation.on_leader_changed();
+        self.batching = Batching::default();
+        self.checkpoint.on_leader_changed();
         let timeout = turn.config.raft.election_timeout;
-        self.changes.leader_changed(self.leads(), turn.now, timeout);
-        self.alarm.leader_changed(turn.now + timeout);
+        self.changes
+            .on_leader_changed(self.leads(), turn.now, timeout);
+        self.timer_scheduler.on_leader_changed(turn.now + timeout);
         if self.should_hand_over(turn) {
-            self.hand_over.elected(turn.now, timeout);
+            self.hand_over.on_elected(turn.now, timeout);
             self.want_hand_over(turn);
         }
         if !self.leads() {
@@ -635,7 +643,7 @@ impl Group {
 
     /// Stops the group after its state, its disk or a peer has violated an invariant.
     fn stop(&mut self, turn: &mut Turn<'_>, reason: String) {
-        self.worsen(Availability::Stopped, reason.clone());
+        self.degrade(Availability::Stopped, reason.clone());
         self.wanted.clear();
         self.refuse_waiting(turn);
         self.end_changes(turn);
@@ -654,7 +662,7 @@ impl Group {
             && let Some(wanted) = self.wanted.pop_front()
         {
             turn.log_reads -= 1;
-            let Wanted { from, through, .. } = wanted;
+            let LogRead { from, through, .. } = wanted;
             match turn.log.entries(self.id, from, through, wanted.max_bytes) {
                 Ok(entries) => {
                     let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();

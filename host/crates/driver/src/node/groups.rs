@@ -9,7 +9,7 @@ use crate::Floor;
 use crate::task::{NotApplied, Progress, WaiterId};
 
 use super::group::{Group, Proposer};
-use super::hosting::{Heritage, Hosting};
+use super::hosting::{Hosting, InheritedState};
 use super::timers::Timers;
 use super::turn::Turn;
 use super::{Event, NodeConfig, Unfit};
@@ -24,11 +24,11 @@ pub(super) struct Groups<'a> {
 }
 
 impl Groups<'_> {
-    pub(super) fn take(&mut self, turn: &mut Turn<'_>, event: Event) {
+    pub(super) fn handle_event(&mut self, turn: &mut Turn<'_>, event: Event) {
         match event {
             Event::Received(envelopes) => {
                 for envelope in envelopes {
-                    self.received(turn, envelope);
+                    self.on_message(turn, envelope);
                 }
             }
             Event::Persisted { group, id } => self.persisted(turn, group, id),
@@ -36,7 +36,7 @@ impl Groups<'_> {
                 group,
                 proposal,
                 waiter,
-            } => self.ask(turn, group, waiter, |replica, turn| {
+            } => self.handle_request(turn, group, waiter, |replica, turn| {
                 replica.enqueue(turn, proposal, waiter);
             }),
             Event::ProposeHost {
@@ -56,7 +56,7 @@ impl Groups<'_> {
                 entry,
                 seen,
                 waiter,
-            } => self.ask(turn, group, waiter, |replica, turn| {
+            } => self.handle_request(turn, group, waiter, |replica, turn| {
                 replica.propose_revision(turn, &entry, seen, waiter);
             }),
             Event::PauseWrites {
@@ -64,32 +64,32 @@ impl Groups<'_> {
                 id,
                 is_paused,
                 waiter,
-            } => self.ask(turn, group, waiter, |replica, turn| {
+            } => self.handle_request(turn, group, waiter, |replica, turn| {
                 replica.pause_writes(turn, id, is_paused, waiter);
             }),
             Event::Skip {
                 group,
                 index,
                 waiter,
-            } => self.ask(turn, group, waiter, |replica, turn| {
+            } => self.handle_request(turn, group, waiter, |replica, turn| {
                 replica.hold(turn, index, Proposer::This, waiter);
             }),
             Event::Hold {
                 group,
                 index,
                 waiter,
-            } => self.ask(turn, group, waiter, |replica, turn| {
+            } => self.handle_request(turn, group, waiter, |replica, turn| {
                 replica.hold(turn, index, Proposer::Another, waiter);
             }),
             Event::ChangeMembers {
                 group,
                 change,
                 waiter,
-            } => self.ask(turn, group, waiter, |replica, turn| {
+            } => self.handle_request(turn, group, waiter, |replica, turn| {
                 replica.change_members(turn, change, waiter);
             }),
             Event::Transfer { group, to, waiter } => {
-                self.ask(turn, group, waiter, |replica, turn| {
+                self.handle_request(turn, group, waiter, |replica, turn| {
                     replica.transfer(turn, to, waiter);
                 });
             }
@@ -103,10 +103,10 @@ impl Groups<'_> {
                 group,
                 mode,
                 waiter,
-            } => self.ask(turn, group, waiter, |replica, turn| {
+            } => self.handle_request(turn, group, waiter, |replica, turn| {
                 replica.read(turn, mode, waiter);
             }),
-            Event::Worker { group, progress } => self.worker(turn, group, progress),
+            Event::Worker { group, progress } => self.on_progress(turn, group, progress),
             Event::SnapshotOffered {
                 offer,
                 group,
@@ -154,7 +154,7 @@ impl Groups<'_> {
                     replica.snapshot_damaged(turn, last)
                 });
             }
-            Event::PeerDown(node) => self.peer_down(turn, node),
+            Event::PeerDown(node) => self.on_peer_down(turn, node),
             Event::PeerUp(node) => self.peer_up(turn, node),
             Event::Host {
                 group,
@@ -180,8 +180,8 @@ impl Groups<'_> {
             Event::Campaign { group } => {
                 self.with(turn, group, Group::campaign);
             }
-            Event::Unfit(why, on) => self.unfit(turn, why, on),
-            Event::LowSpace(on) => self.unfit(turn, Unfit::Disk, on),
+            Event::Unfit(why, on) => self.set_unfit(turn, why, on),
+            Event::LowSpace(on) => self.set_unfit(turn, Unfit::Disk, on),
             Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
             Event::InquireMembership { group, voters } => {
                 self.with(turn, group, |replica, turn| replica.inquire(turn, voters));
@@ -207,8 +207,8 @@ impl Groups<'_> {
         };
         call(group, turn);
         self.timers.arm(id, group.deadline());
-        note(self.proposing, id, group.wants_to_propose());
-        note(self.reading, id, group.wants_log());
+        set_membership(self.proposing, id, group.wants_to_propose());
+        set_membership(self.reading, id, group.wants_log());
         true
     }
 
@@ -217,7 +217,7 @@ impl Groups<'_> {
     }
 
     /// Passes a client's request to its group, or refuses it if the group is not hosted.
-    fn ask(
+    fn handle_request(
         &mut self,
         turn: &mut Turn<'_>,
         group: GroupId,
@@ -229,21 +229,23 @@ impl Groups<'_> {
         }
     }
 
-    fn received(&mut self, turn: &mut Turn<'_>, envelope: Envelope) {
+    fn on_message(&mut self, turn: &mut Turn<'_>, envelope: Envelope) {
         turn.shared.down.remove(&envelope.from.node);
         let Some(replica) = self.all.get(&envelope.group) else {
             if !self.hosting.knows(envelope.group, envelope.to) {
-                turn.stranger(&envelope);
+                turn.report_unhosted(&envelope);
             }
             return;
         };
         if replica.gives_way_to(&envelope)
             && !self.hosting.was_removed(envelope.group, envelope.to.born)
         {
-            match replica.heritage(&envelope) {
-                Some(heritage) => self.replace(turn, envelope.group, envelope.to.born, heritage),
+            match replica.inherited_state(&envelope) {
+                Some(inherited_state) => {
+                    self.replace(turn, envelope.group, envelope.to.born, inherited_state)
+                }
                 // The steward answers with the base, and the sender repeats its message.
-                None => turn.stranger(&envelope),
+                None => turn.report_unhosted(&envelope),
             }
             return;
         }
@@ -262,7 +264,7 @@ impl Groups<'_> {
     }
 
     fn set_priority(&mut self, turn: &mut Turn<'_>, given: u8) {
-        turn.shared.fitness.given_priority = given;
+        turn.shared.fitness.configured_priority = given;
         let priority = turn.shared.fitness.priority();
         turn.config.raft.priority = priority;
         for id in self.ids() {
@@ -314,7 +316,7 @@ impl Groups<'_> {
         }
     }
 
-    fn worker(&mut self, turn: &mut Turn<'_>, group: GroupId, progress: Progress) {
+    fn on_progress(&mut self, turn: &mut Turn<'_>, group: GroupId, progress: Progress) {
         self.with(turn, group, |replica, turn| match progress {
             Progress::Applied(index) => replica.applied(turn, index),
             Progress::Checkpointed(snapshot) => replica.checkpointed(turn, snapshot),
@@ -335,7 +337,7 @@ impl Groups<'_> {
         });
     }
 
-    fn peer_down(&mut self, turn: &mut Turn<'_>, node: NodeId) {
+    fn on_peer_down(&mut self, turn: &mut Turn<'_>, node: NodeId) {
         turn.shared.down.insert(node);
         for id in self.ids() {
             self.step(turn, id, Input::PeerDown(node));
@@ -368,10 +370,16 @@ impl Groups<'_> {
     }
 
     /// Replaces a dead replica with a new replica of this node.
-    fn replace(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index, heritage: Heritage) {
+    fn replace(
+        &mut self,
+        turn: &mut Turn<'_>,
+        group: GroupId,
+        born: Index,
+        inherited_state: InheritedState,
+    ) {
         self.with(turn, group, Group::end);
         self.all.remove(&group);
-        self.hosting.replace(turn, group, born, heritage);
+        self.hosting.replace(turn, group, born, inherited_state);
         self.with(turn, group, |_, _| {});
     }
 
@@ -380,7 +388,11 @@ impl Groups<'_> {
         let as_decided = |replica: &Group| {
             replica.replica().born == born && replica.configuration_index() == configuration
         };
-        if !self.all.get(&group).is_some_and(|it| as_decided(it)) {
+        if !self
+            .all
+            .get(&group)
+            .is_some_and(|replica| as_decided(replica))
+        {
             return;
         }
         self.with(turn, group, Group::end);
@@ -391,9 +403,9 @@ impl Groups<'_> {
         self.hosting.end(turn, group, born);
     }
 
-    fn unfit(&mut self, turn: &mut Turn<'_>, why: Unfit, on: bool) {
+    fn set_unfit(&mut self, turn: &mut Turn<'_>, why: Unfit, on: bool) {
         turn.shared.fitness.set(why, on);
-        self.set_priority(turn, turn.shared.fitness.given_priority);
+        self.set_priority(turn, turn.shared.fitness.configured_priority);
         if on {
             for id in self.ids() {
                 self.with(turn, id, Group::became_unfit);
@@ -402,7 +414,7 @@ impl Groups<'_> {
     }
 }
 
-fn note(set: &mut BTreeSet<GroupId>, id: GroupId, wanted: bool) {
+fn set_membership(set: &mut BTreeSet<GroupId>, id: GroupId, wanted: bool) {
     if wanted {
         set.insert(id);
     } else {

@@ -13,14 +13,14 @@ use super::turn::Turn;
 /// The replicas whose creation or removal is being written, and those already removed.
 #[derive(Debug, Default)]
 pub(super) struct Hosting {
-    beginning: BTreeMap<GroupId, Beginning>,
-    ending: BTreeMap<PersistId, GroupId>,
+    creating: BTreeMap<GroupId, PendingReplica>,
+    removing: BTreeMap<PersistId, GroupId>,
     /// By group, the highest `born` that was removed here.
     removed: BTreeMap<GroupId, Index>,
 }
 
 #[derive(Debug)]
-struct Beginning {
+struct PendingReplica {
     id: PersistId,
     born: Index,
     succession: Option<Succession>,
@@ -30,7 +30,7 @@ struct Beginning {
 
 /// The state that a replica inherits from the replica that it replaces.
 #[derive(Debug)]
-pub(super) struct Heritage {
+pub(super) struct InheritedState {
     pub(super) succession: Succession,
     pub(super) base: Index,
     pub(super) create: Option<MachineSpec>,
@@ -54,7 +54,7 @@ impl Hosting {
 
     /// Returns true if `replica` was removed or its group is being created, so that messages for it need no report.
     pub(super) fn knows(&self, group: GroupId, replica: ReplicaId) -> bool {
-        self.was_removed(group, replica.born) || self.beginning.contains_key(&group)
+        self.was_removed(group, replica.born) || self.creating.contains_key(&group)
     }
 
     /// Returns true if the replica was removed from this node. Removal is permanent.
@@ -73,21 +73,21 @@ impl Hosting {
         create: Option<MachineSpec>,
     ) {
         // The previous replica's removal must complete first.
-        let ending = self.ending.values().any(|ending| *ending == group);
-        if ending || self.was_removed(group, born) || self.beginning.contains_key(&group) {
+        let removing = self.removing.values().any(|removing| *removing == group);
+        if removing || self.was_removed(group, born) || self.creating.contains_key(&group) {
             return;
         }
         if born == 0 && floor.configuration.voters.is_empty() {
             return;
         }
-        let beginning = Beginning {
+        let creating = PendingReplica {
             id: write_host(turn, group, born, floor.clone()),
             born,
             succession: None,
             floor,
             create,
         };
-        self.beginning.insert(group, beginning);
+        self.creating.insert(group, creating);
     }
 
     /// Replaces a dead replica with one that has an empty log. The term and vote are inherited, because the dead
@@ -97,7 +97,7 @@ impl Hosting {
         turn: &mut Turn<'_>,
         group: GroupId,
         born: Index,
-        former: Heritage,
+        former: InheritedState,
     ) {
         let floor = Floor::first(former.base, Configuration::default());
         let id = write_host(turn, group, born, floor.clone());
@@ -111,14 +111,14 @@ impl Hosting {
                 kind: WriteKind::KnownIn { term },
             });
         }
-        let beginning = Beginning {
+        let creating = PendingReplica {
             id,
             born,
             succession: Some(former.succession),
             floor,
             create: former.create,
         };
-        self.beginning.insert(group, beginning);
+        self.creating.insert(group, creating);
     }
 
     /// Returns the new replica, if the durable write `id` is its pending creation record.
@@ -128,14 +128,14 @@ impl Hosting {
         group: GroupId,
         id: PersistId,
     ) -> Option<Group> {
-        self.beginning.get(&group).filter(|begun| begun.id == id)?;
-        let begun = self.beginning.remove(&group)?;
+        self.creating.get(&group).filter(|begun| begun.id == id)?;
+        let begun = self.creating.remove(&group)?;
         let own = ReplicaId {
             node: turn.config.id,
             born: begun.born,
         };
-        let first = goes_first(group, own, &begun.floor.configuration);
-        let Beginning {
+        let first = campaigns_first(group, own, &begun.floor.configuration);
+        let PendingReplica {
             born,
             succession,
             floor,
@@ -157,18 +157,18 @@ impl Hosting {
     pub(super) fn end(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index) {
         let gone = self.removed.entry(group).or_insert(born);
         *gone = born.max(*gone);
-        let id = turn.shared.own_id();
+        let id = turn.shared.next_write_id();
         turn.out.writes.push(Write {
             group,
             id: Some(id),
             kind: WriteKind::Remove,
         });
-        self.ending.insert(id, group);
+        self.removing.insert(id, group);
     }
 
     /// Completes a removal. Returns false if the durable write `id` is not a removal record.
     pub(super) fn ended(&mut self, turn: &mut Turn<'_>, id: PersistId) -> bool {
-        let ended = self.ending.remove(&id);
+        let ended = self.removing.remove(&id);
         turn.out.removed.extend(ended);
         turn.out.started.retain(|group| Some(*group) != ended);
         ended.is_some()
@@ -176,7 +176,7 @@ impl Hosting {
 }
 
 fn write_host(turn: &mut Turn<'_>, group: GroupId, born: Index, floor: Floor) -> PersistId {
-    let id = turn.shared.own_id();
+    let id = turn.shared.next_write_id();
     turn.out.writes.push(Write {
         group,
         id: Some(id),
@@ -187,7 +187,7 @@ fn write_host(turn: &mut Turn<'_>, group: GroupId, born: Index, floor: Floor) ->
 
 /// Returns true if this node should campaign immediately in a new group, to avoid an election timeout. The group id
 /// selects one initial voter, which spreads the leaders over the nodes.
-fn goes_first(group: GroupId, own: ReplicaId, configuration: &Configuration) -> bool {
+fn campaigns_first(group: GroupId, own: ReplicaId, configuration: &Configuration) -> bool {
     let voters = &configuration.voters;
     let turn = group.0.checked_rem(voters.len() as u64).unwrap_or(0);
     let first = voters.iter().nth(turn as usize);

@@ -27,7 +27,7 @@ use crate::{LogReader, Recovered};
 use group::Group;
 use groups::Groups;
 use hosting::Hosting;
-use strangers::Strangers;
+use strangers::ReportedGroups;
 use timers::Timers;
 use turn::{Shared, Turn};
 
@@ -136,7 +136,7 @@ impl Node {
         let (mut groups, mut turn) = self.begin(now, wall, out);
         turn.log_reads = log_reads;
         for event in events {
-            groups.take(&mut turn, event);
+            groups.handle_event(&mut turn, event);
         }
         for id in groups.timers.due(now, Self::MAX_TIMERS) {
             groups.with(&mut turn, id, Group::timeout);
@@ -160,12 +160,15 @@ impl Node {
 
     /// Returns a group's status, or `None` if this node does not host it.
     pub fn status(&self, group: GroupId) -> Option<GroupStatus> {
-        self.groups.get(&group).map(|it| it.status())
+        self.groups.get(&group).map(|replica| replica.status())
     }
 
     /// Returns the status of all hosted groups, in order of id.
     pub fn statuses(&self) -> Vec<GroupStatus> {
-        self.groups.values().map(|it| it.status()).collect()
+        self.groups
+            .values()
+            .map(|replica| replica.status())
+            .collect()
     }
 
     /// Returns the groups that this node leads and that have unapplied commands, each with its applied index.
@@ -193,12 +196,16 @@ impl Node {
     /// Returns the last entry of `group` that may have been applied before this node restarted, or 0. The node does not
     /// remember what it applied and answered then.
     pub fn inherited(&self, group: GroupId) -> Option<Index> {
-        self.groups.get(&group).map(|it| it.inherited())
+        self.groups.get(&group).map(|replica| replica.inherited())
     }
 
     /// Returns the peers that any group needs to contact, in ascending order.
     pub fn contacts(&self) -> Vec<NodeId> {
-        let contacts: BTreeSet<_> = self.groups.values().flat_map(|it| it.contacts()).collect();
+        let contacts: BTreeSet<_> = self
+            .groups
+            .values()
+            .flat_map(|replica| replica.contacts())
+            .collect();
         let others = contacts.into_iter().filter(|id| *id != self.config.id);
         others.collect()
     }
@@ -222,7 +229,7 @@ impl Node {
             now,
             wall,
             config: &mut self.config,
-            strangers: Strangers::default(),
+            strangers: ReportedGroups::default(),
             log: &*self.log,
             shared: &mut self.shared,
             out,

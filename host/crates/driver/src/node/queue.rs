@@ -21,7 +21,7 @@ pub(super) struct CommandQueue {
 
 /// The proposals of one entry and their waiters, in order.
 #[derive(Debug, Default)]
-pub(super) struct CommandGroup {
+pub(super) struct CommandBatch {
     pub(super) proposals: Vec<Proposal>,
     pub(super) waiters: Vec<WaiterId>,
     pub(super) commands: usize,
@@ -71,15 +71,17 @@ impl CommandQueue {
 
     /// Removes the proposals for the next entry: as many as fit, and at least one. An entry has at most one proposal
     /// per session, and at most one that creates a group.
-    pub(super) fn take(&mut self, config: &NodeConfig, of: GroupId) -> CommandGroup {
-        let mut group = CommandGroup::default();
+    pub(super) fn take(&mut self, config: &NodeConfig, of: GroupId) -> CommandBatch {
+        let mut group = CommandBatch::default();
         let (mut sessions, mut has_created) = (BTreeSet::new(), false);
         let creates =
             |body: &Bytes| of == GroupId::SYSTEM && DirectoryCommand::creates_a_group(body);
         while let Some((proposal, waiter)) = self.waiting.pop_front() {
             let commands = group.commands + proposal.bodies().len();
             let bytes = group.bytes + proposal.bytes();
-            let is_second = proposal.session().is_some_and(|it| !sessions.insert(it))
+            let is_second = proposal
+                .session()
+                .is_some_and(|session| !sessions.insert(session))
                 || proposal.bodies().iter().any(creates)
                     && std::mem::replace(&mut has_created, true);
             let full = commands > config.max_group_commands || bytes > config.max_group_bytes;
@@ -97,7 +99,7 @@ impl CommandQueue {
     }
 
     /// Puts commands back that could not be proposed yet.
-    pub(super) fn put_back(&mut self, group: CommandGroup) {
+    pub(super) fn put_back(&mut self, group: CommandBatch) {
         self.commands += group.commands;
         self.bytes += group.bytes;
         for pair in group.proposals.into_iter().zip(group.waiters).rev() {
@@ -203,7 +205,7 @@ mod tests {
         })
     }
 
-    fn sizes(group: &CommandGroup) -> Vec<usize> {
+    fn sizes(group: &CommandBatch) -> Vec<usize> {
         group.proposals.iter().map(Proposal::bytes).collect()
     }
 }

@@ -8,19 +8,19 @@ use super::Stranger;
 use super::turn::Turn;
 
 /// The maximum number of groups reported per turn. The leaders of other groups will resend their messages.
-const MAX_STRANGERS: usize = 256;
+const MAX_REPORTED_GROUPS: usize = 256;
 
 /// The groups already reported in this turn.
 #[derive(Debug, Default)]
-pub(super) struct Strangers(BTreeSet<GroupId>);
+pub(super) struct ReportedGroups(BTreeSet<GroupId>);
 
 impl Turn<'_> {
     /// Reports a message for a replica that this node does not host.
-    pub(super) fn stranger(&mut self, envelope: &Envelope) {
-        let told = &mut self.strangers.0;
+    pub(super) fn report_unhosted(&mut self, envelope: &Envelope) {
+        let reported = &mut self.strangers.0;
         if envelope.to.node == self.config.id
-            && told.len() < MAX_STRANGERS
-            && told.insert(envelope.group)
+            && reported.len() < MAX_REPORTED_GROUPS
+            && reported.insert(envelope.group)
         {
             self.out.strangers.push(Stranger {
                 group: envelope.group,

@@ -69,7 +69,7 @@ impl Tail {
 /// need not copy all rows.
 pub(super) fn retained(config: &NodeConfig, row_bytes: u64) -> (u64, u64) {
     let times = row_bytes / ROW_BYTES_PER_TAIL;
-    let grown = |usual: u64, most| usual.saturating_mul(times).min(most).max(usual);
+    let grown = |usual: u64, max| usual.saturating_mul(times).min(max).max(usual);
     (
         grown(config.retained_entries, config.max_catch_up_entries),
         grown(config.retained_bytes, config.max_catch_up_bytes),

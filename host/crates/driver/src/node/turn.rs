@@ -9,11 +9,11 @@ use crate::task::{Answer, NotApplied, Task, WaiterId};
 
 use super::fitness::Fitness;
 use super::random::Jitter;
-use super::strangers::Strangers;
+use super::strangers::ReportedGroups;
 use super::{Entropy, NodeConfig, Outbox};
 
 /// The term that marks the ids of the node's own writes. No Raft core reaches it.
-const OWN: u64 = u64::MAX;
+const NODE_WRITE_TERM: u64 = u64::MAX;
 
 /// The state shared by a node's groups.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) struct Shared {
     /// Nodes that are reported down.
     pub(super) down: BTreeSet<NodeId>,
     pub(super) zones: Zones,
-    names: u64,
+    last_id: u64,
 }
 
 impl Shared {
@@ -44,21 +44,21 @@ impl Shared {
             stores_known_in: false,
             down: BTreeSet::new(),
             zones: Zones::new(config.commit_zones, []),
-            names: 0,
+            last_id: 0,
         }
     }
 
     /// Returns a new unique id.
-    pub(super) fn name(&mut self) -> u64 {
-        self.names += 1;
-        self.names
+    pub(super) fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
     /// Returns a new id for a write that no core requested.
-    pub(super) fn own_id(&mut self) -> PersistId {
+    pub(super) fn next_write_id(&mut self) -> PersistId {
         PersistId {
-            term: OWN,
-            sequence: self.name(),
+            term: NODE_WRITE_TERM,
+            sequence: self.next_id(),
         }
     }
 }
@@ -69,7 +69,7 @@ pub(super) struct Turn<'a> {
     pub(super) now: Instant,
     pub(super) wall: u64,
     pub(super) config: &'a mut NodeConfig,
-    pub(super) strangers: Strangers,
+    pub(super) strangers: ReportedGroups,
     pub(super) log: &'a dyn LogReader,
     pub(super) shared: &'a mut Shared,
     pub(super) out: &'a mut Outbox,
@@ -94,6 +94,6 @@ impl Turn<'_> {
 }
 
 /// Whether a write is the node's own, not a core's.
-pub(super) fn is_own(id: PersistId) -> bool {
-    id.term == OWN
+pub(super) fn is_node_write(id: PersistId) -> bool {
+    id.term == NODE_WRITE_TERM
 }

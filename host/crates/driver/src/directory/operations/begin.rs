@@ -97,7 +97,7 @@ impl DirectoryState {
                 generation,
                 ..
             } => {
-                self.linkable(*sender)?;
+                self.active_name(*sender)?;
                 let member = self.unlocked_member(*sender)?;
                 if self
                     .link(*sender, link)
@@ -170,7 +170,7 @@ impl DirectoryState {
                 check_fsm_name(&fsm.name)?;
                 self.check_unreserved(&fsm.name)?;
                 if let Some(existing) = self.fsm(&fsm.name) {
-                    let name = self.linkable(existing.group)?.to_owned();
+                    let name = self.active_name(existing.group)?.to_owned();
                     return Err(Refusal::NameTaken {
                         name,
                         group: existing.group.0,
@@ -188,7 +188,7 @@ impl DirectoryState {
     /// Returns the member for an fsm that a restore may replace. A pending revision excludes even a halted fsm, which
     /// may resume and acknowledge that revision.
     fn replaceable_member(&self, group: GroupId) -> Result<Member, Refusal> {
-        self.linkable(group)?;
+        self.active_name(group)?;
         let member = self.unlocked_member(group)?;
         if self
             .histories

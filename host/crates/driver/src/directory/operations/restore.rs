@@ -84,7 +84,7 @@ impl DirectoryState {
             // No replay can cross the restore, even if the member is lost before it reports.
             if let Some(kept) = self.histories.get(group).and_then(|history| history.kept) {
                 self.histories
-                    .take(group, HistoryStep::Release(kept.upgrade, Release::Restored));
+                    .apply(group, HistoryStep::Release(kept.upgrade, Release::Restored));
             }
         }
         Ok(())
@@ -149,7 +149,7 @@ impl DirectoryState {
                 probation: None,
                 dropped: Vec::new(),
             };
-            self.histories.take(group, HistoryStep::End(revision));
+            self.histories.apply(group, HistoryStep::End(revision));
         }
     }
 }

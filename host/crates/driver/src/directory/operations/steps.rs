@@ -21,7 +21,7 @@ impl DirectoryState {
                 return Ok(id.to_le_bytes().to_vec());
             }
             OperationStep::Create { id, fsm } => self.create_member(now.0, id, &fsm)?,
-            OperationStep::Report { id, group, report } => self.take_report(now, id, group, report),
+            OperationStep::Report { id, group, report } => self.on_report(now, id, group, report),
             OperationStep::Cancel { id } => self.cancel_operation(id)?,
             OperationStep::Expire { id, progress } => {
                 if let Some(operation) = self
@@ -78,7 +78,7 @@ impl DirectoryState {
         Ok(())
     }
 
-    fn take_report(
+    fn on_report(
         &mut self,
         now: (Index, u64),
         id: OperationId,

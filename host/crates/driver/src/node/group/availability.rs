@@ -24,7 +24,7 @@ pub(super) enum Availability {
 }
 
 impl Group {
-    pub(super) fn worsen(&mut self, to: Availability, reason: String) {
+    pub(super) fn degrade(&mut self, to: Availability, reason: String) {
         if to >= self.availability {
             (self.availability, self.reason) = (to, reason);
         }
@@ -38,7 +38,7 @@ impl Group {
     }
 
     /// Returns true if the local state machine is stalled for a reason that may not affect other replicas.
-    pub(super) fn stands_still(&self) -> bool {
+    pub(super) fn is_stalled(&self) -> bool {
         matches!(
             self.availability,
             Availability::NoRoom

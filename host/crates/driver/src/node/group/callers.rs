@@ -3,14 +3,14 @@
 use coracle_proto::Index;
 
 #[derive(Debug, Default)]
-pub(super) struct Callers {
+pub(super) struct CallerLogging {
     /// The last entry that may have changed the plugin.
     changed: Index,
     /// The last entry after which the plugin was known to ignore callers.
     ignored: Option<Index>,
 }
 
-impl Callers {
+impl CallerLogging {
     /// Records that the entry at `index`, or an unknown earlier entry, may change the plugin.
     pub(super) fn may_change_at(&mut self, index: Index) {
         self.changed = self.changed.max(index);
@@ -25,7 +25,7 @@ impl Callers {
     }
 
     /// Returns true if the next entry has to name its callers.
-    pub(super) fn are_wanted(&self) -> bool {
+    pub(super) fn is_required(&self) -> bool {
         self.ignored.is_none_or(|at| at < self.changed)
     }
 }

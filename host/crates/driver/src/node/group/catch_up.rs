@@ -10,7 +10,7 @@ use coracle_proto::{Index, PeerStatus, ReplicaId};
 use crate::SnapshotRef;
 
 /// The number of failed transfers, or checkpoints while a follower is down, after which its log is no longer retained.
-const MAX_SETBACKS: u32 = 8;
+const MAX_FAILURES: u32 = 8;
 
 /// The followers that were sent a snapshot and have not caught up yet.
 #[derive(Debug, Default)]
@@ -19,22 +19,26 @@ pub(super) struct CatchUps(BTreeMap<ReplicaId, CatchUp>);
 #[derive(Debug)]
 struct CatchUp {
     /// The last entry that the follower has, or will have with its snapshot.
-    has: Index,
+    last_index: Index,
     /// The snapshot in transfer. An interrupted transfer can be resumed only with the same snapshot.
     snapshot: Option<SnapshotRef>,
-    setbacks: u32,
+    failures: u32,
 }
 
 impl CatchUps {
     /// Returns the snapshot to send: the one that `follower` has partly received, or else `newest`.
     pub(super) fn begin(&mut self, follower: ReplicaId, newest: SnapshotRef) -> SnapshotRef {
-        if let Some(begun) = self.0.get(&follower).and_then(|it| it.snapshot.clone()) {
+        if let Some(begun) = self
+            .0
+            .get(&follower)
+            .and_then(|catch_up| catch_up.snapshot.clone())
+        {
             return begun;
         }
         let catch_up = CatchUp {
-            has: newest.last.index,
+            last_index: newest.last.index,
             snapshot: Some(newest.clone()),
-            setbacks: 0,
+            failures: 0,
         };
         self.0.insert(follower, catch_up);
         newest
@@ -46,10 +50,10 @@ impl CatchUps {
         }
     }
 
-    pub(super) fn set_back(&mut self, is_meant: impl Fn(ReplicaId) -> bool) {
+    pub(super) fn record_failure(&mut self, has_failed: impl Fn(ReplicaId) -> bool) {
         self.0.retain(|follower, catch_up| {
-            catch_up.setbacks += u32::from(is_meant(*follower));
-            catch_up.setbacks < MAX_SETBACKS
+            catch_up.failures += u32::from(has_failed(*follower));
+            catch_up.failures < MAX_FAILURES
         });
     }
 
@@ -59,27 +63,30 @@ impl CatchUps {
     }
 
     pub(super) fn snapshots(&self) -> impl Iterator<Item = &SnapshotRef> {
-        self.0.values().flat_map(|it| &it.snapshot)
+        self.0.values().flat_map(|catch_up| &catch_up.snapshot)
     }
 
     /// Returns the floor that the followers allow, between `lowest` and `usual`. Forgets followers that are not in
     /// `peers`, have caught up, or need entries below `lowest`.
     pub(super) fn floor(&mut self, peers: &[PeerStatus], lowest: Index, usual: Index) -> Index {
-        self.0.retain(|follower, CatchUp { has, .. }| {
-            let Some(peer) = peers.iter().find(|it| it.id == *follower) else {
+        self.0.retain(|follower, CatchUp { last_index, .. }| {
+            let Some(peer) = peers.iter().find(|peer| peer.id == *follower) else {
                 return false;
             };
-            let has_caught_up = peer.matched >= usual.max(*has);
-            *has = peer.matched.max(*has);
-            !has_caught_up && *has >= lowest
+            let has_caught_up = peer.matched >= usual.max(*last_index);
+            *last_index = peer.matched.max(*last_index);
+            !has_caught_up && *last_index >= lowest
         });
-        self.0.values().map(|it| it.has).fold(usual, Index::min)
+        self.0
+            .values()
+            .map(|catch_up| catch_up.last_index)
+            .fold(usual, Index::min)
     }
 
     /// Whether the log has to be kept for one of these `peers`, which lacks a part of the `newest` snapshot.
     pub(super) fn holds_log(&self, peers: &[PeerStatus], newest: Index) -> bool {
-        let mut behind = peers.iter().filter(|it| it.matched < newest);
-        behind.any(|it| self.0.contains_key(&it.id))
+        let mut behind = peers.iter().filter(|peer| peer.matched < newest);
+        behind.any(|peer| self.0.contains_key(&peer.id))
     }
 }
 
@@ -141,11 +148,11 @@ mod tests {
     #[test]
     fn a_transfer_that_breaks_off_is_resumed_with_its_snapshot_but_not_for_ever() {
         let mut all = sent(100);
-        for _ in 1..MAX_SETBACKS {
-            all.set_back(|it| it == FOLLOWER);
+        for _ in 1..MAX_FAILURES {
+            all.record_failure(|follower| follower == FOLLOWER);
             assert_eq!(all.begin(FOLLOWER, snapshot(300)), snapshot(100));
         }
-        all.set_back(|it| it == FOLLOWER);
+        all.record_failure(|follower| follower == FOLLOWER);
         assert_eq!(all.floor(&at(7), 0, 300), 300);
         assert_eq!(all.begin(FOLLOWER, snapshot(300)), snapshot(300));
         all.delivered(FOLLOWER);

@@ -8,13 +8,13 @@ use coracle_proto::{
     TransferOutcome,
 };
 
-use crate::task::{Answer, UnknownReason, NotApplied, WaiterId};
+use crate::task::{Answer, NotApplied, UnknownReason, WaiterId};
 
-use super::propose::Verdict;
+use super::propose::ProposalResult;
 use super::{Group, Turn, not_applied};
 
 /// The number of election timeouts to wait for the result of a change after losing leadership.
-const FATE_TIMEOUTS: u32 = 4;
+const RESULT_TIMEOUTS: u32 = 4;
 
 /// Changes that were appended, and transfers that were begun.
 #[derive(Debug, Default)]
@@ -38,13 +38,13 @@ impl Changes {
     }
 
     /// Starts or clears the deadline after a leader change.
-    pub(super) fn leader_changed(&mut self, leads: bool, now: Instant, timeout: Duration) {
+    pub(super) fn on_leader_changed(&mut self, leads: bool, now: Instant, timeout: Duration) {
         self.give_up_at = match self.waiting.is_empty() || leads {
             true => None,
             // Further leader changes do not extend the deadline.
             false => self
                 .give_up_at
-                .or(Some(now + timeout.saturating_mul(FATE_TIMEOUTS))),
+                .or(Some(now + timeout.saturating_mul(RESULT_TIMEOUTS))),
         };
     }
 
@@ -81,29 +81,29 @@ impl Group {
             turn.refuse(waiter, NotApplied::Unavailable { reason });
             return;
         }
-        let id = ProposalId(turn.shared.name());
-        self.verdict = None;
+        let id = ProposalId(turn.shared.next_id());
+        self.proposal_result = None;
         self.step(turn, Input::ChangeConfiguration { id, change });
-        let verdict = self.verdict.take();
-        self.answer_once_committed(turn, verdict, waiter);
+        let proposal_result = self.proposal_result.take();
+        self.answer_once_committed(turn, proposal_result, waiter);
     }
 
     /// Answers `waiter` once the result of the latest proposal is known.
     pub(super) fn answer_once_committed(
         &mut self,
         turn: &mut Turn<'_>,
-        verdict: Option<Verdict>,
+        proposal_result: Option<ProposalResult>,
         waiter: WaiterId,
     ) {
-        match verdict {
-            Some(Verdict::Accepted(position)) => {
+        match proposal_result {
+            Some(ProposalResult::Accepted(position)) => {
                 self.changes.expect(position, waiter);
                 // The only voter of a group, or a change that changes nothing, commits at once.
                 self.settle_changes(turn);
                 let (now, timeout) = (turn.now, turn.config.raft.election_timeout);
-                self.changes.leader_changed(self.leads(), now, timeout);
+                self.changes.on_leader_changed(self.leads(), now, timeout);
             }
-            Some(Verdict::Refused(reason)) => turn.refuse(waiter, not_applied(reason)),
+            Some(ProposalResult::Refused(reason)) => turn.refuse(waiter, not_applied(reason)),
             None => turn.answer(
                 waiter,
                 Answer::Unknown {
@@ -125,7 +125,7 @@ impl Group {
             turn.refuse(waiter, NotApplied::Unavailable { reason });
             return;
         }
-        let id = TransferId(turn.shared.name());
+        let id = TransferId(turn.shared.next_id());
         self.changes.transfers.insert(id, waiter);
         self.step(turn, Input::Transfer { id, to });
     }

@@ -41,7 +41,7 @@ impl Checkpoint {
     }
 
     /// Resets the state if the applied `index` has reached the proposed checkpoint.
-    pub(super) fn reached(&mut self, index: Index) {
+    pub(super) fn on_applied(&mut self, index: Index) {
         if self.proposed.is_some_and(|at| at <= index) {
             *self = Self::default();
         }
@@ -55,7 +55,7 @@ impl Checkpoint {
     }
 
     /// Forgets the proposed checkpoint, which a leader change may have lost.
-    pub(super) fn leader_changed(&mut self) {
+    pub(super) fn on_leader_changed(&mut self) {
         self.proposed = None;
     }
 }
@@ -72,9 +72,9 @@ mod tests {
         checkpoint.proposed(7);
         checkpoint.report(true);
         assert!(!checkpoint.wanted());
-        checkpoint.reached(6);
+        checkpoint.on_applied(6);
         assert!(!checkpoint.wanted());
-        checkpoint.reached(7);
+        checkpoint.on_applied(7);
         checkpoint.report(true);
         assert!(checkpoint.wanted() && checkpoint.holds_commands());
     }
@@ -86,7 +86,7 @@ mod tests {
         checkpoint.report(false);
         checkpoint.proposed(7);
         assert!(!checkpoint.holds_commands());
-        checkpoint.leader_changed();
+        checkpoint.on_leader_changed();
         assert!(checkpoint.holds_commands());
         checkpoint.taken(6);
         assert!(!checkpoint.wanted());

@@ -41,18 +41,21 @@ impl Creation {
     }
 
     pub(super) fn proposed(&mut self, index: Index) {
-        debug_assert_eq!(self.proposed, None, "only one `Create` entry may be in flight");
+        debug_assert_eq!(
+            self.proposed, None,
+            "only one `Create` entry may be in flight"
+        );
         self.proposed = Some(index);
     }
 
     /// Records that the worker has applied up to `index`. The worker reports again if `Create` is still missing.
-    pub(super) fn reached(&mut self, index: Index) {
+    pub(super) fn on_applied(&mut self, index: Index) {
         self.is_missing = false;
         self.proposed = self.proposed.filter(|at| *at > index);
     }
 
     /// Forgets the proposed entry, which a leader change may have lost.
-    pub(super) fn leader_changed(&mut self) {
+    pub(super) fn on_leader_changed(&mut self) {
         self.proposed = None;
     }
 }

@@ -28,7 +28,7 @@ impl Group {
     /// Returns the time of the next retry, or `None` once a term has begun, since a majority then hosts the group.
     pub(super) fn founding_deadline(&self) -> Option<Instant> {
         let founding = self.founding.filter(|_| self.term == 0);
-        founding.map(|it| it.until)
+        founding.map(|retry| retry.until)
     }
 
     pub(super) fn found_again(&mut self, turn: &mut Turn<'_>) {

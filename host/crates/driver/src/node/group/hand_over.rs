@@ -17,13 +17,13 @@ use crate::Unfit;
 use crate::task::NotApplied;
 
 /// The election timeouts per voter within which leadership returns if no replica can serve. A transfer may time out.
-const SOON_TIMEOUTS: u32 = 2;
+const RETURN_TIMEOUTS: u32 = 2;
 
 /// The initial backoff after leadership has returned, in election timeouts.
-const REST_TIMEOUTS: u32 = 10;
+const INITIAL_BACKOFF_TIMEOUTS: u32 = 10;
 
 /// The backoff stops doubling once it reaches this duration.
-const LONG_REST: Duration = Duration::from_secs(60);
+const BACKOFF_LIMIT: Duration = Duration::from_secs(60);
 
 /// The election timeouts within which leadership counts as having returned to an unfit node. Also its maximum backoff.
 const UNFIT_TIMEOUTS: u32 = 10;
@@ -31,37 +31,37 @@ const UNFIT_TIMEOUTS: u32 = 10;
 /// Whether a hand-over is being tried, and when it is tried again.
 #[derive(Debug, Default)]
 pub(super) struct HandOver {
-    under_way: Option<TransferId>,
+    in_flight: Option<TransferId>,
     due: Option<Instant>,
     /// The target of the last transfer.
     last: Option<NodeId>,
     /// The time of the last successful transfer.
     done: Option<Instant>,
     /// The backoff used when leadership last returned.
-    rest: Duration,
+    backoff: Duration,
     /// The backoff to use if leadership returns again while the node is unfit.
-    next_stay: Duration,
+    next_unfit_backoff: Duration,
     /// The time until which the node keeps leadership despite being unfit.
-    stays_until: Instant,
+    unfit_backoff_until: Instant,
 }
 
 impl HandOver {
-    pub(super) fn end_rest(&mut self) {
-        (self.done, self.rest) = (None, Duration::ZERO);
+    pub(super) fn forget_transfers(&mut self) {
+        (self.done, self.backoff) = (None, Duration::ZERO);
     }
 
-    fn end_stay(&mut self) {
-        (self.next_stay, self.stays_until) = Default::default();
+    fn reset_unfit_backoff(&mut self) {
+        (self.next_unfit_backoff, self.unfit_backoff_until) = Default::default();
     }
 
     /// Records the election of a replica that should not lead. The first return may be chance, and adds no backoff.
-    pub(super) fn elected(&mut self, now: Instant, timeout: Duration) {
+    pub(super) fn on_elected(&mut self, now: Instant, timeout: Duration) {
         let longest = timeout * UNFIT_TIMEOUTS;
         if self.done.is_some_and(|at| now.since(at) < longest) {
-            self.stays_until = now + self.next_stay;
-            self.next_stay = (self.next_stay * 2).clamp(timeout, longest);
+            self.unfit_backoff_until = now + self.next_unfit_backoff;
+            self.next_unfit_backoff = (self.next_unfit_backoff * 2).clamp(timeout, longest);
         } else {
-            self.end_stay();
+            self.reset_unfit_backoff();
         }
     }
 
@@ -72,18 +72,18 @@ impl HandOver {
 
 impl Group {
     pub(super) fn should_hand_over(&self, turn: &Turn<'_>) -> bool {
-        self.leads() && (self.stands_still() || turn.shared.fitness.is_unfit())
+        self.leads() && (self.is_stalled() || turn.shared.fitness.is_unfit())
     }
 
     /// Handles a new reason why the node must not lead.
     pub(in super::super) fn became_unfit(&mut self, turn: &mut Turn<'_>) {
-        self.hand_over.end_stay();
+        self.hand_over.reset_unfit_backoff();
         self.release_log(turn);
         if !self.leads() {
             return;
         }
         self.want_hand_over(turn);
-        if let Some(refusal) = self.short_of_room(turn)
+        if let Some(refusal) = self.disk_space_refusal(turn)
             && self.id != GroupId::SYSTEM
         {
             for waiter in self.queue.drain() {
@@ -94,13 +94,13 @@ impl Group {
 
     /// Returns the refusal for clients while the disk is nearly full. It asks for a retry if another node is about to
     /// lead.
-    pub(super) fn short_of_room(&self, turn: &Turn<'_>) -> Option<NotApplied> {
+    pub(super) fn disk_space_refusal(&self, turn: &Turn<'_>) -> Option<NotApplied> {
         if !turn.shared.fitness.has(Unfit::Disk) && self.availability != Availability::NoRoom {
             return None;
         }
         let is_due = self.hand_over.due.is_some_and(|at| at <= turn.now);
-        let goes = self.hand_over.under_way.is_some() || is_due;
-        Some(match goes && self.next_to_lead(turn).is_some() {
+        let is_leaving = self.hand_over.in_flight.is_some() || is_due;
+        Some(match is_leaving && self.next_target(turn).is_some() {
             true => NotApplied::Transferring,
             false => NotApplied::DiskFull,
         })
@@ -108,39 +108,39 @@ impl Group {
 
     /// Schedules a transfer for the next timer tick, or after the backoff.
     pub(super) fn want_hand_over(&mut self, turn: &Turn<'_>) {
-        if self.hand_over.under_way.is_some() {
+        if self.hand_over.in_flight.is_some() {
             return;
         }
         let timeout = turn.config.raft.election_timeout;
         let done = self.hand_over.done;
         if turn.shared.fitness.is_unfit() {
             // Two nodes that do not yet know that both are unfit must not bounce leadership without a pause.
-            let earliest = turn.now.max(self.hand_over.stays_until);
+            let earliest = turn.now.max(self.hand_over.unfit_backoff_until);
             self.hand_over.due = Some(done.map_or(earliest, |at| earliest.max(at + timeout)));
             return;
         }
-        let soon = timeout * SOON_TIMEOUTS * self.raft.configuration().voters.len() as u32;
+        let soon = timeout * RETURN_TIMEOUTS * self.raft.configuration().voters.len() as u32;
         let is_back = done.is_some_and(|at| turn.now.since(at) < soon);
         if !is_back {
             self.hand_over.due = Some(turn.now);
             return;
         }
-        let rest = &mut self.hand_over.rest;
-        if *rest < LONG_REST {
-            *rest = (*rest * 2).max(timeout * REST_TIMEOUTS);
+        let backoff = &mut self.hand_over.backoff;
+        if *backoff < BACKOFF_LIMIT {
+            *backoff = (*backoff * 2).max(timeout * INITIAL_BACKOFF_TIMEOUTS);
         }
-        self.hand_over.due = Some(turn.now + *rest);
+        self.hand_over.due = Some(turn.now + *backoff);
     }
 
     /// Resets the backoff, so that a later stall starts afresh.
-    pub(super) fn forget_hand_over(&mut self) {
-        self.hand_over.rest = Duration::ZERO;
+    pub(super) fn reset_backoff(&mut self) {
+        self.hand_over.backoff = Duration::ZERO;
     }
 
     /// Handles a reconnected peer. The peer may have been repaired, so any backoff ends.
     pub(in super::super) fn peer_up(&mut self, turn: &mut Turn<'_>, node: NodeId) {
         if self.hand_over.due.is_some() {
-            self.forget_hand_over();
+            self.reset_backoff();
             self.hand_over.due = Some(turn.now);
         }
         self.step(turn, Input::PeerUp(node));
@@ -157,11 +157,11 @@ impl Group {
         }
         let timeout = turn.config.raft.election_timeout;
         self.hand_over.due = Some(turn.now + timeout);
-        if self.hand_over.under_way.is_none()
-            && let Some(to) = self.next_to_lead(turn)
+        if self.hand_over.in_flight.is_none()
+            && let Some(to) = self.next_target(turn)
         {
-            let id = TransferId(turn.shared.name());
-            self.hand_over.under_way = Some(id);
+            let id = TransferId(turn.shared.next_id());
+            self.hand_over.in_flight = Some(id);
             self.hand_over.last = Some(to);
             if turn.shared.fitness.is_unfit() {
                 // A transfer blocks proposals. If it fails, leave time for entries that free disk space.
@@ -172,7 +172,7 @@ impl Group {
     }
 
     /// Returns the next voter, in round-robin order, that can lead and is connected and willing.
-    fn next_to_lead(&self, turn: &Turn<'_>) -> Option<NodeId> {
+    fn next_target(&self, turn: &Turn<'_>) -> Option<NodeId> {
         let configuration = self.raft.configuration();
         let able = configuration.voters.difference(&configuration.witnesses);
         let others = able
@@ -185,7 +185,7 @@ impl Group {
 
     /// Records the end of transfer `id`, if this module started it.
     pub(super) fn hand_over_ended(&mut self, now: Instant, id: TransferId, done: bool) {
-        if self.hand_over.under_way.take_if(|own| *own == id).is_some() && done {
+        if self.hand_over.in_flight.take_if(|own| *own == id).is_some() && done {
             self.hand_over.done = Some(now);
         }
     }
@@ -203,8 +203,8 @@ mod tests {
         let stays = [2, 2, 2, 2, 2, 2, 2, 10, 2, 2].map(|away| {
             hand_over.done = Some(now);
             now = now + timeout * away;
-            hand_over.elected(now, timeout);
-            let stay = hand_over.stays_until.max(now).since(now);
+            hand_over.on_elected(now, timeout);
+            let stay = hand_over.unfit_backoff_until.max(now).since(now);
             now = now + stay;
             stay.as_secs()
         });

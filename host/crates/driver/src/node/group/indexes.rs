@@ -46,7 +46,11 @@ impl Indexes {
 
     /// Starts from what an earlier run of this node has left in the log.
     pub(super) fn recovered(found: &RecoveredGroup) -> Self {
-        let snapshot = found.floor.snapshot.as_ref().map(|it| it.last.index);
+        let snapshot = found
+            .floor
+            .snapshot
+            .as_ref()
+            .map(|snapshot| snapshot.last.index);
         let mut indexes = Self {
             applied: snapshot.or(found.floor.base()).unwrap_or(0),
             hinted: found.applied,
@@ -89,7 +93,10 @@ impl Indexes {
 
     /// Ends the log at a new entry or snapshot, which replaces all from its index on.
     pub(super) fn set_last(&mut self, index: Index) {
-        debug_assert!(index > self.announced, "committed entry {index} must not be replaced: {self:?}");
+        debug_assert!(
+            index > self.announced,
+            "committed entry {index} must not be replaced: {self:?}"
+        );
         self.last = index;
     }
 
@@ -115,8 +122,11 @@ impl Indexes {
     }
 
     pub(super) fn set_applied(&mut self, index: Index) {
-        debug_assert!(self.may_be_applied(index), "applied index {index} must not decrease or exceed the commit \
-             index: {self:?}");
+        debug_assert!(
+            self.may_be_applied(index),
+            "applied index {index} must not decrease or exceed the commit \
+             index: {self:?}"
+        );
         self.applied = index;
     }
 

@@ -10,14 +10,14 @@ use super::Turn;
 
 /// A leader's delayed commit notices, at most one per follower.
 #[derive(Debug, Default)]
-pub(super) struct Notices {
+pub(super) struct CommitNotices {
     held: Vec<Envelope>,
     until: Option<Instant>,
 }
 
-impl Notices {
+impl CommitNotices {
     /// Returns true if empty appends caused by `input` are commit notices, rather than probes of a follower's log.
-    pub(super) fn follow_from(input: &Input) -> bool {
+    pub(super) fn result_from(input: &Input) -> bool {
         match input {
             Input::Received(envelope) => matches!(
                 envelope.message,

@@ -8,15 +8,15 @@ use crate::directory::DirectoryCommand;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
 use crate::payload::{Body, encode_batch, encode_host};
-use crate::task::{Answer, UnknownReason, NotApplied, Task, WaiterId};
+use crate::task::{Answer, NotApplied, Task, UnknownReason, WaiterId};
 
-use super::super::queue::CommandGroup;
+use super::super::queue::CommandBatch;
 use super::availability::Availability;
 use super::{Group, Turn, not_applied};
 
 /// The core's response to a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ProposalResult {
     /// The entry was appended at this position.
     Accepted(LogId),
     /// The entry was not appended, and never will be.
@@ -50,14 +50,15 @@ impl Group {
                 leader: self.leader,
             });
         }
-        let takes_room = |body: &Bytes| DirectoryCommand::takes_room(body);
-        let short = self.short_of_room(turn);
-        let short = short
-            .filter(|_| self.id != GroupId::SYSTEM || proposal.bodies().iter().any(takes_room));
+        let needs_disk_space = |body: &Bytes| DirectoryCommand::needs_disk_space(body);
+        let short = self.disk_space_refusal(turn);
+        let short = short.filter(|_| {
+            self.id != GroupId::SYSTEM || proposal.bodies().iter().any(needs_disk_space)
+        });
         if let Some(refusal) = short.or_else(|| self.refusal()) {
             return Err(refusal);
         }
-        self.gathering.came(turn.now);
+        self.batching.on_arrival(turn.now);
         let pushed = self.queue.push(turn.config, proposal, waiter);
         pushed.map_err(|refusal| match refusal {
             NotApplied::Busy if self.availability == Availability::Uncommitted => {
@@ -107,8 +108,10 @@ impl Group {
     }
 
     fn may_append(&mut self, turn: &Turn<'_>) -> bool {
-        // `waits` must run first, to update its deadline even if another condition blocks the commands.
-        !self.gathering.waits(turn.now, turn.config, &self.queue)
+        // `should_wait` must run first, to update its deadline even if another condition blocks the commands.
+        !self
+            .batching
+            .should_wait(turn.now, turn.config, &self.queue)
             && self.leads()
             && self.write_pause.is_none()
             && !self.checkpoint.holds_commands()
@@ -120,7 +123,7 @@ impl Group {
             && let Some(position) = self.propose_host(turn, &Body::Create(spec), None)
         {
             self.creation.proposed(position.index);
-            self.alarm.release(turn.now);
+            self.timer_scheduler.release(turn.now);
         }
     }
 
@@ -129,36 +132,40 @@ impl Group {
     }
 
     pub(in super::super) fn timers_chained(&mut self) {
-        self.alarm.chained();
+        self.timer_scheduler.chained();
     }
 
     /// Records when the next timer is due.
     pub(in super::super) fn next_timer(&mut self, turn: &Turn<'_>, due: Option<u64>) {
-        self.alarm.set(turn.now, due);
+        self.timer_scheduler.set(turn.now, due);
     }
 
     /// Proposes an entry that fires timers, if one is due.
     pub(super) fn propose_timers(&mut self, turn: &mut Turn<'_>) {
         let (time, interval) = (self.time.max(turn.wall), turn.config.timer_interval);
-        if !self.leads() || !self.alarm.rings(turn.now, time, interval) {
+        if !self.leads() || !self.timer_scheduler.should_fire(turn.now, time, interval) {
             return;
         }
         // The conditions that block commands also block timers.
         if self.write_pause.is_some() || self.refusal().is_some() || self.stamp(turn).is_none() {
             return;
         }
-        let first = Some(self.raft.configuration()).filter(|it| it.index == 0);
-        let voters = first.into_iter().flat_map(|it| &it.voters);
+        let first =
+            Some(self.raft.configuration()).filter(|configuration| configuration.index == 0);
+        let voters = first
+            .into_iter()
+            .flat_map(|configuration| &configuration.voters);
         let founders = voters.map(|voter| voter.node).collect();
         let entry = match turn.shared.orders_timers {
             true => Body::OrderedTimers {
                 founders,
-                least_step: self.alarm.least_step(turn.now, time),
+                least_step: self.timer_scheduler.least_step(turn.now, time),
             },
             false => Body::Timers { founders },
         };
         if let Some(position) = self.propose_host(turn, &entry, None) {
-            self.alarm.proposed(turn.now, time, position.index);
+            self.timer_scheduler
+                .proposed(turn.now, time, position.index);
         }
     }
 
@@ -199,7 +206,7 @@ impl Group {
         waiter: Option<WaiterId>,
     ) -> Option<LogId> {
         // These entries free disk space.
-        let frees = matches!(entry, Body::Checkpoint | Body::Retire);
+        let frees_space = matches!(entry, Body::Checkpoint | Body::Retire);
         // An fsm can be removed only after its links have ended. Unlike the two above, these entries need a running
         // worker.
         let ends_link = matches!(
@@ -213,23 +220,24 @@ impl Group {
             Body::Migration(MigrationEntry::Abort { .. } | MigrationEntry::Release { .. })
         );
         // A frozen or sealed fsm must be able to finish its operation on a nearly full disk.
-        let settles = matches!(entry, Body::Operation(_)) && entry.restored_upload().is_none();
+        let finishes_operation =
+            matches!(entry, Body::Operation(_)) && entry.restored_upload().is_none();
         let full = match self.availability {
-            _ if frees => None,
-            Availability::NoRoom if settles => None,
+            _ if frees_space => None,
+            Availability::NoRoom if finishes_operation => None,
             Availability::NoRoom | Availability::Starved => self.refusal(),
             _ => self
-                .short_of_room(turn)
-                .filter(|_| !ends_link && !deletes_tables && !settles),
+                .disk_space_refusal(turn)
+                .filter(|_| !ends_link && !deletes_tables && !finishes_operation),
         };
         // A quarantine ends with the other replicas' checkpoint or the fsm's removal. Neither may wait for a new
         // leader.
-        let cures = frees && (waiter.is_none() || *entry == Body::Retire);
-        let is_let_in = cures && self.availability == Availability::Quarantined;
+        let ends_quarantine = frees_space && (waiter.is_none() || *entry == Body::Retire);
+        let is_exempt = ends_quarantine && self.availability == Availability::Quarantined;
         // With no other replica to heal it, a halted fsm can only be removed and restored.
-        let is_let_in =
-            is_let_in || (*entry == Body::Retire && self.availability == Availability::Halted);
-        let refusal = self.unavailable().filter(|_| !is_let_in).or(full);
+        let is_exempt =
+            is_exempt || (*entry == Body::Retire && self.availability == Availability::Halted);
+        let refusal = self.unavailable().filter(|_| !is_exempt).or(full);
         // `Transferring` makes the client retry shortly.
         let too_early = turn.shared.is_comparing.then_some(NotApplied::Transferring);
         if let Some(refusal) = refusal.or(too_early) {
@@ -247,19 +255,23 @@ impl Group {
             self.refuse_for_clock(turn, waiter.into_iter().collect());
             return None;
         }
-        let verdict = self.propose_at_once(turn, entry);
-        if let Some(Verdict::Accepted(position)) = verdict {
+        let proposal_result = self.propose_unchecked(turn, entry);
+        if let Some(ProposalResult::Accepted(position)) = proposal_result {
             match entry {
                 Body::Migration(MigrationEntry::Abort { .. }) => self.last_abort = position.index,
                 Body::Operation(_) => self.last_operation = position.index,
                 _ => {}
             }
         }
-        self.settle(turn, verdict, waiter.into_iter().collect())
+        self.settle(turn, proposal_result, waiter.into_iter().collect())
     }
 
     /// Proposes a host entry, regardless of the state machine's availability.
-    pub(super) fn propose_at_once(&mut self, turn: &mut Turn<'_>, entry: &Body) -> Option<Verdict> {
+    pub(super) fn propose_unchecked(
+        &mut self,
+        turn: &mut Turn<'_>,
+        entry: &Body,
+    ) -> Option<ProposalResult> {
         let entry = match entry {
             Body::Rewind if turn.shared.orders_timers => &Body::RewindWithHooks,
             entry => entry,
@@ -274,29 +286,29 @@ impl Group {
     }
 
     /// Proposes a batch of commands. Returns false if no more can be proposed now.
-    fn propose_commands(&mut self, turn: &mut Turn<'_>, group: CommandGroup) -> bool {
+    fn propose_commands(&mut self, turn: &mut Turn<'_>, group: CommandBatch) -> bool {
         let Some(time) = self.stamp(turn) else {
             self.refuse_for_clock(turn, group.waiters);
             return true;
         };
-        let (seed, has_callers) = (turn.shared.entropy.bytes(), self.callers.are_wanted());
+        let (seed, has_callers) = (turn.shared.entropy.bytes(), self.callers.is_required());
         let payload = encode_batch(time, seed, &group.proposals, has_callers);
         match self.propose(turn, payload) {
             // Retry after the next commit has freed capacity.
-            Some(Verdict::Refused(reason @ (RefuseReason::Busy | RefuseReason::Uncommitted)))
-                if self.leads() =>
-            {
+            Some(ProposalResult::Refused(
+                reason @ (RefuseReason::Busy | RefuseReason::Uncommitted),
+            )) if self.leads() => {
                 self.recover(Availability::Uncommitted);
                 if reason == RefuseReason::Uncommitted {
-                    self.worsen(Availability::Uncommitted, String::new());
+                    self.degrade(Availability::Uncommitted, String::new());
                 }
                 self.queue.put_back(group);
                 false
             }
-            verdict => {
+            proposal_result => {
                 let (commands, proposals) = (group.commands, group.proposals.len());
-                if let Some(position) = self.settle(turn, verdict, group.waiters) {
-                    self.gathering
+                if let Some(position) = self.settle(turn, proposal_result, group.waiters) {
+                    self.batching
                         .proposed(turn.now, position.index, commands, proposals);
                 }
                 true
@@ -307,9 +319,9 @@ impl Group {
     /// Returns the next entry's timestamp, or `None` if the clock lags the log by more than `max_clock_lag`.
     fn stamp(&self, turn: &Turn<'_>) -> Option<u64> {
         let lag = self.time.saturating_sub(turn.wall);
-        let bearable = u128::from(lag) <= turn.config.max_clock_lag.as_nanos();
+        let is_tolerable = u128::from(lag) <= turn.config.max_clock_lag.as_nanos();
         // Group 0 is exempt: the directory must still be able to revoke tokens and audit a rewind.
-        (bearable || self.id == GroupId::SYSTEM).then_some(self.time.max(turn.wall))
+        (is_tolerable || self.id == GroupId::SYSTEM).then_some(self.time.max(turn.wall))
     }
 
     fn refuse_for_clock(&self, turn: &mut Turn<'_>, waiters: Vec<WaiterId>) {
@@ -322,29 +334,29 @@ impl Group {
         }
     }
 
-    fn propose(&mut self, turn: &mut Turn<'_>, payload: Bytes) -> Option<Verdict> {
-        let id = ProposalId(turn.shared.name());
-        self.verdict = None;
+    fn propose(&mut self, turn: &mut Turn<'_>, payload: Bytes) -> Option<ProposalResult> {
+        let id = ProposalId(turn.shared.next_id());
+        self.proposal_result = None;
         self.step(turn, Input::Propose { id, payload });
-        self.verdict.take()
+        self.proposal_result.take()
     }
 
     /// Passes an accepted proposal's waiters to the worker, or answers those of a failed one.
     fn settle(
         &mut self,
         turn: &mut Turn<'_>,
-        verdict: Option<Verdict>,
+        proposal_result: Option<ProposalResult>,
         waiters: Vec<WaiterId>,
     ) -> Option<LogId> {
-        match verdict {
-            Some(Verdict::Accepted(position)) => {
+        match proposal_result {
+            Some(ProposalResult::Accepted(position)) => {
                 if !waiters.is_empty() {
                     let waiters = waiters.into_iter().map(Some).collect();
                     self.task(turn, Task::Expect { position, waiters });
                 }
                 Some(position)
             }
-            Some(Verdict::Refused(reason)) => {
+            Some(ProposalResult::Refused(reason)) => {
                 for waiter in waiters {
                     turn.refuse(waiter, not_applied(reason));
                 }

@@ -13,7 +13,7 @@ use coracle_proto::{Index, Instant, LogId};
 use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Task, WaiterId};
 
-use super::propose::Verdict;
+use super::propose::ProposalResult;
 use super::{Group, Turn};
 
 /// How long a replica holds for another replica's skip. Far longer than it takes to contact all replicas and commit.
@@ -23,7 +23,7 @@ const HOLD_LEASE: Duration = Duration::from_secs(20);
 #[derive(Debug, Default)]
 pub(super) struct Skips {
     /// The holds that the worker has not acknowledged yet.
-    asked: BTreeMap<WaiterId, (Index, Proposer)>,
+    requested: BTreeMap<WaiterId, (Index, Proposer)>,
     /// The positions of proposed skips whose result is not known yet.
     proposed: BTreeMap<WaiterId, LogId>,
     /// When the holds for other proposers end.
@@ -44,9 +44,9 @@ impl Skips {
     }
 
     /// Whether a skip of this replica's own may still be committed.
-    pub(super) fn is_under_way(&self) -> bool {
-        let is_asked = self.asked.values().any(|(_, by)| *by == Proposer::This);
-        is_asked || !self.proposed.is_empty()
+    pub(super) fn is_in_flight(&self) -> bool {
+        let is_requested = self.requested.values().any(|(_, by)| *by == Proposer::This);
+        is_requested || !self.proposed.is_empty()
     }
 }
 
@@ -60,21 +60,21 @@ impl Group {
         by: Proposer,
         waiter: WaiterId,
     ) {
-        if let Some(refusal) = self.why_not_hold(index, by, self.indexes.applied()) {
+        if let Some(refusal) = self.hold_refusal(index, by, self.indexes.applied()) {
             turn.refuse(waiter, refusal);
             return;
         }
-        self.skips.asked.insert(waiter, (index, by));
+        self.skips.requested.insert(waiter, (index, by));
         self.task(turn, Task::Hold { waiter, index });
     }
 
     /// Handles the worker's acknowledgement of a hold, with its `applied` index at that point.
     pub(in super::super) fn held(&mut self, turn: &mut Turn<'_>, waiter: WaiterId, applied: Index) {
         // A worker of an earlier replica may report once more.
-        let Some((index, by)) = self.skips.asked.remove(&waiter) else {
+        let Some((index, by)) = self.skips.requested.remove(&waiter) else {
             return;
         };
-        if let Some(refusal) = self.why_not_hold(index, by, applied) {
+        if let Some(refusal) = self.hold_refusal(index, by, applied) {
             self.task(turn, Task::Release { waiter });
             turn.refuse(waiter, refusal);
         } else if by == Proposer::Another {
@@ -86,24 +86,27 @@ impl Group {
     }
 
     fn propose_skip(&mut self, turn: &mut Turn<'_>, index: Index, waiter: WaiterId) {
-        let verdict = self.propose_at_once(turn, &Body::Skip { index });
-        if let Some(Verdict::Accepted(position)) = verdict {
+        let proposal_result = self.propose_unchecked(turn, &Body::Skip { index });
+        if let Some(ProposalResult::Accepted(position)) = proposal_result {
             self.skips.proposed.insert(waiter, position);
         } else {
             self.task(turn, Task::Release { waiter });
         }
-        self.answer_once_committed(turn, verdict, waiter);
+        self.answer_once_committed(turn, proposal_result, waiter);
     }
 
-    fn why_not_hold(&self, index: Index, by: Proposer, applied: Index) -> Option<NotApplied> {
+    fn hold_refusal(&self, index: Index, by: Proposer, applied: Index) -> Option<NotApplied> {
         // A fetched snapshot may be ahead of the worker, which has yet to install it.
-        let saved = self.snapshots.newest().map_or(0, |it| it.last.index);
+        let saved = self
+            .snapshots
+            .newest()
+            .map_or(0, |snapshot| snapshot.last.index);
         let reason = if self.is_stopped() {
             self.reason.clone()
         } else if index <= applied.max(saved) {
             format!("entry {index} is already applied on this node")
         } else if !self.has_worker() || by == Proposer::This && !self.leads() {
-            let leader = self.leader.filter(|it| *it != self.replica);
+            let leader = self.leader.filter(|leader| *leader != self.replica);
             return Some(NotApplied::NotLeader { leader });
         } else {
             return None;
@@ -112,7 +115,7 @@ impl Group {
     }
 
     /// Releases the holds whose lease has expired.
-    pub(super) fn end_leases(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn expire_leases(&mut self, turn: &mut Turn<'_>) {
         let now = turn.now;
         let ended = self.skips.leases.extract_if(.., |_, end| *end <= now);
         for (waiter, _) in ended.collect::<Vec<_>>() {
@@ -128,7 +131,7 @@ impl Group {
         let index = self.indexes.announced();
         let term = self.raft.term_at(index);
         let is_decided = |_: &WaiterId, skip: &mut LogId| {
-            skip.index <= index || term.is_some_and(|it| it > skip.term)
+            skip.index <= index || term.is_some_and(|term| term > skip.term)
         };
         let decided: Vec<_> = self.skips.proposed.extract_if(.., is_decided).collect();
         for (waiter, _) in decided {
@@ -138,7 +141,7 @@ impl Group {
 
     /// Refuses the skips that are not proposed yet, when this replica stops or is removed.
     pub(super) fn end_skips(&mut self, turn: &mut Turn<'_>) {
-        for waiter in std::mem::take(&mut self.skips.asked).into_keys() {
+        for waiter in std::mem::take(&mut self.skips.requested).into_keys() {
             turn.refuse(waiter, self.unavailable().unwrap_or(NotApplied::NoGroup));
         }
     }

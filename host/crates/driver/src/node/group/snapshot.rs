@@ -11,7 +11,7 @@ use crate::{Floor, SnapshotRef, WriteKind};
 
 use super::super::SendSnapshot;
 use super::super::tail::retained;
-use super::super::turn::is_own;
+use super::super::turn::is_node_write;
 use super::availability::Availability;
 use super::catch_up::CatchUps;
 use super::{Group, ReplicaKind, Turn};
@@ -141,14 +141,17 @@ impl Group {
     ) {
         match delivered {
             true => self.snapshots.catch_ups.delivered(to),
-            false => self.snapshots.catch_ups.set_back(|it| it == to),
+            false => self
+                .snapshots
+                .catch_ups
+                .record_failure(|follower| follower == to),
         }
         self.step(turn, Input::SnapshotSent { to, delivered });
     }
 
     /// Tells the core of snapshots that could not be sent. Done when a timer fires, so that
     /// the next attempt is a heartbeat away.
-    pub(super) fn give_up_snapshots(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn report_unsent_snapshots(&mut self, turn: &mut Turn<'_>) {
         for to in std::mem::take(&mut self.snapshots.unsent) {
             let delivered = false;
             self.step(turn, Input::SnapshotSent { to, delivered });
@@ -219,12 +222,12 @@ impl Group {
             self.configuration_committed(turn, meta.configuration);
         }
         self.settle_changes(turn);
-        self.forget_as_witness(turn);
+        self.compact_witness_log(turn);
     }
 
     /// Handles a write that has become durable.
     pub(in super::super) fn persisted(&mut self, turn: &mut Turn<'_>, id: PersistId) {
-        if is_own(id) {
+        if is_node_write(id) {
             self.compacted(turn, id);
             return;
         }
@@ -259,7 +262,7 @@ impl Group {
         }
         self.snapshots.newest = Some(snapshot.clone());
         let down = &turn.shared.down;
-        (self.snapshots.catch_ups).set_back(|it| down.contains(&it.node));
+        (self.snapshots.catch_ups).record_failure(|follower| down.contains(&follower.node));
         if let Some(floor) = self.floor_below(turn, snapshot) {
             self.compact(turn, floor);
         }
@@ -275,9 +278,9 @@ impl Group {
         self.snapshots.kept = from;
         let (present, is_full) = (self.snapshots.floor, self.kind == ReplicaKind::Full);
         let above = self.snapshots.newest.clone();
-        let above = above.filter(|it| is_full && it.last.index > present);
-        let higher = above.and_then(|it| self.floor_below(turn, it));
-        if let Some(higher) = higher.filter(|it| it.last.index > present) {
+        let above = above.filter(|snapshot| is_full && snapshot.last.index > present);
+        let higher = above.and_then(|snapshot| self.floor_below(turn, snapshot));
+        if let Some(higher) = higher.filter(|floor| floor.last.index > present) {
             self.compact(turn, higher);
         }
     }
@@ -318,14 +321,14 @@ impl Group {
         let is_other_file = same
             && newest
                 .as_ref()
-                .is_some_and(|it| it.digest != snapshot.digest);
+                .is_some_and(|newest| newest.digest != snapshot.digest);
         let newer = newest.is_none_or(|newest| newest.last.index < last.index);
         // A snapshot can arrive before its last entry is known to be committed. The log must not be compacted that far
         // yet, so leave it to the next attempt.
         let committed = last.index <= self.indexes.announced();
         let fits = newer && committed && self.raft.term_at(last.index) == Some(last.term);
         // The snapshot includes the entry being skipped, and this may be the last replica that has not applied it.
-        let fits = fits && !self.skips.is_under_way();
+        let fits = fits && !self.skips.is_in_flight();
         if !same && !fits {
             self.retain(turn);
             return;
@@ -374,7 +377,7 @@ impl Group {
     }
 
     pub(super) fn compact(&mut self, turn: &mut Turn<'_>, floor: Floor) {
-        let id = turn.shared.own_id();
+        let id = turn.shared.next_write_id();
         let pending = (id, floor.last, floor.snapshot.clone());
         self.snapshots.compacting.push_back(pending);
         self.snapshots.floor = floor.last.index;

@@ -29,7 +29,7 @@ impl Group {
     }
 
     /// Compacts a witness's log once it is long enough.
-    pub(super) fn forget_as_witness(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn compact_witness_log(&mut self, turn: &mut Turn<'_>) {
         if self.kind != ReplicaKind::Witness {
             return;
         }

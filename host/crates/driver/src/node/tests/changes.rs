@@ -1,4 +1,4 @@
-//! Whoever asks for a change of members or of the leader, or to have an entry skipped, gets exactly one answer.
+//! Tests that each membership change, leadership transfer and skip gets exactly one answer.
 
 use coracle_proto::{
     AppendOutcome, Change, ChangeRefusal, Entry, EntryKind, Envelope, GroupId, Index, Instant,
@@ -186,8 +186,8 @@ fn leadership_that_comes_back_to_a_halted_state_machine_stays_for_longer_each_ti
     assert_eq!(handed, [NodeId(2)], "somebody may be able to serve now");
 }
 
-/// Another node takes leadership over in this term, and hands it back at once because it cannot serve either. Every
-/// term has one entry.
+/// Lets another node become leader in this term and immediately transfer leadership back, because it cannot serve
+/// either. Each term has one entry.
 fn come_back(bench: &mut Bench, term: u64) {
     let prev = LogId {
         term: term - 1,
@@ -218,7 +218,7 @@ fn come_back(bench: &mut Bench, term: u64) {
     bench.persist(&out);
 }
 
-/// To whom leadership goes next, and after how many tenths of a second.
+/// Returns the target of the next leadership transfer, and the delay before it in tenths of a second.
 fn rests(bench: &mut Bench, term: u64) -> (NodeId, u64) {
     let began = bench.now.0;
     let mut tenths = 0;
@@ -232,7 +232,7 @@ fn rests(bench: &mut Bench, term: u64) -> (NodeId, u64) {
     }
 }
 
-/// A follower has everything up to the entry of this term.
+/// Simulates a follower that acknowledges the log up to this term's entry.
 fn matched(from: u64, term: u64) -> Event {
     let outcome = AppendOutcome::Matched { index: term };
     from_node(from, term, Message::AppendReply(outcome))
@@ -241,7 +241,7 @@ fn matched(from: u64, term: u64) -> Event {
 const OPERATOR: WaiterId = WaiterId(1);
 const RELEASE: (GroupId, Task) = (GROUP, Task::Release { waiter: OPERATOR });
 
-/// Asks for entry 2 to be skipped, and answers for a worker that has applied so much.
+/// Requests a skip of entry 2, and acknowledges the hold as a worker with the given applied index.
 fn skip(bench: &mut Bench, applied: Index) -> Outbox {
     let (group, index, waiter) = (GROUP, 2, OPERATOR);
     let out = bench.turn([Event::Skip {
@@ -401,7 +401,7 @@ fn heard(from: u64) -> Event {
     }])
 }
 
-/// The leader of three, with its first entry committed.
+/// Returns the leader of three voters, with its first entry committed.
 fn of_three() -> Bench {
     let mut bench = Bench::new(&[1, 2, 3]);
     let out = bench.turn([bench.host()]);
@@ -420,7 +420,7 @@ fn of_three() -> Bench {
     bench
 }
 
-/// The leader of three with a change that is not committed, and its index.
+/// Returns the leader of three voters with an uncommitted membership change, and the index of that change.
 fn changing() -> (Bench, u64) {
     let mut bench = of_three();
     let out = bench.turn([change(1, Change::Learner(NodeId(4)))]);
@@ -429,7 +429,7 @@ fn changing() -> (Bench, u64) {
     (bench, appended(&out)[0].index)
 }
 
-/// A message of node 2.
+/// Builds a message from node 2.
 fn said(term: u64, message: Message) -> Event {
     from_node(2, term, message)
 }

@@ -130,7 +130,9 @@ fn a_leader_stamps_its_own_time_again_once_that_was_brought_back() {
     };
     let out = bench.turn([rewind, propose(2, b"b")]);
     let entries = appended(&out);
-    let times = entries.iter().map(|it| decode(&it.payload).unwrap().time);
+    let times = entries
+        .iter()
+        .map(|entry| decode(&entry.payload).unwrap().time);
     assert_eq!(Vec::from_iter(times), [noon, noon]);
 }
 
@@ -180,7 +182,7 @@ fn commands_gather_while_many_are_on_their_way_until_they_fill_an_entry_or_have_
     assert_ne!(bench.node.deadline(), Some(until));
 }
 
-/// A leader whose last entry had so many clients, and took 2 ms.
+/// Returns a leader whose last entry took 2 ms and contained commands of the given number of clients.
 fn behind(clients: u64) -> Bench {
     let mut bench = Bench::leading();
     let out = bench.turn((0..clients).map(|waiter| propose(waiter, b"a")));
@@ -431,7 +433,7 @@ fn a_damaged_snapshot_of_a_leader_is_replaced_by_one_checkpoint() {
     bench.persist(&out);
     let damaged = |last| Event::SnapshotDamaged { group: GROUP, last };
 
-    // One that is not sent any more.
+    // This snapshot is outdated and no longer sent.
     let older = bench.turn([damaged(LogId { term: 1, index: 7 })]);
     let first = bench.turn([damaged(last)]);
     let again = bench.turn([damaged(last)]);

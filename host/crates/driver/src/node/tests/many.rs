@@ -1,5 +1,5 @@
-//! A thousand groups on three nodes: what they cost when nothing happens, and that they do not
-//! all campaign at once. Counted in messages and turns, never in time.
+//! Tests that a thousand idle groups on three nodes are cheap, and do not all campaign at once. Cost is measured in
+//! messages and turns, never in time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::node::{Event, Node, NodeConfig, Outbox};
 const GROUPS: u64 = 1000;
 const NODES: u64 = 3;
 
-/// Turns without which nothing settles; far more than are needed.
+/// The maximum number of turns for the cluster to become idle. Far fewer are needed.
 const MAX_ROUNDS: usize = 20_000;
 
 #[test]
@@ -34,9 +34,9 @@ fn a_thousand_idle_groups_send_nothing_and_want_no_turn() {
 fn a_group_whose_founders_begin_one_after_the_other_waits_for_no_election_timeout() {
     let mut cluster = Cluster::new();
     // Node 1 is the first to campaign in group 3.
-    let is_third = |it: &Event| {
+    let is_third = |event: &Event| {
         matches!(
-            it,
+            event,
             Event::Host {
                 group: GroupId(3),
                 ..
@@ -46,7 +46,7 @@ fn a_group_whose_founders_begin_one_after_the_other_waits_for_no_election_timeou
     cluster
         .inboxes
         .iter_mut()
-        .for_each(|it| it.retain(is_third));
+        .for_each(|inbox| inbox.retain(is_third));
     let late = [1, 2].map(|at| std::mem::take(&mut cluster.inboxes[at]));
     let pass = |cluster: &mut Cluster, milliseconds| {
         for _ in 0..milliseconds {
@@ -83,7 +83,7 @@ fn one_turn_fires_a_bounded_number_of_timers() {
     cluster.lose(1);
     (2..=NODES).for_each(|id| cluster.turn(id));
     cluster.most_campaigns = 0;
-    // All timers have run out while the process stood still.
+    // All timers have expired while the process was suspended.
     cluster.now = Instant(cluster.now.0 + 3600 * SECOND);
     cluster.settle();
     assert_eq!(cluster.leaders().len() as u64, GROUPS);
@@ -125,7 +125,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass until nobody wants anything any more.
+    /// Advances time until the cluster is idle.
     fn settle(&mut self) {
         for _ in 0..MAX_ROUNDS {
             let busy = self.inboxes.iter().any(|inbox| !inbox.is_empty());
@@ -174,7 +174,7 @@ impl Cluster {
         }
     }
 
-    /// Groups and who leads them, of the nodes that are there.
+    /// Returns the leader of each group among the running nodes.
     fn leaders(&self) -> BTreeSet<(GroupId, u64)> {
         let alive = (1..=NODES).filter(|id| !self.lost.contains(id));
         let leads = alive.flat_map(|id| {

@@ -1,4 +1,4 @@
-//! Replicas that come, go and come again; witnesses; and who is listened to.
+//! Tests of added, removed and replaced replicas, of witnesses, and of which senders a replica accepts.
 
 use coracle_proto::{Configuration, Entry, EntryKind, Envelope, LogId, Message, ReplicaId};
 use coracle_proto::{HardState, Initial, NodeId, SnapshotMeta};
@@ -29,7 +29,7 @@ fn a_replica_added_later_waits_for_its_leader_and_has_a_worker_once_it_is_known_
     let mut bench = Bench::joining(9);
     bench.now = coracle_proto::Instant(100 * SECOND);
     assert!(bench.turn([]).is_empty(), "it does not campaign");
-    // Its log begins before it was added.
+    // The replica's log begins before the entry that added the replica.
     let out = bench.turn([received(2, born(1, 9), append(0, vec![noop(1)], 0))]);
     assert!(bench.persist(&out).started.is_empty());
     let entries = (2..=9).map(|index| match index {

@@ -1,4 +1,4 @@
-//! What a node does with its groups.
+//! Tests of how a node drives its groups.
 
 mod changes;
 mod commands;

@@ -1,4 +1,4 @@
-//! A node with the real core, and a log that is durable at once or when told.
+//! A test node with the real Raft core, and a log whose writes become durable immediately or on request.
 
 use bytes::Bytes;
 use coracle_contract::{Digest, MachineSpec};
@@ -17,7 +17,7 @@ use crate::{LogError, LogReader, Recovered, SnapshotRef, WriteKind};
 pub(super) const GROUP: GroupId = GroupId(7);
 pub(super) const SECOND: u64 = 1_000_000_000;
 
-/// A node whose clock and disk are in the hands of the test.
+/// A node whose clock and disk the test controls.
 pub(super) struct Bench {
     pub(super) node: Node,
     pub(super) now: Instant,
@@ -35,7 +35,7 @@ impl Bench {
         }
     }
 
-    /// The only voter of its group, which has applied its first entry.
+    /// Creates the only voter of a group, with its first entry applied.
     pub(super) fn leading() -> Self {
         let mut bench = Self::new(&[1]);
         let mut out = bench.turn([bench.host()]);
@@ -46,7 +46,7 @@ impl Bench {
         bench
     }
 
-    /// A replica that was added by entry `born` and knows nothing else.
+    /// Creates a replica that was added by entry `born` and has an empty log.
     pub(super) fn joining(born: Index) -> Self {
         let mut bench = Self::new(&[]);
         let out = bench.turn([bench.host_born(born)]);
@@ -60,7 +60,7 @@ impl Bench {
         self.remove(raft.id.born, raft.configuration.index)
     }
 
-    /// Removes the replica that was born then and had that configuration.
+    /// Requests the removal of the replica with the given `born` and configuration indexes.
     pub(super) fn remove(&mut self, born: Index, configuration: Index) -> Outbox {
         self.turn([Event::Remove {
             group: GROUP,
@@ -110,7 +110,7 @@ impl Bench {
     }
 }
 
-/// A node that hosts nothing.
+/// Creates a node that hosts no group.
 pub(super) fn bare_node(config: NodeConfig, seed: u64) -> Node {
     restarted_node(config, &Recovered::default(), seed)
 }

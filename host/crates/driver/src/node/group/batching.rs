@@ -1,11 +1,11 @@
 //! Batches commands while others are in flight, because an entry costs as much as dozens of commands.
 //!
 //! A few commands are faster individually, since the disks, the network and the guest then work in parallel. The first
-//! [`FEW`] are therefore proposed immediately. Further commands wait until some are applied, the entry is full, or
+//! [`BATCH_THRESHOLD`] are therefore proposed immediately. Further commands wait until some are applied, the entry is full, or
 //! [`NodeConfig::gather_time`] has passed.
 //!
-//! With a *crowd* of clients that each send one command, most commands are still in the sockets by then. After a
-//! crowd's entry, batching therefore continues while commands keep arriving. If that entry took 2 ms, batching lasts at
+//! In a burst from many clients that each send one command, most commands are still in the sockets by then. After a
+//! burst's entry, batching therefore continues while commands keep arriving. If that entry took 2 ms, batching lasts at
 //! most 8 ms, and a gap of 1 ms ends it. Both limits scale with the entry's latency, so cheap entries cause short
 //! waits.
 
@@ -17,22 +17,22 @@ use coracle_proto::{Index, Instant};
 use super::super::NodeConfig;
 use super::super::queue::CommandQueue;
 
-/// The number of commands in flight at which batching starts, and the number of proposals per entry that make a crowd.
-const FEW: usize = 24;
-/// The maximum batching time for a crowd, as a multiple of its last entry's latency.
-const CROWD_TIMES: u32 = 4;
+/// The number of commands in flight at which batching starts, and the number of proposals per entry that make a burst.
+const BATCH_THRESHOLD: usize = 24;
+/// The maximum batching time for a burst, as a multiple of its last entry's latency.
+const MAX_WAIT_FACTOR: u32 = 4;
 
 /// A leader's commands in flight, and the batching deadline of its queued commands.
 #[derive(Debug, Default)]
-pub(super) struct Gathering {
+pub(super) struct Batching {
     entries: VecDeque<Proposed>,
     commands: usize,
     /// The start and end of the current wait.
     waiting: Option<(Instant, Instant)>,
     /// The arrival time of the last command.
-    came: Instant,
-    /// When the last entry was applied and how long it took, if it was a crowd's.
-    crowd: Option<(Instant, Duration)>,
+    last_arrival: Instant,
+    /// When the last entry was applied and how long it took, if it was a burst's.
+    last_burst: Option<(Instant, Duration)>,
 }
 
 /// An entry in flight.
@@ -44,18 +44,18 @@ struct Proposed {
     proposals: usize,
 }
 
-impl Gathering {
+impl Batching {
     /// Returns the time at which the queued commands are proposed, unless more arrive.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.waiting.map(|(_, until)| until)
     }
 
-    pub(super) fn came(&mut self, now: Instant) {
-        self.came = now;
+    pub(super) fn on_arrival(&mut self, now: Instant) {
+        self.last_arrival = now;
     }
 
     /// Returns true if the queued commands should wait for a larger batch.
-    pub(super) fn waits(
+    pub(super) fn should_wait(
         &mut self,
         now: Instant,
         config: &NodeConfig,
@@ -63,12 +63,12 @@ impl Gathering {
     ) -> bool {
         let since = self.waiting.map_or(now, |(since, _)| since);
         let latest = since + config.gather_time;
-        let until = match self.crowd {
+        let until = match self.last_burst {
             _ if queue.fills_an_entry(config) => now,
-            _ if self.commands >= FEW => latest,
+            _ if self.commands >= BATCH_THRESHOLD => latest,
             Some((applied, took)) => latest
-                .min(applied + took * CROWD_TIMES)
-                .min(self.came.max(applied) + took / 2),
+                .min(applied + took * MAX_WAIT_FACTOR)
+                .min(self.last_arrival.max(applied) + took / 2),
             None => now,
         };
         self.waiting = (now < until).then_some((since, until));
@@ -92,9 +92,10 @@ impl Gathering {
     }
 
     pub(super) fn applied(&mut self, now: Instant, through: Index) {
-        while let Some(entry) = self.entries.pop_front_if(|it| it.index <= through) {
+        while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= through) {
             self.commands -= entry.commands;
-            self.crowd = (entry.proposals >= FEW).then(|| (now, now.since(entry.at)));
+            self.last_burst =
+                (entry.proposals >= BATCH_THRESHOLD).then(|| (now, now.since(entry.at)));
         }
     }
 }
