@@ -1,4 +1,4 @@
-"""The container image: the program, the C library and the public authorities, and no shell."""
+"""Builds the container image, which contains the executable, glibc and the public CA certificates, but no shell."""
 
 import json
 import re
@@ -15,7 +15,7 @@ LIBRARIES = ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.s
 
 @cache
 def apt(program: Program) -> list[str]:
-    """With lists of its own, so the machine stays as it is."""
+    """Uses separate apt package lists, so that the system's lists do not change."""
     folder, processor = program.work / "apt", program.architecture.debian
     (folder / "lists/partial").mkdir(parents=True)
     command = ["apt-get", "-qq", *(f"-o={it}" for it in [
@@ -27,7 +27,7 @@ def apt(program: Program) -> list[str]:
 
 
 def unpack(program: Program, name: str) -> tuple[Path, dict[str, str | Path]]:
-    """The files of a package of this machine's distribution, and those that have to go with any of them."""
+    """Returns the files of a distribution package, and the licences and metadata that must accompany them."""
     folder = program.work / "apt"
     run(*apt(program), "download", name, at=folder)
     [package] = folder.glob(f"{name}_*.deb")
@@ -37,14 +37,14 @@ def unpack(program: Program, name: str) -> tuple[Path, dict[str, str | Path]]:
     return folder / name, {
         terms: folder / name / terms,
         **{it: Path("/", it) for it in cited},
-        # Where scanners of images look for what is installed.
+        # Image scanners look here for the installed packages.
         f"var/lib/dpkg/status.d/{name}": run("dpkg-deb", "--field", package),
     }
 
 
 @cache
 def libc(program: Program) -> Path:
-    """A root with glibc."""
+    """Returns a root directory that contains glibc."""
     files, papers = unpack(program, "libc6")
     libraries, loader = f"lib/{program.machine}-linux-gnu", program.architecture.loader
     found = next(files.rglob("libc.so.6")).parent
@@ -57,7 +57,7 @@ def libc(program: Program) -> Path:
 
 
 def authorities(program: Program) -> dict[str, str | Path]:
-    """From the package, since this machine's own bundle may hold private ones."""
+    """Takes the CA certificates from the package, because the system's bundle may contain private CAs."""
     files, papers = unpack(program, "ca-certificates")
     certificates = sorted(files.glob("usr/share/ca-certificates/mozilla/*.crt"))
     return {"etc/ssl/certs/ca-certificates.crt": "".join(f"{it.read_text().strip()}\n" for it in certificates), **papers}
@@ -116,7 +116,7 @@ def name_for_engines(layout: Path) -> None:
     def blob(descriptor: dict[str, str]) -> str:
         return "blobs/" + descriptor["digest"].replace(":", "/")
 
-    # Under this host no engine asks a public registry for somebody else's image.
+    # The host `localhost` prevents container engines from pulling an unrelated image from a public registry.
     name = f"localhost/coracle:{VERSION}"
     index = json.loads((layout / "index.json").read_text())
     [entry] = index["manifests"]

@@ -1,4 +1,4 @@
-"""The licences and copyright notices of what is linked into the program. Most licences ask that every copy has them."""
+"""Collects the licences and copyright notices of the executable's dependencies, which every package must include."""
 
 import html
 import importlib.util
@@ -13,7 +13,7 @@ from program import Program, run
 
 Crate = dict[str, Any]
 
-# The program, and the plugins of the demo, which it holds.
+# The executable, and the example plugins that it embeds.
 PRODUCTS = ["coracle", "kv", "kv-v2"]
 
 NOTICE = re.compile(r"(licen[sc]e|unlicense|copying|copyright|notice)(?!.*\.(rs|py|sh|c|h)$)", re.IGNORECASE)
@@ -29,7 +29,7 @@ class MissingNotice(Exception):
 
 
 def crates(program: Program) -> list[Crate]:
-    """Others' crates, with those that only generate code, and without those that only test."""
+    """Returns the third-party crates, including build dependencies but excluding development dependencies."""
     targets = [program.target, "wasm32-unknown-unknown"]
     known = json.loads(run("cargo", "metadata", "--locked", "--format-version=1",
                            *(f"--filter-platform={it}" for it in targets)))
@@ -48,7 +48,7 @@ def crates(program: Program) -> list[Crate]:
 
 
 def own_texts(crate: Crate) -> list[str]:
-    """Also those in its folders, where a crate keeps code that it has taken from elsewhere."""
+    """Finds a crate's licence texts, including those of vendored code in its subdirectories."""
     top = Path(crate["manifest_path"]).parent
     files = {it for it in top.rglob("*") if NOTICE.match(it.name) or it.parent == top / "LICENSES"}
     if crate["license_file"]:
@@ -57,7 +57,7 @@ def own_texts(crate: Crate) -> list[str]:
 
 
 def standard_texts(crate: Crate, rust: Path) -> list[str]:
-    """For a crate that only names its licence."""
+    """Returns the standard licence text for a crate that names its licence but does not include it."""
     if crate["license"] == "0BSD":
         return ["The BSD Zero Clause License asks for no notice.\n"]
     for choice in re.split(r" OR |/", crate["license"] or "no licence"):
@@ -88,7 +88,7 @@ def works(program: Program) -> Iterator[tuple[str, list[str]]]:
 
 
 def write(program: Program) -> None:
-    """A text that many works share is there once."""
+    """Writes the notices file. A text that several dependencies share appears only once."""
     texts: dict[str, str] = {}
     users: dict[str, set[str]] = defaultdict(set)
     for name, own in works(program):

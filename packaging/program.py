@@ -1,4 +1,4 @@
-"""The one binary that all packages of a processor carry."""
+"""Builds the executable that all packages for one architecture share."""
 
 import shutil
 import subprocess
@@ -17,7 +17,7 @@ NOTICES = "THIRD-PARTY-NOTICES.txt"
 
 class Architecture(NamedTuple):
     debian: str
-    """Also what images call it."""
+    """The architecture's name in Debian packages and container images."""
     npm: str
     loader: str
 
@@ -29,12 +29,12 @@ ARCHITECTURES = {
 
 
 def run(*words: str | Path, at: Path = ROOT) -> str:
-    """What a program prints. Its complaints go to the terminal."""
+    """Runs a command and returns its standard output. Standard error is not captured."""
     return subprocess.run([str(it) for it in words], cwd=at, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
 def tree(top: Path, files: Mapping[str, str | Path]) -> Path:
-    """Fills a folder with texts, and with copies of files and folders. Modes do not depend on the checkout's."""
+    """Writes strings, and copies files and directories, into `top`. The modes of copied files are normalised."""
     for name, source in files.items():
         file = top / name
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -71,7 +71,7 @@ class Program:
 
     @property
     def wheel(self) -> Path:
-        """As maturin has made it."""
+        """The wheel that maturin built, without the notices and the manual."""
         [wheel] = self.work.glob("*.whl")
         return wheel
 
@@ -80,7 +80,7 @@ class Program:
         return self.work / NOTICES
 
     def build(self, cargo_folder: Path, out: Path) -> None:
-        """Makes the wheel and takes binary and SBOM from it: maturin has checked that an old glibc will do."""
+        """Builds the wheel and extracts its executable and SBOM. maturin verifies compatibility with an old glibc."""
         run("rustup", "-q", "target", "add", self.target)
         run("maturin", "build", "--release", "--locked", "--zig", "--target", self.target, "--target-dir", cargo_folder,
             "--out", self.work, at=ROOT / "packaging/wheel")

@@ -11,7 +11,7 @@ groups:
             max by (job, instance) (last_over_time(coracle_build_info[1d]))
               or max by (job, instance) (last_over_time(instance:coracle_build_info:seen[7d]))
           ) and on (job, instance) up
-      # Targets may vanish with their machines. That looks like a cluster which was given up, so it counts for a day.
+      # Targets may vanish with their machines. A decommissioned cluster looks the same, so alert for only a day.
       - alert: CoracleClusterDown
         expr: |-
           max by (job) (last_over_time(instance:coracle_build_info:seen[1d]))
@@ -19,14 +19,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} answers"
+          summary: "No node of {{ $labels.job }} responds"
           runbook_url: docs/operators/alerts.md#nodes
       - alert: CoracleNodeDown
         expr: up == 0 and on (job, instance) instance:coracle_build_info:seen
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           runbook_url: docs/operators/alerts.md#nodes
       - alert: CoracleNoLeader
         expr: max by (job, fsm) (coracle_raft_has_leader) == 0
@@ -59,13 +59,13 @@ groups:
         annotations:
           summary: "Fsms with a replica move that makes no progress: {{ $value }}"
           runbook_url: docs/operators/alerts.md#stalled-moves
-      # An fsm on a single node has no peers, and is meant to be so.
+      # An fsm on a single node is deliberately unreplicated.
       - alert: CoracleQuorumAtRisk
         expr: coracle_raft_quorum_tolerance == 0 and on (job, instance, fsm) coracle_raft_peer_match_index
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.fsm }} survives no further failure"
+          summary: "{{ $labels.fsm }} cannot tolerate another node failure"
           runbook_url: docs/operators/alerts.md#nodes
       - alert: CoraclePeerUnreachable
         expr: coracle_quic_connected == 0
@@ -114,7 +114,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no room for commands"
+          summary: "{{ $labels.instance }} has too little disk space to accept commands"
           runbook_url: docs/operators/alerts.md#disks
       - alert: CoracleClockWrong
         expr: coracle_clock_wrong + coracle_clock_held > 0
@@ -128,14 +128,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The time of a log on {{ $labels.instance }} has run ahead"
+          summary: "The time of a log on {{ $labels.instance }} is ahead of the clock"
           runbook_url: docs/operators/alerts.md#clocks-and-certificates
       - alert: CoracleCertificateExpires
         expr: coracle_tls_cert_expiry_timestamp_seconds - time() < 30 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.cert }} certificate of {{ $labels.instance }} ends within 30 days"
+          summary: "The {{ $labels.cert }} certificate of {{ $labels.instance }} expires within 30 days"
           runbook_url: docs/operators/alerts.md#clocks-and-certificates
       - alert: CoracleFsmStopped
         expr: coracle_fsm_state{state=~"halted|waiting|awaiting_plugin|suspended|quarantined|diverged"} == 1
@@ -163,14 +163,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The state of {{ $labels.fsm }} may soon be too large for an upgrade, by {{ $labels.limit }}"
+          summary: "The state of {{ $labels.fsm }} may soon exceed {{ $labels.limit }} during an upgrade"
           runbook_url: docs/operators/alerts.md#states-near-a-limit
       - alert: CoracleCommandsAtLimit
         expr: max by (job, fsm) (coracle_fsm_commands_at_limit_ratio and on (job, instance, fsm) coracle_raft_is_leader == 1) > 0.5
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Most commands of {{ $labels.fsm }} end at a limit"
+          summary: "Most commands of {{ $labels.fsm }} exceed a limit"
           runbook_url: docs/operators/alerts.md#failing-commands
       - alert: CoracleCommandsFail
         expr: |-
@@ -186,7 +186,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Timers of {{ $labels.fsm }} have failed, and fire no more"
+          summary: "Timers of {{ $labels.fsm }} have failed and no longer fire"
           runbook_url: docs/operators/alerts.md#dormant-timers
       - alert: CoracleTimersOverdue
         expr: max by (job) (coracle_cluster_work_problems{kind="timers"}) > 0
@@ -218,14 +218,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} is held until somebody links again"
+          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} is held (paused); resume it with coracle fsm link"
           runbook_url: docs/operators/alerts.md#held-links
       - alert: CoracleLinkHeldByReceiver
         expr: max by (job, fsm) (coracle_link_held_incoming) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "A link to {{ $labels.fsm }} is held until somebody links again"
+          summary: "A link to {{ $labels.fsm }} is held (paused); resume it with coracle fsm link"
           runbook_url: docs/operators/alerts.md#held-links
       - alert: CoracleLinkBehind
         expr: max by (job, fsm, link) (coracle_link_backlog_age_seconds) >= 300
@@ -246,7 +246,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has answers whose method does not succeed"
+          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has answers whose callback has failed"
           runbook_url: docs/operators/alerts.md#dormant-answers
       - alert: CoracleUpgradeRolledBack
         expr: max by (job, fsm) (coracle_fsm_automatic_rollback{result="done"}) == 1
@@ -260,7 +260,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "An upgrade of {{ $labels.fsm }} has failed its probation, and still runs"
+          summary: "An upgrade of {{ $labels.fsm }} has failed its probation, and was not rolled back"
           runbook_url: docs/operators/alerts.md#failed-probations
       - alert: CoracleCommandsSlow
         expr: increase(coracle_slow_commands_total[5m]) > 10
@@ -281,14 +281,14 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "No recent backup is known to restore"
+          summary: "No recent backup has passed verification"
           runbook_url: docs/operators/alerts.md#backups
       - alert: CoracleBackupHurt
         expr: max by (job) (coracle_backups_hurt) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A backup does not restore"
+          summary: "A backup is damaged and cannot be restored"
           runbook_url: docs/operators/alerts.md#backups
       - alert: CoracleBackupScheduleNeedsReview
         expr: max by (job) (coracle_backup_schedule_needs_review) > 0
@@ -302,5 +302,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Scheduled backups fail"
+          summary: "Scheduled backups are failing"
           runbook_url: docs/operators/alerts.md#backups

@@ -1,4 +1,4 @@
-//! `dist`: the files of a release, and their tests. The work is done in `packaging/`.
+//! `dist`: builds and tests the release files, by running the scripts in `packaging/`.
 
 use std::{env, path::PathBuf, process::Command};
 
@@ -8,18 +8,18 @@ use crate::{
     workspace::{command, target_folder},
 };
 
-/// `dist [--only PROCESSOR]`.
+/// Runs `dist [--only PROCESSOR]`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     clients::build()?;
     let mut dist = tool("python3 packaging/dist.py --target-dir")?;
     dist.arg(target_folder()?).args(arguments);
     step(
-        "making the release (a quarter of an hour for each processor, the first time)",
+        "building the release (the first build takes about 15 minutes for each architecture)",
         &mut dist,
     )
 }
 
-/// Makes the release for one processor, and runs these files of `packaging/tests` on it.
+/// Builds the release for one architecture, and runs the given files of `packaging/tests` on it.
 pub(crate) fn test(processor: &str, files: &[&str]) -> Result<(), Failure> {
     run(&["--only".into(), processor.into()])?;
     pytest(files)
@@ -31,15 +31,15 @@ pub(crate) fn pytest(files: &[&str]) -> Result<(), Failure> {
     pytest.args(
         files
             .iter()
-            .map(|it| format!("packaging/tests/test_{it}.py")),
+            .map(|name| format!("packaging/tests/test_{name}.py")),
     );
     step(
-        "trying what is installed",
+        "testing the installed packages",
         pytest.env("CORACLE_TARGET", target_folder()?),
     )
 }
 
-/// A line that has the tools of `packaging/requirements.txt` on its path. Its words hold no spaces.
+/// Returns a command with the tools of `packaging/requirements.txt` on its `PATH`. `line` is split at spaces.
 pub(crate) fn tool(line: &str) -> Result<Command, Failure> {
     let tools = install("packaging/requirements.txt")?;
     let (program, arguments) = line.split_once(' ').unwrap_or((line, ""));
@@ -50,7 +50,7 @@ pub(crate) fn tool(line: &str) -> Result<Command, Failure> {
     Ok(tool)
 }
 
-/// Installs packages of Python into cargo's target folder, and answers where their programs are.
+/// Installs Python packages below Cargo's target directory, and returns the directory of their executables.
 fn install(requirements: &str) -> Result<PathBuf, Failure> {
     let folder = target_folder()?.join("dist-build/tools");
     let programs = folder.join("bin");

@@ -6,7 +6,7 @@ use crate::{
     workspace::command,
 };
 
-/// `reference [--libraries]`.
+/// Runs `reference [--libraries]`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let mut generate = command("python3", "xtask/reference/generate.py");
     match arguments {
@@ -18,7 +18,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
         words => {
             let words = words.join(" ");
             return Err(Failure::Usage(format!(
-                "`reference` does not know `{words}`"
+                "unexpected arguments for `reference`: `{words}`"
             )));
         }
     }
