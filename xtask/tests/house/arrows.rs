@@ -1,4 +1,4 @@
-//! Which crate may use which (docs/internals/design.md, "Crates and arrows").
+//! Which crate may use which (docs/internals/design.md, "Crate dependencies").
 
 use std::collections::BTreeMap;
 

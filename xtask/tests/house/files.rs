@@ -197,7 +197,8 @@ fn kept_types_are_not_exported_again() {
 
 #[test]
 fn headings_of_the_design_that_comments_cite_exist() {
-    let page = fs::read_to_string(crate::root().join("docs/internals/design.md")).expect("the page");
+    let page =
+        fs::read_to_string(crate::root().join("docs/internals/design.md")).expect("the page");
     none(lines(&files(&[".rs"]), |line| {
         let cited = line
             .split_once(concat!("design", ".md, \""))?

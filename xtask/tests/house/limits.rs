@@ -162,7 +162,8 @@ fn value(sources: &[File], place: &str, name: &str) -> Option<u64> {
 
 #[test]
 fn each_row_of_the_table_of_limits_has_the_value_of_the_code() {
-    let page = fs::read_to_string(crate::root().join("docs/reference/limits.md")).expect("the page");
+    let page =
+        fs::read_to_string(crate::root().join("docs/reference/limits.md")).expect("the page");
     let sources = files(&[".rs"]);
     let set = |place: &str, name: &str| value(&sources, place, name);
     let agree = |value: Option<u64>, shown: &str| value.is_some() && value == quantity(shown);
@@ -188,7 +189,7 @@ fn each_row_of_the_table_of_limits_has_the_value_of_the_code() {
     let rows: Vec<_> = rows.skip(1).collect();
     assert!(!rows.is_empty(), "the page has a table");
     let wrong = rows.iter().filter(|(what, shown)| !is_right(what, shown));
-    let wrong =
-        wrong.map(|(what, shown)| format!("docs/reference/limits.md: {what}: not {shown} in the code"));
+    let wrong = wrong
+        .map(|(what, shown)| format!("docs/reference/limits.md: {what}: not {shown} in the code"));
     none(wrong.collect());
 }

@@ -1,5 +1,5 @@
 //! The command line. It prints data to stdout and everything else to stderr; the exit code says
-//! what happened. `docs/internals/design.md` ("Files by position") has the rule for arguments.
+//! what happened. `docs/internals/design.md` ("Positional arguments") has the rule for arguments.
 
 mod apply;
 mod audit;

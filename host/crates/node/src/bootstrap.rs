@@ -1,4 +1,4 @@
-//! Forms a cluster from a list of names and a shared secret (docs/internals/design.md, "A cluster from one secret").
+//! Forms a cluster from a peer list and a secret (docs/internals/design.md, "Bootstrap with a shared secret").
 //!
 //! Every running node answers bootstrap requests on a dedicated port. A node with an empty directory queries its peers,
 //! and joins with a ticket from any member. If all nodes are empty, the first in the list founds the cluster.
