@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import book
 import formats
 import image
 import manual
@@ -19,7 +20,7 @@ NEEDED = {"apt-get": "apt", "dpkg-deb": "dpkg", "npm": "npm", "umoci": "umoci"}
 
 
 def manuals(program: Program, share: Path) -> None:
-    """Has the program write its man pages and completions."""
+    """Writes the man pages, the shell completions and the manual into `share`."""
     command: list[str | Path] = [program.file]
     if program.machine != platform.machine():
         command = [f"qemu-{program.machine}", "-L", image.libc(program), *command]
@@ -32,11 +33,12 @@ def manuals(program: Program, share: Path) -> None:
     }
     tree(share, scripts)
     tree(share / "doc/coracle", manual.files() | {"alerts.yml": ROOT / "packaging/prometheus/alerts.yml"})
+    book.build(share / "doc/coracle/html")
 
 
 def crates(work: Path, out: Path) -> None:
     names = ["coracle", "coracle-proto", *(f"coracle-{it.name}" for it in (ROOT / "host/crates").iterdir())]
-    # The slice `sources` compiles them.
+    # `--no-verify` saves a build: the test slice `sources` compiles the packaged crates.
     run("cargo", "package", "-q", "--locked", "--allow-dirty", "--no-verify", "--target-dir", work,
         *(f"--package={name}" for name in names))
     tree(out, {file: work / "package" / file for file in (f"{name}-{VERSION}.crate" for name in names)})
@@ -55,17 +57,17 @@ def release(target: Path, machines: list[str]) -> None:
     shutil.copytree(target / "clients", out / "clients")
     tree(out, {name: ROOT / "packaging" / name for name in ["compose.yaml", "kubernetes.yaml"]})
     crates(work, out / "crates")
-    # This machine's first: it needs no emulator to write the manuals.
+    # Build the native architecture first, because its executable generates the man pages without an emulator.
     for machine in sorted(machines, key=lambda it: it != platform.machine()):
         program = Program(machine, work / machine)
         program.build(target / "dist-build/cargo", out)
         if not share.exists():
             manuals(program, share)
         notices.write(program)
-        formats.wheel(program, out)
+        formats.wheel(program, share, out)
         formats.archive(program, share, out)
         formats.deb(program, share, out)
-        formats.npm(program, out)
+        formats.npm(program, share, out)
         image.oci(program, out)
     checksums(out)
     shutil.rmtree(target / "dist", ignore_errors=True)
@@ -75,17 +77,19 @@ def release(target: Path, machines: list[str]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="cargo xtask dist", description="Makes the files of a release.")
     parser.add_argument("--target-dir", type=Path, required=True, help=argparse.SUPPRESS)
-    parser.add_argument("--only", choices=ARCHITECTURES, help="one processor instead of all")
+    parser.add_argument("--only", choices=ARCHITECTURES, help="build for one architecture only")
     arguments = parser.parse_args()
     if missing := [package for tool, package in NEEDED.items() if not shutil.which(tool)]:
-        sys.exit(f"a release is made on Debian or Ubuntu, after `apt-get install {' '.join(missing)}`")
+        sys.exit(f"packaging tools are missing: on Debian or Ubuntu, run `apt-get install {' '.join(missing)}`")
     emulator = f"qemu-{arguments.only}"
     if arguments.only not in (None, platform.machine()) and not shutil.which(emulator):
-        sys.exit(f"the program writes its manuals under {emulator}: `apt-get install qemu-user`")
+        sys.exit(f"cannot generate the man pages without {emulator}: run `apt-get install qemu-user`")
     os.umask(0o022)
     try:
+        # Report a missing mdBook before the long compilation.
+        book.check_mdbook()
         release(arguments.target_dir, [arguments.only] if arguments.only else list(ARCHITECTURES))
-    except (OSError, subprocess.CalledProcessError, notices.MissingNotice) as error:
+    except (OSError, subprocess.CalledProcessError, notices.MissingNotice, book.BookError) as error:
         sys.exit(str(error))
     print(f"the release is in {arguments.target_dir / 'dist'}", file=sys.stderr)
 

@@ -13,17 +13,22 @@ import manual
 from program import NOTICES, ROOT, SUMMARY, VERSION, Program, run, tree
 
 
-def wheel(program: Program, out: Path) -> None:
-    """Adds the notices to maturin's wheel, which takes such files only from the checkout."""
+def wheel(program: Program, share: Path, out: Path) -> None:
+    """Adds the notices and the manual to maturin's wheel, which takes such files only from the checkout."""
     with zipfile.ZipFile(program.wheel) as made:
         entries = {it.filename: it for it in made.infolist()}
         files = {name: made.read(name) for name in entries}
     [record] = (name for name in files if name.endswith(".dist-info/RECORD"))
     info = record.removesuffix("/RECORD")
-    added, metadata = f"{info}/licenses/{NOTICES}", f"{info}/METADATA"
-    entries[added] = copy.copy(entries[metadata])
-    entries[added].filename = added
-    files[added] = program.notices.read_bytes()
+    metadata = f"{info}/METADATA"
+    # pip installs the contents of NAME.data/data at the root of the environment.
+    data = f"{info.removesuffix('.dist-info')}.data/data/share"
+    added = {f"{data}/{file.relative_to(share)}": file for file in sorted(share.glob("doc/**/*")) if file.is_file()}
+    added[f"{info}/licenses/{NOTICES}"] = program.notices
+    for name, source in added.items():
+        entries[name] = copy.copy(entries[metadata])
+        entries[name].filename = name
+        files[name] = source.read_bytes()
     files[metadata] = files[metadata].replace(b"License-File:", f"License-File: {NOTICES}\nLicense-File:".encode(), 1)
 
     def row(name: str) -> str:
@@ -51,7 +56,7 @@ def deb(program: Program, share: Path, out: Path) -> None:
     top = tree(program.work / "deb", {
         "usr/bin/coracle": program.file,
         "usr/share": share,
-        # Debian wants all terms in this one file.
+        # Debian policy requires all licence terms in this file.
         "usr/share/doc/coracle/copyright": f"{(ROOT / 'LICENSE').read_text()}\n{program.notices.read_text()}",
         f"usr/share/doc/coracle/{NOTICES}": program.notices,
         "usr/share/doc/coracle/changelog.Debian": changelog(version),
@@ -61,7 +66,7 @@ def deb(program: Program, share: Path, out: Path) -> None:
         **{f"DEBIAN/{script}": ours / script for script in ["postinst", "prerm", "postrm"]},
     })
     run("gzip", "-9n", top / "usr/share/doc/coracle/changelog.Debian")
-    # It will hold the cluster's secret.
+    # This file will contain the cluster's secret.
     (top / "etc/default/coracle").chmod(0o600)
     control = (ours / "control").read_text().format(
         version=version,
@@ -78,7 +83,7 @@ def last_commit(form: str) -> str | None:
 
 
 def maintainer() -> str:
-    """Debian wants a name and an address. The variables are those of its own tools."""
+    """Returns the maintainer's name and address, from the environment variables that Debian's tools use."""
     name, address = email.utils.parseaddr(os.environ.get("DEBEMAIL", ""))
     name = os.environ.get("DEBFULLNAME") or name or "The Coracle project"
     return f"{name} <{address or last_commit('%ce') or 'root@localhost'}>"
@@ -86,16 +91,16 @@ def maintainer() -> str:
 
 def changelog(version: str) -> str:
     date = last_commit("%cD") or email.utils.formatdate(localtime=True)
-    entry = f"Coracle {VERSION}. Before an upgrade, read docs/operators/upgrading.md in this folder."
+    entry = f"Coracle {VERSION}. Before an upgrade, read docs/operators/upgrading.md in this directory."
     return f"coracle ({version}) stable; urgency=medium\n\n  * {entry}\n\n -- {maintainer()}  {date}\n"
 
 
 def revision() -> str:
-    """Releases may share a version number, and apt has to know which is the newer."""
+    """Returns the commit time as the Debian revision, so that apt can order releases with the same version number."""
     return last_commit("%ct") or "1"
 
 
-def npm(program: Program, out: Path) -> None:
+def npm(program: Program, share: Path, out: Path) -> None:
     cpu = program.architecture.npm
     manifest = {
         "name": "coracle-cli",
@@ -111,6 +116,7 @@ def npm(program: Program, out: Path) -> None:
         "package.json": json.dumps(manifest, indent=2),
         "coracle": program.file,
         NOTICES: program.notices,
+        "html": share / "doc/coracle/html",
         **manual.files(),
     })
     (top / run("npm", "pack", "--loglevel=error", at=top).strip()).rename(out / f"coracle-cli-{VERSION}-linux-{cpu}.tgz")

@@ -11,8 +11,16 @@ import zipfile
 from shell import DEBIAN, MACHINE, NPM, released, run
 
 
+def has_site_and_markdown(directory):
+    assert (directory / "docs/../host/crates/log/README.md").is_file()
+    assert 'href="operators/backups.html"' in (directory / "html/index.html").read_text()
+    assert (directory / "html/repository/host/crates/log/index.html").is_file()
+    [search_index] = directory.glob("html/searchindex*.js")
+    assert "operators/backups.html" in search_index.read_text()
+
+
 def has_manuals(share):
-    assert (share / "doc/coracle/docs/../host/crates/log/README.md").is_file()
+    has_site_and_markdown(share / "doc/coracle")
     assert "CORACLE_PEERS" in run("zcat", share / "man/man1/coracle-start.1.gz")
     complete = '. "$0"; COMP_WORDS=(coracle upg); COMP_CWORD=1; _coracle coracle upg coracle; echo $COMPREPLY'
     assert run("bash", "-c", complete, share / "bash-completion/completions/coracle") == "upgrade"
@@ -23,11 +31,13 @@ def test_the_wheel_is_all_that_an_author_in_python_needs(home):
     home.run(sys.executable, "-m", "venv", "venv")
     home.run("venv/bin/pip", "install", released(f"*{MACHINE}.whl"))
     home.link(home.folder / "venv/bin/coracle")
+    has_site_and_markdown(home.folder / "venv/share/doc/coracle")
     home.journey("python")
 
 
 def test_the_package_for_npm(home):
     home.run("npm", "install", "--global", "--no-audit", "--prefix", home.bin.parent, released(f"*-{NPM}.tgz"))
+    has_site_and_markdown(home.bin.parent / "lib/node_modules/coracle-cli")
     home.journey("javascript")
 
 

@@ -11,6 +11,7 @@ mod dist; // the files of a release
 mod failpoints; // nodes that fail at places in their code
 mod fuzz; // looks for inputs that break a decoder
 mod lint; // the languages beside Rust
+mod manual; // builds the manual's site
 mod model; // searches slices of what the core can do
 mod mutants; // deliberate bugs that the tests must catch
 mod passed; // where each slice has last passed
@@ -48,6 +49,7 @@ const USAGE: &str = "usage: cargo xtask VERB
   examples                    build the plugins that `coracle demo` carries again, to be checked in
   reference [--libraries]     write docs/reference from the code; or all but the command line's, without a build
   clients                     build the packages for Python, TypeScript and Go into clients/ of that folder
+  manual                      build the manual as a searchable site in target/manual; requires mdBook
   dist [--only PROCESSOR]     make all files of a release in dist/ of that folder, or those for x86_64 or aarch64
   macos                       see that the program compiles and links for Apple silicon
   sim [--seeds N] [--minutes M] ...
@@ -100,6 +102,7 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
         "demo" => demo::run(rest),
         "dist" => dist::run(rest),
         "macos" => alone(verb, rest).and_then(|()| platforms::macos()),
+        "manual" => alone(verb, rest).and_then(|()| manual::build()),
         "reference" => reference::run(rest),
         "sim" => sim::run(rest),
         "chaos" => chaos::run(rest),

@@ -8,8 +8,9 @@ mod formats; // what is stored, replicated or sent
 mod imports; // how the modules of the worker hang together
 mod layers; // which part of the server may use which
 mod limits; // what the manual says of limits
-mod manual; // its length, its links and its references
+mod manual; // the manual's index, links and references
 mod metadata; // the packages and what they use
+mod released_links; // links to the manual in earlier releases
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The manual's links lead somewhere, and its references are those of the code.
+//! Checks the manual's index and links, and that its generated references match the code.
 
 use std::fs;
 use std::io::Write as _;
@@ -6,12 +6,13 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::files::{File, files, files_in, none};
+use crate::released_links::is_forwarding_page;
 
 const INDEX: &str = "docs/README.md";
 
 fn pages() -> Vec<File> {
     let mut pages = files(&[".md"]);
-    pages.retain(|page| page.path == "README.md" || page.path.starts_with("docs/"));
+    pages.retain(|page| !page.path.contains('/') || page.path.starts_with("docs/"));
     pages
 }
 
@@ -20,7 +21,7 @@ fn index() -> String {
 }
 
 /// The targets of a page's links within the repository.
-fn links(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn links(text: &str) -> impl Iterator<Item = &str> {
     let prose = text.split("```").step_by(2);
     let prose = prose.flat_map(|part| part.split('`').step_by(2));
     let links = prose.flat_map(|part| part.split("](").skip(1));
@@ -29,7 +30,7 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The anchors of a page's headings, as GitHub makes them.
-fn anchors(text: &str) -> impl Iterator<Item = String> {
+pub(crate) fn anchors(text: &str) -> impl Iterator<Item = String> {
     let headings = text.lines().filter(|line| line.starts_with('#'));
     headings.map(|line| {
         let title = line.trim_start_matches(['#', ' ']).replace(' ', "-");
@@ -38,7 +39,7 @@ fn anchors(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// The links of these pages of a folder that lead to no file or no heading.
+/// Returns the links in `pages` whose file or heading does not exist.
 fn dead_links(folder: &Path, pages: &[File]) -> Vec<String> {
     let leads = |page: &Path, link: &str| {
         let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
@@ -77,13 +78,20 @@ fn python(script: &str, argument: impl AsRef<Path>) -> bool {
 #[test]
 fn the_index_names_every_page() {
     let index = index();
+    // The site's navigation consists of the first link of each list item.
+    let items = index
+        .lines()
+        .filter(|line| line.trim_start().starts_with("- ["));
+    let listed: Vec<_> = items.filter_map(|item| links(item).next()).collect();
     let unlisted = pages().into_iter().filter(|page| {
         let name = page.path.strip_prefix("docs/");
-        // The pages of the languages and of the commands have indexes of their own.
-        let name = name.filter(|name| !name.trim_start_matches("reference/").contains('/'));
-        name.is_some_and(|name| page.path != INDEX && !links(&index).any(|link| link == name))
+        // The pages of the commands have their own index.
+        let name = name
+            .filter(|name| !name.starts_with("reference/commands/") && !is_forwarding_page(page));
+        name.is_some_and(|name| page.path != INDEX && !listed.contains(&name))
     });
-    let unlisted = unlisted.map(|page| format!("{}: link to it in {INDEX}", page.path));
+    let unlisted =
+        unlisted.map(|page| format!("{}: add a list item for this page to {INDEX}", page.path));
     none(unlisted.collect());
 }
 
