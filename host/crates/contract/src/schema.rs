@@ -149,7 +149,7 @@ fn listed(names: &[String]) -> String {
 }
 
 /// Truncates an untrusted name for an error message.
-fn shortened(name: &str) -> String {
+fn truncate_name(name: &str) -> String {
     name.chars().take(2 * MAX_NAME_BYTES).collect()
 }
 
@@ -163,9 +163,9 @@ impl Schema {
             return Err(SchemaError::TooLarge(bytes.len()));
         }
         let schema = parsing::parse(&well_formed(bytes)).map_err(SchemaError::Malformed)?;
-        check_names(schema.methods.iter().map(|it| &it.name))?;
+        check_names(schema.methods.iter().map(|method| &method.name))?;
         for method in &schema.methods {
-            check_names(method.params.iter().flatten().map(|it| &it.name))?;
+            check_names(method.params.iter().flatten().map(|param| &param.name))?;
             if [ON_START, ON_MEMBERS].contains(&&*method.name) && method.kind != MethodKind::Timer {
                 return Err(SchemaError::Hook(method.name.clone()));
             }
@@ -173,23 +173,23 @@ impl Schema {
         match schema
             .events
             .iter()
-            .find(|it| !is_topic(it.topic.as_bytes()))
+            .find(|event| !is_topic(event.topic.as_bytes()))
         {
-            Some(event) => Err(SchemaError::Topic(shortened(&event.topic))),
+            Some(event) => Err(SchemaError::Topic(truncate_name(&event.topic))),
             None => Ok(schema),
         }
     }
 
     /// The method of this name, of any kind.
     pub fn method(&self, name: &[u8]) -> Option<&Method> {
-        self.methods.iter().find(|it| it.name.as_bytes() == name)
+        self.methods.iter().find(|method| method.name.as_bytes() == name)
     }
 
     /// The commands and queries.
     pub fn public(&self) -> impl Iterator<Item = &Method> {
         self.methods
             .iter()
-            .filter(|it| it.kind != MethodKind::Timer)
+            .filter(|method| method.kind != MethodKind::Timer)
     }
 
     /// Returns the command or query called `name`.
@@ -197,10 +197,10 @@ impl Schema {
     /// # Errors
     /// Fails if there is none. The error lists the available methods.
     pub fn find(&self, name: &str) -> Result<&Method, BadCall> {
-        let found = self.public().find(|it| it.name == name);
+        let found = self.public().find(|method| method.name == name);
         found.ok_or_else(|| BadCall::UnknownMethod {
-            name: shortened(name),
-            known: self.public().map(|it| it.name.clone()).collect(),
+            name: truncate_name(name),
+            known: self.public().map(|method| method.name.clone()).collect(),
         })
     }
 }
@@ -210,10 +210,10 @@ fn check_names<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), Schema
     for name in names {
         let is_word = name
             .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || it == b'_');
-        let begins_well = name.starts_with(|it: char| !it.is_ascii_digit());
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        let begins_well = name.starts_with(|first: char| !first.is_ascii_digit());
         if !is_word || !begins_well || name.len() > MAX_NAME_BYTES {
-            return Err(SchemaError::Name(shortened(name)));
+            return Err(SchemaError::Name(truncate_name(name)));
         }
         if !seen.insert(name) {
             return Err(SchemaError::Twice(name.clone()));
@@ -232,12 +232,12 @@ impl Method {
             return Ok(());
         };
         let method = || self.name.clone();
-        let is_unknown = |name: &&String| params.iter().all(|it| it.name != **name);
+        let is_unknown = |name: &&String| params.iter().all(|param| param.name != **name);
         if let Some(name) = arguments.keys().find(is_unknown) {
             return Err(BadCall::UnknownParameter {
                 method: method(),
-                name: shortened(name),
-                known: params.iter().map(|it| it.name.clone()).collect(),
+                name: truncate_name(name),
+                known: params.iter().map(|param| param.name.clone()).collect(),
             });
         }
         for Parameter {
@@ -272,9 +272,9 @@ impl Method {
         let Some(params) = &self.params else {
             return format!("{}(...)", self.name);
         };
-        let shown = |it: &Parameter| {
-            let mark = if it.optional { "?" } else { "" };
-            format!("{}{mark}: {}", it.name, inner(&it.shape))
+        let shown = |param: &Parameter| {
+            let mark = if param.optional { "?" } else { "" };
+            format!("{}{mark}: {}", param.name, inner(&param.shape))
         };
         let params = Vec::from_iter(params.iter().map(shown)).join(", ");
         match self.result.primitive {
@@ -318,7 +318,7 @@ mod tests {
     fn refusal(arguments: &Value) -> Option<String> {
         let schema = shop();
         let checked = schema.methods[0].check(arguments.as_object().expect("an object"));
-        checked.err().map(|it| it.to_string())
+        checked.err().map(|error| error.to_string())
     }
 
     #[test]
@@ -334,28 +334,28 @@ mod tests {
             ),
             (
                 json!({"lines": [{"count": -1}]}),
-                "order: `lines[0].count` is -1: want integer of at least 0",
+                "order: `lines[0].count` is -1: expected integer of at least 0",
             ),
             (
                 json!({"lines": [{"count": 1.5}]}),
-                "order: `lines[0].count` is 1.5: want integer of at least 0",
+                "order: `lines[0].count` is 1.5: expected integer of at least 0",
             ),
             (
                 json!({"lines": [{}]}),
-                "order: `lines[0].count` is missing: want integer of at least 0",
+                "order: `lines[0].count` is missing: expected integer of at least 0",
             ),
             (
                 json!({"lines": [{"count": 1, "size": "x"}]}),
-                "order: `lines[0].size` is \"x\": want \"s\" | \"m\"",
+                "order: `lines[0].size` is \"x\": expected \"s\" | \"m\"",
             ),
             (
                 json!({"lines": [], "note": 3}),
-                "order: `note` is 3: want string | null",
+                "order: `note` is 3: expected string | null",
             ),
         ] {
             assert_eq!(refusal(&arguments).as_deref(), Some(said));
         }
-        assert!(refusal(&json!({})).is_some_and(|it| it.contains("needs the argument `lines`")));
+        assert!(refusal(&json!({})).is_some_and(|message| message.contains("needs the argument `lines`")));
     }
 
     #[test]

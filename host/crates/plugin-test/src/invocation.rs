@@ -317,8 +317,8 @@ mod tests {
     #[test]
     fn wrong_words_are_named() {
         for (line, said) in [
-            ("add count=many", "add: `count` is \"many\": want integer"),
-            ("add id=$job.no", "add: `id` is null: want string"),
+            ("add count=many", "add: `count` is \"many\": expected integer"),
+            ("add id=$job.no", "add: `id` is null: expected string"),
             ("add id=1 id=2", "id is given twice"),
             (
                 "jobs add id=1",

@@ -50,8 +50,8 @@ pub struct Share {
 /// The error for a reservation that exceeds its budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "cannot reserve {wanted} more bytes of {of}: the plugin instances on this node already use {used} of the \
-     {limit} bytes allowed"
+    "the guests of this node already use {used} of their shared limit of {limit} bytes of {of}, so {wanted} more \
+     bytes cannot be reserved"
 )]
 pub(crate) struct NoMemory {
     of: &'static str,

@@ -34,7 +34,7 @@ fn the_scripts_of_the_manual_pass_and_write_a_report() {
 #[test]
 fn a_wrong_call_is_refused_as_by_a_client_and_a_missing_answer_ends_the_script() {
     let script = r#"call done ticket=many
-  ! done: `ticket` is "many": want integer...
+  ! done: `ticket` is "many": expected integer...
 call psuh job=a
 call push job=a
 job = call take

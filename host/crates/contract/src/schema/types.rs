@@ -11,7 +11,7 @@ use super::field_order::{self, Position};
 use crate::printable;
 
 /// The maximum number of characters of an invalid value that an error quotes.
-const SHOWN: usize = 80;
+const MAX_QUOTED_CHARS: usize = 80;
 
 /// The work limit of one check. Unions multiply the work, and a tenant controls both the type and the value. The
 /// machine must validate whatever remains unchecked.
@@ -100,7 +100,7 @@ pub enum Primitive {
 
 /// A value that does not match its type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{}` is {found}: want {wanted}", printable(.path))]
+#[error("`{}` is {found}: expected {wanted}", printable(.path))]
 #[non_exhaustive]
 pub struct Mismatch {
     /// The path to the value, such as `lines[0].count`.
@@ -113,21 +113,21 @@ impl Mismatch {
     /// Prepends a field name or index to the path.
     pub(super) fn within(mut self, step: &str) -> Self {
         let is_field = !self.path.is_empty() && !self.path.starts_with('[');
-        let step: String = step.chars().take(SHOWN).collect();
+        let step: String = step.chars().take(MAX_QUOTED_CHARS).collect();
         self.path = format!("{step}{}{}", if is_field { "." } else { "" }, self.path);
         self
     }
 }
 
 /// An unformatted mismatch. Formatting is deferred, because most come from a union's alternatives and are dropped.
-struct Miss<'a> {
+struct RawMismatch<'a> {
     wanted: &'a Type,
     found: Option<&'a Value>,
     /// The path, innermost step first.
     steps: Vec<String>,
 }
 
-impl Miss<'_> {
+impl RawMismatch<'_> {
     fn within(mut self, step: String) -> Self {
         self.steps.push(step);
         self
@@ -142,27 +142,27 @@ impl Type {
     pub fn check(&self, value: &Value) -> Result<(), Mismatch> {
         let mut left = MAX_STEPS;
         self.walk(value, &mut left).map_err(|miss| {
-            let shown = |it: &Value| it.to_string().chars().take(SHOWN).collect();
+            let shown = |value: &Value| value.to_string().chars().take(MAX_QUOTED_CHARS).collect();
             let mismatch = Mismatch {
                 path: String::new(),
                 found: miss.found.map_or_else(|| "missing".into(), shown),
                 wanted: format!("{}{}", miss.wanted, miss.wanted.bounds()),
             };
-            miss.steps.iter().fold(mismatch, |it, step| it.within(step))
+            miss.steps.iter().fold(mismatch, |mismatch, step| mismatch.within(step))
         })
     }
 
-    fn walk<'a>(&'a self, value: &'a Value, left: &mut u32) -> Result<(), Miss<'a>> {
+    fn walk<'a>(&'a self, value: &'a Value, left: &mut u32) -> Result<(), RawMismatch<'a>> {
         let cost = 1 + self.values.len() + self.required.len();
         *left = left.saturating_sub(u32::try_from(cost).unwrap_or(u32::MAX));
         if *left == 0 {
             return Ok(());
         }
-        let fits = self.primitive.is_none_or(|it| it.has(value))
+        let fits = self.primitive.is_none_or(|primitive| primitive.has(value))
             && (self.values.is_empty() || self.values.contains(value))
             && self.is_within_bounds(value)
             && (self.any_of.is_empty()
-                || self.any_of.iter().any(|it| it.walk(value, left).is_ok()));
+                || self.any_of.iter().any(|alternative| alternative.walk(value, left).is_ok()));
         match value {
             _ if !fits => Err(self.miss(Some(value))),
             Value::Array(items) if ![0, items.len()].contains(&self.prefix_items.len()) => {
@@ -174,7 +174,7 @@ impl Type {
         }
     }
 
-    fn walk_items<'a>(&'a self, items: &'a [Value], left: &mut u32) -> Result<(), Miss<'a>> {
+    fn walk_items<'a>(&'a self, items: &'a [Value], left: &mut u32) -> Result<(), RawMismatch<'a>> {
         let shapes = self
             .prefix_items
             .iter()
@@ -190,8 +190,8 @@ impl Type {
         &'a self,
         fields: &'a Map<String, Value>,
         left: &mut u32,
-    ) -> Result<(), Miss<'a>> {
-        if let Some(name) = self.required.iter().find(|it| !fields.contains_key(*it)) {
+    ) -> Result<(), RawMismatch<'a>> {
+        if let Some(name) = self.required.iter().find(|name| !fields.contains_key(*name)) {
             let shape = self.properties.get(name).unwrap_or(self);
             return Err(shape.miss(None).within(name.clone()));
         }
@@ -206,8 +206,8 @@ impl Type {
         Ok(())
     }
 
-    fn miss<'a>(&'a self, found: Option<&'a Value>) -> Miss<'a> {
-        Miss {
+    fn miss<'a>(&'a self, found: Option<&'a Value>) -> RawMismatch<'a> {
+        RawMismatch {
             wanted: self,
             found,
             steps: Vec::new(),
@@ -217,16 +217,16 @@ impl Type {
     fn is_within_bounds(&self, value: &Value) -> bool {
         let float = |bound: &Option<Number>| bound.as_ref().and_then(Number::as_f64);
         value.as_f64().is_none_or(|number| {
-            float(&self.minimum).is_none_or(|least| number >= least)
-                && float(&self.maximum).is_none_or(|most| number <= most)
+            float(&self.minimum).is_none_or(|min| number >= min)
+                && float(&self.maximum).is_none_or(|max| number <= max)
         })
     }
 
     fn bounds(&self) -> String {
         match (&self.minimum, &self.maximum) {
-            (Some(least), Some(most)) => format!(" from {least} to {most}"),
-            (Some(least), None) => format!(" of at least {least}"),
-            (None, Some(most)) => format!(" of at most {most}"),
+            (Some(min), Some(max)) => format!(" from {min} to {max}"),
+            (Some(min), None) => format!(" of at least {min}"),
+            (None, Some(max)) => format!(" of at most {max}"),
             (None, None) => String::new(),
         }
     }
@@ -238,7 +238,7 @@ impl Primitive {
             Self::Null => value.is_null(),
             Self::Boolean => value.is_boolean(),
             // An integer beyond 64 bits is parsed as a float.
-            Self::Integer => value.as_f64().is_some_and(|it| it.fract() == 0.0),
+            Self::Integer => value.as_f64().is_some_and(|number| number.fract() == 0.0),
             Self::Number => value.is_number(),
             Self::String => value.is_string(),
             Self::Array => value.is_array(),
@@ -255,7 +255,7 @@ impl Type {
         fields: &mut BTreeMap<String, String>,
     ) -> String {
         fn joined<T: ToString>(all: impl IntoIterator<Item = T>, by: &str) -> String {
-            let all: Vec<_> = all.into_iter().map(|it| it.to_string()).collect();
+            let all: Vec<_> = all.into_iter().map(|item| item.to_string()).collect();
             all.join(by)
         }
         let text = match (self.primitive, &self.items, &self.additional_properties) {
