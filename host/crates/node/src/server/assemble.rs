@@ -447,7 +447,7 @@ fn host_system_group(parts: &Parts) -> Event {
     Event::Host {
         group: GroupId::SYSTEM,
         born: 0,
-        configuration: Configuration::initial(parts.known.founders().iter().copied()),
+        configuration: Configuration::initial(parts.known.nodes.founders().iter().copied()),
         base: 0,
         create: None,
     }

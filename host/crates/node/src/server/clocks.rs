@@ -110,7 +110,7 @@ impl Clocks {
             let voters = voters.iter().copied();
             voters.filter(|voter| is(self.compares(*voter))).collect()
         };
-        let directory = self.known.worker(GroupId::SYSTEM);
+        let directory = self.known.workers.get(GroupId::SYSTEM);
         Some(ClockPeers {
             connected: those(|compares| compares.is_some()),
             older: those(|compares| compares == Some(false)),
@@ -141,7 +141,7 @@ impl Clocks {
         }
         said.standing = reading.standing;
         self.inbox.push(Event::Comparing(false));
-        self.known.announce();
+        self.known.changes.notify();
     }
 
     fn say_ahead(&self, said: &mut Said) {
@@ -162,7 +162,7 @@ impl Clocks {
 
     /// Returns the local groups whose log time is far ahead of `time`.
     fn ahead_of(&self, time: u64) -> Vec<TimeAhead> {
-        let later = self.known.later_than(self.far_ahead_of(time));
+        let later = self.known.workers.later_than(self.far_ahead_of(time));
         let ahead = later.into_iter();
         let ahead = ahead.filter_map(|(group, logged)| self.time_ahead(group, logged - time));
         ahead.collect()

@@ -107,7 +107,7 @@ impl Configurator {
         }];
         if change.all_nodes {
             let mut others = JoinSet::new();
-            for node in self.known.serving_nodes() {
+            for node in self.known.nodes.serving() {
                 if node != self.node {
                     let (this, set) = (Arc::clone(self), set.clone());
 
@@ -230,7 +230,7 @@ impl Configurator {
         for key in changed {
             let value = config.settings().remove(&key);
             let value = value.map_or_else(String::new, |value| value.to_string());
-            self.known.tell_all(Happening::ConfigChanged { key, value });
+            self.known.events.publish_node_event(Happening::ConfigChanged { key, value });
         }
     }
 }

@@ -118,7 +118,7 @@ impl Couriers {
     fn reconcile(&self, group: GroupId) {
         let mut tasks = self.tasks();
         let is_linked = || self.known.directory().is_linked(group) || self.fsms.has_links(group);
-        let term = self.known.led_term(group).filter(|_| is_linked());
+        let term = self.known.leaders.led_term(group).filter(|_| is_linked());
         if let Some(task) = tasks.get(&group).filter(|task| Some(task.term) == term) {
             return task.wake();
         }

@@ -74,7 +74,7 @@ impl Dispatch {
             match self.log.floor(group) {
                 Some(floor) => {
                     self.start_worker(group, &floor);
-                    self.reports.known.tell(group, Happening::FsmHosted);
+                    self.reports.known.events.publish(group, Happening::FsmHosted);
                 }
                 None => {
                     let reason = format!("group {group} started, but this node has no record of the group");
@@ -119,7 +119,7 @@ impl Dispatch {
         // The announcement triggers reconciliation, which finds the evicted replicas.
         for (group, _) in out.evicted.drain(..) {
             self.reports.known.note_change(group);
-            self.reports.known.announce();
+            self.reports.known.changes.notify();
         }
         for (group, reason) in out.fatal.drain(..) {
             error!(%group, reason, "a group was stopped");
@@ -144,8 +144,8 @@ impl Dispatch {
             leader,
             leads: change.leads,
         };
-        known.tell(change.group, what);
-        known.announce();
+        known.events.publish(change.group, what);
+        known.changes.notify();
     }
 
     fn configured(&self, group: GroupId, configuration: &Configuration) {
@@ -159,10 +159,10 @@ impl Dispatch {
             learners: nodes(&configuration.learners),
         };
         if configuration.index > self.inherited(group) {
-            self.reports.known.tell(group, what);
+            self.reports.known.events.publish(group, what);
         }
         self.reports.known.note_change(group);
-        self.reports.known.announce();
+        self.reports.known.changes.notify();
     }
 
     fn inherited(&self, group: GroupId) -> Index {
@@ -209,18 +209,18 @@ impl Dispatch {
         let known = Arc::clone(&self.reports.known);
         let reader = ReaderActor::new(group, reader, known, times.query.of(group));
         self.fsms.add(group, worker, reader);
-        self.reports.known.announce();
+        self.reports.known.changes.notify();
     }
 
     fn tell(&self, group: GroupId, task: Task) {
         if let Task::Install { snapshot } = &task {
             let index = snapshot.last.index;
             let what = Happening::SnapshotInstalled { index };
-            self.reports.known.tell(group, what);
+            self.reports.known.events.publish(group, what);
         }
         // Answer directly, because the worker may be busy with later entries that this read does not need.
         if let Task::Read { waiter, index } = task
-            && let Some(status) = self.reports.known.worker(group)
+            && let Some(status) = self.reports.known.workers.get(group)
             && status.state == fsm::WorkerState::Running
             && status.applied >= index
         {
@@ -275,12 +275,12 @@ impl Dispatch {
         self.fsms.remove(group);
         self.metrics.fsms.forget(group);
         self.metrics.timeline.forget(group);
-        self.reports.known.tell(group, Happening::FsmRemoved);
+        self.reports.known.events.publish(group, Happening::FsmRemoved);
         self.reports.known.forget(group);
         self.transfer(Transfer::Retain {
             group,
             keep: Vec::<SnapshotRef>::new(),
         });
-        self.reports.known.announce();
+        self.reports.known.changes.notify();
     }
 }

@@ -184,7 +184,7 @@ impl Features {
         for feature in ON_DEMAND {
             // If a founder runs an earlier release, the cluster is being upgraded and may still need a downgrade.
             while !self.known.directory().uses(feature) && !self.is_known_to_lack(feature) {
-                let leads = self.known.leader(GroupId::SYSTEM) == Some(self.node);
+                let leads = self.known.leaders.get(GroupId::SYSTEM) == Some(self.node);
                 let deadline = Instant::now() + STARTUP_TIMEOUT;
                 let may_try = leads && self.may_decide(feature);
                 if !may_try || self.use_feature(feature, deadline).await.is_err() {
@@ -198,7 +198,7 @@ impl Features {
 
     /// Whether a node that is connected runs a release without this feature.
     pub(crate) fn is_known_to_lack(&self, feature: Feature) -> bool {
-        let nodes = self.known.all_nodes().into_iter();
+        let nodes = self.known.nodes.fsm_hosts().into_iter();
         let mut said = nodes.filter_map(|node| self.peers.introduction(node));
         said.any(|peer| !peer.features.contains(feature.name()))
     }
@@ -235,7 +235,7 @@ impl Features {
     }
 
     fn census(&self, directory: &DirectoryState, silent: &[NodeId]) -> FeatureSupport {
-        let system = self.known.worker(GroupId::SYSTEM);
+        let system = self.known.workers.get(GroupId::SYSTEM);
         let system = system.iter().flat_map(|status| status.configuration.members());
         let named = |node| {
             let introduction = self.peers.introduction(node);

@@ -251,7 +251,7 @@ impl Fsms {
         let hosted = all.get_mut(&group)?;
         hosted.idle.queried();
         if !hosted.idle.is_swept {
-            hosted.reader.known.add_news(group);
+            hosted.reader.known.workers.add_news(group);
         }
         // Without an image, each lane would restore a copy of the state.
         let most = match hosted.published.has_image() {

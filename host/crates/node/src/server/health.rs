@@ -274,12 +274,12 @@ impl Monitor {
         let Some((name, fsm)) = directory.fsm_of(group).filter(|(_, fsm)| !fsm.retiring) else {
             return false;
         };
-        let Some(status) = self.known.worker(group) else {
+        let Some(status) = self.known.workers.get(group) else {
             return !self.known.is_elsewhere(directory, fsm);
         };
         state_of(&self.known, &status) != FsmState::Running
             || self.known.lag.owes(group, status.applied)
-            || self.known.leader(group).is_none()
+            || self.known.leaders.get(group).is_none()
             || self.fsms.flaw(group).is_some()
             || self.leads_with_dormant_timers(group)
             || status.is_frozen()
@@ -292,7 +292,7 @@ impl Monitor {
     fn own_replicas<'a>(&self, notable: &'a Notable) -> Vec<(&'a str, &'a Fsm, Arc<WorkerStatus>)> {
         let own = notable.fsms().into_iter();
         let own = own.filter(|(name, _)| tenant_of(name) == DEFAULT_TENANT);
-        own.filter_map(|(name, fsm)| Some((name, fsm, self.known.worker(fsm.group)?)))
+        own.filter_map(|(name, fsm)| Some((name, fsm, self.known.workers.get(fsm.group)?)))
             .collect()
     }
 
@@ -305,15 +305,15 @@ impl Monitor {
             self.fitness
                 .set(Unfit::Stall, is_stalled.then(|| words.into()));
             self.known.lag.set_stalled(is_stalled);
-            let system = self.known.worker(GroupId::SYSTEM);
+            let system = self.known.workers.get(GroupId::SYSTEM);
             let lags = system.and_then(|status| self.known.lag.lags(&status, Instant::now()));
-            self.known.set_behind(lags.is_some());
+            self.known.contact.set_behind(lags.is_some());
         }
     }
 
     /// Asks peers about the replicas that are stuck here, until the node stops.
     pub(crate) async fn watch_stuck(self: Arc<Self>) {
-        let mut changes = self.known.changes();
+        let mut changes = self.known.changes.subscribe();
         loop {
             // This also drains the change notifications on a node that gets no health requests.
             let notable = self.notable();
@@ -347,8 +347,8 @@ impl Monitor {
     fn own_checks(&self) -> Vec<Check> {
         let unless = |ok: bool, why: &str| (!ok).then(|| why.to_owned());
         let draining = self.fitness.is_draining() || self.alarm.is_stopping();
-        let has_leader = self.known.leader(GroupId::SYSTEM).is_some();
-        let directory = match self.known.worker(GroupId::SYSTEM) {
+        let has_leader = self.known.leaders.get(GroupId::SYSTEM).is_some();
+        let directory = match self.known.workers.get(GroupId::SYSTEM) {
             None => Some("the cluster directory has not started".to_owned()),
             Some(_) if !self.known.lag.has_begun() => {
                 Some("the cluster directory has not caught up since the node started".to_owned())
@@ -383,7 +383,7 @@ impl Monitor {
     }
 
     fn trouble(&self, group: GroupId) -> Option<Trouble> {
-        let Some(status) = self.known.worker(group) else {
+        let Some(status) = self.known.workers.get(group) else {
             return Some(Trouble::Starting);
         };
         match state_of(&self.known, &status) {
@@ -416,10 +416,10 @@ impl Monitor {
     /// Returns true if this node leads the group and it has dormant timers. A follower may not have applied the upgrade
     /// that woke them.
     fn leads_with_dormant_timers(&self, group: GroupId) -> bool {
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         let tables = status.as_ref().and_then(|status| status.tables.as_ref());
         tables.is_some_and(|tables| tables.timers.dormant > 0)
-            && self.known.leader(group) == Some(self.node)
+            && self.known.leaders.get(group) == Some(self.node)
     }
 
     fn report(&self) -> Report {
@@ -455,17 +455,17 @@ impl Monitor {
             .flat_map(|operation| &operation.members);
         let locked: BTreeSet<&str> = members.map(|member| member.fsm.as_str()).collect();
         Report {
-            is_isolated: !self.known.is_in_touch(),
+            is_isolated: !self.known.contact.is_recent(),
             is_incomplete: failing.iter().any(|check| check.name == "directory"),
             work,
             unwilling: self.fitness.is_unwilling(),
             failing,
             troubles: troubles.collect(),
-            leaderless: those(&|group| self.known.leader(group).is_none()),
+            leaderless: those(&|group| self.known.leaders.get(group).is_none()),
             unexportable: those(&|group| self.fsms.flaw(group).is_some()),
             unfilled: those(&|group| {
-                let status = self.known.worker(group);
-                self.known.leader(group) == Some(self.node)
+                let status = self.known.workers.get(group);
+                self.known.leaders.get(group) == Some(self.node)
                     && status.is_some_and(|status| self.known.awaits_restore(&status))
             }),
             dormant: those(&|group| self.leads_with_dormant_timers(group)),
@@ -495,7 +495,7 @@ impl Monitor {
     /// Collects the health reports of all nodes.
     pub(crate) async fn survey(&self, deadline: Instant) -> Survey {
         let deadline = deadline.min(Instant::now() + SURVEY_TIMEOUT);
-        let nodes = self.known.serving_nodes().into_iter();
+        let nodes = self.known.nodes.serving().into_iter();
         let asked =
             nodes.map(|node| async move { Some((node, self.report_of(node, deadline).await?)) });
         join_all(asked).await.into_iter().flatten().collect()
@@ -525,7 +525,7 @@ impl Monitor {
 
     pub(crate) async fn cluster_health(&self, deadline: Instant) -> Health {
         let survey = self.survey(deadline).await;
-        let nodes = self.known.serving_nodes();
+        let nodes = self.known.nodes.serving();
         let (directory, now) = (self.known.directory(), self.known.time.seconds());
         let mut health = verdict::judge(
             &directory,

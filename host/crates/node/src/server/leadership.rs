@@ -121,15 +121,15 @@ impl Leaderships {
     pub(crate) fn leading_here(&self) -> Leading {
         let directory = self.known.directory();
         let groups = directory.fsms.values().map(|fsm| fsm.group);
-        let led = groups.filter(|group| self.known.leader(*group) == Some(self.node));
-        led.filter_map(|group| Some((group.0, self.known.term(group)?)))
+        let led = groups.filter(|group| self.known.leaders.get(*group) == Some(self.node));
+        led.filter_map(|group| Some((group.0, self.known.leaders.term(group)?)))
             .collect()
     }
 
     /// Asks the peers for the term and leader of each fsm without a local replica.
     async fn led_elsewhere(&self, deadline: Instant) -> BTreeMap<GroupId, (Term, NodeId)> {
         let (directory, mut found) = (self.known.directory(), BTreeMap::new());
-        let is_remote = |group: GroupId| self.known.worker(group).is_none();
+        let is_remote = |group: GroupId| self.known.workers.get(group).is_none();
         if !directory.fsms.values().any(|fsm| is_remote(fsm.group)) {
             return found;
         }
@@ -193,8 +193,8 @@ impl Leaderships {
         Leadership {
             fsm,
             group: group.0,
-            leader: self.known.leader(group).map(|node| node.0),
-            term: self.known.term(group).unwrap_or(0),
+            leader: self.known.leaders.get(group).map(|node| node.0),
+            term: self.known.leaders.term(group).unwrap_or(0),
             index: None,
         }
     }
@@ -218,7 +218,7 @@ impl Leaderships {
                 self.router
                     .find_leader(group, deadline)
                     .await
-                    .ok_or_else(|| match self.known.worker(group) {
+                    .ok_or_else(|| match self.known.workers.get(group) {
                         Some(_) => Why::NoLeader.into(),
                         None => self.replicas.not_hosted(group),
                     })?
@@ -252,7 +252,7 @@ impl Leaderships {
         to: Option<NodeId>,
         deadline: Instant,
     ) -> Result<NodeId, Failure> {
-        if to == Some(self.node) && self.known.leader(group) == Some(self.node) {
+        if to == Some(self.node) && self.known.leaders.get(group) == Some(self.node) {
             return Ok(self.node);
         }
 
@@ -298,20 +298,20 @@ impl Leaderships {
         }
         let won = || {
             self.known
-                .leader(group)
+                .leaders.get(group)
                 .filter(|leader| *leader == self.node)
         };
         self.known
-            .until(deadline, won)
+            .changes.wait_for(deadline, won)
             .await
             .ok_or_else(|| Failure {
-                leader: self.known.leader(group).map(|leader| leader.0),
+                leader: self.known.leaders.get(group).map(|leader| leader.0),
                 ..Why::NotElected.into()
             })
     }
 
     fn forget(&self, fsm: Option<String>, group: GroupId) -> Result<Leadership, Failure> {
-        if self.known.leader(group) == Some(self.node) {
+        if self.known.leaders.get(group) == Some(self.node) {
             return Err(Why::Leads.into());
         }
         if !self.inbox.offer(Event::ForgetLeader { group }) {
@@ -344,7 +344,7 @@ impl Leaderships {
         };
         self.inbox.push(Event::SetPriority(priority));
         if before != on {
-            self.known.tell_all(Happening::Draining { on });
+            self.known.events.publish_node_event(Happening::Draining { on });
         }
         let progress = match on {
             true => self.hand_over_all(patience, deadline).await,
@@ -433,7 +433,7 @@ impl Leaderships {
         loop {
             self.fitness.until_unfit().await;
             let mut asked = JoinSet::new();
-            let others = self.known.all_nodes().into_iter();
+            let others = self.known.nodes.fsm_hosts().into_iter();
             for node in others.filter(|node| *node != self.node) {
                 let peers = Arc::clone(&self.peers);
                 asked.spawn(async move {

@@ -229,7 +229,7 @@ impl Library {
     pub(super) async fn plugin_file(&self, digest: Digest) -> Result<Bytes, Failure> {
         match apart(&self.plugins, move |plugins| plugins.stored(digest)).await? {
             Some(bytes) => Ok(bytes),
-            None => Ok(self.fetch_and_add(digest, &self.known.all_nodes()).await?.0),
+            None => Ok(self.fetch_and_add(digest, &self.known.nodes.fsm_hosts()).await?.0),
         }
     }
 
@@ -241,7 +241,7 @@ impl Library {
         group: Option<GroupId>,
         deadline: Instant,
     ) -> Result<Arc<Plugin>, Failure> {
-        let all = self.known.all_nodes();
+        let all = self.known.nodes.fsm_hosts();
         let plugin = self.stage_here(digest, &all).await?;
         let stage = request::Stage {
             plugin: digest,

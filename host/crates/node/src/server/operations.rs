@@ -120,7 +120,7 @@ impl Operations {
                 .is_some_and(Operation::is_active);
             (!is_active).then_some(())
         };
-        self.known.until(deadline, has_ended).await;
+        self.known.changes.wait_for(deadline, has_ended).await;
         let operation = self.recorded(id)?;
         if operation.is_active() {
             return Err(Failure::unknown(format!(
@@ -240,7 +240,7 @@ impl Operations {
                 let is_released = |group| {
                     let mark = self
                         .known
-                        .worker(group)
+                        .workers.get(group)
                         .and_then(|status| status.operation.clone());
                     mark.is_none_or(|mark| mark.id != operation.id || !mark.needs_decision())
                 };
@@ -248,7 +248,7 @@ impl Operations {
                     (created_groups(operation).all(is_gone) && operation.groups().all(is_released))
                         .then_some(())
                 };
-                self.known.until(deadline, is_undone).await;
+                self.known.changes.wait_for(deadline, is_undone).await;
             }
         }
     }

@@ -119,7 +119,7 @@ impl Placements {
         let directory = self.known.directory();
         let rule = directory.placement.of(tenant_of(name));
         rule.check_count(count).map_err(Why::Directory)?;
-        let mut nodes = self.known.all_nodes();
+        let mut nodes = self.known.nodes.fsm_hosts();
         nodes.retain(|id| directory.members.nodes.get(id).is_none_or(|node| !node.leaving));
         let (nodes, zones) = (nodes.len(), self.settings.get().raft.commit_zones as usize);
         let words = match usize::from(count) {

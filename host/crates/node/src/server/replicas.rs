@@ -55,7 +55,7 @@ impl Replicas {
 
     /// Fails with `NotLeader` unless this node leads the group.
     pub(crate) fn check_leads(&self, group: GroupId) -> Result<(), Failure> {
-        let leader = self.known.leader(group);
+        let leader = self.known.leaders.get(group);
         if leader == Some(self.node) {
             return Ok(());
         }
@@ -67,7 +67,7 @@ impl Replicas {
 
     /// Fails fast on the leader if the fsm is halted, quarantined, retired or awaiting a restore.
     pub(crate) fn check_serving(&self, group: GroupId) -> Result<(), Failure> {
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         let cause = match status.as_ref().map(|status| &status.state) {
             Some(state @ (WorkerState::Halted { .. } | WorkerState::Quarantined(_))) => {
                 describe(state)
@@ -81,7 +81,7 @@ impl Replicas {
             }
             _ => return Ok(()),
         };
-        match self.known.leader(group) == Some(self.node) {
+        match self.known.leaders.get(group) == Some(self.node) {
             true => Err(Why::Ended { cause }.into()),
             false => Ok(()),
         }
@@ -89,7 +89,7 @@ impl Replicas {
 
     /// Fails if the local replica is waiting for a restore to provide its initial state.
     pub(crate) fn check_filled(&self, group: GroupId) -> Result<(), Failure> {
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         if status.is_some_and(|status| self.known.awaits_restore(&status)) {
             let cause = AWAITS_RESTORE.into();
             return Err(Why::Ended { cause }.into());
@@ -100,7 +100,7 @@ impl Replicas {
     /// Fails if the fsm is retired. Its replicas can be removed at any time, so a new entry might never be applied and
     /// its outcome would be unknown.
     pub(crate) fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         if status.is_some_and(|status| status.state == WorkerState::Retired) {
             let cause = RETIRED.into();
             return Err(Why::Ended { cause }.into());
@@ -110,7 +110,7 @@ impl Replicas {
 
     /// Whether a local replica exists and, according to its applied log, is neither being added nor removed.
     pub(crate) fn is_settled(&self, group: GroupId) -> bool {
-        let Some(status) = self.known.worker(group) else {
+        let Some(status) = self.known.workers.get(group) else {
             return false;
         };
         let set = &status.configuration;
@@ -121,7 +121,7 @@ impl Replicas {
         };
         group == GroupId::SYSTEM
             || set.voters.iter().any(|voter| voter.node == self.node)
-            || self.known.leader(group) == Some(self.node)
+            || self.known.leaders.get(group) == Some(self.node)
             || (set.learners.iter().any(|learner| learner.node == self.node) && stays_learner())
     }
 
@@ -287,7 +287,7 @@ impl Replicas {
         if *entry == Body::Rewind
             && self
                 .known
-                .worker(group)
+                .workers.get(group)
                 .is_some_and(|status| status.is_frozen())
         {
             return Err(Failure::not_applied(Code::Unavailable, FROZEN));
@@ -337,7 +337,7 @@ impl Replicas {
         let is_passed_on = async {
             loop {
                 sleep(LAG_LOOK_INTERVAL).await;
-                if self.known.worker(group).is_some_and(|status| stands_still(&status)) {
+                if self.known.workers.get(group).is_some_and(|status| stands_still(&status)) {
                     self.check_leads(group)?;
                 }
             }
@@ -378,7 +378,7 @@ impl Replicas {
 
     /// Whether the replica here applies what is committed, as far as this node knows.
     pub(crate) fn keeps_up(&self, group: GroupId) -> bool {
-        let status = self.known.worker(group).filter(|status| is_at_work(&status.state));
+        let status = self.known.workers.get(group).filter(|status| is_at_work(&status.state));
         let lags = |status: Arc<WorkerStatus>| self.known.lag.lags(&status, Instant::now()).is_some();
         !status.is_none_or(lags) && !self.takes_no_entries(group)
     }
@@ -393,14 +393,14 @@ impl Replicas {
     /// Whether the log of this node is stalled, or has no room for what the leader of an fsm sends.
     fn takes_no_entries(&self, group: GroupId) -> bool {
         let follows =
-            || group != GroupId::SYSTEM && self.known.leader(group) != Some(self.known.node);
+            || group != GroupId::SYSTEM && self.known.leaders.get(group) != Some(self.known.node);
         self.known.lag.is_stalled() || (self.inbox.is_full() && follows())
     }
 
     /// Waits, on a best-effort basis, until the local replica has applied `index`, so that the client can read its own
     /// write.
     pub(crate) async fn follow(&self, group: GroupId, index: Index, deadline: Instant) {
-        let status = self.known.watch_worker(group);
+        let status = self.known.workers.watch(group);
         if let Some(mut status) = status {
             let ended = status.wait_for(|status| status.applied >= index || !is_at_work(&status.state));
             tokio::select! {
@@ -418,7 +418,7 @@ impl Replicas {
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let deposed = self.known.until(deadline, || self.check_leads(group).err());
+        let deposed = self.known.changes.wait_for(deadline, || self.check_leads(group).err());
         tokio::select! {
             biased;
             applied = self.wait_applied(group, index, deadline) => applied,
@@ -434,10 +434,10 @@ impl Replicas {
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let stuck = self.known.until(deadline, || {
-            let follows = self.known.leader(group) != Some(self.node);
+        let stuck = self.known.changes.wait_for(deadline, || {
+            let follows = self.known.leaders.get(group) != Some(self.node);
             self.known
-                .worker(group)
+                .workers.get(group)
                 .filter(|status| follows && stands_still(status))
         });
         tokio::select! {
@@ -457,7 +457,7 @@ impl Replicas {
         index: Index,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let status = self.known.watch_worker(group);
+        let status = self.known.workers.watch(group);
         let mut status = status.ok_or_else(|| self.not_hosted(group))?;
         let ready = status.wait_for(|status| {
             let waits = is_at_work(&status.state) || is_waiting(&status.state);

@@ -75,20 +75,20 @@ impl Handler for Responder {
 
     fn peer_up(&self, node: NodeId) {
         info!(peer = %node, "connected");
-        self.known.tell_all(Happening::PeerUp { peer: node.0 });
+        self.known.events.publish_node_event(Happening::PeerUp { peer: node.0 });
         self.inbox.push(Event::PeerUp(node));
-        self.known.announce();
+        self.known.changes.notify();
     }
 
     fn peer_down(&self, node: NodeId) {
         info!(peer = %node, "connection lost");
-        self.known.tell_all(Happening::PeerDown { peer: node.0 });
+        self.known.events.publish_node_event(Happening::PeerDown { peer: node.0 });
         self.inbox.push(Event::PeerDown(node));
     }
 
     fn accepts(&self, node: NodeId) -> Result<(), Refusal> {
         let directory = self.known.latest_directory();
-        let system = self.known.worker(GroupId::SYSTEM);
+        let system = self.known.workers.get(GroupId::SYSTEM);
         match system.is_some_and(|system| has_left(node, &directory, &system)) {
             true => Err(Refusal::Removed),
             false => Ok(()),
@@ -303,7 +303,7 @@ fn moved(parts: &Parts, node: NodeId, quic: &str) -> Result<(), Failure> {
         Failure::not_applied(Code::BadRequest, detail)
     })?;
     parts.peers.note_told(node, address);
-    parts.known.announce();
+    parts.known.changes.notify();
     Ok(())
 }
 

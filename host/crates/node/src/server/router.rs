@@ -108,7 +108,7 @@ impl Router {
         F: Future<Output = Result<R::Reply, Failure>>,
     {
         let mut first = None;
-        if self.known.leader(group) == Some(self.node) {
+        if self.known.leaders.get(group) == Some(self.node) {
             match here(request.clone()).await {
                 Ok(reply) => return Ok(reply),
                 Err(failure) => first = Some(failure),
@@ -174,7 +174,7 @@ impl Router {
     /// unhealthy. A healthy replica instead gets read points through consensus, which batches readers.
     fn other_leader(&self, call: &Call) -> Option<NodeId> {
         let group = call.group()?;
-        let leader = self.known.leader(group).filter(|leader| *leader != self.node)?;
+        let leader = self.known.leaders.get(group).filter(|leader| *leader != self.node)?;
         let reads_here = matches!(call, Call::ReadPoint(_)) && self.replicas.serves_reads(group);
         (!reads_here).then_some(leader)
     }
@@ -196,7 +196,7 @@ impl Router {
 
     /// Whether to search the members: the call missed the leader, and no local replica is sure to learn who leads.
     fn needs_members(&self, group: GroupId, failure: &Failure) -> bool {
-        let is_missed = self.known.leader(group).is_none()
+        let is_missed = self.known.leaders.get(group).is_none()
             || matches!(failure.why, Why::NotLeader | Why::NotHosted);
         is_turned_away(failure)
             && is_missed
@@ -249,12 +249,12 @@ impl Router {
                 .get(group)
                 .filter(|_| !self.replicas.is_settled(group))
         };
-        self.known.leader(group).or_else(remote)
+        self.known.leaders.get(group).or_else(remote)
     }
 
     /// Returns a group's leader. A node without a replica asks the members once.
     pub(crate) async fn find_leader(&self, group: GroupId, deadline: Instant) -> Option<NodeId> {
-        if self.known.leader(group).is_none() && !self.replicas.is_settled(group) {
+        if self.known.leaders.get(group).is_none() && !self.replicas.is_settled(group) {
             // Only a leader answers this request, even in earlier releases, and it neither writes nor wakes anything.
             let call: Call = request::OpenSession { group }.into();
             let answer = self.ask_members(group, &call, deadline).await?;
@@ -279,10 +279,10 @@ impl Router {
         match call.group().filter(|_| call.is_idempotent()) {
             None => asked.await,
             Some(group) => {
-                let another = || self.known.leader(group).filter(|next| *next != leader);
+                let another = || self.known.leaders.get(group).filter(|next| *next != leader);
                 tokio::select! {
                     result = asked => result,
-                    Some(next) = self.known.until(deadline, another) => {
+                    Some(next) = self.known.changes.wait_for(deadline, another) => {
                         let (asked, leads) = (leader.0, next.0);
                         Err(Why::Succeeded { asked, leads }.into())
                     }
@@ -368,12 +368,12 @@ impl Router {
 
     /// Whether an fsm certainly waits for its first state. The replica here may merely be behind, so the leader is asked.
     pub(crate) async fn awaits_restore(&self, group: GroupId, deadline: Instant) -> bool {
-        let has_none = self.known.worker(group).is_none_or(|status| status.spec.is_none());
+        let has_none = self.known.workers.get(group).is_none_or(|status| status.spec.is_none());
         if !has_none || !self.known.directory().is_for_restore(group) {
             return false;
         }
         let deadline = halfway(deadline).min(Instant::now() + AWAITS_RESTORE_TIMEOUT);
-        if self.known.worker(group).is_none() && self.replicas.is_elsewhere(group) {
+        if self.known.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
             let here = |_| std::future::ready(Err(Why::NotHosted.into()));
             let described = self.at_leader(request::Describe { group }, deadline, here);
             let why = described.await.err().map(|failure| failure.why);

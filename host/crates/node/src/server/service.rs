@@ -190,7 +190,7 @@ impl Service for Owners {
     fn follow(&self, filter: EventFilter, from: Option<u64>) -> Result<Subscriber, ApiError> {
         let directory = self.parts.known.directory();
         let named = filter.fsm.as_ref().and_then(|name| directory.fsms.get(name));
-        let followed = self.parts.known.events.subscribe(filter, from);
+        let followed = self.parts.known.events.stream.subscribe(filter, from);
         let mut followed =
             followed.map_err(|error| ApiError::new(Code::Busy, error.to_string()))?;
         if let Some(fsm) = named {
@@ -448,7 +448,7 @@ impl TenantService for Owners {
     }
 
     fn connect(&self, tenant: &str) -> Result<Connected, ApiError> {
-        let connection = self.parts.known.connect(tenant);
+        let connection = self.parts.known.usage.connect(tenant);
         Ok(Box::new(
             connection.map_err(|refusal| Failure::from(Why::Directory(refusal)))?,
         ))

@@ -204,7 +204,7 @@ impl Handle {
     /// # Errors
     /// Fails if there are too many subscribers or the node is stopping.
     pub fn events(&self, filter: EventFilter) -> Result<Subscriber, TooMany> {
-        self.owners.parts.known.events.subscribe(filter, None)
+        self.owners.parts.known.events.stream.subscribe(filter, None)
     }
 
     /// Stops the node gracefully: transfers leadership, drains in-flight requests and closes the log.
@@ -221,7 +221,7 @@ impl Handle {
             kept = drained.still_leads.len(),
             "leaderships handed over"
         );
-        self.owners.parts.known.events.close();
+        self.owners.parts.known.events.stream.close();
         self.owners.feeds.close();
         self.stop_http.send_replace(true);
         // Requests that outlast the timeout get an unknown outcome.
@@ -244,7 +244,7 @@ impl Handle {
 
     async fn end(mut self, abrupt: bool) {
         self.owners.parts.alarm.stop();
-        self.owners.parts.known.events.close();
+        self.owners.parts.known.events.stream.close();
         self.owners.feeds.close();
         self.serving.abort();
         for task in &self.tasks {

@@ -95,13 +95,13 @@ impl Poller {
     ) {
         let mut steward = Reconciler::new(self.config(mark));
         let clock = self.library.uses.clock;
-        let mut changes = self.known.changes();
+        let mut changes = self.known.changes.subscribe();
         let mut errands = Errands::default();
         let mut view = View::default();
         let (mut is_unmarked, mut orders_timers) = (false, false);
         let mut stores_known_in = false;
         while !self.alarm.is_stopping() {
-            let (directory, changed) = (self.known.directory(), self.known.take_changed());
+            let (directory, changed) = (self.known.directory(), self.known.changes.take_marked());
             self.peers.transport.require(&directory.features);
             let marked = required.add(&directory.features);
             if let (Err(error), false) = (&marked, is_unmarked) {
@@ -173,11 +173,11 @@ impl Poller {
             None => {
                 view.stored = self.library.uses.idle();
                 view.named = self.library.log.attachments();
-                view.workers = self.known.all_workers();
+                view.workers = self.known.workers.all();
                 self.inbox.look(Node::statuses).await
             }
             Some(only) => {
-                let worker = |group: &_| Some((*group, (*self.known.worker(*group)?).clone()));
+                let worker = |group: &_| Some((*group, (*self.known.workers.get(*group)?).clone()));
                 view.workers = only.iter().filter_map(worker).collect();
                 let some =
                     move |node: &Node| only.iter().filter_map(|group| node.status(*group)).collect();

@@ -302,7 +302,7 @@ impl States {
             .and_then(|layer| SnapshotHeader::decode(layer.header()).ok());
         let is_logical = self
             .known
-            .worker(group)
+            .workers.get(group)
             .is_some_and(|status| status.mode == Mode::Logical);
         !is_logical && header.is_none_or(|header| header.image.is_none())
     }
@@ -322,7 +322,7 @@ impl States {
     }
 
     async fn open_own(&self, group: GroupId, at_least: Index) -> Result<Opened, NotOpened> {
-        let worker = self.known.worker(group).ok_or(NotOpened::NotHosted)?;
+        let worker = self.known.workers.get(group).ok_or(NotOpened::NotHosted)?;
         let (through, files) = (worker.gives_snapshots_through(), self.library.files.clone());
         let newest = on_disk(move || files.newest(group, through)).await?;
         let newest = newest.filter(|snapshot| snapshot.0.index >= at_least);
@@ -354,7 +354,7 @@ impl States {
         budget: &Budget,
     ) -> Result<Opened, NotOpened> {
         let mut reasons = Vec::new();
-        let (members, mut nodes) = (self.router.members_of(group), self.known.all_nodes());
+        let (members, mut nodes) = (self.router.members_of(group), self.known.nodes.fsm_hosts());
         // A node that is leaving may still have the only replica.
         nodes.extend(&members);
         nodes.sort_by_key(|node| (!members.contains(node), *node));

@@ -72,7 +72,7 @@ impl Rewinds {
         let mut done = ClocksAccepted::default();
         let mut answers = JoinSet::new();
         let deadline = deadline.min(Instant::now() + ANSWER_TIMEOUT);
-        for node in self.known.serving_nodes() {
+        for node in self.known.nodes.serving() {
             let peers = Arc::clone(&self.peers);
             let own = (node == self.node).then(|| self.accept_here(back_only));
             // Older releases never hold their time back, so they have nothing to accept.
@@ -201,13 +201,13 @@ impl Rewinds {
         deadline: Instant,
     ) -> Result<TimeIfAhead, Failure> {
         self.replicas.check_leads(group)?;
-        let term = self.known.term(group).ok_or(Why::NotLeader)?;
+        let term = self.known.leaders.term(group).ok_or(Why::NotLeader)?;
         let point = self
             .replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
         self.replicas.wait_applied(group, point, deadline).await?;
-        let logged = self.known.worker(group).ok_or(Why::NotHosted)?.totals.time;
+        let logged = self.known.workers.get(group).ok_or(Why::NotHosted)?.totals.time;
         let time = (logged > self.clocks.far_ahead_of(self.known.time.now())).then_some(logged);
         if time.is_some() && write {
             self.rewind(group, LogId { term, index: point }, deadline)

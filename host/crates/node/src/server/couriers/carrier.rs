@@ -249,7 +249,7 @@ impl Carrier {
     fn check_running(&self, group: GroupId) -> Result<(), Failure> {
         self.replicas.check_leads(group)?;
         self.replicas.check_serving(group)?;
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         match state_of(&self.known, &status) {
             FsmState::Running if status.tables.is_some() => Ok(()),
             FsmState::Running => Err(Why::NoMethods.into()),
@@ -280,7 +280,7 @@ impl Carrier {
         // An isolated node would not learn that a host was removed from the allowlist.
         let in_touch = self
             .known
-            .until(deadline, || self.known.is_in_touch().then_some(()));
+            .changes.wait_for(deadline, || self.known.contact.is_recent().then_some(()));
         in_touch.await.ok_or(Why::NoLeader)?;
         let usage = &self.known.usage;
         while Instant::now() < deadline

@@ -127,7 +127,7 @@ impl CourierTask {
             fsms: Arc::clone(&couriers.fsms),
             carrier: Arc::clone(&couriers.carrier),
             alarm: couriers.alarm.clone(),
-            worker: couriers.known.watch_worker(group)?,
+            worker: couriers.known.workers.watch(group)?,
             polled: watch::Sender::new(()),
             forced_until: couriers.forced_until,
             routes_at: None,

@@ -153,7 +153,7 @@ impl Commands {
         self.replicas.check_serving(group)?;
         self.has_gate(group, Gate::Sessions, deadline).await?;
         let has_sessions = self.has_sessions(group);
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         Ok(has_sessions.then_some(status.applied))
     }
 
@@ -218,7 +218,7 @@ impl Commands {
         }
         Ok(Answers {
             node: self.router.last_leader(group).map(|leader| leader.0),
-            term: self.known.term(group),
+            term: self.known.leaders.term(group),
             staleness: None,
             withheld,
             each: answers,
@@ -326,7 +326,7 @@ impl Commands {
 
     /// Whether every replica of the group can read an entry with a run.
     fn has_sessions(&self, group: GroupId) -> bool {
-        self.known.fsm_has(group, Gate::Sessions) == Some(true)
+        self.known.workers.has_gate(group, Gate::Sessions) == Some(true)
     }
 
     /// Returns `caller`, unless some replica might be unable to decode it. Consensus omits the caller for plugins that
@@ -349,18 +349,18 @@ impl Commands {
         gate: Gate,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        if let Some(has) = self.known.fsm_has(group, gate) {
+        if let Some(has) = self.known.workers.has_gate(group, gate) {
             return Ok(has);
         }
         self.replicas.check_leads(group)?;
         self.replicas.check_serving(group)?;
         let has = || {
-            let has_failed = matches!(self.known.worker(group)?.state, WorkerState::Failed { .. });
+            let has_failed = matches!(self.known.workers.get(group)?.state, WorkerState::Failed { .. });
             self.known
-                .fsm_has(group, gate)
+                .workers.has_gate(group, gate)
                 .or(has_failed.then_some(false))
         };
-        let has = self.known.until(halfway(deadline), has).await;
+        let has = self.known.changes.wait_for(halfway(deadline), has).await;
         Ok(has.ok_or(Why::NotHosted)?)
     }
 
@@ -410,7 +410,7 @@ impl Commands {
     ) -> Result<T, Failure> {
         self.replicas.check_serving(group)?;
         // Count commands only at the leader, so that forwarding does not count them twice.
-        let leads = self.known.leader(group) == Some(self.node);
+        let leads = self.known.leaders.get(group) == Some(self.node);
         let work = Work {
             group,
             count: if leads { proposal.bodies().len() } else { 0 },

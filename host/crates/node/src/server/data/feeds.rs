@@ -176,7 +176,7 @@ impl Feeds {
         deadline: Instant,
     ) -> Result<Option<Page>, Failure> {
         let group = reading.group;
-        let Some((mut status, feed)) = self.known.watch_worker(group).zip(self.fsms.feed(group))
+        let Some((mut status, feed)) = self.known.workers.watch(group).zip(self.fsms.feed(group))
         else {
             return Ok(None);
         };
@@ -235,11 +235,11 @@ impl Feeds {
             return Ok(());
         }
         let deadline = deadline.min(Instant::now() + LEADER_SILENCE_TIMEOUT);
-        let look = || match self.known.leader(group) {
+        let look = || match self.known.leaders.get(group) {
             Some(_) => Some(true),
             None => self.replicas.is_elsewhere(group).then_some(false),
         };
-        match self.known.until(deadline, look).await {
+        match self.known.changes.wait_for(deadline, look).await {
             Some(true) => Ok(()),
             _ => Err(Why::NoLeader.into()),
         }

@@ -65,7 +65,7 @@ impl Methods {
         deadline: Instant,
     ) -> Result<Arc<Schema>, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         let status = status.filter(|status| !current && status.state == WorkerState::Running);
         let status = status.filter(|_| self.replicas.serves_reads(group));
         if let Some(schema) = status.and_then(|status| status.schema.clone()) {
@@ -110,7 +110,7 @@ impl Methods {
 
     /// Returns the last locally known schema of a group, without contacting a peer.
     pub(crate) fn last_schema(&self, group: GroupId) -> Option<Arc<Schema>> {
-        if let Some(status) = self.known.worker(group) {
+        if let Some(status) = self.known.workers.get(group) {
             return status.schema.clone();
         }
         self.fetched().get(&group).map(|cached| Arc::clone(&cached.schema))
@@ -170,7 +170,7 @@ impl Methods {
     ) -> Result<Described, Failure> {
         self.replicas.confirm_lead(group, deadline).await?;
         self.replicas.check_filled(group)?;
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         let tables = status.tables.clone().ok_or(Why::NoMethods)?;
         let schema = status.schema.as_deref().ok_or(Why::NotHosted)?;
         let schema = serde_json::to_string(schema);

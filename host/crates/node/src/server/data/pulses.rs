@@ -88,7 +88,7 @@ impl Pulses {
     }
 
     async fn ask(self: Arc<Self>, group: GroupId) -> Option<()> {
-        let leader = self.known.leader(group)?;
+        let leader = self.known.leaders.get(group)?;
         if leader != self.known.node {
             let request = request::Events {
                 group,
@@ -100,7 +100,7 @@ impl Pulses {
             let deadline = Instant::now() + LEADER_SILENCE_TIMEOUT;
             match self.peers.ask(leader, request, deadline).await {
                 Ok(page) if !self.known.lag.is_unconfirmed(group) => {
-                    let indexes = (page.next.index(), self.known.worker(group)?.applied);
+                    let indexes = (page.next.index(), self.known.workers.get(group)?.applied);
                     self.known.lag.confirm(group, indexes, Instant::now());
                 }
                 Err(failure) if !is_answer(&failure) => return None,

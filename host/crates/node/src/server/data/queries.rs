@@ -201,7 +201,7 @@ impl Queries {
         Ok(Some(Answered {
             each,
             consistency: options.consistency,
-            term: self.known.term(group),
+            term: self.known.leaders.term(group),
             node: self.node,
             staleness,
         }))
@@ -230,7 +230,7 @@ impl Queries {
         Answered {
             each: join_all((0..queries.len().min(FORWARDED_AT_ONCE)).map(ask)).await,
             consistency: Consistency::Leader,
-            term: self.known.term(group),
+            term: self.known.leaders.term(group),
             node: self.router.last_leader(group).unwrap_or(self.node),
             staleness: Some(Duration::ZERO),
         }
@@ -250,7 +250,7 @@ impl Queries {
             self.rounds.read_index((group, lease), deadline, request)
         };
         let point = match options.consistency {
-            _ if self.known.quarantine(group).is_some() => return Ok(None),
+            _ if self.known.workers.quarantine(group).is_some() => return Ok(None),
             _ if !self.replicas.is_settled(group) => return Ok(None),
             Consistency::Stale => Box::pin(self.stale_point(group, options, deadline)).await?,
             _ if !is_follower => confirm(deadline).await?,
@@ -276,7 +276,7 @@ impl Queries {
         deadline: Instant,
     ) -> Result<Index, Failure> {
         let mut min_index = 0;
-        let applied = || self.known.worker(group).map_or(0, |status| status.applied);
+        let applied = || self.known.workers.get(group).map_or(0, |status| status.applied);
         if let Some(most) = options.max_staleness {
             let fresh = |age: Option<Duration>| age.is_some_and(|age| age <= most);
             if !fresh(self.known.freshness.age(group, applied())) {
@@ -296,7 +296,7 @@ impl Queries {
     }
 
     fn too_stale(&self, group: GroupId, most: Duration, why: Option<Failure>) -> Failure {
-        let applied = self.known.worker(group).map_or(0, |status| status.applied);
+        let applied = self.known.workers.get(group).map_or(0, |status| status.applied);
         let age = self.known.freshness.age(group, applied);
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         Why::TooStale {
@@ -347,7 +347,7 @@ impl Queries {
         self.wake(group, deadline).await;
         let mut each = self.fsms.query(group, batch, min_index, deadline).await?;
         // If the replica was removed meanwhile, "not yet" cannot be distinguished from a refusal.
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         if status.schema.is_none() {
             let failures = each.iter_mut().filter_map(|result| result.as_mut().err());
             failures.for_each(|failure| failure.index = None);
@@ -360,8 +360,8 @@ impl Queries {
         let sleeps = |status: &Arc<WorkerStatus>| {
             status.mode == Mode::Asleep && status.state == WorkerState::Running
         };
-        if self.known.worker(group).as_ref().is_some_and(sleeps)
-            && let Some(mut status) = self.known.watch_worker(group)
+        if self.known.workers.get(group).as_ref().is_some_and(sleeps)
+            && let Some(mut status) = self.known.workers.watch(group)
             && self.fsms.tell(group, Task::Wake).is_none()
         {
             // If the fsm does not wake, the query reports why.

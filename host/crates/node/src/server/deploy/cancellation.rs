@@ -127,15 +127,15 @@ impl Cancellations {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let turn = self.turns.turn(group, deadline).await?;
-        let term = self.known.term(group);
+        let term = self.known.leaders.term(group);
         self.replicas.confirm_lead(group, deadline).await?;
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         let is_retired = status.state == WorkerState::Retired;
         if !is_retired && !self.known.awaits_restore(&status) {
             return Err(refusal(HAS_STATE));
         }
         // The turn is a local lock, so it does not exclude a restore by an intervening leader.
-        if self.known.term(group) != term {
+        if self.known.leaders.term(group) != term {
             return Err(Why::NotLeader.into());
         }
         // Continue even if the client gives up, or the retired fsm would keep its name.

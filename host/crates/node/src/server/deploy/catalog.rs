@@ -233,7 +233,7 @@ impl Catalog {
     async fn staging_everywhere(self: &Arc<Self>, plugin: Digest) -> Staging {
         let deadline = Instant::now() + STAGING_TIMEOUT;
         let mut asked = JoinSet::new();
-        for node in self.known.all_nodes() {
+        for node in self.known.nodes.fsm_hosts() {
             let this = Arc::clone(self);
             asked.spawn(async move {
                 let staged = match node == this.node {

@@ -60,7 +60,7 @@ impl Checkpoints {
             false => None,
         };
         // The leader of an fsm without images may run an older release, whose checkpoints are all portable.
-        let is_logical = self.known.fsm_has(group, Gate::Images) == Some(false);
+        let is_logical = self.known.workers.has_gate(group, Gate::Images) == Some(false);
         let router = &self.router;
         let taken = if wanted.export && !is_logical {
             let here = |_| self.export_here(group, deadline);
@@ -103,7 +103,7 @@ impl Checkpoints {
         deadline: Instant,
     ) -> Result<Entered, Failure> {
         // Only nodes that support images can decode an `Export` entry.
-        let entry = match self.known.fsm_has(group, Gate::Images) {
+        let entry = match self.known.workers.has_gate(group, Gate::Images) {
             Some(true) => Body::Export,
             _ => Body::Checkpoint,
         };
@@ -120,7 +120,7 @@ impl Checkpoints {
         let waits = |status: Arc<WorkerStatus>| matches!(status.state, WorkerState::WaitingForRoom { .. });
         let lacks_room = async {
             sleep(ROOM_TIMEOUT).await;
-            while !self.known.worker(group).is_some_and(waits) {
+            while !self.known.workers.get(group).is_some_and(waits) {
                 sleep(ROOM_TIMEOUT).await;
             }
         };
@@ -139,7 +139,7 @@ impl Checkpoints {
     /// Waits until this node has saved the snapshot too, so that the client can download it here. Returns early if the
     /// replica is lagging or not running.
     async fn wait_saved(&self, group: GroupId, index: Index, deadline: Instant) {
-        let status = self.known.watch_worker(group);
+        let status = self.known.workers.watch(group);
         if let Some(mut status) = status {
             let saved = status
                 .wait_for(|status| status.snapshot_index >= index || status.state != WorkerState::Running);

@@ -159,7 +159,7 @@ impl Creator {
         let Some(named) = &wanted.nodes else {
             return Some((Placement::All, voters));
         };
-        let (directory, mut nodes) = (self.known.directory(), self.known.all_nodes());
+        let (directory, mut nodes) = (self.known.directory(), self.known.nodes.fsm_hosts());
         nodes.retain(|node| {
             named.contains(&node.0) && directory.members.check_staying(*node).is_ok()
         });
@@ -309,7 +309,7 @@ impl Creator {
             return vec![0; names.len()];
         }
         let deadline = halfway(deadline).min(Instant::now() + LAST_INDEX_TIMEOUT);
-        let mut others = self.known.all_nodes();
+        let mut others = self.known.nodes.fsm_hosts();
         others.retain(|node| *node != self.known.node && self.peers.reaches(*node));
         let asked = others
             .into_iter()
@@ -351,7 +351,7 @@ impl Creator {
     fn first_voters(&self) -> Vec<NodeId> {
         let voters = self.known.directory().members.with_role(NodeRole::Voter);
         if voters.is_empty() {
-            return self.known.founders().to_vec();
+            return self.known.nodes.founders().to_vec();
         }
         voters.into_iter().collect()
     }

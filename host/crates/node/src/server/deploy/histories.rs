@@ -110,7 +110,7 @@ impl Histories {
         deadline: Instant,
     ) -> Vec<u64> {
         let (own, deadline, mut asked) = (self.known.node, soon(deadline), JoinSet::new());
-        for node in self.known.all_nodes() {
+        for node in self.known.nodes.fsm_hosts() {
             if node != own && self.peers.reaches(node) {
                 let peers = Arc::clone(&self.peers);
                 asked.spawn(async move {

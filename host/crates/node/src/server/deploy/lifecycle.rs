@@ -290,15 +290,15 @@ impl Lifecycle {
             let fsm = directory.fsm_of(group);
             fsm.is_some_and(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))
         };
-        let serves = || match self.known.worker(group) {
+        let serves = || match self.known.workers.get(group) {
             Some(_) if self.known.directory().is_for_restore(group) => {
-                self.known.leader(group).map(drop)
+                self.known.leaders.get(group).map(drop)
             }
             Some(status) => (status.state != WorkerState::Starting).then_some(()),
             None => is_elsewhere().then_some(()),
         };
         if self.router.catch_up(deadline).await.is_ok() {
-            self.known.until(deadline, serves).await;
+            self.known.changes.wait_for(deadline, serves).await;
         }
     }
 
@@ -424,9 +424,9 @@ impl Lifecycle {
     pub(super) async fn wait_gone(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
         let is_gone = || {
             let listed = self.known.directory().fsm_of(group).is_some();
-            (!listed && self.known.worker(group).is_none()).then_some(())
+            (!listed && self.known.workers.get(group).is_none()).then_some(())
         };
-        let gone = self.known.until(deadline, is_gone).await;
+        let gone = self.known.changes.wait_for(deadline, is_gone).await;
         Ok(gone.ok_or(Why::Unfinished)?)
     }
 
@@ -457,7 +457,7 @@ impl Lifecycle {
         let fsms = directory.fsms.iter().filter(|(name, _)| may_read(name));
         let infos = fsms.map(|(name, fsm)| async {
             // Ask the leader only if the replica and the directory disagree.
-            let spec = self.known.worker(fsm.group).and_then(|status| status.spec.clone());
+            let spec = self.known.workers.get(fsm.group).and_then(|status| status.spec.clone());
             let listed = (fsm.plugin, directory.limits_of(fsm));
             let agrees = spec.is_none_or(|spec| (spec.plugin, spec.limits) == listed);
             let may_be_current = agrees || self.may_be_current(fsm.group, deadline).await;
@@ -484,7 +484,7 @@ impl Lifecycle {
 
     /// Returns false if the local replica fails to reach the leader's read index within a short timeout.
     async fn may_be_current(&self, group: GroupId, deadline: Instant) -> bool {
-        let leader = self.known.leader(group);
+        let leader = self.known.leaders.get(group);
         if leader.is_none_or(|leader| leader == self.known.node) || !self.replicas.keeps_up(group) {
             return true;
         }
@@ -500,7 +500,7 @@ impl Lifecycle {
     }
 
     fn fsm_info(&self, name: &str, fsm: &Fsm, may_be_current: bool) -> FsmInfo {
-        let worker = self.known.worker(fsm.group);
+        let worker = self.known.workers.get(fsm.group);
         let state = match &worker {
             Some(status) => state_of(&self.known, status),
             None if self.known.is_elsewhere(&self.known.directory(), fsm) => FsmState::Elsewhere,

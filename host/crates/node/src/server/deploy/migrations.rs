@@ -84,7 +84,7 @@ impl Migrations {
         self.check_compatible(group, &intent)?;
         if let Some(Operation {
             id, is_rollback, ..
-        }) = self.known.pending_migration(group)
+        }) = self.known.workers.pending_migration(group)
         {
             if is_rollback == intent.is_rollback() {
                 return Err(Why::UpgradePending { id }.into());
@@ -98,7 +98,7 @@ impl Migrations {
         if runs.plugin == intent.plugin || !self.prepare(group, &intent, deadline).await? {
             return self
                 .switch(
-                    (group, self.known.term(group)),
+                    (group, self.known.leaders.term(group)),
                     intent,
                     (runs, seen),
                     deadline,
@@ -116,7 +116,7 @@ impl Migrations {
 
     /// Refuses an upgrade unless it can join the pending operation. A rollback takes precedence over an upgrade.
     pub(super) fn check_compatible(&self, group: GroupId, intent: &Intent) -> Result<(), Failure> {
-        match self.known.pending_migration(group) {
+        match self.known.workers.pending_migration(group) {
             Some(pending) if !intent.is_rollback() && !intent.joins(&pending) => {
                 Err(in_progress(&self.known, group, &pending))
             }
@@ -131,7 +131,7 @@ impl Migrations {
         intent: &Intent,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         let Some(rows) = &status.rows else {
             return Ok(false);
         };
@@ -168,7 +168,7 @@ impl Migrations {
     }
 
     async fn schema(&self, plugin: Digest) -> Result<Option<Arc<Schema>>, Failure> {
-        let nodes = self.known.all_nodes();
+        let nodes = self.known.nodes.fsm_hosts();
         Ok(self
             .library
             .stage_here(plugin, &nodes)
@@ -187,13 +187,13 @@ impl Migrations {
         self.library.room.check_copy(bytes, 0)?;
         let members = self
             .known
-            .worker(group)
+            .workers.get(group)
             .ok_or(Why::NotHosted)?
             .configuration
             .members();
         let deadline = deadline.min(Instant::now() + ROOM_TIMEOUT);
         let mut nodes = Vec::from_iter(members.iter().map(|member| member.node));
-        let with_state = self.known.all_nodes();
+        let with_state = self.known.nodes.fsm_hosts();
         nodes.retain(|node| {
             *node != self.known.node && with_state.contains(node) && self.peers.reaches(*node)
         });
@@ -248,7 +248,7 @@ impl Migrations {
     ) -> Result<(), Failure> {
         let this = Arc::clone(self);
         let abort = move |_, index, deadline| async move {
-            let status = this.known.migration(group).unwrap_or_default();
+            let status = this.known.workers.migration(group).unwrap_or_default();
             if status
                 .pending
                 .as_ref()
@@ -273,7 +273,7 @@ impl Migrations {
                 "the upgrade or rollback has already ended: see `coracle fsm history`",
             ))
         };
-        let name = self.known.name_of(group).unwrap_or_default();
+        let name = self.known.events.fsm_name(group).unwrap_or_default();
         self.revisions
             .change(group, &name, deadline, abort)
             .await
@@ -302,7 +302,7 @@ impl Migrations {
 /// Returns the error for a change that would discard the pending operation.
 pub(super) fn in_progress(known: &Known, group: GroupId, pending: &Operation) -> Failure {
     let (name, plugin) = (
-        known.name_of(group).unwrap_or_default(),
+        known.events.fsm_name(group).unwrap_or_default(),
         pending.plugin.to_string(),
     );
     let operation = if pending.is_rollback {

@@ -156,7 +156,7 @@ impl Plans {
         }
         let rows = self
             .known
-            .worker(group)
+            .workers.get(group)
             .and_then(|status| Some(status.rows.as_ref()?.bytes()));
         if let Some(rows) = rows.filter(|bytes| *bytes > runs.limits.store_bytes) {
             let most = runs.limits.store_bytes;
@@ -226,7 +226,7 @@ impl Plans {
         self.replicas
             .wait_at_work(group, acknowledged, deadline)
             .await?;
-        let spec = self.known.worker(group).and_then(|status| status.spec.clone());
+        let spec = self.known.workers.get(group).and_then(|status| status.spec.clone());
         Ok((
             group,
             spec.ok_or_else(|| Why::Starting { fsm: name.into() })?,
@@ -237,7 +237,7 @@ impl Plans {
     pub(super) async fn schema(&self, plugin: Digest) -> Result<Option<Arc<Schema>>, Failure> {
         let staged = self
             .library
-            .stage_here(plugin, &self.known.all_nodes())
+            .stage_here(plugin, &self.known.nodes.fsm_hosts())
             .await?;
         Ok(staged.schema().cloned())
     }
@@ -314,7 +314,7 @@ impl Plans {
     }
 
     fn timers(&self, group: GroupId) -> u64 {
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         let tables = status.as_ref().and_then(|status| status.tables.as_ref());
         tables.map_or(0, |tables| tables.timers.pending + tables.timers.dormant)
     }
@@ -328,7 +328,7 @@ impl Plans {
     ) -> Result<BTreeMap<String, u64>, ApiError> {
         if self.timers(group) == 0 {
             // A replica that has moved away meanwhile shows none either.
-            return match self.known.worker(group) {
+            return match self.known.workers.get(group) {
                 Some(_) => Ok(BTreeMap::new()),
                 None => Err(self.replicas.not_hosted(group).into()),
             };

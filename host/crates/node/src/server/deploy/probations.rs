@@ -115,7 +115,7 @@ impl Probations {
                 back.await?;
             }
             // A restarted leader has forgotten the failed calls for which the rollback began.
-            ProbationTaskKind::End(ProbationEnd::Passed) if self.known.is_rolling_back(group) => {
+            ProbationTaskKind::End(ProbationEnd::Passed) if self.known.workers.is_rolling_back(group) => {
                 return Err(Failure::from(Why::Busy).into());
             }
             ProbationTaskKind::End(end) => {

@@ -195,7 +195,7 @@ impl Replays {
     }
 
     fn applied(&self, group: GroupId) -> Index {
-        self.known.worker(group).map_or(0, |status| status.applied)
+        self.known.workers.get(group).map_or(0, |status| status.applied)
     }
 
     /// Finds the earliest start that no successful upgrade or restore follows: a snapshot, or the fsm's creation.

@@ -48,7 +48,7 @@ impl Reservations {
                 scanned = Arc::downgrade(&directory);
             }
             for &group in &groups {
-                if self.known.leads(group)
+                if self.known.leaders.is_local(group)
                     && let Err(failure) = self.release(group).await
                 {
                     debug!(%group, %failure, "cannot release a reservation; will retry");
@@ -73,7 +73,7 @@ impl Reservations {
                 .withdraw_plan(group, plugin, deadline)
                 .await?;
         }
-        let applied = self.known.worker(group).map_or(0, |status| status.applied);
+        let applied = self.known.workers.get(group).map_or(0, |status| status.applied);
         if let Some((limits, seen)) = directory.limits.get(&group)
             && *limits != runs.limits
             && *seen <= applied

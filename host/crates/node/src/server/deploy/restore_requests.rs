@@ -206,7 +206,7 @@ impl RestoreRequests {
             let image = Digest(wanted.upload.0);
             let file = self
                 .library
-                .image_here(image, &self.known.serving_nodes())
+                .image_here(image, &self.known.nodes.serving())
                 .await?;
             bytes = bytes.saturating_add(file.bytes);
             let (ordered, unordered): (Vec<_>, Vec<_>) =

@@ -202,7 +202,7 @@ impl Restores {
         deadline: Instant,
     ) -> Result<(), Failure> {
         let point = self.replicas.confirm_lead(group, deadline).await?;
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         // An earlier leader may have proposed the entry.
         if status.operation.as_ref().is_some_and(|mark| mark.id >= id) {
             return Ok(());
@@ -215,7 +215,7 @@ impl Restores {
         if let Some(spec) = &spec {
             // A leader that waited for the plugin at the entry would hand its group over.
             self.library
-                .stage_here(spec.plugin, &self.known.all_nodes())
+                .stage_here(spec.plugin, &self.known.nodes.fsm_hosts())
                 .await?;
         }
         let unreserved_queues = match &upload.links {
@@ -251,7 +251,7 @@ impl Restores {
         let library = &self.library;
         let _brought = library.uses.hold(Attachment::Image(brought)).await;
         // A client uploads to whichever node it has reached, which may be a witness.
-        let sources = self.known.serving_nodes();
+        let sources = self.known.nodes.serving();
         let file = library.image_here(brought, &sources).await?;
         // A peer that has forwarded the request does not say how long its client waits.
         let deadline = deadline + time_for_bytes(file.bytes);
@@ -322,7 +322,7 @@ impl Restores {
         let plugin = self.revisions.spec_of(group).ok_or(Why::NotHosted)?.plugin;
         let staged = self
             .library
-            .stage_here(plugin, &self.known.all_nodes())
+            .stage_here(plugin, &self.known.nodes.fsm_hosts())
             .await?;
         if !staged
             .schema()
@@ -349,7 +349,7 @@ impl Restores {
         deadline: Instant,
     ) -> Result<(Digest, OwnedMutexGuard<()>), Failure> {
         let turn = self.turns.turn(group, deadline).await?;
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         let plugin = header.spec.plugin;
         let is_logical = status.spec.is_some() && status.mode == Mode::Logical;
         let is_foreign = |runs: &MachineSpec| runs.plugin != plugin || is_logical;
@@ -364,7 +364,7 @@ impl Restores {
         let (library, tenant) = (&self.library, tenant_of(fsm).to_owned());
         library.check_brought(&tenant)?;
         let _plugin = library.uses.hold(Attachment::Plugin(plugin)).await;
-        library.stage_here(plugin, &self.known.all_nodes()).await?;
+        library.stage_here(plugin, &self.known.nodes.fsm_hosts()).await?;
         // The header is untrusted, so override its limits and epoch.
         header.spec.limits = runs.limits;
         header.spec.epoch = library.plugins.engine.newest();

@@ -90,7 +90,7 @@ impl Retention {
         for &(group, upgrade) in here.keys() {
             let newest = self
                 .known
-                .worker(group)
+                .workers.get(group)
                 .map_or(0, |status| status.snapshot_index);
             if newest
                 <= self
@@ -116,7 +116,7 @@ impl Retention {
         match chore {
             RetentionTask::Settle(group) => self.revisions.settle_left(group).await?,
             // A rollback that began in time may finish.
-            RetentionTask::Note(group, HistoryStep::Expire(_)) if self.known.is_rolling_back(group) => {}
+            RetentionTask::Note(group, HistoryStep::Expire(_)) if self.known.workers.is_rolling_back(group) => {}
             RetentionTask::Note(group, step) => self.revisions.note(group, step).await?,
             RetentionTask::Measure(stretch) => {
                 let library = Arc::clone(&self.library);

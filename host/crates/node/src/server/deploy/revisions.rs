@@ -135,7 +135,7 @@ impl Revisions {
         else {
             return Ok(());
         };
-        let fsm = self.known.name_of(group).unwrap_or_default();
+        let fsm = self.known.events.fsm_name(group).unwrap_or_default();
         Err(Why::Directory(Refusal::Operation(OperationRefusal::Locked { fsm, id })).into())
     }
 
@@ -152,8 +152,8 @@ impl Revisions {
         self.check_unlocked(group)?;
         let _turn = self.turns.turn(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
-        if self.known.pending_migration(group).is_some() {
-            let name = self.known.name_of(group).unwrap_or_default();
+        if self.known.workers.pending_migration(group).is_some() {
+            let name = self.known.events.fsm_name(group).unwrap_or_default();
             return Ok(self
                 .known
                 .directory()
@@ -236,7 +236,7 @@ impl Revisions {
         let _turn = self.turns.turn(group, deadline).await?;
         self.replicas.confirm_lead(group, deadline).await?;
         let runs = self.spec_of(group).ok_or(Why::NotHosted)?.plugin;
-        let pending = self.known.pending_migration(group);
+        let pending = self.known.workers.pending_migration(group);
         let needed = pending.map_or(runs, |operation| operation.plugin);
         if needed == plugin || !self.is_planned(group, plugin) {
             return Ok(());
@@ -269,7 +269,7 @@ impl Revisions {
 
     /// Returns the local replica's spec, or its intended spec if it is waiting for a restore.
     pub(super) fn spec_of(&self, group: GroupId) -> Option<MachineSpec> {
-        let status = self.known.worker(group)?;
+        let status = self.known.workers.get(group)?;
         if !self.known.awaits_restore(&status) {
             return status.spec.clone();
         }
@@ -289,7 +289,7 @@ impl Revisions {
     fn common_epoch(&self) -> Option<u32> {
         let own = || epochs().iter().map(|epoch| epoch.number);
         let assumed = own().find(|epoch| Gate::Images.is_open_in(*epoch));
-        let mut others = self.known.all_nodes();
+        let mut others = self.known.nodes.fsm_hosts();
         others.retain(|node| *node != self.known.node);
         let said = Vec::from_iter(others.into_iter().map(|node| self.peers.epochs_of(node)));
         own().rfind(|epoch| Some(*epoch) == assumed || said.iter().all(|epochs| epochs.contains(epoch)))
@@ -323,7 +323,7 @@ impl Revisions {
         entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        self.enter_in_term((group, self.known.term(group)), revision, entry, deadline)
+        self.enter_in_term((group, self.known.leaders.term(group)), revision, entry, deadline)
             .await
     }
 
@@ -339,7 +339,7 @@ impl Revisions {
         if revision.from != revision.to {
             self.ensure_planned(group, revision.to, deadline).await?;
         }
-        if self.known.term(group) != term {
+        if self.known.leaders.term(group) != term {
             return Err(Why::NotLeader.into());
         }
         let seen = LogId {
@@ -355,7 +355,7 @@ impl Revisions {
         // A deposed leader's record would overwrite its successor's.
         self.replicas.check_leads(group)?;
         self.note(group, begin).await?;
-        let entered = match revising.may_propose(self.known.term(group)) {
+        let entered = match revising.may_propose(self.known.leaders.term(group)) {
             true => propose.await,
             false => Err(Why::NotLeader.into()),
         };
@@ -417,7 +417,7 @@ impl Revisions {
         };
         // Without this check, the pending revision could belong to a newer leader that is still working on it.
         self.replicas.confirm_lead(group, deadline).await?;
-        let found = self.known.worker(group).zip(self.spec_of(group));
+        let found = self.known.workers.get(group).zip(self.spec_of(group));
         let (status, spec) = found.ok_or(Why::NotHosted)?;
         let replica = Replica::of(&status, spec.plugin, true);
         for step in settle(history, &replica, &self.library.kept.marks(group)) {

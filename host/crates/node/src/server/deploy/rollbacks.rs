@@ -214,7 +214,7 @@ impl Rollbacks {
         // If the upgrade can still be undone, the leader's only conflict is with entries that followed the replay.
         if let Err(failure) = &entered
             && (order.way, failure.code()) == (Way::Replay, Code::Conflict)
-            && self.known.pending_migration(group).is_none()
+            && self.known.workers.pending_migration(group).is_none()
             && undoable(
                 &self.known.directory(),
                 group,
@@ -353,7 +353,7 @@ impl Rollbacks {
         let old = declared_catalog(plugin, outlook.old).unwrap_or(back.catalog);
         let new = self
             .known
-            .worker(group)
+            .workers.get(group)
             .and_then(|status| status.catalog.clone());
         plan.closes_when = outlook.code(&old, &new.unwrap_or_default()).closes_when;
         Ok(back.dropped)
@@ -432,7 +432,7 @@ impl Rollbacks {
             .await?;
         if let StateAfter::Replayed { image, after } = asked.entry.state {
             // Check early, to avoid transferring a large file for nothing.
-            let applied = self.known.worker(group).map_or(0, |status| status.applied);
+            let applied = self.known.workers.get(group).map_or(0, |status| status.applied);
             self.check_quiet(group, (after, applied)).await?;
             self.library
                 .image_everywhere(group, image, deadline)

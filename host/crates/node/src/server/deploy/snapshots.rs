@@ -109,11 +109,11 @@ impl Snapshots {
         let fsm = self.router.resolve(fsm, deadline).await?;
         let group = fsm.group;
         // An empty list would keep the client from asking a node that has some.
-        if self.known.worker(group).is_none() && self.replicas.is_elsewhere(group) {
+        if self.known.workers.get(group).is_none() && self.replicas.is_elsewhere(group) {
             return Err(self.replicas.not_hosted(group));
         }
         // Refuse only an outvoted replica. If a divergence is undecided, the operator may want a copy of each state.
-        if let Some(why) = self.known.quarantine(group).filter(|quarantine| quarantine.is_outvoted()) {
+        if let Some(why) = self.known.workers.quarantine(group).filter(|quarantine| quarantine.is_outvoted()) {
             return Err(Why::Ended {
                 cause: why.to_string(),
             }

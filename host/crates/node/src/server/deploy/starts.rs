@@ -135,7 +135,7 @@ impl Starts {
         let (mut each, until) = (Vec::new(), deadline.min(Instant::now() + START_WAIT));
         for &group in groups {
             if self.router.awaits_restore(group, deadline).await {
-                let name = self.known.name_of(group).unwrap_or_default();
+                let name = self.known.events.fsm_name(group).unwrap_or_default();
                 let words = format!(
                     "there is an fsm {name} that is waiting for a restore: repeat the restore, or remove the fsm \
                      first"
@@ -143,13 +143,13 @@ impl Starts {
                 each.push(Err(Failure::not_applied(Code::Conflict, words)));
                 continue;
             }
-            let started = || match self.known.worker(group)?.state.clone() {
+            let started = || match self.known.workers.get(group)?.state.clone() {
                 WorkerState::Starting | WorkerState::WaitingForPlugin { .. } => None,
                 WorkerState::Failed { reason } => Some(Err(Why::NotStarted { cause: reason })),
                 WorkerState::Halted { reason } => Some(Err(Why::HaltedAtOnce { cause: reason })),
                 _ => Some(Ok(group)),
             };
-            let started = self.known.until(until, started).await;
+            let started = self.known.changes.wait_for(until, started).await;
             each.push(
                 started
                     .unwrap_or(Err(Why::Unfinished))
@@ -168,7 +168,7 @@ impl Starts {
                 .await?;
         }
         self.known
-            .until(deadline, || name().is_none().then_some(()))
+            .changes.wait_for(deadline, || name().is_none().then_some(()))
             .await;
         Ok(())
     }

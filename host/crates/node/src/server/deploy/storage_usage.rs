@@ -44,7 +44,7 @@ impl StorageReporter {
         let mut watched = BTreeSet::new();
         loop {
             sleep(INTERVAL).await;
-            watched.extend(self.known.take_news(Subscriber::Storage));
+            watched.extend(self.known.workers.take_news(Subscriber::Storage));
             watched.retain(|group| self.may_exceed_reservations(*group));
             let directory = self.known.directory();
             if !directory.uses(Feature::Operations) {
@@ -66,7 +66,7 @@ impl StorageReporter {
                 .all_outgoing()
                 .any(|(_, queue)| queue.generation == 0)
         };
-        self.known.migration(group).is_some()
+        self.known.workers.migration(group).is_some()
             || self
                 .fsms
                 .links(group)
@@ -76,7 +76,7 @@ impl StorageReporter {
     async fn report(&self, group: GroupId) -> Result<(), Failure> {
         // The directory is read before the replica, so the replica includes every restore that has ended by `seen`.
         let (seen, directory) = self.known.latest_directory();
-        if !self.known.leads(group) || directory.lock_of(group).is_some() {
+        if !self.known.leaders.is_local(group) || directory.lock_of(group).is_some() {
             return Ok(());
         }
         let measured = self.measure(&directory, group);
@@ -92,7 +92,7 @@ impl StorageReporter {
     }
 
     fn measure(&self, directory: &DirectoryState, group: GroupId) -> Option<StorageUsage> {
-        let (status, (_, fsm)) = (self.known.worker(group)?, directory.fsm_of(group)?);
+        let (status, (_, fsm)) = (self.known.workers.get(group)?, directory.fsm_of(group)?);
         // A replica that has not run since the node started does not know its state, so the record remains valid.
         let is_known = status.asks_caller.is_some() || self.known.awaits_restore(&status);
         let mut usage = if is_known {

@@ -80,7 +80,7 @@ impl Trials {
             return Ok(history);
         };
         // A node without a replica does not know the leader.
-        let leader = self.known.leader(group);
+        let leader = self.known.leaders.get(group);
         let keeper = kept.nodes.first().copied().map(NodeId);
         let directory = self.known.directory();
         let wanted = directory
@@ -151,7 +151,7 @@ impl Trials {
         let _turn = self.turns.turn(group, deadline).await.ok()?;
         let name = self.known.directory().fsm_of(group)?.0.to_owned();
         self.plans.current(&name, deadline).await.ok()?;
-        let applied = self.known.worker(group)?.applied;
+        let applied = self.known.workers.get(group)?.applied;
         let trial = Trial {
             group,
             way,

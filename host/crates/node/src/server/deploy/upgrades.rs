@@ -102,7 +102,7 @@ impl Upgrades {
             _ => None,
         };
         // The leader checks this too, unless it runs an earlier release.
-        if !self.known.leads(group) {
+        if !self.known.leaders.is_local(group) {
             self.plans
                 .check_refill((&name, group), plugin, false, deadline)
                 .await?;
@@ -132,7 +132,7 @@ impl Upgrades {
     fn runs(&self, group: GroupId) -> Option<Digest> {
         let here = self
             .known
-            .worker(group)
+            .workers.get(group)
             .and_then(|status| Some(status.spec.as_ref()?.plugin));
         here.or_else(|| Some(self.known.directory().fsm_of(group)?.1.plugin))
     }
@@ -290,7 +290,7 @@ impl Upgrades {
     ) -> Result<Entered, Failure> {
         self.revisions.check_unlocked(group)?;
         // New limits restart the plugin, which would discard the converted rows.
-        if let Some(pending) = self.known.pending_migration(group) {
+        if let Some(pending) = self.known.workers.pending_migration(group) {
             return Err(in_progress(&self.known, group, &pending));
         }
         let had = current.limits;
@@ -333,7 +333,7 @@ impl Upgrades {
                 deadline,
             )
         };
-        let name = self.known.name_of(group).unwrap_or_default();
+        let name = self.known.events.fsm_name(group).unwrap_or_default();
         note(either, seen).await?;
         let spec = MachineSpec { limits, ..current };
         let entry = Body::Activate(spec);

@@ -77,7 +77,7 @@ impl Verifier {
         allowed.map_err(|refusal| Failure::from(Why::Directory(refusal)))?;
         self.check_hosted(name, group)?;
         let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
-        let nodes = self.known.all_nodes();
+        let nodes = self.known.nodes.fsm_hosts();
         self.library.stage_here(plugin, &nodes).await?;
         let (finding, _) = self.check_running(group, Some(plugin), deadline).await?;
         // A replica that has moved away meanwhile would let the upgrade pass unverified.
@@ -101,7 +101,7 @@ impl Verifier {
 
     /// Fails if the fsm has no local replica for a dry run, so that the client tries another node.
     fn check_hosted(&self, name: &str, group: GroupId) -> Result<(), ApiError> {
-        if self.known.worker(group).is_some() {
+        if self.known.workers.get(group).is_some() {
             return Ok(());
         }
         let why = self.replicas.not_hosted(group);
@@ -118,7 +118,7 @@ impl Verifier {
         deadline: Instant,
     ) -> Option<String> {
         let hit = failure.limit()?;
-        let limits = self.known.worker(group)?.spec.as_ref()?.limits;
+        let limits = self.known.workers.get(group)?.spec.as_ref()?.limits;
         let needs = self
             .checks
             .needs(group, (successor, hit.clone()), halfway(deadline));
@@ -193,11 +193,11 @@ impl Verifier {
         deadline: Instant,
     ) -> Result<(Finding, Option<Index>), Failure> {
         let runs = || {
-            let status = self.known.worker(group);
+            let status = self.known.workers.get(group);
             status.filter(|status| matches!(status.state, WorkerState::Starting | WorkerState::Running))
         };
         // An upgrade goes unverified only if the leader could not rehearse it either.
-        let may_pass = || successor.is_none() || self.known.leader(group) == Some(self.node);
+        let may_pass = || successor.is_none() || self.known.leaders.get(group) == Some(self.node);
         let elsewhere = |why: String| {
             let words = format!(
                 "cannot perform a dry run of the upgrade on {}: {why}; {REHEARSE_ELSEWHERE}",
@@ -218,7 +218,7 @@ impl Verifier {
                 };
             }
         }
-        let stuck = self.known.worker(group).filter(|status| stands_still(status));
+        let stuck = self.known.workers.get(group).filter(|status| stands_still(status));
         if let Some(status) = stuck.filter(|_| !may_pass()) {
             return Err(elsewhere(describe(&status.state)));
         }
@@ -243,7 +243,7 @@ impl Verifier {
     ) -> Result<Finding, Failure> {
         let file = self.snapshots.opened(name, index, deadline).await?;
         let (group, subject) = (GroupId(file.info.group), Subject::File(file.reader));
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         if status.is_some_and(|status| status.state == WorkerState::Running && status.mode == Mode::Logical) {
             return Ok(Err(Unverified::NoImages.into()));
         }

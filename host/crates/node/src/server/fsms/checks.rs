@@ -149,11 +149,11 @@ impl Checks {
     /// Records the start of a background check and returns true, if one should start now. Only the leader, or a node
     /// with a warning that it may need to clear, runs these checks.
     fn begins(&self, group: GroupId, idle: Duration, interval: Duration) -> bool {
-        let status = self.known.worker(group);
+        let status = self.known.workers.get(group);
         let Some((stamp, status)) = status.and_then(|status| Some((Stamp::of(&status)?, status))) else {
             return false;
         };
-        let leads = self.known.leader(group) == Some(self.known.node);
+        let leads = self.known.leaders.get(group) == Some(self.known.node);
         let (mut all, now) = (self.fsms.hosted(), StdInstant::now());
         let Some(hosted) = all.get_mut(&group) else {
             return false;
@@ -270,7 +270,7 @@ impl Checks {
             }
             Subject::Running(successor) => successor,
         };
-        let status = self.known.worker(group).ok_or(Unverified::NotRunning)?;
+        let status = self.known.workers.get(group).ok_or(Unverified::NotRunning)?;
         let now = self.known.time.now();
         let trip = RoundTrip::new(machines, successor, allowance);
         let began = StdInstant::now();
@@ -284,7 +284,7 @@ impl Checks {
                     .record
                     .note(Stamp::of(&status), status.applied, &finding)
             });
-            self.known.add_news(group);
+            self.known.workers.add_news(group);
             news.into_iter().for_each(|news| self.tell(group, news));
         }
         finding
@@ -296,7 +296,7 @@ impl Checks {
         }
         let directory = self.known.directory();
         let fsm = directory.fsm_of(group).map(|(name, _)| name.to_owned());
-        self.known.events.tell_newer(group.0, fsm, news);
+        self.known.events.stream.tell_newer(group.0, fsm, news);
     }
 }
 

@@ -64,7 +64,7 @@ impl Fsms {
                 (sleepers, last_departure) = (0, None);
                 spawn_blocking(allocator::trim);
             }
-            groups.extend(known.take_news(Subscriber::Sleep));
+            groups.extend(known.workers.take_news(Subscriber::Sleep));
             if groups.is_empty() {
                 continue;
             }
@@ -120,7 +120,7 @@ impl Fsms {
                 sweep.awake.push((*group, idle.without_entries));
             }
             if has_image
-                && let Some(status) = known.worker(*group)
+                && let Some(status) = known.workers.get(*group)
                 && let Some(task) = idle.task(sleep_after, status.memory_bytes)
             {
                 sweep.sleepers += usize::from(task == Task::Sleep);

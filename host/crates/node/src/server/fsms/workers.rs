@@ -193,7 +193,7 @@ impl WorkerActor {
     fn note_removal(&self, before: &WorkerStatus, now: &WorkerStatus) {
         let has_ended = before.tables.is_some() && now.state == WorkerState::Retired;
         if has_ended
-            && let Some(name) = self.reports.known.name_of(self.group)
+            && let Some(name) = self.reports.known.events.fsm_name(self.group)
             && let Err(error) = self.reports.removed_fsms.note(&name, now.applied)
         {
             warn!(fsm = name, %error, "cannot persist the last log index of a removed fsm; the index will be lost \
@@ -241,7 +241,7 @@ impl WorkerActor {
             // The applied index is urgent only on a leader, and for group 0, which must persist it.
             Report::Progress(progress @ Progress::Applied(_)) if group != GroupId::SYSTEM => {
                 let event = Event::Worker { group, progress };
-                match self.reports.known.leads(group) {
+                match self.reports.known.leaders.is_local(group) {
                     true => self.reports.inbox.push_soon(event),
                     false => self.reports.inbox.leave(event),
                 }
@@ -275,7 +275,7 @@ impl WorkerActor {
         if let Some(status) = self
             .reports
             .known
-            .worker(group)
+            .workers.get(group)
             .filter(|status| status.tables.is_some())
         {
             let progress = Progress::RowBytes(status.rows.as_ref().map_or(0, |rows| rows.bytes()));
@@ -352,7 +352,7 @@ impl WorkerActor {
     }
 
     fn tell(&self, what: Happening) {
-        self.reports.known.tell(self.group, what);
+        self.reports.known.events.publish(self.group, what);
     }
 
     /// Publishes events for the fsm's changes since `before`.
@@ -434,7 +434,7 @@ impl Actor for WorkerActor {
             self.times.observe(mean);
             self.entries = status.totals.entries;
         }
-        let before = self.reports.known.worker(self.group);
+        let before = self.reports.known.workers.get(self.group);
         #[cfg(feature = "failpoints")]
         if before.as_ref().map_or(0, |before| before.totals.forgotten) < status.totals.forgotten {
             crate::server::failpoints::pass(crate::server::failpoints::Place::SessionExpiry);
@@ -471,7 +471,7 @@ impl Actor for WorkerActor {
             self.deliver(report);
         }
         if changed {
-            self.reports.known.announce();
+            self.reports.known.changes.notify();
         }
         visits.into_iter().for_each(|read| read(&self.worker));
         more

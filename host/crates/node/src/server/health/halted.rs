@@ -14,7 +14,7 @@ use crate::server::deploy::restore_requests::HaltedFsms;
 impl Monitor {
     /// Returns the commit index of each replica on this node that is halted or has lost its snapshot, by group.
     pub(super) fn halted_here(&self) -> BTreeMap<u64, Index> {
-        let halted = self.known.standing_still().into_iter().filter(|status| {
+        let halted = self.known.workers.stuck().into_iter().filter(|status| {
             matches!(
                 status.state,
                 WorkerState::Halted { .. } | WorkerState::WaitingForSnapshot { .. }

@@ -43,14 +43,14 @@ impl AtLimits {
     ) -> Self {
         let (mut found, hints) = (Self::default(), &known.hints);
         for (name, fsm) in named {
-            let Some(status) = known.worker(fsm.group) else {
+            let Some(status) = known.workers.get(fsm.group) else {
                 continue;
             };
             let Some(spec) = &status.spec else {
                 continue;
             };
             // Only the leader reports, because a follower may not have applied the fix yet.
-            let leads = known.leader(fsm.group) == Some(known.node);
+            let leads = known.leaders.get(fsm.group) == Some(known.node);
             let commands =
                 leads.then(|| of_commands(name, status.totals.last_commands, &spec.limits, hints));
             let state = fsms

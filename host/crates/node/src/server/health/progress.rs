@@ -72,9 +72,9 @@ impl Monitor {
             for fsm in notable.fsms().into_values() {
                 let is_frozen = self
                     .known
-                    .worker(fsm.group)
+                    .workers.get(fsm.group)
                     .is_some_and(|status| status.is_frozen());
-                if is_frozen && self.known.leads(fsm.group) {
+                if is_frozen && self.known.leaders.is_local(fsm.group) {
                     frozen.push((fsm.group, ()));
                 }
                 if self.leads_misplaced(&notable.directory, fsm) {
@@ -93,7 +93,7 @@ impl Monitor {
     pub(super) fn leads_misplaced(&self, directory: &DirectoryState, fsm: &Fsm) -> bool {
         fsm.replica_set().is_none()
             && !directory.members.nodes.is_empty()
-            && self.known.leads(fsm.group)
+            && self.known.leaders.is_local(fsm.group)
             && fsm.present() != directory.wanted(fsm)
     }
 
@@ -114,11 +114,11 @@ impl Monitor {
         let due = samples
             .timers
             .iter()
-            .filter_map(|group| self.known.worker(*group));
+            .filter_map(|group| self.known.workers.get(*group));
         let workers = notable
             .groups
             .iter()
-            .filter_map(|group| self.known.worker(*group));
+            .filter_map(|group| self.known.workers.get(*group));
         let mut commands = samples.commands.for_at_least(COMMAND_GRACE, now);
         commands.extend(samples.frozen.for_at_least(COMMAND_GRACE, now));
         WorkReport {

@@ -98,11 +98,11 @@ impl Scraper {
         let hosted = statuses.len();
         let quiet = statuses.iter().filter(|status| status.raft.quiet).count();
         let transport = &self.peers.transport;
-        let peers = self.known.serving_nodes().into_iter();
+        let peers = self.known.nodes.serving().into_iter();
         let peers = peers.filter(|node| *node != self.node);
         let most = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
         let named = first_fsms(&directory, most);
-        let led = named.iter().filter(|(_, group)| self.known.leads(*group));
+        let led = named.iter().filter(|(_, group)| self.known.leaders.is_local(*group));
         let links = led.filter_map(|(_, group)| self.couriers.links_here(*group));
         let availability = availability::list(directory.fsms.iter(), survey);
         let mut groups = self.group_scenes(&directory, statuses, &named);
@@ -175,7 +175,7 @@ impl Scraper {
         name: &str,
         status: GroupStatus,
     ) -> GroupScene {
-        let worker = self.known.worker(status.group);
+        let worker = self.known.workers.get(status.group);
         let digest = worker
             .as_ref()
             .and_then(|worker| worker.spec.as_ref())

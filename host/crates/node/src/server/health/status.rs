@@ -83,7 +83,7 @@ impl Reporter {
         });
         let mut report = StatusReport::new(status, unexportable.collect());
         let timers = directory.fsms.iter().filter_map(|(name, fsm)| {
-            let status = self.known.worker(fsm.group)?;
+            let status = self.known.workers.get(fsm.group)?;
             let timers = &status.tables.as_ref()?.timers;
             let mut timers =
                 (*timers != TimerStatus::default()).then(|| timers_of(name, timers))?;
@@ -115,7 +115,7 @@ impl Reporter {
         (name, fsm): (&str, &Fsm),
         group: Option<&GroupStatus>,
     ) -> FsmStatus {
-        let worker = self.known.worker(fsm.group);
+        let worker = self.known.workers.get(fsm.group);
         let plugin = worker.as_ref().and_then(|status| status.spec.as_ref());
         let state = match &worker {
             _ if fsm.retiring => FsmState::Retired,

@@ -67,7 +67,7 @@ impl Watcher {
 
     /// Watches until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
-        while !self.known.is_in_touch() {
+        while !self.known.contact.is_recent() {
             sleep(FIRST_PAUSE).await;
         }
         let kinds = [(false, Subscriber::OwnLag), (true, Subscriber::TenantLag)];
@@ -97,7 +97,7 @@ impl Watcher {
             false => self.peers.ask(leader, point, deadline).await,
         };
         let index = answer.ok()?;
-        let applied = self.known.worker(group)?.applied;
+        let applied = self.known.workers.get(group)?.applied;
         self.known
             .lag
             .confirm(group, (index, applied), Instant::now());
@@ -107,7 +107,7 @@ impl Watcher {
     /// Returns the position that the leader of each quiescent group announced when the group went quiet.
     async fn silent(&self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
         let mut followed = groups.to_vec();
-        followed.retain(|group| !self.known.leads(*group));
+        followed.retain(|group| !self.known.leaders.is_local(*group));
         followed.truncate(SILENT_IN_ONE_LOOK);
         let found = self.inbox.look(move |node| {
             let said = |group: GroupId| -> Option<(GroupId, Seen)> {
@@ -198,17 +198,17 @@ impl Watch<'_> {
         let known = &self.watcher.known;
         let (mut first, mut again) = (Vec::new(), Vec::new());
         for &group in groups {
-            let Some(status) = known.worker(group) else {
+            let Some(status) = known.workers.get(group) else {
                 continue;
             };
             let loads = loads(&status) && !known.awaits_restore(&status);
             if !loads {
                 known.lag.has_loaded(group);
             }
-            let Some(leader) = known.leader(group) else {
+            let Some(leader) = known.leaders.get(group) else {
                 continue;
             };
-            let seen = (status.applied, leader, known.term(group));
+            let seen = (status.applied, leader, known.leaders.term(group));
             if known.lag.is_unconfirmed(group) {
                 first.push((group, seen));
             } else if leader != known.node && (loads || self.seen.get(&group) != Some(&seen)) {

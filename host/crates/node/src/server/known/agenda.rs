@@ -29,7 +29,7 @@ impl Agenda {
 
     /// Adds the groups that have changed locally or in the directory, and returns the current directory.
     pub(crate) fn update(&mut self, known: &Known) -> Arc<DirectoryState> {
-        self.groups.extend(known.take_news(self.subscriber));
+        self.groups.extend(known.workers.take_news(self.subscriber));
         let now = known.directory();
         let before = std::mem::replace(&mut self.directory, Arc::clone(&now));
         if !Arc::ptr_eq(&now, &before) {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use coracle_driver::directory::{DirectoryHandle, DirectoryState};
+use coracle_driver::directory::{DirectoryHandle, DirectoryState, Refusal};
 use coracle_driver::shares::{Shares, Throttled};
 use coracle_proto::{GroupId, Instant};
 
@@ -13,6 +13,19 @@ pub(crate) struct Usage {
     clock: Clock,
     directory: DirectoryHandle,
     accounts: Mutex<Accounts>,
+}
+
+/// A guard that counts toward a tenant's connections until it is dropped.
+#[derive(Debug)]
+pub(crate) struct ConnectionGuard {
+    usage: Arc<Usage>,
+    tenant: String,
+}
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        self.usage.with(|shares, _, _| shares.disconnect(&self.tenant));
+    }
 }
 
 impl Usage {
@@ -34,6 +47,12 @@ impl Usage {
         accounts.follow(self.directory.state());
         let Accounts { shares, directory } = &mut *accounts;
         poll(shares, self.clock.now(), directory)
+    }
+
+    /// Counts one more connection for a tenant. Fails if that would exceed the tenant's quota.
+    pub(crate) fn connect(self: &Arc<Self>, tenant: &str) -> Result<ConnectionGuard, Refusal> {
+        self.with(|shares, _, directory| shares.connect(directory, tenant))?;
+        Ok(ConnectionGuard { usage: Arc::clone(self), tenant: tenant.to_owned() })
     }
 
     /// Charges a group's tenant. `used` is the number of calls and their fuel.

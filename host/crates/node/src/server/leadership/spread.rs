@@ -69,7 +69,7 @@ impl Spreader {
     pub(crate) async fn spread_leaders(self: &Arc<Self>, deadline: Instant) -> Spread {
         let directory = self.known.directory();
         let survey = self.monitor.survey(deadline).await;
-        let mut drained: BTreeSet<_> = self.known.all_nodes().into_iter().collect();
+        let mut drained: BTreeSet<_> = self.known.nodes.fsm_hosts().into_iter().collect();
         drained.retain(|node| survey.get(node).is_none_or(|report| report.unwilling));
         // The final counts use this list, because this node may not know the new leaders by then.
         let led = self.led_fsms(&directory, deadline).await;
@@ -137,7 +137,7 @@ impl Spreader {
     /// stay where elections and operators have put them.
     pub(crate) async fn spread_after_absence(self: Arc<Self>) {
         let settle = Duration::from_millis(self.settings.file.raft.spread_after_ms);
-        let is_away = || self.fitness.is_unwilling() || !self.known.is_in_touch();
+        let is_away = || self.fitness.is_unwilling() || !self.known.contact.is_recent();
         while !settle.is_zero() {
             while is_away() {
                 sleep(CHECK_INTERVAL).await;
@@ -152,7 +152,7 @@ impl Spreader {
             // Nodes that have started together take turns.
             let before = self
                 .known
-                .all_nodes()
+                .nodes.fsm_hosts()
                 .iter()
                 .filter(|node| **node < self.node)
                 .count();
@@ -215,14 +215,14 @@ impl Spreader {
             .filter(|fsm| directory.wanted(fsm).voters.contains(&self.node));
         !is_staged
             && fsms.all(|fsm| {
-                let worker = self.known.worker(fsm.group);
+                let worker = self.known.workers.get(fsm.group);
                 let votes = worker.is_some_and(|status| {
                     status.configuration
                         .voters
                         .iter()
                         .any(|id| id.node == self.node)
                 });
-                votes && self.known.leader(fsm.group).is_some()
+                votes && self.known.leaders.get(fsm.group).is_some()
             })
     }
 
@@ -232,8 +232,8 @@ impl Spreader {
         let mut before = BTreeSet::new();
         loop {
             sleep(CHECK_INTERVAL).await;
-            let mut waiting = self.known.standing_still();
-            waiting.retain(|status| self.known.leader(status.group) == Some(self.node));
+            let mut waiting = self.known.workers.stuck();
+            waiting.retain(|status| self.known.leaders.get(status.group) == Some(self.node));
             waiting.retain(|status| matches!(status.state, WorkerState::WaitingForPlugin { .. }));
             let now = waiting.iter().map(|status| status.group).collect();
             // Require two consecutive checks, because cached code loads quickly.
@@ -272,7 +272,7 @@ impl Spreader {
             Some(LedGroup {
                 fsm: name.clone(),
                 group: fsm.group,
-                leader: told.or_else(|| self.known.leader(fsm.group))?,
+                leader: told.or_else(|| self.known.leaders.get(fsm.group))?,
                 configuration: self.staying_voters(directory, fsm),
             })
         });
@@ -281,7 +281,7 @@ impl Spreader {
 
     /// Returns an fsm's configuration without the departing voters, which would have to transfer leadership again.
     fn staying_voters(&self, directory: &DirectoryState, fsm: &Fsm) -> Configuration {
-        let mut set = match (self.known.worker(fsm.group), &fsm.members) {
+        let mut set = match (self.known.workers.get(fsm.group), &fsm.members) {
             (Some(status), _) => status.configuration.clone(),
             (None, Some(members)) => Configuration::initial(members.nodes().voters),
             (None, None) => Configuration::initial(fsm.nodes.iter().copied()),

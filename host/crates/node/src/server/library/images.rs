@@ -255,7 +255,7 @@ impl Library {
         image: Digest,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let all = self.known.all_nodes();
+        let all = self.known.nodes.fsm_hosts();
         self.image_here(image, &all).await?;
         let stage = request::StageImage {
             image,
@@ -276,7 +276,7 @@ impl Library {
     /// Returns `None` if a witness votes, because the fsm can then commit without a majority of the nodes that store
     /// images.
     fn placed_voters(&self, group: GroupId) -> Option<Vec<NodeId>> {
-        let (directory, status) = (self.known.directory(), self.known.worker(group)?);
+        let (directory, status) = (self.known.directory(), self.known.workers.get(group)?);
         let is_placed = directory.fsm_of(group)?.1.placement != Placement::All;
         let set = &status.configuration;
         let voters: Vec<_> = set.voters.iter().map(|voter| voter.node).collect();

@@ -27,7 +27,7 @@ impl Library {
     }
 
     fn configuration_of(&self, group: GroupId) -> Option<Configuration> {
-        let mut configuration = self.known.worker(group)?.configuration.clone();
+        let mut configuration = self.known.workers.get(group)?.configuration.clone();
         if group == GroupId::SYSTEM {
             // A witness node is a full voter of the directory, but is not asked to store files.
             let witnesses = self.known.directory().members.with_role(NodeRole::Witness);

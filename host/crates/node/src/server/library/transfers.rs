@@ -145,7 +145,7 @@ impl Transfers {
                 info!(%group, %to, %last, bytes, "snapshot sent");
                 let (to, index, bytes) = (to.node.0, last.index, *bytes);
                 let what = Happening::SnapshotSent { to, index, bytes };
-                self.known.tell(group, what);
+                self.known.events.publish(group, what);
             }
             Err(reason) => {
                 warn!(%group, %to, %reason, "snapshot not sent; will retry");
@@ -223,7 +223,7 @@ impl Transfers {
             from: from.0,
             index: snapshot.last.index,
         };
-        self.known.tell(group, what);
+        self.known.events.publish(group, what);
         self.inbox.push(Event::SnapshotArrived {
             group,
             from: offer.from(),
@@ -336,7 +336,7 @@ impl Transfers {
         let files = self.files.clone();
         let reached = self
             .known
-            .worker(group)
+            .workers.get(group)
             .map_or(0, |status| status.gives_snapshots_through());
         if reached < at_least {
             self.checkpoint_for_peer(group, at_least);
@@ -361,12 +361,12 @@ impl Transfers {
     /// Proposes a checkpoint for a peer with corrupt rows. It needs a snapshot after its last entry, which an idle fsm
     /// would never take.
     fn checkpoint_for_peer(&self, group: GroupId, at_least: Index) {
-        let can_help = self.known.worker(group).is_some_and(|status| {
+        let can_help = self.known.workers.get(group).is_some_and(|status| {
             status.rows.is_some() && status.state == WorkerState::Running && at_least <= status.applied + 1
         });
         let mut healings = self.healings.lock().unwrap_or_else(PoisonError::into_inner);
         healings.retain(|_, at| at.elapsed() < HEALING_PAUSE);
-        if can_help && self.known.leads(group) && !healings.contains_key(&group) {
+        if can_help && self.known.leaders.is_local(group) && !healings.contains_key(&group) {
             healings.insert(group, Instant::now());
             self.inbox.push(Event::ProposeHost {
                 group,

@@ -153,7 +153,7 @@ impl Library {
         if self.check_upload_owner_here(asked.clone()).await.is_ok() {
             return Ok(());
         }
-        let nodes = Vec::from_iter(self.others(&self.known.serving_nodes()));
+        let nodes = Vec::from_iter(self.others(&self.known.nodes.serving()));
         let is_older = |node: &_| {
             let introduction = self.peers.introduction(*node);
             introduction.is_some_and(|peer| !peer.features.contains(Feature::Operations.name()))

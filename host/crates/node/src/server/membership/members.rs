@@ -186,7 +186,7 @@ impl Members {
         let system = self.inbox.system_status().await.ok_or(Why::Stopping)?;
         let system = system.filter(|system| system.raft.role == Role::Leader);
         system.ok_or_else(|| Failure {
-            leader: self.known.leader(GroupId::SYSTEM).map(|leader| leader.0),
+            leader: self.known.leaders.get(GroupId::SYSTEM).map(|leader| leader.0),
             ..Why::NotLeader.into()
         })
     }
@@ -213,7 +213,7 @@ impl Members {
             let directory = self.known.directory();
             (!directory.members.nodes.is_empty()).then_some(())
         };
-        let known = self.known.until(deadline, known).await;
+        let known = self.known.changes.wait_for(deadline, known).await;
         Ok(known.ok_or(Why::NoMembers)?)
     }
 }

@@ -87,7 +87,7 @@ impl Recoveries {
                 .is_none()
                 .then_some(())
         };
-        if self.known.until(deadline, has_ended).await.is_none() {
+        if self.known.changes.wait_for(deadline, has_ended).await.is_none() {
             let message = format!(
                 "the recovery of {name} was recorded and continues in the background: see `coracle health`"
             );
@@ -110,7 +110,7 @@ impl Recoveries {
     /// Describes this node's replica of a group.
     pub(crate) async fn survivor_here(&self, group: GroupId) -> Result<Option<Survivor>, Failure> {
         let status = self.inbox.look(move |node| node.status(group)).await;
-        let worker = self.known.worker(group);
+        let worker = self.known.workers.get(group);
         let Some(status) = status.ok_or(Why::Busy)? else {
             return Ok(None);
         };

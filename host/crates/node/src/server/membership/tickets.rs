@@ -64,7 +64,7 @@ impl Tickets {
         let secret = Secret(secret.try_into().expect("invariant: 16 of 24 bytes"));
         let id = u64::from_le_bytes(id.try_into().expect("invariant: 8 of 24 bytes"));
         let expires = Duration::from_nanos(self.known.time.now()) + ttl;
-        let directory = self.known.worker(GroupId::SYSTEM);
+        let directory = self.known.workers.get(GroupId::SYSTEM);
         if directory.is_some_and(|status| Duration::from_nanos(status.totals.time) >= expires) {
             let words = "the ticket would already be expired, because the cluster directory's time is ahead of \
                  the system clocks: see `coracle time rewind`";

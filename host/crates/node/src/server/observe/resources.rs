@@ -77,8 +77,8 @@ impl Gauges {
         let disk = timeout(DISK_TIMEOUT, self.disk()).await.ok().flatten();
         let directory = self.known.directory();
         let groups = || directory.fsms.values().map(|fsm| fsm.group);
-        let workers = groups().filter_map(|group| self.known.worker(group));
-        let led = groups().filter(|group| self.known.leader(*group) == Some(self.known.node));
+        let workers = groups().filter_map(|group| self.known.workers.get(group));
+        let led = groups().filter(|group| self.known.leaders.get(*group) == Some(self.known.node));
         let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime));
         Resources {
             disk,
@@ -91,7 +91,7 @@ impl Gauges {
             leads: led.count(),
             directory_index: self
                 .known
-                .worker(GroupId::SYSTEM)
+                .workers.get(GroupId::SYSTEM)
                 .map_or(0, |status| status.applied),
             draining: self.fitness.is_draining(),
             unfit: self.fitness.reasons(),

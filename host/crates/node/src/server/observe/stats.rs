@@ -89,7 +89,7 @@ impl Statistics {
         matching.retain(|(name, _)| name.contains(&wanted.contains));
         let (mut work, mut states) = (Work::default(), BTreeMap::new());
         matching.retain(|(name, fsm)| {
-            let status = self.known.worker(fsm.group);
+            let status = self.known.workers.get(fsm.group);
             let state = self.state(&directory, fsm, status.as_deref());
             *states.entry(state.to_string()).or_default() += 1;
             add_work(&mut work, status.as_deref());
@@ -185,7 +185,7 @@ impl Statistics {
             if name.contains(&wanted.contains) {
                 self.add_traffic(&mut counted.total, fsm.group);
                 if fsm.placement != Placement::All
-                    && let Some(status) = self.known.worker(fsm.group)
+                    && let Some(status) = self.known.workers.get(fsm.group)
                 {
                     let present = fsm.present();
                     let nodes = present.voters.union(&present.learners).map(|node| node.0);
@@ -195,7 +195,7 @@ impl Statistics {
         }
         counted.placed = placed.into_iter().collect();
         for &group in wanted.page.iter().take(MAX_ROWS) {
-            let hosted = directory.fsm_of(group).zip(self.known.worker(group));
+            let hosted = directory.fsm_of(group).zip(self.known.workers.get(group));
             let replica = hosted
                 .as_ref()
                 .map(|((_, fsm), status)| self.replica(&directory, fsm, Some(status)));
@@ -259,7 +259,7 @@ impl Statistics {
         add_work(&mut work, status);
         Replica {
             state: self.state(directory, fsm, status).to_string(),
-            leader: self.known.leader(fsm.group).map(|node| node.0),
+            leader: self.known.leaders.get(fsm.group).map(|node| node.0),
             plugin: digest.to_string(),
             plugin_name: plugin.map(|plugin| plugin.name.clone()).unwrap_or_default(),
             plugin_version: plugin.map(|plugin| plugin.version.clone()).unwrap_or_default(),

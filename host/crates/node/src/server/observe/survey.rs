@@ -45,7 +45,7 @@ impl Survey {
         let now = Instant::now();
         let deadline = now + SURVEY_TIMEOUT.min((deadline - now) / 2);
         let asked = FuturesUnordered::new();
-        for node in self.known.serving_nodes() {
+        for node in self.known.nodes.serving() {
             if node != self.known.node {
                 let (peers, request) = (Arc::clone(&self.peers), request.clone());
                 asked.push(async move { (node, ask_one(&peers, node, request, deadline).await) });

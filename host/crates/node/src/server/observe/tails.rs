@@ -81,7 +81,7 @@ impl Tails {
     async fn hosted(&self, fsm: &str, deadline: Instant) -> Result<GroupId, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         self.known
-            .worker(group)
+            .workers.get(group)
             .map(|_| group)
             .ok_or_else(|| self.replicas.not_hosted(group))
     }

@@ -89,7 +89,7 @@ impl Mover {
         };
         let turns = async {
             loop {
-                let directory = self.known.watch_worker(GroupId::SYSTEM);
+                let directory = self.known.workers.watch(GroupId::SYSTEM);
                 let moves = self.with(|placer, directory| placer.turn(self.clock.now(), directory));
                 let directory = directory.filter(|_| moves.is_some());
                 join_all(moves.iter().flatten().map(|command| self.propose(command))).await;
@@ -117,7 +117,7 @@ impl Mover {
     pub(crate) async fn reports(&self, deadline: Instant) -> BTreeMap<NodeId, NodeReport> {
         let asked = self
             .known
-            .serving_nodes()
+            .nodes.serving()
             .into_iter()
             .map(|node| async move {
                 self.peers
@@ -180,7 +180,7 @@ impl Mover {
     /// The term in which this node leads group 0.
     fn term(&self) -> Result<u64, Failure> {
         self.replicas.check_leads(GroupId::SYSTEM)?;
-        Ok(self.known.term(GroupId::SYSTEM).unwrap_or(0))
+        Ok(self.known.leaders.term(GroupId::SYSTEM).unwrap_or(0))
     }
 
     /// Calls this term's placer, if any. A placer from an earlier term has missed reports and is dropped.

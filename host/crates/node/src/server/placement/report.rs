@@ -65,7 +65,7 @@ impl LoadReporter {
     }
 
     pub(crate) fn report(&self) -> NodeReport {
-        let stuck = self.known.standing_still();
+        let stuck = self.known.workers.stuck();
         let starved = stuck
             .iter()
             .filter(|status| matches!(status.state, WorkerState::WaitingForRoom { .. }));
@@ -83,7 +83,7 @@ impl LoadReporter {
             is_drained: self.is_drained.load(Ordering::Relaxed),
             is_unfit: !starved.is_empty()
                 || self.fitness.is_unwilling()
-                || !self.known.is_in_touch(),
+                || !self.known.contact.is_recent(),
             sizes: sizes.filter(|(_, bytes)| *bytes >= LOAD_BYTES).collect(),
             stuck: stuck.iter().map(|status| status.group).collect(),
             capacity: Some(self.capacity()),
@@ -119,7 +119,7 @@ impl LoadReporter {
         before.clone_from(&directory.fsms);
         let counters = moving.iter().filter_map(|group| {
             let (_, fsm) = directory.fsm_of(*group)?;
-            let applied = self.known.worker(*group).map_or(0, |status| status.applied);
+            let applied = self.known.workers.get(*group).map_or(0, |status| status.applied);
             // Commands that a voter applies do not advance the move, once the voter has caught up.
             let applied = match fsm.coming().contains(&self.known.node) {
                 true => applied,
@@ -148,8 +148,8 @@ impl LoadReporter {
     /// Consumes worker status updates, which would otherwise accumulate between reports.
     pub(super) fn measure(&self) {
         let mut needs = self.needs();
-        for group in self.known.take_news(Subscriber::Load) {
-            match self.known.worker(group).map(|status| need_of(&status)) {
+        for group in self.known.workers.take_news(Subscriber::Load) {
+            match self.known.workers.get(group).map(|status| need_of(&status)) {
                 // A replica that has lost its instance still needs what it had.
                 Some(need) if need.memory == 0 && needs.contains_key(&group) => None,
                 Some(need) if !Space::SMALL_REPLICA.covers(need) => needs.insert(group, need),

@@ -174,7 +174,7 @@ impl RollbackCopier {
             segments.push(segment);
             let replica = self
                 .known
-                .worker(group)
+                .workers.get(group)
                 .context("the replica was removed")?;
             goal = goal.max(replica.snapshot_index);
         }
@@ -265,5 +265,5 @@ pub(in crate::server) fn give_entries(
 }
 
 fn applied(known: &Known, group: GroupId) -> Index {
-    known.worker(group).map_or(0, |status| status.applied)
+    known.workers.get(group).map_or(0, |status| status.applied)
 }

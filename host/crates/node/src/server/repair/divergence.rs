@@ -78,8 +78,8 @@ impl Divergence {
                 comparisons.peers_changed();
                 rounds.stir_all();
             }
-            for group in self.known.take_news(Subscriber::Divergence) {
-                if self.known.leads(group) {
+            for group in self.known.workers.take_news(Subscriber::Divergence) {
+                if self.known.leaders.is_local(group) {
                     rounds.stir(group);
                 } else {
                     rounds.forget(group);
@@ -87,7 +87,7 @@ impl Divergence {
                 }
             }
             let due = rounds.hold(|group| {
-                let own = self.known.worker(group)?;
+                let own = self.known.workers.get(group)?;
                 comparisons.due_of(clock.now(), &own)
             });
             for due in due.chunks(MAX_QUESTIONS) {
@@ -115,7 +115,7 @@ impl Divergence {
         }
         let (mut answers, mut told) = (self.hear(questions).await, Vec::new());
         for (group, index, configuration) in due {
-            let (Some(own), Some(said)) = (self.known.worker(group), answers.remove(&group)) else {
+            let (Some(own), Some(said)) = (self.known.workers.get(group), answers.remove(&group)) else {
                 continue;
             };
             if comparisons.heard(clock.now(), &own, index, &said) {
@@ -211,7 +211,7 @@ impl Divergence {
         };
         let ended = || match (
             ruling.finding,
-            self.known.quarantine(group).map(|quarantine| quarantine.is_outvoted()),
+            self.known.workers.quarantine(group).map(|quarantine| quarantine.is_outvoted()),
         ) {
             (Finding::Right | Finding::Reinstated, None)
             | (Finding::Outvoted(_), Some(true))
@@ -220,7 +220,7 @@ impl Divergence {
             (Finding::Outvoted(_), None) if ruling.own.is_none() => Some(Err(overruled())),
             _ => None,
         };
-        self.known.until(deadline, ended).await.ok_or(Why::Late)?
+        self.known.changes.wait_for(deadline, ended).await.ok_or(Why::Late)?
     }
 
     pub(crate) async fn trust(

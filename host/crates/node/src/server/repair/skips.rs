@@ -107,10 +107,10 @@ impl Skips {
         });
         let skipped = skipped.await?;
         let goes_on = || {
-            let status = self.known.worker(group)?;
+            let status = self.known.workers.get(group)?;
             (status.applied >= index).then_some(())
         };
-        let went_on = self.known.until(deadline, goes_on).await;
+        let went_on = self.known.changes.wait_for(deadline, goes_on).await;
         went_on.ok_or(Why::Unfinished)?;
         Ok(skipped)
     }
@@ -173,7 +173,7 @@ impl Skips {
                         waiter: RESUMED_HOLD,
                     },
                 );
-                if refused.is_some() && self.known.worker(group).is_some() {
+                if refused.is_some() && self.known.workers.get(group).is_some() {
                     continue;
                 }
                 let holds = Arc::clone(&self.holds);
@@ -193,7 +193,7 @@ impl Skips {
                     && raft.last.term == raft.hard_state.term
                     && self.has_committed(group, raft.last).await
             }
-            None => self.known.worker(group).is_none(),
+            None => self.known.workers.get(group).is_none(),
         }
     }
 
@@ -205,7 +205,7 @@ impl Skips {
     }
 
     fn check_stands(&self, group: GroupId, index: Index) -> Result<(), Failure> {
-        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let status = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         let (applied, stuck) = (status.applied, status.stuck);
         match stuck == Some(index) {
             true => Ok(()),

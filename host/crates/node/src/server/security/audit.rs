@@ -118,14 +118,14 @@ impl Audit {
     /// Follows the trail until the node stops.
     pub(crate) async fn follow(self: Arc<Self>) {
         let (known, folder) = (&self.known, &self.settings.file.data_dir);
-        let mut changes = known.changes();
+        let mut changes = known.changes.subscribe();
         let mut last = last_number(folder);
         loop {
             let news = after(&known.directory(), last);
             if let Some((_, newest)) = news.last() {
                 last = newest.number;
                 for (_, deed) in &news {
-                    known.tell_all(Happening::Administered(Record::from(deed.clone()).deed));
+                    known.events.publish_node_event(Happening::Administered(Record::from(deed.clone()).deed));
                 }
                 let folder = folder.clone();
                 let written = tokio::task::spawn_blocking(move || append(&folder, &news)).await;

@@ -76,10 +76,10 @@ impl Certificates {
             }
             said = failure;
             // A node with a stale directory would trust replaced CAs again.
-            let in_touch = || self.known.is_in_touch().then_some(());
+            let in_touch = || self.known.contact.is_recent().then_some(());
             if self
                 .known
-                .until(Instant::now() + RETRY, in_touch)
+                .changes.wait_for(Instant::now() + RETRY, in_touch)
                 .await
                 .is_none()
             {
@@ -101,7 +101,7 @@ impl Certificates {
                     && self.hosts_of(self.node) == announced;
                 (!is_same).then_some(())
             };
-            self.known.until(Instant::now() + pause, changed).await;
+            self.known.changes.wait_for(Instant::now() + pause, changed).await;
         }
     }
 
@@ -265,7 +265,7 @@ impl Certificates {
     }
 
     async fn ask_for_certificate(&self, csr: &[u8]) -> Result<String, Failure> {
-        let leader = self.known.leader(GroupId::SYSTEM).ok_or(Why::NoLeader)?;
+        let leader = self.known.leaders.get(GroupId::SYSTEM).ok_or(Why::NoLeader)?;
         if leader == self.node {
             return self.certify(self.node, csr);
         }

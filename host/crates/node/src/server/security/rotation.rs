@@ -206,7 +206,7 @@ impl Rotation {
         loop {
             let mut behind = Vec::new();
             // Reread the list, because a node may have joined.
-            for node in self.known.serving_nodes() {
+            for node in self.known.nodes.serving() {
                 let directory = self.known.directory();
                 let known = directory.members.nodes.get(&node);
                 let votes = known.is_some_and(|known| known.role.votes());

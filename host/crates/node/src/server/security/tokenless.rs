@@ -109,7 +109,7 @@ impl Tokenless {
     pub(crate) async fn founded(&self, deadline: Instant) -> Result<(), Failure> {
         let has_token = || !self.known.directory().access.is_empty();
         let founded = || (has_token() || self.is_tokenless()).then_some(());
-        let founded = self.known.until(deadline, founded).await;
+        let founded = self.known.changes.wait_for(deadline, founded).await;
         founded.ok_or(Why::Directory(Refusal::NotFounded).into())
     }
 
@@ -130,7 +130,7 @@ impl Tokenless {
                 (self.entry() != Entry::Nobody).then_some(())
             };
             self.known
-                .until(deadline.min(Instant::now() + ARRIVAL), settled)
+                .changes.wait_for(deadline.min(Instant::now() + ARRIVAL), settled)
                 .await;
         }
         match (self.entry(), current) {
@@ -216,7 +216,7 @@ impl Tokenless {
             if let Err(failure) = self.record_migration().await {
                 debug!(%failure, "cannot record the cluster's migration yet");
             }
-            let now = (self.entry(), self.known.is_in_touch());
+            let now = (self.entry(), self.known.contact.is_recent());
             let is_news = said.is_none_or(|(entry, sure)| entry != now.0 || now.1 && !sure);
             if is_news && (now.0 != Entry::Nobody || began.elapsed() >= GRACE) {
                 announce(now);
@@ -247,7 +247,7 @@ impl Tokenless {
                 .record(DirectoryCommand::FoundAccess { token }, deadline)
                 .await;
         }
-        let leads = self.known.leader(GroupId::SYSTEM) == Some(self.node);
+        let leads = self.known.leaders.get(GroupId::SYSTEM) == Some(self.node);
         // Avoid futile requests while a node is down, which may last for days.
         let all_there = directory
             .members

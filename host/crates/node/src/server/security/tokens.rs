@@ -78,14 +78,14 @@ impl Tokens {
             // Boxed, or every request would allocate room for it.
             return Box::pin(self.tokenless.local_caller(deadline)).await;
         }
-        let current = || self.known.is_in_touch().then_some(());
-        if !alone && self.known.until(deadline, current).await.is_none() {
+        let current = || self.known.contact.is_recent().then_some(());
+        if !alone && self.known.changes.wait_for(deadline, current).await.is_none() {
             return Err(cut_off());
         }
         let access = self.find(token, deadline).await;
         let access = access.ok_or_else(|| {
             let id = access::id(&token);
-            match self.known.is_in_touch() {
+            match self.known.contact.is_recent() {
                 true => unauthorized(&format!(
                     "the access token {id} is unknown to this node, or was revoked"
                 )),
@@ -98,7 +98,7 @@ impl Tokens {
             }
         })?;
         if alone
-            && !self.known.is_in_touch()
+            && !self.known.contact.is_recent()
             && Box::pin(self.logged.may_be_revoked(&self.known, token)).await
         {
             return Err(cut_off());
@@ -239,7 +239,7 @@ impl Tokens {
             return Some(AccessToken::first());
         }
         let patience = deadline.min(Instant::now() + ARRIVAL);
-        self.known.until(patience, access).await
+        self.known.changes.wait_for(patience, access).await
     }
 
     /// Returns the tokens that `caller` may revoke, sorted by digest: all for a cluster admin, and otherwise the

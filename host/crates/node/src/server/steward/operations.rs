@@ -65,7 +65,7 @@ impl Participants {
                 .map(drop);
         };
         // The member's log would refuse too, but only after the transfer and a freeze.
-        if self.known.pending_migration(group).is_some() {
+        if self.known.workers.pending_migration(group).is_some() {
             return self.refuse(id, group, Obstacle::SchemaChange).await;
         }
         let has_ended = || {
@@ -77,7 +77,7 @@ impl Participants {
         };
         let prepared = tokio::select! {
             prepared = Box::pin(self.restores.prepare_here(id, group, (image, fresh), routes, deadline)) => prepared,
-            Some(()) = self.known.until(deadline, has_ended) => Ok(()),
+            Some(()) = self.known.changes.wait_for(deadline, has_ended) => Ok(()),
         };
         match prepared {
             Err(failure) if is_permanent(&failure) => {

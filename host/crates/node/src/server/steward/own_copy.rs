@@ -111,10 +111,10 @@ impl OwnCopies {
 
     /// Takes a checkpoint of an fsm whose tables are open. They may have files that only the next snapshot would link.
     async fn link_tables(&self, group: GroupId) -> Result<(), Failure> {
-        let has_open_tables = self.known.worker(group).is_some_and(|status| {
+        let has_open_tables = self.known.workers.get(group).is_some_and(|status| {
             status.rows.is_some() && status.state == WorkerState::Running && status.mode != Mode::Asleep
         });
-        let Some(mut worker) = self.known.watch_worker(group).filter(|_| has_open_tables) else {
+        let Some(mut worker) = self.known.workers.watch(group).filter(|_| has_open_tables) else {
             return Ok(());
         };
         let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
@@ -161,7 +161,7 @@ impl OwnCopies {
     async fn verify_plugin(&self, group: GroupId) -> Result<(), Failure> {
         let Some(plugin) = self
             .known
-            .worker(group)
+            .workers.get(group)
             .and_then(|status| Some(status.spec.as_ref()?.plugin))
         else {
             return Ok(());
@@ -200,7 +200,7 @@ impl OwnCopies {
     ) -> Result<T, Failure> {
         let bytes = self
             .known
-            .worker(group)
+            .workers.get(group)
             .map_or(0, |status| need_of(&status).disk);
         let limit = READ_TIMEOUT + disk_time(bytes) * BUSY_DISK_FACTOR;
         let late = || {

@@ -79,7 +79,7 @@ impl Reclaimer {
         mut compaction: Pending,
     ) -> Option<(GroupId, Pending)> {
         let name = self.known.directory().fsm_of(group)?.0.to_owned();
-        let applies = self.known.worker(group)?.state == WorkerState::Running;
+        let applies = self.known.workers.get(group)?.state == WorkerState::Running;
         let files = self.library.files.clone();
         let snapshots = on_disk(move || files.list(group)).await.unwrap_or_default();
         let newer = snapshots

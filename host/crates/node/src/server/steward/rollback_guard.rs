@@ -113,7 +113,7 @@ impl RollbackGuard {
         let (now, received) = (Instant::now(), self.transfers.arrivals.bytes(group));
         let bytes = self
             .known
-            .worker(group)
+            .workers.get(group)
             .map_or(0, |status| need_of(&status).disk);
         let mut waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner);
         waits.retain(|_, wait| now - wait.asked_at < WAIT_EXPIRY);

@@ -54,7 +54,7 @@ impl Scrubber {
         }
         sleep(self.interval.min(MAX_FIRST_DELAY)).await;
         loop {
-            let groups: Vec<GroupId> = self.known.all_workers().into_keys().collect();
+            let groups: Vec<GroupId> = self.known.workers.all().into_keys().collect();
             for group in groups {
                 self.scrub(group).await;
             }

@@ -79,7 +79,7 @@ impl SuccessorGuard {
         group: GroupId,
         node: NodeId,
     ) -> Result<(), Failure> {
-        let Some(own) = self.known.worker(group) else {
+        let Some(own) = self.known.workers.get(group) else {
             return Ok(());
         };
         // A replica that is not running may be unable to supply the file or a snapshot.
@@ -108,7 +108,7 @@ impl SuccessorGuard {
     /// Fails while the replica on `node` is not ready to take a vote or the leadership from a working replica.
     pub(super) async fn check(&self, group: GroupId, node: NodeId) -> Result<(), Failure> {
         let directory = self.known.directory();
-        let (Some((name, fsm)), Some(own)) = (directory.fsm_of(group), self.known.worker(group))
+        let (Some((name, fsm)), Some(own)) = (directory.fsm_of(group), self.known.workers.get(group))
         else {
             return Ok(());
         };

@@ -135,7 +135,7 @@ impl Executor {
             ReconcileTask::Epoch { group, epoch } => {
                 info!(%group, epoch, "moving an fsm to a newer engine epoch");
                 // Compile first: the fsm keeps serving now, but would stall if the entry had to wait for the compiler.
-                if let Some(spec) = self.known.worker(group).and_then(|status| status.spec.clone()) {
+                if let Some(spec) = self.known.workers.get(group).and_then(|status| status.spec.clone()) {
                     self.library.stage_here(spec.plugin, &[]).await?;
                 }
                 let deadline = Instant::now() + STEP_TIMEOUT;

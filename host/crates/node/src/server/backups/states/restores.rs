@@ -27,7 +27,7 @@ impl States {
                 .is_none()
                 .then_some(())
         };
-        self.known.until(halfway(deadline), are_done).await;
+        self.known.changes.wait_for(halfway(deadline), are_done).await;
         let directory = self.known.directory();
         match pending_restore(&directory, groups) {
             Some(operation) => {

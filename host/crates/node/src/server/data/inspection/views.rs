@@ -75,7 +75,7 @@ impl Views {
         let mut random = [0; size_of::<u64>()];
         fill_random(&mut random).map_err(InspectionError::NoRandomness)?;
         let (id, group) = (u64::from_le_bytes(random), view.group);
-        let fsm = known.name_of(group).ok_or(InspectionError::NotRunning)?;
+        let fsm = known.events.fsm_name(group).ok_or(InspectionError::NotRunning)?;
         let _replaced = self.insert(id, tenant_of(&fsm), view, Instant::now())?;
         let (views, known) = (Arc::downgrade(self), Arc::downgrade(known));
         tokio::spawn(async move {
@@ -84,7 +84,7 @@ impl Views {
                 let Some((views, known)) = views.upgrade().zip(known.upgrade()) else {
                     return;
                 };
-                if !views.is_open(id, Instant::now()) || known.name_of(group).is_none() {
+                if !views.is_open(id, Instant::now()) || known.events.fsm_name(group).is_none() {
                     let entry = views.entries().remove(&id);
                     // Dropping the last copy of the rows deletes files.
                     spawn_blocking(move || drop(entry));

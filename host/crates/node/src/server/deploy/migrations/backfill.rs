@@ -70,12 +70,12 @@ impl Backfills {
             let _elapsed = timeout(POLL_INTERVAL, self.migrations.begun.notified()).await;
             while tasks.try_join_next().is_some() {}
             running.retain(|_, task| !task.is_finished());
-            watched.append(&mut self.known.take_news(Subscriber::Backfill));
+            watched.append(&mut self.known.workers.take_news(Subscriber::Backfill));
             watched.retain(|&group| {
                 let Some(status) = self
                     .known
-                    .migration(group)
-                    .filter(|_| self.known.leads(group))
+                    .workers.migration(group)
+                    .filter(|_| self.known.leaders.is_local(group))
                 else {
                     return false;
                 };
@@ -137,7 +137,7 @@ impl Backfills {
         if schema.is_some_and(|schema| schema.tables.is_some()) {
             if self
                 .known
-                .migration(group)
+                .workers.migration(group)
                 .is_some_and(|status| status.remaining() > 0)
             {
                 self.migrations
@@ -150,7 +150,7 @@ impl Backfills {
             }
         }
         // In a later term, another leader may have cancelled the operation after the check below.
-        let (this, id, term) = (Arc::clone(self), operation.id, self.known.term(group));
+        let (this, id, term) = (Arc::clone(self), operation.id, self.known.leaders.term(group));
         let switch = move |runs, seen, deadline| async move {
             this.check_pending(group, id)?;
             intent.check(&this.known.directory(), group)?;
@@ -159,7 +159,7 @@ impl Backfills {
                 .await
         };
         let (name, deadline) = (
-            self.known.name_of(group).unwrap_or_default(),
+            self.known.events.fsm_name(group).unwrap_or_default(),
             Instant::now() + ENTRY_TIMEOUT,
         );
         self.migrations
@@ -186,7 +186,7 @@ impl Backfills {
             self.migrations
                 .propose(group, MigrationEntry::Step { id, plugin, rows }, deadline)
                 .await?;
-            let status = self.known.migration(group).ok_or(Why::NotHosted)?;
+            let status = self.known.workers.migration(group).ok_or(Why::NotHosted)?;
             pacer.stepped(began.elapsed(), &status);
         }
         Ok(())
@@ -233,10 +233,10 @@ impl Backfills {
         self.migrations.replicas.check_leads(group)?;
         // A replica that is reloading its state reports no operation either.
         self.known
-            .worker(group)
+            .workers.get(group)
             .filter(|status| status.rows.is_some())
             .ok_or(Why::NotHosted)?;
-        match self.known.pending_migration(group) {
+        match self.known.workers.pending_migration(group) {
             Some(pending) if pending.id == id => Ok(()),
             _ => Err(Failure::not_applied(
                 Code::Conflict,
@@ -260,7 +260,7 @@ impl Backfills {
                 .await
         };
         let (name, deadline) = (
-            self.known.name_of(group).unwrap_or_default(),
+            self.known.events.fsm_name(group).unwrap_or_default(),
             Instant::now() + NOTE_TIMEOUT,
         );
         if let Err(failure) = self

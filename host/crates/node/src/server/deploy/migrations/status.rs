@@ -155,7 +155,7 @@ impl UpgradeTracker {
             .replicas
             .confirm_lead(group, deadline)
             .await?;
-        let worker = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let worker = self.known.workers.get(group).ok_or(Why::NotHosted)?;
         // A replica without its state would report that the operation has ended.
         if stands_still(&worker) && worker.rows.is_none() {
             return Err(Failure::not_applied(

@@ -44,12 +44,12 @@ impl Plans {
         [plan.methods, plan.events, plan.types] = declarations::changes(outlook.old, outlook.new);
         let pending = self
             .known
-            .pending_migration(group)
+            .workers.pending_migration(group)
             .filter(|pending| pending.is_rollback || pending.plugin != plugin);
         plan.refusal = pending.map(|pending| in_progress(&self.known, group, &pending).to_string());
         let status = self
             .known
-            .worker(group)
+            .workers.get(group)
             .ok_or_else(|| self.replicas.not_hosted(group))?;
         if let Some(tables) = outlook
             .new
@@ -82,7 +82,7 @@ impl Plans {
     ) -> Result<Option<Catalog>, Failure> {
         let staged = self
             .library
-            .stage_here(plugin, &self.known.all_nodes())
+            .stage_here(plugin, &self.known.nodes.fsm_hosts())
             .await?;
         let declared = declared_catalog(plugin, staged.schema().map(Arc::as_ref));
         if declared.is_some() || !staged.imports_store() {
@@ -103,7 +103,7 @@ impl Plans {
     ) -> Result<(), Failure> {
         let status = self
             .known
-            .worker(group)
+            .workers.get(group)
             .filter(|status| status.rows.is_some());
         if status
             .and_then(|status| Some(status.spec.as_ref()?.plugin))

@@ -42,7 +42,7 @@ impl Checks {
     ) -> Option<u64> {
         let status = self
             .known
-            .worker(group)
+            .workers.get(group)
             .filter(|status| status.mode == Mode::Imaged)?;
         let wide = self.widened(&status.spec.as_ref()?.limits);
         if self.is_checking(group) || !self.has_headroom(status.memory_bytes) {
@@ -75,7 +75,7 @@ impl Checks {
     ) -> impl FnOnce(Beside<'_>) -> Option<RequiredLimits> + use<> {
         let checks = Arc::clone(self);
         move |check| {
-            let (status, began) = (checks.known.worker(group)?, StdInstant::now());
+            let (status, began) = (checks.known.workers.get(group)?, StdInstant::now());
             let wide = checks.widened(&status.spec.as_ref()?.limits);
             let is_wider = HitLimit::new(&wide, &hit.name, None).value > hit.value;
             let trip = RoundTrip::new(&*check.context.machines, successor, check.allowance).under(wide);
@@ -99,7 +99,7 @@ impl Checks {
             {
                 hosted.record.growth.note(needs, &status, began.elapsed());
             }
-            checks.known.add_news(group);
+            checks.known.workers.add_news(group);
             Some(needs)
         }
     }

@@ -1,0 +1,65 @@
+//! Publishes the node's events, labelled with the names of their fsms.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use coracle_client::Happening;
+use coracle_driver::directory::DirectoryHandle;
+use coracle_proto::GroupId;
+
+use super::narrator::Narrator;
+use crate::events::Events;
+
+/// Writes to the node's event stream. An event about a group is delayed until the name of its fsm is known.
+#[derive(Debug)]
+pub(crate) struct EventPublisher {
+    /// The stream to which clients subscribe.
+    pub(crate) stream: Events,
+    directory: DirectoryHandle,
+    narrator: Mutex<Narrator>,
+}
+
+impl EventPublisher {
+    pub(super) fn new(stream: Events, directory: DirectoryHandle) -> Self {
+        Self { stream, directory, narrator: Mutex::default() }
+    }
+
+    /// Publishes an event about a group.
+    pub(crate) fn publish(&self, group: GroupId, event: Happening) {
+        let mut narrator = self.narrator();
+        narrator.add(group, event);
+        self.publish_named(narrator);
+    }
+
+    /// Publishes an event about the node as a whole.
+    pub(crate) fn publish_node_event(&self, event: Happening) {
+        self.stream.tell(None, None, event);
+    }
+
+    /// Publishes the delayed events that can now be named. Call this after the directory has changed.
+    pub(super) fn flush(&self) {
+        self.publish_named(self.narrator());
+    }
+
+    /// Publishes the events whose fsm name is known. Holding the lock keeps each group's events in order.
+    fn publish_named(&self, mut narrator: MutexGuard<'_, Narrator>) {
+        let (index, directory) = self.directory.latest();
+        for (group, fsm, event) in narrator.take((index, &directory)) {
+            self.stream.tell(Some(group.0), fsm, event);
+        }
+    }
+
+    /// Returns the fsm name of a local group, even after the directory has dropped the fsm.
+    pub(crate) fn fsm_name(&self, group: GroupId) -> Option<String> {
+        let cached = self.narrator().name(group)?.to_owned();
+        // A restore may have renamed the group since its last event.
+        Some(
+            self.directory.state()
+                .fsm_of(group)
+                .map_or(cached, |(name, _)| name.to_owned()),
+        )
+    }
+
+    fn narrator(&self) -> MutexGuard<'_, Narrator> {
+        self.narrator.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
