@@ -6,7 +6,7 @@ use coracle_contract::MachineSpec;
 use coracle_proto::{Envelope, GroupId, Index, Input, Message, NodeId, PersistId, Zones};
 
 use crate::Floor;
-use crate::task::{NotApplied, Progress, WaiterId};
+use crate::task::{NotApplied, WaiterId};
 
 use super::group::{Group, Proposer};
 use super::hosting::{Hosting, InheritedState};
@@ -36,16 +36,22 @@ impl Groups<'_> {
                 group,
                 proposal,
                 waiter,
-            } => self.handle_request(turn, group, waiter, |replica, turn| {
-                replica.enqueue(turn, proposal, waiter);
+            } => self.handle_request(turn, group, waiter, |hosted, turn| {
+                hosted.proposals.enqueue(
+                    &hosted.replica,
+                    &hosted.hand_over,
+                    turn,
+                    proposal,
+                    waiter,
+                );
             }),
             Event::ProposeHost {
                 group,
                 entry,
                 waiter,
             } => {
-                let found = self.with(turn, group, |replica, turn| {
-                    replica.propose_host(turn, &entry, waiter);
+                let found = self.with(turn, group, |hosted, turn| {
+                    hosted.propose_host(turn, &entry, waiter);
                 });
                 if let (false, Some(waiter)) = (found, waiter) {
                     turn.refuse(waiter, NotApplied::NoGroup);
@@ -56,46 +62,60 @@ impl Groups<'_> {
                 entry,
                 seen,
                 waiter,
-            } => self.handle_request(turn, group, waiter, |replica, turn| {
-                replica.propose_revision(turn, &entry, seen, waiter);
+            } => self.handle_request(turn, group, waiter, |hosted, turn| {
+                hosted.propose_revision(turn, &entry, seen, waiter);
             }),
             Event::PauseWrites {
                 group,
                 id,
                 is_paused,
                 waiter,
-            } => self.handle_request(turn, group, waiter, |replica, turn| {
-                replica.pause_writes(turn, id, is_paused, waiter);
+            } => self.handle_request(turn, group, waiter, |hosted, turn| {
+                hosted
+                    .proposals
+                    .pause_writes(&hosted.replica, turn, id, is_paused, waiter);
             }),
             Event::Skip {
                 group,
                 index,
                 waiter,
-            } => self.handle_request(turn, group, waiter, |replica, turn| {
-                replica.hold(turn, index, Proposer::This, waiter);
+            } => self.handle_request(turn, group, waiter, |hosted, turn| {
+                hosted.skips.hold(
+                    &hosted.replica,
+                    &hosted.snapshots,
+                    turn,
+                    index,
+                    Proposer::This,
+                    waiter,
+                );
             }),
             Event::Hold {
                 group,
                 index,
                 waiter,
-            } => self.handle_request(turn, group, waiter, |replica, turn| {
-                replica.hold(turn, index, Proposer::Another, waiter);
+            } => self.handle_request(turn, group, waiter, |hosted, turn| {
+                hosted.skips.hold(
+                    &hosted.replica,
+                    &hosted.snapshots,
+                    turn,
+                    index,
+                    Proposer::Another,
+                    waiter,
+                );
             }),
             Event::ChangeMembers {
                 group,
                 change,
                 waiter,
-            } => self.handle_request(turn, group, waiter, |replica, turn| {
-                replica.change_members(turn, change, waiter);
+            } => self.handle_request(turn, group, waiter, |hosted, turn| {
+                hosted.change_members(turn, change, waiter);
             }),
             Event::Transfer { group, to, waiter } => {
-                self.handle_request(turn, group, waiter, |replica, turn| {
-                    replica.transfer(turn, to, waiter);
+                self.handle_request(turn, group, waiter, |hosted, turn| {
+                    hosted.transfer(turn, to, waiter);
                 });
             }
-            Event::ForgetLeader { group } => {
-                self.with(turn, group, Group::forget_leader);
-            }
+            Event::ForgetLeader { group } => self.step(turn, group, Input::ForgetLeader),
             Event::SetPriority(priority) => self.set_priority(turn, priority),
             Event::Tune(config) => self.tune(turn, *config),
             Event::Zone { node, zone } => self.set_zones(turn, turn.shared.zones.with(node, zone)),
@@ -103,10 +123,14 @@ impl Groups<'_> {
                 group,
                 mode,
                 waiter,
-            } => self.handle_request(turn, group, waiter, |replica, turn| {
-                replica.read(turn, mode, waiter);
+            } => self.handle_request(turn, group, waiter, |hosted, turn| {
+                hosted.read(turn, mode, waiter);
             }),
-            Event::Worker { group, progress } => self.on_progress(turn, group, progress),
+            Event::Worker { group, progress } => {
+                self.with(turn, group, |hosted, turn| {
+                    hosted.on_progress(turn, progress)
+                });
+            }
             Event::SnapshotOffered {
                 offer,
                 group,
@@ -114,8 +138,9 @@ impl Groups<'_> {
                 term,
                 last,
             } => {
-                let replica = self.all.get(&group);
-                let wanted = replica.is_some_and(|replica| replica.wants_snapshot(to, term, last));
+                let hosted = self.all.get(&group);
+                let wanted =
+                    hosted.is_some_and(|hosted| hosted.replica.wants_snapshot(to, term, last));
                 turn.out.offers.push((offer, wanted));
             }
             Event::SnapshotArrived {
@@ -125,16 +150,22 @@ impl Groups<'_> {
                 term,
                 snapshot,
             } => {
-                let is_hosted = self.with(turn, group, |replica, turn| {
-                    replica.snapshot_arrived(turn, from, to, term, snapshot);
+                let is_hosted = self.with(turn, group, |hosted, turn| {
+                    hosted.on_snapshot_arrived(turn, from, to, term, snapshot);
                 });
                 if !is_hosted {
                     turn.out.retain.push((group, Vec::new()));
                 }
             }
             Event::SnapshotFetched { group, snapshot } => {
-                let is_hosted = self.with(turn, group, |replica, turn| {
-                    replica.snapshot_fetched(turn, snapshot);
+                let is_hosted = self.with(turn, group, |hosted, turn| {
+                    hosted.snapshots.on_fetched(
+                        &hosted.replica,
+                        &hosted.skips,
+                        &mut hosted.proposals,
+                        turn,
+                        snapshot,
+                    );
                 });
                 if !is_hosted {
                     turn.out.retain.push((group, Vec::new()));
@@ -145,13 +176,15 @@ impl Groups<'_> {
                 to,
                 delivered,
             } => {
-                self.with(turn, group, |replica, turn| {
-                    replica.snapshot_sent(turn, to, delivered);
+                self.with(turn, group, |hosted, turn| {
+                    hosted.on_snapshot_sent(turn, to, delivered);
                 });
             }
             Event::SnapshotDamaged { group, last } => {
-                self.with(turn, group, |replica, turn| {
-                    replica.snapshot_damaged(turn, last)
+                self.with(turn, group, |hosted, turn| {
+                    hosted
+                        .snapshots
+                        .on_damaged(&hosted.replica, &mut hosted.proposals, turn, last)
                 });
             }
             Event::PeerDown(node) => self.on_peer_down(turn, node),
@@ -173,8 +206,8 @@ impl Groups<'_> {
                 configuration,
                 entries,
             } => {
-                self.with(turn, group, |replica, turn| {
-                    replica.force(turn, configuration, &entries)
+                self.with(turn, group, |hosted, turn| {
+                    hosted.force(turn, configuration, &entries)
                 });
             }
             Event::Campaign { group } => {
@@ -184,7 +217,7 @@ impl Groups<'_> {
             Event::LowSpace(on) => self.set_unfit(turn, Unfit::Disk, on),
             Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
             Event::InquireMembership { group, voters } => {
-                self.with(turn, group, |replica, turn| replica.inquire(turn, voters));
+                self.with(turn, group, |hosted, turn| hosted.inquire(turn, voters));
             }
             Event::StoreKnownIn => self.store_known_in(turn),
             Event::OrderTimers => turn.shared.orders_timers = true,
@@ -207,13 +240,13 @@ impl Groups<'_> {
         };
         call(group, turn);
         self.timers.arm(id, group.deadline());
-        set_membership(self.proposing, id, group.wants_to_propose());
+        set_membership(self.proposing, id, group.proposals.has_work(&group.replica));
         set_membership(self.reading, id, group.wants_log());
         true
     }
 
     fn step(&mut self, turn: &mut Turn<'_>, group: GroupId, input: Input) {
-        self.with(turn, group, |replica, turn| replica.step(turn, input));
+        self.with(turn, group, |hosted, turn| hosted.step(turn, input));
     }
 
     /// Passes a client's request to its group, or refuses it if the group is not hosted.
@@ -231,16 +264,16 @@ impl Groups<'_> {
 
     fn on_message(&mut self, turn: &mut Turn<'_>, envelope: Envelope) {
         turn.shared.down.remove(&envelope.from.node);
-        let Some(replica) = self.all.get(&envelope.group) else {
+        let Some(hosted) = self.all.get(&envelope.group) else {
             if !self.hosting.knows(envelope.group, envelope.to) {
                 turn.report_unhosted(&envelope);
             }
             return;
         };
-        if replica.gives_way_to(&envelope)
+        if hosted.replica.gives_way_to(&envelope)
             && !self.hosting.was_removed(envelope.group, envelope.to.born)
         {
-            match replica.inherited_state(&envelope) {
+            match hosted.inherited_state(&envelope) {
                 Some(inherited_state) => {
                     self.replace(turn, envelope.group, envelope.to.born, inherited_state)
                 }
@@ -251,7 +284,7 @@ impl Groups<'_> {
         }
         // A full replica accepts a snapshot only once the file has arrived: see `SnapshotArrived`.
         let bare = matches!(envelope.message, Message::Snapshot { .. });
-        if !bare || replica.takes_bare_snapshots() {
+        if !bare || hosted.replica.takes_bare_snapshots() {
             self.step(turn, envelope.group, Input::Received(envelope));
         }
     }
@@ -259,7 +292,7 @@ impl Groups<'_> {
     fn store_known_in(&mut self, turn: &mut Turn<'_>) {
         turn.shared.stores_known_in = true;
         for id in self.ids() {
-            self.with(turn, id, Group::store_known_in);
+            self.with(turn, id, |hosted, turn| hosted.replica.store_known_in(turn));
         }
     }
 
@@ -276,7 +309,7 @@ impl Groups<'_> {
         config.raft.priority = turn.config.raft.priority;
         *turn.config = config;
         for id in self.ids() {
-            self.with(turn, id, Group::tune);
+            self.with(turn, id, Group::reconfigure);
         }
         self.set_zones(turn, turn.shared.zones.needing(turn.config.commit_zones));
     }
@@ -300,41 +333,20 @@ impl Groups<'_> {
             return;
         }
         match self.hosting.begun(turn, group, id) {
-            Some(replica) => {
-                if replica.has_worker() {
+            Some(hosted) => {
+                if hosted.replica.has_worker() {
                     turn.out.started.push(group);
                 }
-                self.all.insert(group, Box::new(replica));
+                self.all.insert(group, Box::new(hosted));
                 for node in turn.shared.down.clone() {
                     self.step(turn, group, Input::PeerDown(node));
                 }
                 self.with(turn, group, |_, _| {});
             }
             None => {
-                self.with(turn, group, |replica, turn| replica.persisted(turn, id));
+                self.with(turn, group, |hosted, turn| hosted.on_persisted(turn, id));
             }
         }
-    }
-
-    fn on_progress(&mut self, turn: &mut Turn<'_>, group: GroupId, progress: Progress) {
-        self.with(turn, group, |replica, turn| match progress {
-            Progress::Applied(index) => replica.applied(turn, index),
-            Progress::Checkpointed(snapshot) => replica.checkpointed(turn, snapshot),
-            Progress::IndexRaised(snapshot) => replica.index_raised(turn, snapshot),
-            Progress::CheckpointDue { urgent } => replica.checkpoint_due(urgent),
-            Progress::CheckpointFailed { tail } => replica.checkpoint_failed(turn, tail),
-            Progress::NextTimer(due) => replica.next_timer(turn, due),
-            Progress::TimersChained => replica.timers_chained(),
-            Progress::IgnoresCallers(index) => replica.ignores_callers(index),
-            Progress::Keep(from) => replica.keep(turn, from),
-            Progress::Held { waiter, applied } => replica.held(turn, waiter, applied),
-            Progress::NotCreated => replica.not_created(),
-            Progress::NoRoom => replica.no_room(turn),
-            Progress::Starved(reason) => replica.starved(turn, reason),
-            Progress::RowBytes(bytes) => replica.set_row_bytes(bytes),
-            Progress::Halted(reason) => replica.halt(turn, reason),
-            Progress::Quarantined(quarantine) => replica.quarantine(turn, quarantine.to_string()),
-        });
     }
 
     fn on_peer_down(&mut self, turn: &mut Turn<'_>, node: NodeId) {
@@ -347,7 +359,10 @@ impl Groups<'_> {
     fn peer_up(&mut self, turn: &mut Turn<'_>, node: NodeId) {
         turn.shared.down.remove(&node);
         for id in self.ids() {
-            self.with(turn, id, |replica, turn| replica.peer_up(turn, node));
+            self.with(turn, id, |hosted, turn| {
+                hosted.hand_over.on_peer_up(turn);
+                hosted.step(turn, Input::PeerUp(node));
+            });
         }
     }
 
@@ -360,9 +375,9 @@ impl Groups<'_> {
         create: Option<MachineSpec>,
     ) {
         if self.all.contains_key(&group) {
-            self.with(turn, group, |replica, _| {
-                replica.set_base(floor.last.index);
-                replica.set_create(create);
+            self.with(turn, group, |hosted, _| {
+                hosted.replica.set_base(floor.last.index);
+                hosted.proposals.set_create(create);
             });
         } else {
             self.hosting.begin(turn, group, born, floor, create);
@@ -377,7 +392,7 @@ impl Groups<'_> {
         born: Index,
         inherited_state: InheritedState,
     ) {
-        self.with(turn, group, Group::end);
+        self.with(turn, group, Group::shut_down);
         self.all.remove(&group);
         self.hosting.replace(turn, group, born, inherited_state);
         self.with(turn, group, |_, _| {});
@@ -385,17 +400,17 @@ impl Groups<'_> {
 
     /// Removes a replica permanently, unless the replica or its configuration has changed since the decision.
     fn remove(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index, configuration: Index) {
-        let as_decided = |replica: &Group| {
-            replica.replica().born == born && replica.configuration_index() == configuration
+        let as_decided = |hosted: &Group| {
+            hosted.replica.id.born == born && hosted.replica.configuration_index() == configuration
         };
         if !self
             .all
             .get(&group)
-            .is_some_and(|replica| as_decided(replica))
+            .is_some_and(|hosted| as_decided(hosted))
         {
             return;
         }
-        self.with(turn, group, Group::end);
+        self.with(turn, group, Group::shut_down);
         self.all.remove(&group);
         self.with(turn, group, |_, _| {});
         // The replica may have been elected in this turn, and must not be announced as leader.
@@ -408,7 +423,7 @@ impl Groups<'_> {
         self.set_priority(turn, turn.shared.fitness.configured_priority);
         if on {
             for id in self.ids() {
-                self.with(turn, id, Group::became_unfit);
+                self.with(turn, id, Group::on_unfit);
             }
         }
     }

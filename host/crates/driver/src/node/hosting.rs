@@ -146,9 +146,9 @@ impl Hosting {
             turn.out.removed.push(group);
         }
         let mut replica = Group::first(turn, group, born, succession.as_ref(), floor);
-        replica.set_create(create);
+        replica.proposals.set_create(create);
         if first {
-            replica.found(turn);
+            replica.campaign_as_founder(turn);
         }
         Some(replica)
     }

@@ -92,8 +92,8 @@ impl Node {
         for (id, found) in &recovered.groups {
             let group = Group::recovered(&mut node.begin(now, 0, &mut nothing).1, *id, found);
             node.timers.arm(*id, group.deadline());
-            if group.is_evicted() {
-                node.evicted.push((*id, group.replica()));
+            if group.replica.is_evicted() {
+                node.evicted.push((*id, group.replica.id));
             }
             node.groups.insert(*id, Box::new(group));
         }
@@ -139,7 +139,7 @@ impl Node {
             groups.handle_event(&mut turn, event);
         }
         for id in groups.timers.due(now, Self::MAX_TIMERS) {
-            groups.with(&mut turn, id, Group::timeout);
+            groups.with(&mut turn, id, Group::on_timeout);
         }
         for id in groups.reading.clone() {
             groups.with(&mut turn, id, Group::read_log);
@@ -160,22 +160,19 @@ impl Node {
 
     /// Returns a group's status, or `None` if this node does not host it.
     pub fn status(&self, group: GroupId) -> Option<GroupStatus> {
-        self.groups.get(&group).map(|replica| replica.status())
+        self.groups.get(&group).map(|hosted| hosted.status())
     }
 
     /// Returns the status of all hosted groups, in order of id.
     pub fn statuses(&self) -> Vec<GroupStatus> {
-        self.groups
-            .values()
-            .map(|replica| replica.status())
-            .collect()
+        self.groups.values().map(|hosted| hosted.status()).collect()
     }
 
     /// Returns the groups that this node leads and that have unapplied commands, each with its applied index.
     pub fn groups_with_pending_commands(&self) -> Vec<(GroupId, Index)> {
         let groups = self.groups.iter();
         groups
-            .filter_map(|(id, group)| Some((*id, group.pending_after()?)))
+            .filter_map(|(id, group)| Some((*id, group.proposals.pending_after(&group.replica)?)))
             .collect()
     }
 
@@ -184,7 +181,7 @@ impl Node {
         let due = self
             .groups
             .iter()
-            .filter(|(_, group)| group.has_due_timer(time));
+            .filter(|(_, group)| group.proposals.has_due_timer(&group.replica, time));
         due.map(|(id, _)| *id).collect()
     }
 
@@ -196,7 +193,9 @@ impl Node {
     /// Returns the last entry of `group` that may have been applied before this node restarted, or 0. The node does not
     /// remember what it applied and answered then.
     pub fn inherited(&self, group: GroupId) -> Option<Index> {
-        self.groups.get(&group).map(|replica| replica.inherited())
+        self.groups
+            .get(&group)
+            .map(|hosted| hosted.replica.inherited())
     }
 
     /// Returns the peers that any group needs to contact, in ascending order.
@@ -204,7 +203,7 @@ impl Node {
         let contacts: BTreeSet<_> = self
             .groups
             .values()
-            .flat_map(|replica| replica.contacts())
+            .flat_map(|hosted| hosted.replica.contacts())
             .collect();
         let others = contacts.into_iter().filter(|id| *id != self.config.id);
         others.collect()

@@ -1,8 +1,5 @@
 //! Tracks whether a group accepts commands.
 
-use super::Group;
-use crate::task::NotApplied;
-
 /// The condition that keeps a replica from accepting commands, in order of severity. The most severe one applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Availability {
@@ -23,7 +20,18 @@ pub(super) enum Availability {
     Stopped,
 }
 
-impl Group {
+/// The conditions that currently keep a replica from accepting commands.
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    pub(super) availability: Availability,
+    /// Why the availability is not `Open`.
+    pub(super) reason: String,
+    /// The reason for refusing commands after failed checkpoints let the log reach its limit. Only a successful
+    /// checkpoint clears this, regardless of the worker's state.
+    pub(super) suspended: Option<String>,
+}
+
+impl Health {
     pub(super) fn degrade(&mut self, to: Availability, reason: String) {
         if to >= self.availability {
             (self.availability, self.reason) = (to, reason);
@@ -50,30 +58,5 @@ impl Group {
 
     pub(super) fn is_stopped(&self) -> bool {
         self.availability == Availability::Stopped
-    }
-
-    /// Returns the reason why the replica refuses both commands and reads, regardless of leadership.
-    pub(super) fn unavailable(&self) -> Option<NotApplied> {
-        self.refusal()
-            .filter(|_| self.availability >= Availability::Halted)
-    }
-
-    /// Returns the reason why a leader refuses commands, if any.
-    pub(super) fn refusal(&self) -> Option<NotApplied> {
-        let reason = || self.reason.clone();
-        match self.availability {
-            Availability::Open | Availability::Uncommitted => {
-                let reason = self.suspended.clone();
-                reason.map(|reason| NotApplied::Suspended { reason })
-            }
-            Availability::NoRoom => Some(NotApplied::DiskFull),
-            Availability::Starved => Some(NotApplied::Starved { reason: reason() }),
-            Availability::Quarantined if !self.leads() => Some(NotApplied::NotLeader {
-                leader: self.leader,
-            }),
-            Availability::Halted | Availability::Quarantined | Availability::Stopped => {
-                Some(NotApplied::Unavailable { reason: reason() })
-            }
-        }
     }
 }

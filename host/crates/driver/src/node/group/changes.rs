@@ -8,10 +8,10 @@ use coracle_proto::{
     TransferOutcome,
 };
 
-use crate::task::{Answer, NotApplied, UnknownReason, WaiterId};
-
 use super::propose::ProposalResult;
+use super::replica::Replica;
 use super::{Group, Turn, not_applied};
+use crate::task::{Answer, NotApplied, UnknownReason, WaiterId};
 
 /// The number of election timeouts to wait for the result of a change after losing leadership.
 const RESULT_TIMEOUTS: u32 = 4;
@@ -66,42 +66,22 @@ impl Changes {
         self.give_up_at = None;
         std::mem::take(&mut self.waiting).into_values().collect()
     }
-}
-
-impl Group {
-    /// Changes the members.
-    pub(in super::super) fn change_members(
-        &mut self,
-        turn: &mut Turn<'_>,
-        change: ConfigurationChange,
-        waiter: WaiterId,
-    ) {
-        if self.is_stopped() {
-            let reason = self.reason.clone();
-            turn.refuse(waiter, NotApplied::Unavailable { reason });
-            return;
-        }
-        let id = ProposalId(turn.shared.next_id());
-        self.proposal_result = None;
-        self.step(turn, Input::ChangeConfiguration { id, change });
-        let proposal_result = self.proposal_result.take();
-        self.answer_once_committed(turn, proposal_result, waiter);
-    }
 
     /// Answers `waiter` once the result of the latest proposal is known.
     pub(super) fn answer_once_committed(
         &mut self,
+        replica: &Replica,
         turn: &mut Turn<'_>,
         proposal_result: Option<ProposalResult>,
         waiter: WaiterId,
     ) {
         match proposal_result {
             Some(ProposalResult::Accepted(position)) => {
-                self.changes.expect(position, waiter);
+                self.expect(position, waiter);
                 // The only voter of a group, or a change that changes nothing, commits at once.
-                self.settle_changes(turn);
+                self.settle(replica, turn);
                 let (now, timeout) = (turn.now, turn.config.raft.election_timeout);
-                self.changes.on_leader_changed(self.leads(), now, timeout);
+                self.on_leader_changed(replica.leads(), now, timeout);
             }
             Some(ProposalResult::Refused(reason)) => turn.refuse(waiter, not_applied(reason)),
             None => turn.answer(
@@ -113,41 +93,22 @@ impl Group {
         }
     }
 
-    /// Hands leadership over.
-    pub(in super::super) fn transfer(
-        &mut self,
-        turn: &mut Turn<'_>,
-        to: Option<NodeId>,
-        waiter: WaiterId,
-    ) {
-        if self.is_stopped() {
-            let reason = self.reason.clone();
-            turn.refuse(waiter, NotApplied::Unavailable { reason });
-            return;
-        }
-        let id = TransferId(turn.shared.next_id());
-        self.changes.transfers.insert(id, waiter);
-        self.step(turn, Input::Transfer { id, to });
-    }
-
     /// Handles the end of a leadership transfer.
-    pub(super) fn transferred(
+    pub(super) fn on_transfer_ended(
         &mut self,
         turn: &mut Turn<'_>,
         id: TransferId,
         outcome: TransferOutcome,
     ) {
-        let done = matches!(outcome, TransferOutcome::Done { .. });
-        self.hand_over_ended(turn.now, id, done);
-        if let Some(waiter) = self.changes.transfers.remove(&id) {
+        if let Some(waiter) = self.transfers.remove(&id) {
             turn.answer(waiter, transferred(outcome));
         }
     }
 
     /// Answers the waiters whose entry, or its replacement, is committed.
-    pub(super) fn settle_changes(&mut self, turn: &mut Turn<'_>) {
-        for (position, waiter) in self.changes.committed(self.indexes.commit()) {
-            let answer = match self.raft.term_at(position.index) {
+    pub(super) fn settle(&mut self, replica: &Replica, turn: &mut Turn<'_>) {
+        for (position, waiter) in self.committed(replica.indexes.commit()) {
+            let answer = match replica.raft.term_at(position.index) {
                 Some(term) if term == position.term => Answer::Changed {
                     index: position.index,
                 },
@@ -161,9 +122,9 @@ impl Group {
     }
 
     /// Answers the waiters with `Unknown` if their deadline has passed.
-    pub(super) fn give_up_changes(&mut self, turn: &mut Turn<'_>) {
-        if self.changes.give_up_at.is_some_and(|at| at <= turn.now) {
-            for waiter in self.changes.drain() {
+    pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
+        if self.give_up_at.is_some_and(|at| at <= turn.now) {
+            for waiter in self.drain() {
                 turn.answer(
                     waiter,
                     Answer::Unknown {
@@ -175,9 +136,8 @@ impl Group {
     }
 
     /// Answers all waiters when this replica stops or is removed.
-    pub(super) fn end_changes(&mut self, turn: &mut Turn<'_>) {
-        self.end_skips(turn);
-        for waiter in self.changes.drain() {
+    pub(super) fn shut_down(&mut self, turn: &mut Turn<'_>) {
+        for waiter in self.drain() {
             turn.answer(
                 waiter,
                 Answer::Unknown {
@@ -185,7 +145,7 @@ impl Group {
                 },
             );
         }
-        for waiter in std::mem::take(&mut self.changes.transfers).into_values() {
+        for waiter in std::mem::take(&mut self.transfers).into_values() {
             turn.answer(
                 waiter,
                 Answer::Unknown {
@@ -193,6 +153,45 @@ impl Group {
                 },
             );
         }
+    }
+}
+
+impl Group {
+    /// Changes the members.
+    pub(in crate::node) fn change_members(
+        &mut self,
+        turn: &mut Turn<'_>,
+        change: ConfigurationChange,
+        waiter: WaiterId,
+    ) {
+        if self.replica.health.is_stopped() {
+            let reason = self.replica.health.reason.clone();
+            turn.refuse(waiter, NotApplied::Unavailable { reason });
+            return;
+        }
+        let id = ProposalId(turn.shared.next_id());
+        self.proposal_result = None;
+        self.step(turn, Input::ChangeConfiguration { id, change });
+        let proposal_result = self.proposal_result.take();
+        self.changes
+            .answer_once_committed(&self.replica, turn, proposal_result, waiter);
+    }
+
+    /// Hands leadership over.
+    pub(in crate::node) fn transfer(
+        &mut self,
+        turn: &mut Turn<'_>,
+        to: Option<NodeId>,
+        waiter: WaiterId,
+    ) {
+        if self.replica.health.is_stopped() {
+            let reason = self.replica.health.reason.clone();
+            turn.refuse(waiter, NotApplied::Unavailable { reason });
+            return;
+        }
+        let id = TransferId(turn.shared.next_id());
+        self.changes.transfers.insert(id, waiter);
+        self.step(turn, Input::Transfer { id, to });
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use coracle_proto::{GroupId, Input, Instant, NodeId, TransferId};
 
 use super::availability::Availability;
+use super::replica::Replica;
 use super::{Group, Turn};
 use crate::Unfit;
 use crate::task::NotApplied;
@@ -30,7 +31,7 @@ const UNFIT_TIMEOUTS: u32 = 10;
 
 /// Whether a hand-over is being tried, and when it is tried again.
 #[derive(Debug, Default)]
-pub(super) struct HandOver {
+pub(in crate::node) struct HandOver {
     in_flight: Option<TransferId>,
     due: Option<Instant>,
     /// The target of the last transfer.
@@ -68,125 +69,137 @@ impl HandOver {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.due
     }
-}
-
-impl Group {
-    pub(super) fn should_hand_over(&self, turn: &Turn<'_>) -> bool {
-        self.leads() && (self.is_stalled() || turn.shared.fitness.is_unfit())
-    }
-
-    /// Handles a new reason why the node must not lead.
-    pub(in super::super) fn became_unfit(&mut self, turn: &mut Turn<'_>) {
-        self.hand_over.reset_unfit_backoff();
-        self.release_log(turn);
-        if !self.leads() {
-            return;
-        }
-        self.want_hand_over(turn);
-        if let Some(refusal) = self.disk_space_refusal(turn)
-            && self.id != GroupId::SYSTEM
-        {
-            for waiter in self.queue.drain() {
-                turn.refuse(waiter, refusal.clone());
-            }
-        }
-    }
 
     /// Returns the refusal for clients while the disk is nearly full. It asks for a retry if another node is about to
     /// lead.
-    pub(super) fn disk_space_refusal(&self, turn: &Turn<'_>) -> Option<NotApplied> {
-        if !turn.shared.fitness.has(Unfit::Disk) && self.availability != Availability::NoRoom {
+    pub(super) fn disk_space_refusal(
+        &self,
+        replica: &Replica,
+        turn: &Turn<'_>,
+    ) -> Option<NotApplied> {
+        if !turn.shared.fitness.has(Unfit::Disk)
+            && replica.health.availability != Availability::NoRoom
+        {
             return None;
         }
-        let is_due = self.hand_over.due.is_some_and(|at| at <= turn.now);
-        let is_leaving = self.hand_over.in_flight.is_some() || is_due;
-        Some(match is_leaving && self.next_target(turn).is_some() {
-            true => NotApplied::Transferring,
-            false => NotApplied::DiskFull,
-        })
+        let is_due = self.due.is_some_and(|at| at <= turn.now);
+        let is_leaving = self.in_flight.is_some() || is_due;
+        Some(
+            match is_leaving && self.next_target(replica, turn).is_some() {
+                true => NotApplied::Transferring,
+                false => NotApplied::DiskFull,
+            },
+        )
     }
 
     /// Schedules a transfer for the next timer tick, or after the backoff.
-    pub(super) fn want_hand_over(&mut self, turn: &Turn<'_>) {
-        if self.hand_over.in_flight.is_some() {
+    pub(super) fn schedule(&mut self, replica: &Replica, turn: &Turn<'_>) {
+        if self.in_flight.is_some() {
             return;
         }
         let timeout = turn.config.raft.election_timeout;
-        let done = self.hand_over.done;
+        let done = self.done;
         if turn.shared.fitness.is_unfit() {
             // Two nodes that do not yet know that both are unfit must not bounce leadership without a pause.
-            let earliest = turn.now.max(self.hand_over.unfit_backoff_until);
-            self.hand_over.due = Some(done.map_or(earliest, |at| earliest.max(at + timeout)));
+            let earliest = turn.now.max(self.unfit_backoff_until);
+            self.due = Some(done.map_or(earliest, |at| earliest.max(at + timeout)));
             return;
         }
-        let soon = timeout * RETURN_TIMEOUTS * self.raft.configuration().voters.len() as u32;
+        let soon = timeout * RETURN_TIMEOUTS * replica.raft.configuration().voters.len() as u32;
         let is_back = done.is_some_and(|at| turn.now.since(at) < soon);
         if !is_back {
-            self.hand_over.due = Some(turn.now);
+            self.due = Some(turn.now);
             return;
         }
-        let backoff = &mut self.hand_over.backoff;
+        let backoff = &mut self.backoff;
         if *backoff < BACKOFF_LIMIT {
             *backoff = (*backoff * 2).max(timeout * INITIAL_BACKOFF_TIMEOUTS);
         }
-        self.hand_over.due = Some(turn.now + *backoff);
+        self.due = Some(turn.now + *backoff);
     }
 
     /// Resets the backoff, so that a later stall starts afresh.
     pub(super) fn reset_backoff(&mut self) {
-        self.hand_over.backoff = Duration::ZERO;
+        self.backoff = Duration::ZERO;
     }
 
     /// Handles a reconnected peer. The peer may have been repaired, so any backoff ends.
-    pub(in super::super) fn peer_up(&mut self, turn: &mut Turn<'_>, node: NodeId) {
-        if self.hand_over.due.is_some() {
+    pub(in crate::node) fn on_peer_up(&mut self, turn: &Turn<'_>) {
+        if self.due.is_some() {
             self.reset_backoff();
-            self.hand_over.due = Some(turn.now);
+            self.due = Some(turn.now);
         }
-        self.step(turn, Input::PeerUp(node));
     }
 
-    /// Tries to hand over if that is due, and again an election timeout later while it leads.
-    pub(super) fn hand_over(&mut self, turn: &mut Turn<'_>) {
-        if self.hand_over.due.is_none_or(|at| at > turn.now) {
-            return;
+    /// Returns the transfer to start, if one is due. Schedules a retry for as long as the replica should not lead.
+    pub(super) fn poll_transfer(
+        &mut self,
+        replica: &Replica,
+        turn: &mut Turn<'_>,
+    ) -> Option<Input> {
+        if self.due.is_none_or(|at| at > turn.now) {
+            return None;
         }
-        self.hand_over.due = None;
-        if !self.should_hand_over(turn) {
-            return;
+        self.due = None;
+        if !replica.should_hand_over(turn) {
+            return None;
         }
         let timeout = turn.config.raft.election_timeout;
-        self.hand_over.due = Some(turn.now + timeout);
-        if self.hand_over.in_flight.is_none()
-            && let Some(to) = self.next_target(turn)
+        self.due = Some(turn.now + timeout);
+        if self.in_flight.is_none()
+            && let Some(to) = self.next_target(replica, turn)
         {
             let id = TransferId(turn.shared.next_id());
-            self.hand_over.in_flight = Some(id);
-            self.hand_over.last = Some(to);
+            self.in_flight = Some(id);
+            self.last = Some(to);
             if turn.shared.fitness.is_unfit() {
                 // A transfer blocks proposals. If it fails, leave time for entries that free disk space.
-                self.hand_over.due = Some(turn.now + timeout * 2);
+                self.due = Some(turn.now + timeout * 2);
             }
-            self.step(turn, Input::Transfer { id, to: Some(to) });
+            return Some(Input::Transfer { id, to: Some(to) });
         }
+        None
     }
 
     /// Returns the next voter, in round-robin order, that can lead and is connected and willing.
-    fn next_target(&self, turn: &Turn<'_>) -> Option<NodeId> {
-        let configuration = self.raft.configuration();
+    fn next_target(&self, replica: &Replica, turn: &Turn<'_>) -> Option<NodeId> {
+        let configuration = replica.raft.configuration();
         let able = configuration.voters.difference(&configuration.witnesses);
         let others = able
             .map(|replica| replica.node)
-            .filter(|node| *node != self.replica.node && !turn.shared.down.contains(node))
+            .filter(|node| *node != replica.id.node && !turn.shared.down.contains(node))
             .filter(|node| !turn.shared.fitness.unwilling.contains(node));
-        let last = self.hand_over.last.unwrap_or(self.replica.node);
+        let last = self.last.unwrap_or(replica.id.node);
         others.clone().find(|node| *node > last).or(others.min())
     }
 
     /// Records the end of transfer `id`, if this module started it.
-    pub(super) fn hand_over_ended(&mut self, now: Instant, id: TransferId, done: bool) {
-        if self.hand_over.in_flight.take_if(|own| *own == id).is_some() && done {
-            self.hand_over.done = Some(now);
+    pub(super) fn on_transfer_ended(&mut self, now: Instant, id: TransferId, done: bool) {
+        if self.in_flight.take_if(|own| *own == id).is_some() && done {
+            self.done = Some(now);
+        }
+    }
+}
+
+impl Replica {
+    pub(super) fn should_hand_over(&self, turn: &Turn<'_>) -> bool {
+        self.leads() && (self.health.is_stalled() || turn.shared.fitness.is_unfit())
+    }
+}
+
+impl Group {
+    /// Handles a new reason why the node must not lead.
+    pub(in crate::node) fn on_unfit(&mut self, turn: &mut Turn<'_>) {
+        self.hand_over.reset_unfit_backoff();
+        self.snapshots.release_log(&self.replica, turn);
+        if !self.replica.leads() {
+            return;
+        }
+        self.hand_over.schedule(&self.replica, turn);
+        if let Some(refusal) = self.hand_over.disk_space_refusal(&self.replica, turn)
+            && self.replica.group != GroupId::SYSTEM
+        {
+            self.proposals.refuse_queued(turn, &refusal);
         }
     }
 }

@@ -2,10 +2,8 @@
 
 use coracle_proto::{Configuration, Envelope, ReplicaId};
 
-use crate::task::{NotApplied, Task};
-use crate::{RecoveredGroup, WriteKind};
-
 use super::{Group, Turn};
+use crate::RecoveredGroup;
 
 /// The kind of a replica, which never changes. To change kind, a node is removed and added as a new replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +18,7 @@ pub enum ReplicaKind {
 
 impl ReplicaKind {
     /// Returns the kind that `configuration` assigns to `replica`, if it is a member.
-    fn of(replica: ReplicaId, configuration: &Configuration) -> Option<Self> {
+    pub(super) fn of(replica: ReplicaId, configuration: &Configuration) -> Option<Self> {
         if configuration.witnesses.contains(&replica) {
             return Some(Self::Witness);
         }
@@ -65,90 +63,30 @@ impl RecoveredGroup {
 }
 
 impl Group {
-    /// Returns true if a snapshot may arrive without a file. Leaders send such snapshots only to witnesses, and this
-    /// replica may not know its kind yet.
-    pub(in super::super) fn takes_bare_snapshots(&self) -> bool {
-        self.kind != ReplicaKind::Full
-    }
-
-    /// Stores what a replica needs to recognize its successor, as long as its log lacks its own addition.
-    pub(in super::super) fn store_known_in(&mut self, turn: &mut Turn<'_>) {
-        if turn.shared.stores_known_in
-            && let Some(term) = self.raft.known_in_to_store()
-        {
-            self.write(turn, None, WriteKind::KnownIn { term });
-        }
-    }
-
     /// Asks whichever of these voters leads to settle whether this replica is a member.
-    pub(in super::super) fn inquire(&mut self, turn: &mut Turn<'_>, voters: Vec<ReplicaId>) {
+    pub(in crate::node) fn inquire(&mut self, turn: &mut Turn<'_>, voters: Vec<ReplicaId>) {
         for voter in voters {
-            let inquiry = Envelope::membership_inquiry(self.id, self.replica, voter);
+            let inquiry = Envelope::membership_inquiry(self.replica.group, self.replica.id, voter);
             self.notices.send(turn, inquiry, false);
         }
     }
 
     /// Handles a committed configuration.
-    pub(super) fn configuration_committed(
+    pub(super) fn on_configuration_committed(
         &mut self,
         turn: &mut Turn<'_>,
         configuration: Configuration,
     ) {
-        self.indexes.raise_commit(configuration.index);
-        if configuration.index >= self.committed.index {
-            self.committed = configuration.clone();
-            if self.is_evicted() {
-                turn.out.evicted.push((self.id, self.replica));
+        self.replica.indexes.raise_commit(configuration.index);
+        if configuration.index >= self.replica.committed.index {
+            self.replica.committed = configuration.clone();
+            if self.replica.is_evicted() {
+                turn.out.evicted.push((self.replica.group, self.replica.id));
             }
         }
-        turn.out.configurations.push((self.id, configuration));
-        self.settle_changes(turn);
-    }
-
-    /// Returns true if a committed configuration has removed this replica's node. Configurations from before the
-    /// replica's birth do not count. If another replica of the node is a member, it replaces this one when the leader
-    /// contacts it.
-    pub(in super::super) fn is_evicted(&self) -> bool {
-        let committed = &self.committed;
-        let node = self.replica.node;
-        committed.index > self.replica.born
-            && committed.members().iter().all(|member| member.node != node)
-    }
-
-    /// Learns what kind of replica this is, once the log says it.
-    pub(super) fn learn_kind(&mut self, turn: &mut Turn<'_>) {
-        if self.kind == ReplicaKind::Unknown
-            && let Some(configuration) = self.raft.configuration_at(self.indexes.last())
-            && let Some(kind) = ReplicaKind::of(self.replica, configuration)
-        {
-            self.set_kind(turn, kind);
-        }
-    }
-
-    /// Sets the replica's kind if it is unknown, and starts the worker of a full replica.
-    pub(super) fn set_kind(&mut self, turn: &mut Turn<'_>, kind: ReplicaKind) {
-        if self.kind != ReplicaKind::Unknown {
-            return;
-        }
-        self.kind = kind;
-        if kind == ReplicaKind::Full {
-            turn.out.started.push(self.id);
-            let through = self.indexes.announced();
-            if through > 0 {
-                self.task(turn, Task::Apply { through });
-            }
-        }
-    }
-
-    /// Passes `task` to the worker. Without a worker, refuses reads and drops other tasks.
-    pub(super) fn task(&mut self, turn: &mut Turn<'_>, task: Task) {
-        if self.kind == ReplicaKind::Full {
-            turn.task(self.id, task);
-            return;
-        }
-        if let Task::Read { waiter, .. } = task {
-            let leader = self.leader;
-            turn.refuse(waiter, NotApplied::NotLeader { leader });
-        }
+        turn.out
+            .configurations
+            .push((self.replica.group, configuration));
+        self.changes.settle(&self.replica, turn);
     }
 }

@@ -17,29 +17,29 @@ pub(super) const RECOVERY_LEADER: ReplicaId = ReplicaId {
 
 impl Group {
     /// Appends and commits the forced entries, unless the replica or its configuration has changed meanwhile.
-    pub(in super::super) fn force(
+    pub(in crate::node) fn force(
         &mut self,
         turn: &mut Turn<'_>,
         configuration: Index,
         forced: &ForcedEntries,
     ) {
-        if forced.source != self.replica || configuration != self.configuration_index() {
+        if forced.source != self.replica.id || configuration != self.replica.configuration_index() {
             return;
         }
         // The source of an earlier recovery was lost too. The worker applies nothing more from the present log.
         if self.install_raised(turn) {
             return;
         }
-        let status = self.raft.status();
+        let status = self.replica.raft.status();
         let first = LogId {
             term: status.hard_state.term + TERMS_AHEAD,
             index: status.last.index + 1,
         };
         let entries = forced.encode(first, turn.shared.entropy.bytes());
         let envelope = Envelope {
-            group: self.id,
+            group: self.replica.group,
             from: RECOVERY_LEADER,
-            to: self.replica,
+            to: self.replica.id,
             term: first.term,
             message: Message::Append {
                 prev: status.last,
@@ -52,16 +52,23 @@ impl Group {
     }
 
     /// The worker has saved its state at the raised index. A learner waits for the leader's snapshot instead.
-    pub(in super::super) fn index_raised(&mut self, turn: &mut Turn<'_>, snapshot: SnapshotRef) {
+    pub(super) fn on_index_raised(&mut self, turn: &mut Turn<'_>, snapshot: SnapshotRef) {
         self.raised = Some(Box::new(snapshot));
-        if self.raft.configuration().voters.iter().eq([&self.replica]) {
+        if self
+            .replica
+            .raft
+            .configuration()
+            .voters
+            .iter()
+            .eq([&self.replica.id])
+        {
             self.install_raised(turn);
         }
     }
 
     /// Replaces the log by the snapshot at the raised index. Returns false if no such snapshot is waiting.
     fn install_raised(&mut self, turn: &mut Turn<'_>) -> bool {
-        let last = self.indexes.last();
+        let last = self.replica.indexes.last();
         let Some(snapshot) = self
             .raised
             .take()
@@ -72,8 +79,8 @@ impl Group {
         let term = snapshot
             .last
             .term
-            .max(self.raft.status().hard_state.term + 1);
-        self.snapshot_arrived(turn, RECOVERY_LEADER, self.replica, term, *snapshot);
+            .max(self.replica.raft.status().hard_state.term + 1);
+        self.on_snapshot_arrived(turn, RECOVERY_LEADER, self.replica.id, term, *snapshot);
         self.campaign(turn);
         true
     }

@@ -10,18 +10,19 @@ use std::time::Duration;
 
 use coracle_proto::{Index, Instant, LogId};
 
+use super::propose::ProposalResult;
+use super::replica::Replica;
+use super::snapshot::Snapshotting;
+use super::{Group, Turn};
 use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Task, WaiterId};
-
-use super::propose::ProposalResult;
-use super::{Group, Turn};
 
 /// How long a replica holds for another replica's skip. Far longer than it takes to contact all replicas and commit.
 const HOLD_LEASE: Duration = Duration::from_secs(20);
 
 /// The skips for which the worker holds. Skips are manual, so there are few.
 #[derive(Debug, Default)]
-pub(super) struct Skips {
+pub(in crate::node) struct Skips {
     /// The holds that the worker has not acknowledged yet.
     requested: BTreeMap<WaiterId, (Index, Proposer)>,
     /// The positions of proposed skips whose result is not known yet.
@@ -32,7 +33,7 @@ pub(super) struct Skips {
 
 /// The replica that proposes the skip for which a worker holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in super::super) enum Proposer {
+pub(in crate::node) enum Proposer {
     This,
     Another,
 }
@@ -48,101 +49,117 @@ impl Skips {
         let is_requested = self.requested.values().any(|(_, by)| *by == Proposer::This);
         is_requested || !self.proposed.is_empty()
     }
-}
 
-impl Group {
     /// Tells the worker to hold before `index`, and then proposes the skip if `by` is this replica. Neither a halted
     /// state machine nor a full disk prevents this: a skip repairs the former, and takes almost no space.
-    pub(in super::super) fn hold(
+    pub(in crate::node) fn hold(
         &mut self,
+        replica: &Replica,
+        snapshots: &Snapshotting,
         turn: &mut Turn<'_>,
         index: Index,
         by: Proposer,
         waiter: WaiterId,
     ) {
-        if let Some(refusal) = self.hold_refusal(index, by, self.indexes.applied()) {
+        if let Some(refusal) =
+            hold_refusal(replica, snapshots, index, by, replica.indexes.applied())
+        {
             turn.refuse(waiter, refusal);
             return;
         }
-        self.skips.requested.insert(waiter, (index, by));
-        self.task(turn, Task::Hold { waiter, index });
+        self.requested.insert(waiter, (index, by));
+        replica.send_task(turn, Task::Hold { waiter, index });
     }
 
-    /// Handles the worker's acknowledgement of a hold, with its `applied` index at that point.
-    pub(in super::super) fn held(&mut self, turn: &mut Turn<'_>, waiter: WaiterId, applied: Index) {
+    /// Handles the worker's acknowledgement of a hold, with its `applied` index at that point. Returns the entry to
+    /// skip, if this replica should now propose the skip.
+    pub(super) fn on_held(
+        &mut self,
+        replica: &Replica,
+        snapshots: &Snapshotting,
+        turn: &mut Turn<'_>,
+        waiter: WaiterId,
+        applied: Index,
+    ) -> Option<Index> {
         // A worker of an earlier replica may report once more.
-        let Some((index, by)) = self.skips.requested.remove(&waiter) else {
-            return;
-        };
-        if let Some(refusal) = self.hold_refusal(index, by, applied) {
-            self.task(turn, Task::Release { waiter });
+        let (index, by) = self.requested.remove(&waiter)?;
+        if let Some(refusal) = hold_refusal(replica, snapshots, index, by, applied) {
+            replica.send_task(turn, Task::Release { waiter });
             turn.refuse(waiter, refusal);
         } else if by == Proposer::Another {
-            self.skips.leases.insert(waiter, turn.now + HOLD_LEASE);
+            self.leases.insert(waiter, turn.now + HOLD_LEASE);
             turn.answer(waiter, Answer::Changed { index });
         } else {
-            self.propose_skip(turn, index, waiter);
+            return Some(index);
         }
-    }
-
-    fn propose_skip(&mut self, turn: &mut Turn<'_>, index: Index, waiter: WaiterId) {
-        let proposal_result = self.propose_unchecked(turn, &Body::Skip { index });
-        if let Some(ProposalResult::Accepted(position)) = proposal_result {
-            self.skips.proposed.insert(waiter, position);
-        } else {
-            self.task(turn, Task::Release { waiter });
-        }
-        self.answer_once_committed(turn, proposal_result, waiter);
-    }
-
-    fn hold_refusal(&self, index: Index, by: Proposer, applied: Index) -> Option<NotApplied> {
-        // A fetched snapshot may be ahead of the worker, which has yet to install it.
-        let saved = self
-            .snapshots
-            .newest()
-            .map_or(0, |snapshot| snapshot.last.index);
-        let reason = if self.is_stopped() {
-            self.reason.clone()
-        } else if index <= applied.max(saved) {
-            format!("entry {index} is already applied on this node")
-        } else if !self.has_worker() || by == Proposer::This && !self.leads() {
-            let leader = self.leader.filter(|leader| *leader != self.replica);
-            return Some(NotApplied::NotLeader { leader });
-        } else {
-            return None;
-        };
-        Some(NotApplied::Unavailable { reason })
+        None
     }
 
     /// Releases the holds whose lease has expired.
-    pub(super) fn expire_leases(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn expire_leases(&mut self, replica: &Replica, turn: &mut Turn<'_>) {
         let now = turn.now;
-        let ended = self.skips.leases.extract_if(.., |_, end| *end <= now);
+        let ended = self.leases.extract_if(.., |_, end| *end <= now);
         for (waiter, _) in ended.collect::<Vec<_>>() {
-            self.task(turn, Task::Release { waiter });
+            replica.send_task(turn, Task::Release { waiter });
         }
     }
 
     /// Releases the holds whose skip, or an entry that rules it out, has been announced to the worker.
-    pub(super) fn release_holds(&mut self, turn: &mut Turn<'_>) {
-        if self.skips.proposed.is_empty() {
+    pub(super) fn release_holds(&mut self, replica: &Replica, turn: &mut Turn<'_>) {
+        if self.proposed.is_empty() {
             return;
         }
-        let index = self.indexes.announced();
-        let term = self.raft.term_at(index);
+        let index = replica.indexes.announced();
+        let term = replica.raft.term_at(index);
         let is_decided = |_: &WaiterId, skip: &mut LogId| {
             skip.index <= index || term.is_some_and(|term| term > skip.term)
         };
-        let decided: Vec<_> = self.skips.proposed.extract_if(.., is_decided).collect();
+        let decided: Vec<_> = self.proposed.extract_if(.., is_decided).collect();
         for (waiter, _) in decided {
-            self.task(turn, Task::Release { waiter });
+            replica.send_task(turn, Task::Release { waiter });
         }
     }
 
     /// Refuses the skips that are not proposed yet, when this replica stops or is removed.
-    pub(super) fn end_skips(&mut self, turn: &mut Turn<'_>) {
-        for waiter in std::mem::take(&mut self.skips.requested).into_keys() {
-            turn.refuse(waiter, self.unavailable().unwrap_or(NotApplied::NoGroup));
+    pub(super) fn shut_down(&mut self, replica: &Replica, turn: &mut Turn<'_>) {
+        for waiter in std::mem::take(&mut self.requested).into_keys() {
+            turn.refuse(waiter, replica.unavailable().unwrap_or(NotApplied::NoGroup));
         }
     }
+}
+
+impl Group {
+    pub(super) fn propose_skip(&mut self, turn: &mut Turn<'_>, index: Index, waiter: WaiterId) {
+        let proposal_result = self.propose_unchecked(turn, &Body::Skip { index });
+        if let Some(ProposalResult::Accepted(position)) = proposal_result {
+            self.skips.proposed.insert(waiter, position);
+        } else {
+            self.replica.send_task(turn, Task::Release { waiter });
+        }
+        self.changes
+            .answer_once_committed(&self.replica, turn, proposal_result, waiter);
+    }
+}
+
+/// Returns the reason why the worker cannot hold before `index`, if any.
+fn hold_refusal(
+    replica: &Replica,
+    snapshots: &Snapshotting,
+    index: Index,
+    by: Proposer,
+    applied: Index,
+) -> Option<NotApplied> {
+    // A fetched snapshot may be ahead of the worker, which has yet to install it.
+    let saved = snapshots.newest().map_or(0, |snapshot| snapshot.last.index);
+    let reason = if replica.health.is_stopped() {
+        replica.health.reason.clone()
+    } else if index <= applied.max(saved) {
+        format!("entry {index} is already applied on this node")
+    } else if !replica.has_worker() || by == Proposer::This && !replica.leads() {
+        let leader = replica.leader.filter(|leader| *leader != replica.id);
+        return Some(NotApplied::NotLeader { leader });
+    } else {
+        return None;
+    };
+    Some(NotApplied::Unavailable { reason })
 }

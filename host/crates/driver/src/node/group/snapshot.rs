@@ -6,19 +6,21 @@ use coracle_proto::{
     Envelope, HardState, Index, Input, LogId, Message, PersistId, ReplicaId, SnapshotMeta, Term,
 };
 
-use crate::task::Task;
-use crate::{Floor, SnapshotRef, WriteKind};
-
 use super::super::SendSnapshot;
-use super::super::tail::retained;
+use super::super::tail::{Tail, retained};
 use super::super::turn::is_node_write;
 use super::availability::Availability;
 use super::catch_up::CatchUps;
+use super::proposals::Proposals;
+use super::replica::Replica;
+use super::skips::Skips;
 use super::{Group, ReplicaKind, Turn};
+use crate::task::Task;
+use crate::{Floor, SnapshotRef, WriteKind};
 
 /// A group's snapshots, and the transfers, installations and compactions in progress.
 #[derive(Debug, Default)]
-pub(super) struct Snapshotting {
+pub(in crate::node) struct Snapshotting {
     /// This replica's newest snapshot.
     newest: Option<SnapshotRef>,
     /// The snapshot that the durable floor references.
@@ -28,6 +30,7 @@ pub(super) struct Snapshotting {
     /// The first entry that is kept for a rollback.
     kept: Option<Index>,
     catch_ups: CatchUps,
+    pub(super) tail: Tail,
     /// The size of the tables, with which the retained log grows.
     row_bytes: u64,
     /// The floor is lower than it would be without the followers that catch up.
@@ -79,16 +82,213 @@ impl Snapshotting {
         }
         needed
     }
+
+    pub(super) fn send(&mut self, replica: &Replica, turn: &mut Turn<'_>, to: ReplicaId) {
+        let newest = self.newest.clone();
+
+        let newest = newest.filter(|_| replica.health.availability != Availability::Quarantined);
+        match newest.filter(|_| !turn.shared.down.contains(&to.node)) {
+            Some(newest) => {
+                let snapshot = self.catch_ups.begin(to, newest);
+                turn.out.snapshots.push(SendSnapshot {
+                    group: replica.group,
+                    from: replica.id,
+                    to,
+                    term: replica.term,
+                    snapshot,
+                });
+            }
+            None => self.unsent.push(to),
+        }
+    }
+
+    /// Compacts the log that was retained for followers, once they no longer need it or disk space is low. This cannot
+    /// wait for the next checkpoint, which never comes if the fsm is idle or the disk is full.
+    pub(super) fn release_log(&mut self, replica: &Replica, turn: &mut Turn<'_>) {
+        let Some(newest) = self.newest().filter(|_| self.is_held) else {
+            return;
+        };
+        let peers = replica.raft.status().peers;
+        let is_needed = self.catch_ups.holds_log(&peers, newest.last.index);
+        if !is_needed || turn.shared.fitness.has(crate::Unfit::Disk) {
+            self.is_held = false;
+            self.retain_log_from(replica, turn, self.kept);
+        }
+    }
+
+    /// Handles a durable checkpoint by compacting the log below it.
+    pub(super) fn on_checkpoint(
+        &mut self,
+        replica: &Replica,
+        turn: &mut Turn<'_>,
+        snapshot: SnapshotRef,
+    ) {
+        let newest = self.newest.as_ref();
+        let newest = newest.map_or(0, |newest| newest.last.index);
+        // A checkpoint beyond the commit index comes from an earlier replica's worker.
+        let foreign = snapshot.last.index > replica.indexes.commit();
+        if foreign || snapshot.last.index <= newest.max(self.floor) {
+            self.retain_files(replica, turn);
+            return;
+        }
+        self.newest = Some(snapshot.clone());
+        let down = &turn.shared.down;
+        self.catch_ups
+            .record_failure(|follower| down.contains(&follower.node));
+        if let Some(floor) = self.floor_below(replica, turn, snapshot) {
+            self.compact(replica, turn, floor);
+        }
+    }
+
+    pub(super) fn set_row_bytes(&mut self, bytes: u64) {
+        self.row_bytes = bytes;
+    }
+
+    /// Retains the entries from `from` on. Compacts earlier ones immediately, because an idle fsm has no next
+    /// checkpoint.
+    pub(super) fn retain_log_from(
+        &mut self,
+        replica: &Replica,
+        turn: &mut Turn<'_>,
+        from: Option<Index>,
+    ) {
+        self.kept = from;
+        let (present, is_full) = (self.floor, replica.kind == ReplicaKind::Full);
+        let above = self.newest.clone();
+        let above = above.filter(|snapshot| is_full && snapshot.last.index > present);
+        let higher = above.and_then(|snapshot| self.floor_below(replica, turn, snapshot));
+        if let Some(higher) = higher.filter(|floor| floor.last.index > present) {
+            self.compact(replica, turn, higher);
+        }
+    }
+
+    /// Requests a checkpoint to replace a corrupt snapshot. Otherwise, a follower that needs the snapshot would wait
+    /// for the next regular checkpoint, which an idle group never takes.
+    pub(in crate::node) fn on_damaged(
+        &mut self,
+        replica: &Replica,
+        proposals: &mut Proposals,
+        turn: &mut Turn<'_>,
+        last: LogId,
+    ) {
+        self.catch_ups.clear();
+        let newest = self.newest.as_ref();
+        if newest.is_some_and(|newest| newest.last == last) {
+            replica.send_task(turn, Task::SnapshotDamaged);
+            proposals.checkpoint.report(false);
+        }
+    }
+
+    /// Installs a peer's snapshot in place of a lost one. It must end at the same entry, or at a later entry that
+    /// matches the log. Other snapshots are ignored.
+    pub(in crate::node) fn on_fetched(
+        &mut self,
+        replica: &Replica,
+        skips: &Skips,
+        proposals: &mut Proposals,
+        turn: &mut Turn<'_>,
+        snapshot: SnapshotRef,
+    ) {
+        // The snapshot was fetched for an earlier replica of this node. If this one is a witness, it would restart as a
+        // full replica whose log has no payloads.
+        if replica.kind != ReplicaKind::Full {
+            return;
+        }
+        let last = snapshot.last;
+        // A leader's snapshot has overtaken this one. That raises the floor immediately, but `newest` only once
+        // durable.
+        if last.index < self.floor {
+            self.retain_files(replica, turn);
+            return;
+        }
+        let newest = self.newest.clone();
+        let same = newest.as_ref().is_some_and(|newest| newest.last == last);
+        // Image files for the same entry can differ between replicas.
+        let is_other_file = same
+            && newest
+                .as_ref()
+                .is_some_and(|newest| newest.digest != snapshot.digest);
+        let newer = newest.is_none_or(|newest| newest.last.index < last.index);
+        // A snapshot can arrive before its last entry is known to be committed. The log must not be compacted that far
+        // yet, so leave it to the next attempt.
+        let committed = last.index <= replica.indexes.announced();
+        let fits = newer && committed && replica.raft.term_at(last.index) == Some(last.term);
+        // The snapshot includes the entry being skipped, and this may be the last replica that has not applied it.
+        let fits = fits && !skips.is_in_flight();
+        if !same && !fits {
+            self.retain_files(replica, turn);
+            return;
+        }
+        // This replica's previous state may have been wrong, and may belong to another plugin.
+        self.catch_ups.clear();
+        proposals.callers.forget();
+        if is_other_file || (newer && last.index > self.floor) {
+            self.newest = Some(snapshot.clone());
+            if let Some(floor) = self.floor_below(replica, turn, snapshot.clone()) {
+                self.compact(replica, turn, floor);
+            }
+        }
+        turn.task(replica.group, Task::Install { snapshot });
+    }
+
+    fn floor_below(
+        &mut self,
+        replica: &Replica,
+        turn: &Turn<'_>,
+        snapshot: SnapshotRef,
+    ) -> Option<Floor> {
+        let covered = snapshot.last.index;
+        let is_short = turn.shared.fitness.has(crate::Unfit::Disk);
+        let (entries, bytes) = match is_short {
+            true => (0, 0),
+            false => retained(turn.config, self.row_bytes),
+        };
+        let usual = self.tail.floor(covered, entries, bytes);
+        let config = &turn.config;
+        let lowest = self.tail.floor(
+            covered,
+            config.max_catch_up_entries,
+            config.max_catch_up_bytes,
+        );
+        let mut peers = replica.raft.status().peers;
+        peers.retain(|_| !is_short);
+        let index = self.catch_ups.floor(&peers, lowest, usual);
+        self.is_held = index < usual;
+        let kept = self.kept;
+        let kept = kept.filter(|from| !is_short && *from > self.floor);
+        let index = kept.map_or(index, |from| index.min(from - 1));
+        let index = index.clamp(self.floor, covered);
+        let term = replica.raft.term_at(index)?;
+        let configuration = replica.raft.configuration_at(index)?.clone();
+        Some(Floor {
+            last: LogId { term, index },
+            configuration,
+            snapshot: Some(snapshot),
+        })
+    }
+
+    pub(super) fn compact(&mut self, replica: &Replica, turn: &mut Turn<'_>, floor: Floor) {
+        let id = turn.shared.next_write_id();
+        let pending = (id, floor.last, floor.snapshot.clone());
+        self.compacting.push_back(pending);
+        self.floor = floor.last.index;
+        self.tail.compact(floor.last.index);
+        replica.write(turn, Some(id), WriteKind::Compact { floor });
+    }
+
+    /// Tells the host which snapshot files to retain. Newer files are always kept. An empty list is not sent, because
+    /// it would delete a snapshot that may be arriving.
+    fn retain_files(&self, replica: &Replica, turn: &mut Turn<'_>) {
+        let needed = self.needed();
+        if !needed.is_empty() {
+            turn.out.retain.push((replica.group, needed));
+        }
+    }
 }
 
 impl Group {
-    /// Returns true if this replica needs the snapshot that a peer offers.
-    pub(in super::super) fn wants_snapshot(&self, to: ReplicaId, term: Term, last: LogId) -> bool {
-        !self.is_stopped() && to == self.replica && self.raft.wants_snapshot(term, last)
-    }
-
     /// Passes a leader's snapshot, now durable locally, to the core, which decides whether to install it.
-    pub(in super::super) fn snapshot_arrived(
+    pub(in crate::node) fn on_snapshot_arrived(
         &mut self,
         turn: &mut Turn<'_>,
         from: ReplicaId,
@@ -99,7 +299,7 @@ impl Group {
         let meta = meta(&snapshot);
         self.snapshots.arrived = Some(snapshot);
         let envelope = Envelope {
-            group: self.id,
+            group: self.replica.group,
             from,
             to,
             term,
@@ -107,33 +307,11 @@ impl Group {
         };
         self.step(turn, Input::Received(envelope));
         if self.snapshots.arrived.take().is_some() {
-            self.retain(turn);
+            self.snapshots.retain_files(&self.replica, turn);
         }
     }
 
-    pub(super) fn send_snapshot(&mut self, turn: &mut Turn<'_>, to: ReplicaId) {
-        let newest = self.snapshots.newest.clone();
-        if newest.is_none() {
-            // The peer does not know that this log begins above 1, and only a snapshot can bring it there.
-            self.checkpoint_due(false);
-        }
-        let newest = newest.filter(|_| self.availability != Availability::Quarantined);
-        match newest.filter(|_| !turn.shared.down.contains(&to.node)) {
-            Some(newest) => {
-                let snapshot = self.snapshots.catch_ups.begin(to, newest);
-                turn.out.snapshots.push(SendSnapshot {
-                    group: self.id,
-                    from: self.replica,
-                    to,
-                    term: self.term,
-                    snapshot,
-                });
-            }
-            None => self.snapshots.unsent.push(to),
-        }
-    }
-
-    pub(in super::super) fn snapshot_sent(
+    pub(in crate::node) fn on_snapshot_sent(
         &mut self,
         turn: &mut Turn<'_>,
         to: ReplicaId,
@@ -158,20 +336,6 @@ impl Group {
         }
     }
 
-    /// Compacts the log that was retained for followers, once they no longer need it or disk space is low. This cannot
-    /// wait for the next checkpoint, which never comes if the fsm is idle or the disk is full.
-    pub(super) fn release_log(&mut self, turn: &mut Turn<'_>) {
-        let Some(newest) = self.snapshots.newest().filter(|_| self.snapshots.is_held) else {
-            return;
-        };
-        let peers = self.raft.status().peers;
-        let is_needed = (self.snapshots.catch_ups).holds_log(&peers, newest.last.index);
-        if !is_needed || turn.shared.fitness.has(crate::Unfit::Disk) {
-            self.snapshots.is_held = false;
-            self.keep(turn, self.snapshots.kept);
-        }
-    }
-
     pub(super) fn install(
         &mut self,
         turn: &mut Turn<'_>,
@@ -180,7 +344,7 @@ impl Group {
         meta: &SnapshotMeta,
     ) {
         let arrived = self.snapshots.arrived.take();
-        if arrived.is_none() && self.kind != ReplicaKind::Full {
+        if arrived.is_none() && self.replica.kind != ReplicaKind::Full {
             self.install_bare(turn, id, hard_state, meta);
             return;
         }
@@ -192,43 +356,41 @@ impl Group {
             );
             return;
         };
-        self.set_kind(turn, ReplicaKind::Full);
+        self.replica.set_kind(turn, ReplicaKind::Full);
         self.snapshots.installing.insert(id, snapshot.clone());
-        self.raise(meta.last.index);
+        self.reset_log(meta.last.index);
         let floor = Floor {
             last: meta.last,
             configuration: meta.configuration.clone(),
             snapshot: Some(snapshot),
         };
         let kind = WriteKind::Install { hard_state, floor };
-        self.write(turn, Some(id), kind);
+        self.replica.write(turn, Some(id), kind);
     }
 
     /// Restarts the log after the snapshot at `index`.
-    pub(super) fn raise(&mut self, index: Index) {
+    pub(super) fn reset_log(&mut self, index: Index) {
         self.snapshots.floor = index;
-        self.indexes.set_last(index);
+        self.replica.indexes.set_last(index);
         self.snapshots.catch_ups.clear();
-        self.callers.may_change_at(index);
-        // The snapshot may cover a rewind.
-        self.time = 0;
+        self.proposals.on_snapshot(index);
     }
 
     /// Marks the entries of an installed snapshot as committed, and ends any suspension.
-    fn installed(&mut self, turn: &mut Turn<'_>, meta: SnapshotMeta) {
-        self.suspended = None;
-        self.indexes.raise_commit(meta.last.index);
-        if meta.configuration.index > self.committed.index {
-            self.configuration_committed(turn, meta.configuration);
+    fn on_installed(&mut self, turn: &mut Turn<'_>, meta: SnapshotMeta) {
+        self.replica.health.suspended = None;
+        self.replica.indexes.raise_commit(meta.last.index);
+        if meta.configuration.index > self.replica.committed.index {
+            self.on_configuration_committed(turn, meta.configuration);
         }
-        self.settle_changes(turn);
-        self.compact_witness_log(turn);
+        self.changes.settle(&self.replica, turn);
+        self.snapshots.compact_witness_log(&mut self.replica, turn);
     }
 
     /// Handles a write that has become durable.
-    pub(in super::super) fn persisted(&mut self, turn: &mut Turn<'_>, id: PersistId) {
+    pub(in crate::node) fn on_persisted(&mut self, turn: &mut Turn<'_>, id: PersistId) {
         if is_node_write(id) {
-            self.compacted(turn, id);
+            self.on_compacted(turn, id);
             return;
         }
         if let Some(snapshot) = self.snapshots.installing.remove(&id) {
@@ -236,157 +398,20 @@ impl Group {
             let task = Task::Install {
                 snapshot: snapshot.clone(),
             };
-            self.task(turn, task);
-            self.installed(turn, meta(&snapshot));
+            self.replica.send_task(turn, task);
+            self.on_installed(turn, meta(&snapshot));
             self.snapshots.newest = Some(snapshot.clone());
             self.snapshots.durable = Some(snapshot);
-            self.retain(turn);
+            self.snapshots.retain_files(&self.replica, turn);
         }
         if let Some(meta) = self.snapshots.installing_bare.remove(&id) {
-            self.installed(turn, meta);
+            self.on_installed(turn, meta);
         }
         self.step(turn, Input::Persisted { id });
     }
 
-    /// Handles a durable checkpoint by compacting the log below it.
-    pub(in super::super) fn checkpointed(&mut self, turn: &mut Turn<'_>, snapshot: SnapshotRef) {
-        self.checkpoint.taken(snapshot.last.index);
-        self.suspended = None;
-        let newest = self.snapshots.newest.as_ref();
-        let newest = newest.map_or(0, |newest| newest.last.index);
-        // A checkpoint beyond the commit index comes from an earlier replica's worker.
-        let foreign = snapshot.last.index > self.indexes.commit();
-        if foreign || snapshot.last.index <= newest.max(self.snapshots.floor) {
-            self.retain(turn);
-            return;
-        }
-        self.snapshots.newest = Some(snapshot.clone());
-        let down = &turn.shared.down;
-        (self.snapshots.catch_ups).record_failure(|follower| down.contains(&follower.node));
-        if let Some(floor) = self.floor_below(turn, snapshot) {
-            self.compact(turn, floor);
-        }
-    }
-
-    pub(in super::super) fn set_row_bytes(&mut self, bytes: u64) {
-        self.snapshots.row_bytes = bytes;
-    }
-
-    /// Retains the entries from `from` on. Compacts earlier ones immediately, because an idle fsm has no next
-    /// checkpoint.
-    pub(in super::super) fn keep(&mut self, turn: &mut Turn<'_>, from: Option<Index>) {
-        self.snapshots.kept = from;
-        let (present, is_full) = (self.snapshots.floor, self.kind == ReplicaKind::Full);
-        let above = self.snapshots.newest.clone();
-        let above = above.filter(|snapshot| is_full && snapshot.last.index > present);
-        let higher = above.and_then(|snapshot| self.floor_below(turn, snapshot));
-        if let Some(higher) = higher.filter(|floor| floor.last.index > present) {
-            self.compact(turn, higher);
-        }
-    }
-
-    /// Requests a checkpoint to replace a corrupt snapshot. Otherwise, a follower that needs the snapshot would wait
-    /// for the next regular checkpoint, which an idle group never takes.
-    pub(in super::super) fn snapshot_damaged(&mut self, turn: &mut Turn<'_>, last: LogId) {
-        self.snapshots.catch_ups.clear();
-        let newest = self.snapshots.newest.as_ref();
-        if newest.is_some_and(|newest| newest.last == last) {
-            self.task(turn, Task::SnapshotDamaged);
-            self.checkpoint.report(false);
-        }
-    }
-
-    /// Installs a peer's snapshot in place of a lost one. It must end at the same entry, or at a later entry that
-    /// matches the log. Other snapshots are ignored.
-    pub(in super::super) fn snapshot_fetched(
-        &mut self,
-        turn: &mut Turn<'_>,
-        snapshot: SnapshotRef,
-    ) {
-        // The snapshot was fetched for an earlier replica of this node. If this one is a witness, it would restart as a
-        // full replica whose log has no payloads.
-        if self.kind != ReplicaKind::Full {
-            return;
-        }
-        let last = snapshot.last;
-        // A leader's snapshot has overtaken this one. That raises the floor immediately, but `newest` only once
-        // durable.
-        if last.index < self.snapshots.floor {
-            self.retain(turn);
-            return;
-        }
-        let newest = self.snapshots.newest.clone();
-        let same = newest.as_ref().is_some_and(|newest| newest.last == last);
-        // Image files for the same entry can differ between replicas.
-        let is_other_file = same
-            && newest
-                .as_ref()
-                .is_some_and(|newest| newest.digest != snapshot.digest);
-        let newer = newest.is_none_or(|newest| newest.last.index < last.index);
-        // A snapshot can arrive before its last entry is known to be committed. The log must not be compacted that far
-        // yet, so leave it to the next attempt.
-        let committed = last.index <= self.indexes.announced();
-        let fits = newer && committed && self.raft.term_at(last.index) == Some(last.term);
-        // The snapshot includes the entry being skipped, and this may be the last replica that has not applied it.
-        let fits = fits && !self.skips.is_in_flight();
-        if !same && !fits {
-            self.retain(turn);
-            return;
-        }
-        // This replica's previous state may have been wrong, and may belong to another plugin.
-        self.snapshots.catch_ups.clear();
-        self.callers.forget();
-        if is_other_file || (newer && last.index > self.snapshots.floor) {
-            self.snapshots.newest = Some(snapshot.clone());
-            if let Some(floor) = self.floor_below(turn, snapshot.clone()) {
-                self.compact(turn, floor);
-            }
-        }
-        turn.task(self.id, Task::Install { snapshot });
-    }
-
-    fn floor_below(&mut self, turn: &Turn<'_>, snapshot: SnapshotRef) -> Option<Floor> {
-        let covered = snapshot.last.index;
-        let is_short = turn.shared.fitness.has(crate::Unfit::Disk);
-        let (entries, bytes) = match is_short {
-            true => (0, 0),
-            false => retained(turn.config, self.snapshots.row_bytes),
-        };
-        let usual = self.tail.floor(covered, entries, bytes);
-        let config = &turn.config;
-        let lowest = (self.tail).floor(
-            covered,
-            config.max_catch_up_entries,
-            config.max_catch_up_bytes,
-        );
-        let mut peers = self.raft.status().peers;
-        peers.retain(|_| !is_short);
-        let index = self.snapshots.catch_ups.floor(&peers, lowest, usual);
-        self.snapshots.is_held = index < usual;
-        let kept = self.snapshots.kept;
-        let kept = kept.filter(|from| !is_short && *from > self.snapshots.floor);
-        let index = kept.map_or(index, |from| index.min(from - 1));
-        let index = index.clamp(self.snapshots.floor, covered);
-        let term = self.raft.term_at(index)?;
-        let configuration = self.raft.configuration_at(index)?.clone();
-        Some(Floor {
-            last: LogId { term, index },
-            configuration,
-            snapshot: Some(snapshot),
-        })
-    }
-
-    pub(super) fn compact(&mut self, turn: &mut Turn<'_>, floor: Floor) {
-        let id = turn.shared.next_write_id();
-        let pending = (id, floor.last, floor.snapshot.clone());
-        self.snapshots.compacting.push_back(pending);
-        self.snapshots.floor = floor.last.index;
-        self.tail.compact(floor.last.index);
-        self.write(turn, Some(id), WriteKind::Compact { floor });
-    }
-
     /// Handles a durable floor: the core forgets the entries below it, and older files may be deleted.
-    fn compacted(&mut self, turn: &mut Turn<'_>, id: PersistId) {
+    fn on_compacted(&mut self, turn: &mut Turn<'_>, id: PersistId) {
         let at = self
             .snapshots
             .compacting
@@ -397,7 +422,7 @@ impl Group {
             return;
         };
         let Some(snapshot) = snapshot else {
-            self.compacted_bare(turn, floor);
+            self.on_compacted_bare(turn, floor);
             return;
         };
         let mut installed = self.snapshots.installing.values();
@@ -407,16 +432,7 @@ impl Group {
             let snapshot = meta(&snapshot);
             self.step(turn, Input::Compacted { floor, snapshot });
         }
-        self.retain(turn);
-    }
-
-    /// Tells the host which snapshot files to retain. Newer files are always kept. An empty list is not sent, because
-    /// it would delete a snapshot that may be arriving.
-    fn retain(&self, turn: &mut Turn<'_>) {
-        let needed = self.snapshots.needed();
-        if !needed.is_empty() {
-            turn.out.retain.push((self.id, needed));
-        }
+        self.snapshots.retain_files(&self.replica, turn);
     }
 }
 

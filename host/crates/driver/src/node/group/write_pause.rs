@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use coracle_proto::Instant;
 
-use super::{Group, Turn};
+use super::Turn;
+use super::proposals::Proposals;
+use super::replica::Replica;
 use crate::task::{Answer, NotApplied, WaiterId};
 
 /// A pause ends after this time unless it is renewed, so a requester that crashes cannot block the fsm.
@@ -18,20 +20,26 @@ pub(super) struct WritePause {
     pub(super) until: Instant,
 }
 
-impl Group {
+impl Proposals {
+    /// Ends a write pause that was not renewed in time.
+    pub(super) fn expire_pause(&mut self, now: Instant) {
+        self.write_pause.take_if(|pause| pause.until <= now);
+    }
+
     /// Begins, renews or ends the pause `id`, and answers with the last index of the log.
-    pub(in super::super) fn pause_writes(
+    pub(in crate::node) fn pause_writes(
         &mut self,
+        replica: &Replica,
         turn: &mut Turn<'_>,
         id: u64,
         is_paused: bool,
         waiter: WaiterId,
     ) {
-        if !self.leads() {
+        if !replica.leads() {
             return turn.refuse(
                 waiter,
                 NotApplied::NotLeader {
-                    leader: self.leader,
+                    leader: replica.leader,
                 },
             );
         }
@@ -40,7 +48,7 @@ impl Group {
         }
         let until = turn.now + PAUSE_LEASE;
         self.write_pause = is_paused.then_some(WritePause { id, until });
-        let index = self.indexes.last();
+        let index = replica.indexes.last();
         turn.answer(waiter, Answer::Changed { index });
     }
 }

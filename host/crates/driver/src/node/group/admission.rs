@@ -1,0 +1,56 @@
+//! Decides which host entries a replica accepts while it is short of resources, halted or quarantined.
+
+use super::Turn;
+use super::availability::Availability;
+use super::hand_over::HandOver;
+use super::replica::Replica;
+use crate::links::LinkEntry;
+use crate::migration::MigrationEntry;
+use crate::payload::Body;
+use crate::task::NotApplied;
+
+/// Returns the reason why `entry` cannot be proposed now, if any. `has_waiter` is true if a client requested it.
+pub(super) fn host_entry_refusal(
+    replica: &Replica,
+    hand_over: &HandOver,
+    turn: &Turn<'_>,
+    entry: &Body,
+    has_waiter: bool,
+) -> Option<NotApplied> {
+    // These entries free disk space.
+    let frees_space = matches!(entry, Body::Checkpoint | Body::Retire);
+    // An fsm can be removed only after its links have ended. Unlike the two above, these entries need a running
+    // worker.
+    let ends_link = matches!(
+        entry,
+        Body::Link(
+            LinkEntry::Close { .. } | LinkEntry::CloseIfEmpty { .. } | LinkEntry::End { .. }
+        )
+    );
+    let deletes_tables = matches!(
+        entry,
+        Body::Migration(MigrationEntry::Abort { .. } | MigrationEntry::Release { .. })
+    );
+    // A frozen or sealed fsm must be able to finish its operation on a nearly full disk.
+    let finishes_operation =
+        matches!(entry, Body::Operation(_)) && entry.restored_upload().is_none();
+    let full = match replica.health.availability {
+        _ if frees_space => None,
+        Availability::NoRoom if finishes_operation => None,
+        Availability::NoRoom | Availability::Starved => replica.refusal(),
+        _ => hand_over
+            .disk_space_refusal(replica, turn)
+            .filter(|_| !ends_link && !deletes_tables && !finishes_operation),
+    };
+    // A quarantine ends with the other replicas' checkpoint or the fsm's removal. Neither may wait for a new
+    // leader.
+    let ends_quarantine = frees_space && (!has_waiter || *entry == Body::Retire);
+    let is_exempt = ends_quarantine && replica.health.availability == Availability::Quarantined;
+    // With no other replica to heal it, a halted fsm can only be removed and restored.
+    let is_exempt = is_exempt
+        || (*entry == Body::Retire && replica.health.availability == Availability::Halted);
+    let refusal = replica.unavailable().filter(|_| !is_exempt).or(full);
+    // `Transferring` makes the client retry shortly.
+    let too_early = turn.shared.is_comparing.then_some(NotApplied::Transferring);
+    refusal.or(too_early)
+}
