@@ -172,16 +172,27 @@ impl AccessToken {
     }
 }
 
-impl DirectoryState {
+/// Creates and revokes access tokens.
+pub(super) struct TokenRegistry<'a> {
+    access: &'a mut AccessTokens,
+}
+
+impl<'a> TokenRegistry<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self {
+            access: &mut state.access,
+        }
+    }
+
     /// Registers the initial token from the leader's configuration. Does nothing if any token exists.
-    pub(super) fn found_access(&mut self, token: Digest) -> CommandResult {
+    pub(super) fn create_first(&mut self, token: Digest) -> CommandResult {
         if self.access.is_empty() {
             self.access.insert(token, AccessToken::first());
         }
         Ok(Vec::new())
     }
 
-    pub(super) fn create_access(
+    pub(super) fn create(
         &mut self,
         time: u64,
         (digest, by): (Digest, Digest),
@@ -228,14 +239,14 @@ impl DirectoryState {
             if unexpired.len() >= MAX_ACCESS_TOKENS {
                 return Err(Refusal::TooManyAccess);
             }
-            self.access = unexpired;
+            *self.access = unexpired;
         }
         self.access.insert(digest, token);
         Ok(Vec::new())
     }
 
     /// Revokes a token and all tokens that it created. Idempotent.
-    pub(super) fn revoke_access(&mut self, digest: Digest) -> CommandResult {
+    pub(super) fn revoke(&mut self, digest: Digest) -> CommandResult {
         let stays =
             |id: &Digest, token: &AccessToken| *id != digest && token.parent != Some(digest);
         let mut others = self.access.iter().filter(|(id, token)| stays(id, token));

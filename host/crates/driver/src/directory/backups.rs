@@ -8,6 +8,7 @@ use std::num::NonZeroU32;
 use coracle_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::recoveries::Recoveries;
 use super::state::{CommandResult, DirectoryState};
 use super::verification::{DEFAULT_VERIFY_SECONDS, Verification, Verified};
 
@@ -131,15 +132,25 @@ impl Backups {
     }
 }
 
-impl DirectoryState {
-    pub(super) fn step_backups(
-        &mut self,
-        index: Index,
-        nanos: u64,
-        step: BackupStep,
-    ) -> CommandResult {
+/// Records the backup schedule and the results of its runs.
+pub(super) struct BackupRecorder<'a> {
+    backups: &'a mut Option<Backups>,
+    verification: &'a mut Option<Verification>,
+    recoveries: &'a mut Recoveries,
+}
+
+impl<'a> BackupRecorder<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self {
+            backups: &mut state.backups,
+            verification: &mut state.verification,
+            recoveries: &mut state.recoveries,
+        }
+    }
+
+    pub(super) fn apply(&mut self, index: Index, nanos: u64, step: BackupStep) -> CommandResult {
         let time = nanos / 1_000_000_000;
-        match (step, &mut self.backups) {
+        match (step, &mut *self.backups) {
             (BackupStep::Set(schedule), _) => self.set_schedule(time, schedule, None),
             (BackupStep::SetVerified(schedule, every), _) => {
                 self.set_schedule(time, Some(schedule), Some(every));
@@ -152,8 +163,8 @@ impl DirectoryState {
             (BackupStep::End(began, outcome), Some(backups)) => backups.end(began, time, outcome),
             (BackupStep::Verified(began, found), Some(backups)) => {
                 if backups.running.is_some_and(|run| run.index == began) {
-                    let before = Verification::of(self);
-                    self.verification = Some(Verification { found, ..before });
+                    let before = Verification::or_default(*self.verification);
+                    *self.verification = Some(Verification { found, ..before });
                 }
             }
             (_, None) => {}
@@ -163,12 +174,12 @@ impl DirectoryState {
 
     fn set_schedule(&mut self, time: u64, schedule: Option<BackupSchedule>, every: Option<u64>) {
         self.recoveries.needs_backup_review = false;
-        match (schedule, &mut self.backups) {
+        match (schedule, &mut *self.backups) {
             (Some(schedule), Some(backups)) if backups.schedule.to == schedule.to => {
                 (backups.schedule, backups.is_wanted, backups.running) = (schedule, true, None);
             }
             (schedule, backups) => {
-                self.verification = None;
+                *self.verification = None;
                 *backups = schedule.map(|schedule| Backups {
                     schedule,
                     since: time,
@@ -182,9 +193,9 @@ impl DirectoryState {
         }
         // Without `verified-backups`, both are `None`, and the state keeps its earlier format version.
         if every.is_some() || self.verification.is_some() {
-            self.verification = Some(Verification {
+            *self.verification = Some(Verification {
                 every_seconds: every.unwrap_or(DEFAULT_VERIFY_SECONDS),
-                ..Verification::of(self)
+                ..Verification::or_default(*self.verification)
             });
         }
     }
@@ -221,7 +232,9 @@ pub(super) mod tests {
     }
 
     pub(in super::super) fn step(state: &mut DirectoryState, at: u64, step: BackupStep) -> Backups {
-        state.step_backups(at, at * 1_000_000_000, step).unwrap();
+        BackupRecorder::new(state)
+            .apply(at, at * 1_000_000_000, step)
+            .unwrap();
         state.backups.clone().unwrap()
     }
 

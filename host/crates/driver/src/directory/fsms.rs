@@ -7,8 +7,10 @@ use coracle_proto::{GroupId, NodeId};
 use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::fsm::{Fsm, Placement};
+use super::fsm::{Fsm, GroupMembers, Placement};
 use super::pages::Pages;
+use super::refusal::Refusal;
+use super::state::CommandResult;
 use super::tenant::{ResourceTotals, tenant_of};
 
 /// The fsms, encoded as a map by name. Clones share unchanged data, because the directory is cloned for every entry of
@@ -108,6 +110,54 @@ impl Fsms {
                 change(nodes);
             }
         }
+    }
+
+    pub(super) fn report_members(
+        &mut self,
+        group: GroupId,
+        members: GroupMembers,
+    ) -> CommandResult {
+        let unknown = Refusal::UnknownGroup { group: group.0 };
+        let fsm = self.of_mut(group).ok_or(unknown)?;
+        // A deposed leader may be late with its report.
+        if fsm
+            .members
+            .as_ref()
+            .is_none_or(|old| old.index <= members.index)
+        {
+            fsm.members = Some(members);
+        }
+        Ok(Vec::new())
+    }
+
+    /// Refuses to drop a node while an fsm is placed on it.
+    pub(super) fn check_vacated(&self, node: NodeId) -> Result<(), Refusal> {
+        match self.iter().find(|(_, fsm)| fsm.is_placed_on(node)) {
+            Some((name, _)) => Err(Refusal::NotVacated {
+                name: name.clone(),
+                node: node.0,
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the name of a group's fsm. Fails if the fsm is unknown or retiring.
+    pub(super) fn active_name(&self, group: GroupId) -> Result<&str, Refusal> {
+        match self.of(group) {
+            Some((name, fsm)) if !fsm.retiring => Ok(name),
+            Some((name, _)) => Err(Refusal::Retiring {
+                name: name.to_owned(),
+                group: group.0,
+            }),
+            None => Err(Refusal::UnknownGroup { group: group.0 }),
+        }
+    }
+
+    pub(super) fn copy_of(&self, group: GroupId) -> Result<(String, Fsm), Refusal> {
+        let (name, fsm) = self
+            .of(group)
+            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
+        Ok((name.to_owned(), fsm.clone()))
     }
 }
 

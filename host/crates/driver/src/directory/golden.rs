@@ -710,7 +710,9 @@ fn placement_has_its_golden_bytes() {
     ];
     let mut with = state();
     for (_, step) in rules.clone() {
-        with.step_placement(step).expect("is set");
+        replicas::Placer::new(&mut with)
+            .apply(step)
+            .expect("is set");
     }
     let set = ReplicaSet {
         count: 3,

@@ -9,11 +9,9 @@ use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::fsms::Fsms;
 use super::pages::Pages;
-use super::refusal::Refusal;
-use super::state::{CommandResult, DirectoryState};
-use super::tenant::{Quota, tenant_of};
-use crate::features::Feature;
+use super::tenant::tenant_of;
 
 /// The maximum number of revisions in an fsm's history.
 pub const MAX_REVISIONS: usize = 32;
@@ -297,58 +295,24 @@ impl Histories {
         self.remove(group);
         self.0.insert(group, history);
     }
-}
-
-impl DirectoryState {
-    pub(super) fn revise(&mut self, group: GroupId, step: HistoryStep) -> CommandResult {
-        let (name, _) = self
-            .fsm_of(group)
-            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
-        let tenant = tenant_of(name).to_owned();
-        // A restore may have given the name of a retiring fsm to another group, which would not have the change.
-        if matches!(step, HistoryStep::Begin(_)) && self.uses(Feature::Operations) {
-            self.active_name(group)?;
-        }
-        // Only `Measure` increases usage, so no other step may release a state for limits that are only reserved.
-        let may_release =
-            matches!(step, HistoryStep::Measure(..)) || !self.uses(Feature::Operations);
-        self.histories.apply(group, step);
-        if may_release {
-            self.release_over_quota(&tenant);
-        }
-        self.evict_unused();
-        Ok(Vec::new())
-    }
 
     /// The bytes that each replica keeps for a rollback, for the fsms of a tenant that keep any.
-    pub(super) fn kept_sizes(&self, tenant: &str) -> Vec<(u64, GroupId)> {
-        let sizes = self.histories.iter().filter_map(|(group, history)| {
+    pub(super) fn kept_sizes(&self, fsms: &Fsms, tenant: &str) -> Vec<(u64, GroupId)> {
+        let sizes = self.iter().filter_map(|(group, history)| {
             let kept = history.kept.filter(|kept| kept.bytes > 0)?;
-            let (name, _) = self.fsm_of(*group)?;
+            let (name, _) = fsms.of(*group)?;
             (tenant_of(name) == tenant).then_some((kept.bytes, *group))
         });
         sizes.collect()
     }
 
-    /// Releases retained states, largest first, until the tenant is within its quota, so that they never block an fsm.
-    pub(super) fn release_over_quota(&mut self, tenant: &str) {
-        let quota = Quota::SnapshotBytes;
-        let Some(most) = self
-            .tenants
-            .get(tenant)
-            .and_then(|quotas| quotas.get(&quota))
-        else {
-            return;
-        };
-        let mut excess = self
-            .usage(tenant)
-            .get(&quota)
-            .map_or(0, |used| used.saturating_sub(*most));
-        let mut sizes = self.kept_sizes(tenant);
+    /// Releases a tenant's retained states, largest first, until at least `excess` bytes are freed.
+    pub(super) fn release_largest(&mut self, fsms: &Fsms, tenant: &str, mut excess: u64) {
+        let mut sizes = self.kept_sizes(fsms, tenant);
         sizes.sort_unstable();
         while excess > 0
             && let Some((bytes, group)) = sizes.pop()
-            && let Some(history) = self.histories.0.get_mut(&group)
+            && let Some(history) = self.0.get_mut(&group)
         {
             history.release(Release::OverQuota);
             excess = excess.saturating_sub(bytes);

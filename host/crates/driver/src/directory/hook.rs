@@ -13,7 +13,7 @@ use data_encoding::BASE64_NOPAD;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-use crate::events::mixed;
+use crate::events::mix_digest;
 
 /// The maximum number of allowed hosts per tenant.
 pub const MAX_HOOK_HOSTS: usize = 256;
@@ -80,7 +80,7 @@ impl Hook {
     pub(super) fn digest(&self) -> u64 {
         let origin = self.url.to_string();
         let parts = [origin.as_bytes(), self.url.path.as_bytes()];
-        mixed(0, &[self.secret.sign(&parts).as_ref()])
+        mix_digest(0, &[self.secret.sign(&parts).as_ref()])
     }
 
     /// Replaces the secret. A repeated request changes nothing, or it would end the overlap.

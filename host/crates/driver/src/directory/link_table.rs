@@ -10,6 +10,9 @@ use super::hook::{Hook, HookHosts};
 use super::pages::Pages;
 use crate::links::{Receiver, Route};
 
+/// The maximum number of links that a cycle search follows. Beyond it, every link to an fsm counts as part of a cycle.
+const MAX_CYCLE_SEARCH: usize = 4096;
+
 /// A link as configured in the directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
@@ -204,6 +207,55 @@ impl LinkTable {
             hosts: self.hosts.iter().cloned().collect(),
             joined: self.joined.iter().copied().collect(),
         }
+    }
+
+    /// The links of a group for which incoming messages may wait. Waiting for a link on a cycle could deadlock.
+    pub(super) fn deferring_links(&self, group: GroupId) -> BTreeSet<String> {
+        if self.incoming(group).next().is_none() || self.outgoing(group).next().is_none() {
+            return BTreeSet::new();
+        }
+        let upstream = self.upstream_of(group);
+        let acyclic = self
+            .outgoing(group)
+            .filter(|(_, link)| match link.route.receiver {
+                Receiver::Fsm(to) => upstream
+                    .as_ref()
+                    .is_some_and(|groups| !groups.contains(&to)),
+                Receiver::Hook { .. } => true,
+            });
+        acyclic.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// A group and all groups from which a chain of links leads to it. Returns `None` if there are too many links.
+    fn upstream_of(&self, group: GroupId) -> Option<BTreeSet<GroupId>> {
+        let (mut found, mut unvisited) = (BTreeSet::from([group]), vec![group]);
+        let mut budget = MAX_CYCLE_SEARCH;
+        while let Some(receiver) = unvisited.pop() {
+            for (sender, _) in self.incoming(receiver) {
+                budget = budget.checked_sub(1)?;
+                if found.insert(sender) {
+                    unvisited.push(sender);
+                }
+            }
+        }
+        Some(found)
+    }
+
+    pub(super) fn get(&self, sender: GroupId, link: &str) -> Option<&Link> {
+        self.ends(sender)?.outgoing.get(link)
+    }
+
+    /// The links on which a group sends, by name.
+    pub(super) fn outgoing(&self, sender: GroupId) -> impl Iterator<Item = (&String, &Link)> {
+        let ends = self.ends(sender).into_iter();
+        ends.flat_map(|ends| &ends.outgoing)
+    }
+
+    /// The senders and names of the links that lead to a group.
+    pub(super) fn incoming(&self, receiver: GroupId) -> impl Iterator<Item = (GroupId, &str)> {
+        let ends = self.ends(receiver).into_iter();
+        ends.flat_map(|ends| &ends.incoming)
+            .map(|(sender, link)| (*sender, link.as_str()))
     }
 }
 

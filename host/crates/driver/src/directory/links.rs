@@ -1,7 +1,5 @@
 //! Linking and unlinking: which fsm may send to which, or to which hook (docs/internals/design-messages.md).
 
-use std::collections::BTreeSet;
-
 use coracle_contract::{MAX_LINK_NAME_BYTES, is_link_name};
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
@@ -9,17 +7,16 @@ use serde::{Deserialize, Serialize};
 use super::DirectoryCommand;
 use super::hook::{Hook, HookHosts, HookSecret, HookUrl, MAX_HOOK_HOSTS};
 use super::link_table::Link;
+use super::operations::Coordinator;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState, check_name};
-use super::tenant::{Quota, tenant_of};
+use super::storage_usage::StorageChecker;
+use super::tenant::{Quota, QuotaChecker, check_tenant, tenant_of};
 use crate::features::Feature;
 use crate::links::{
     DEFAULT_QUEUE_BYTES, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES, MIN_QUEUE_BYTES,
     Receiver, Resumption, Route, Routes,
 };
-
-/// The maximum number of links that a cycle search follows. Beyond it, every link to an fsm counts as part of a cycle.
-const MAX_CYCLE_SEARCH: usize = 4096;
 
 /// A change of the links. New variants are added at the end only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +134,177 @@ impl LinkRefusal {
     }
 }
 
+/// Creates, changes and removes links, within the limits of both ends and the tenant's quota.
+pub(super) struct Linker<'a> {
+    state: &'a mut DirectoryState,
+}
+
+impl<'a> Linker<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self { state }
+    }
+
+    pub(super) fn apply(&mut self, index: Index, time: u64, step: LinkStep) -> CommandResult {
+        match step {
+            LinkStep::Link(new) => self.set_link(index, time, new),
+            LinkStep::Unlink {
+                sender,
+                link,
+                expected,
+            } => {
+                if let Some(old) = self.state.link(sender, &link) {
+                    check_generation(&link, old.route.generation, expected)?;
+                    Coordinator::new(self.state).override_lock(sender);
+                    self.state.links.remove(sender, &link);
+                }
+                Ok(Vec::new())
+            }
+            LinkStep::SetHookHosts { tenant, hosts } => self.set_hook_hosts(tenant, hosts),
+            LinkStep::SkipGenerations { through } => {
+                self.state.links.generation = self.state.links.generation.max(through);
+                Ok(Vec::new())
+            }
+        }
+    }
+
+    /// Records the options of a restored hook, which apply again once somebody gives it an address.
+    ///
+    /// The route has no address, and has seen no hold, so the queue stays held. An existing route stays as it is.
+    fn keep_hook_options(
+        &mut self,
+        sender: GroupId,
+        name: &str,
+        queue_bytes: u64,
+        is_ordered: bool,
+    ) -> Result<(), Refusal> {
+        if self.state.link(sender, name).is_some() {
+            return Ok(());
+        }
+        check_link_name(name)?;
+        let receiver = Receiver::Hook { is_ordered };
+        self.check_ends(sender, receiver)?;
+        let tenant = tenant_of(self.state.fsms.active_name(sender)?).to_owned();
+        let queue_bytes = queue_bytes.clamp(MIN_QUEUE_BYTES, MAX_QUEUE_BYTES);
+        QuotaChecker::new(self.state)
+            .check_quotas(&tenant, [(Quota::MessageBytes, queue_bytes)])?;
+        let target = LinkTarget::Hook {
+            url: None,
+            secret: None,
+            is_ordered: Some(is_ordered),
+        };
+        let mut equivalent = NewLink::new(sender, name, target);
+        equivalent.queue_bytes = Some(queue_bytes);
+        StorageChecker::new(self.state)
+            .check_command(&DirectoryCommand::Links(LinkStep::Link(equivalent)))?;
+        self.state.links.generation = self.state.links.generation.saturating_add(1);
+        let route = Route {
+            generation: self.state.links.generation,
+            receiver,
+            queue_bytes,
+            resumption: Resumption::Exact,
+            seen: 0,
+        };
+        self.state.links.insert(
+            sender,
+            name.to_owned(),
+            Link {
+                tenant,
+                route,
+                hook: None,
+            },
+        );
+        Ok(())
+    }
+
+    pub(super) fn set_link(&mut self, index: Index, time: u64, new: NewLink) -> CommandResult {
+        check_link_name(&new.link)?;
+        let tenant = tenant_of(self.state.fsms.active_name(new.sender)?).to_owned();
+        let old = self.state.link(new.sender, &new.link);
+        let previous = old.map(|link| link.route);
+        check_generation(
+            &new.link,
+            previous.map_or(0, |route| route.generation),
+            new.expected,
+        )?;
+        let (receiver, hook) = receiver_of(&new.link, new.target, old, time)?;
+        if old.is_none() {
+            self.check_ends(new.sender, receiver)?;
+        }
+        let previous_bytes = previous.map(|route| route.queue_bytes);
+        let bytes = new
+            .queue_bytes
+            .or(previous_bytes)
+            .unwrap_or(DEFAULT_QUEUE_BYTES);
+        if !(MIN_QUEUE_BYTES..=MAX_QUEUE_BYTES).contains(&bytes) {
+            return Err(LinkRefusal::BadQueueBytes { bytes }.into());
+        }
+        let more = bytes.saturating_sub(previous_bytes.unwrap_or(0));
+        QuotaChecker::new(self.state).check_quotas(&tenant, [(Quota::MessageBytes, more)])?;
+        let keeps_generation = new.is_open && new.resumption == Resumption::Exact;
+        let route = match previous.filter(|route| keeps_generation && route.queue_bytes == bytes) {
+            Some(route) => Route { receiver, ..route },
+            None => {
+                // A directory from a backup has forgotten generations, but its indexes jump ahead.
+                self.state.links.generation =
+                    self.state.links.generation.saturating_add(1).max(index);
+                Route {
+                    generation: self.state.links.generation,
+                    receiver,
+                    queue_bytes: bytes,
+                    resumption: new.resumption,
+                    seen: new.seen,
+                }
+            }
+        };
+        if let (None, Receiver::Fsm(to)) = (previous, receiver) {
+            self.state.links.joined.insert(new.sender, route.generation);
+            self.state.links.joined.insert(to, route.generation);
+        }
+        let link = Link {
+            tenant,
+            route,
+            hook,
+        };
+        self.state.links.insert(new.sender, new.link, link);
+        Ok(route.generation.to_le_bytes().to_vec())
+    }
+
+    /// Checks that another link from `sender` to `receiver` is allowed.
+    fn check_ends(&self, sender: GroupId, receiver: Receiver) -> Result<(), Refusal> {
+        let from = self.state.fsms.active_name(sender)?;
+        if self.state.links_of(sender).count() >= MAX_OUTGOING_LINKS {
+            return Err(LinkRefusal::TooManyOutgoing { fsm: from.into() }.into());
+        }
+        let Receiver::Fsm(receiver) = receiver else {
+            return Ok(());
+        };
+        let to = self.state.fsms.active_name(receiver)?;
+        if tenant_of(to) != tenant_of(from) {
+            let tenant = tenant_of(from).to_owned();
+            return Err(LinkRefusal::OtherTenant { tenant }.into());
+        }
+        if self.state.links_to(receiver).count() >= MAX_INCOMING_LINKS {
+            return Err(LinkRefusal::TooManyIncoming { fsm: to.into() }.into());
+        }
+        Ok(())
+    }
+
+    fn set_hook_hosts(&mut self, tenant: String, hosts: HookHosts) -> CommandResult {
+        check_name(&tenant)?;
+        check_tenant(&self.state.tenants, &tenant)?;
+        if hosts.len() > MAX_HOOK_HOSTS {
+            let hosts = hosts.len() as u64;
+            return Err(LinkRefusal::TooManyHosts { hosts }.into());
+        }
+        if hosts.is_empty() {
+            self.state.links.hosts.remove(&tenant);
+        } else {
+            self.state.links.hosts.insert(tenant, hosts);
+        }
+        Ok(Vec::new())
+    }
+}
+
 impl DirectoryState {
     /// Returns the desired routes for a group's courier.
     pub fn routes(&self, group: GroupId) -> Routes {
@@ -153,7 +321,7 @@ impl DirectoryState {
             outgoing: outgoing
                 .map(|(name, link)| (name.clone(), link.route))
                 .collect(),
-            deferring: self.deferring_links(group),
+            deferring: self.links.deferring_links(group),
             has_progress: self.uses(Feature::Progress),
             ..Routes::default()
         };
@@ -169,53 +337,18 @@ impl DirectoryState {
         routes
     }
 
-    /// The links of a group for which incoming messages may wait. Waiting for a link on a cycle could deadlock.
-    fn deferring_links(&self, group: GroupId) -> BTreeSet<String> {
-        if self.links_to(group).next().is_none() || self.links_of(group).next().is_none() {
-            return BTreeSet::new();
-        }
-        let upstream = self.upstream_of(group);
-        let acyclic = self
-            .links_of(group)
-            .filter(|(_, link)| match link.route.receiver {
-                Receiver::Fsm(to) => upstream
-                    .as_ref()
-                    .is_some_and(|groups| !groups.contains(&to)),
-                Receiver::Hook { .. } => true,
-            });
-        acyclic.map(|(name, _)| name.clone()).collect()
-    }
-
-    /// A group and all groups from which a chain of links leads to it. Returns `None` if there are too many links.
-    fn upstream_of(&self, group: GroupId) -> Option<BTreeSet<GroupId>> {
-        let (mut found, mut unvisited) = (BTreeSet::from([group]), vec![group]);
-        let mut budget = MAX_CYCLE_SEARCH;
-        while let Some(receiver) = unvisited.pop() {
-            for (sender, _) in self.links_to(receiver) {
-                budget = budget.checked_sub(1)?;
-                if found.insert(sender) {
-                    unvisited.push(sender);
-                }
-            }
-        }
-        Some(found)
-    }
-
     pub fn link(&self, sender: GroupId, link: &str) -> Option<&Link> {
-        self.links.ends(sender)?.outgoing.get(link)
+        self.links.get(sender, link)
     }
 
     /// The links on which a group sends, by name.
     pub fn links_of(&self, sender: GroupId) -> impl Iterator<Item = (&String, &Link)> {
-        let ends = self.links.ends(sender).into_iter();
-        ends.flat_map(|ends| &ends.outgoing)
+        self.links.outgoing(sender)
     }
 
     /// The senders and names of the links that lead to a group.
     pub fn links_to(&self, receiver: GroupId) -> impl Iterator<Item = (GroupId, &str)> {
-        let ends = self.links.ends(receiver).into_iter();
-        ends.flat_map(|ends| &ends.incoming)
-            .map(|(sender, link)| (*sender, link.as_str()))
+        self.links.incoming(receiver)
     }
 
     /// Whether a group is either end of a link.
@@ -262,163 +395,7 @@ impl DirectoryState {
         queue_bytes: u64,
         is_ordered: bool,
     ) -> Result<(), Refusal> {
-        if self.link(sender, name).is_some() {
-            return Ok(());
-        }
-        check_link_name(name)?;
-        let receiver = Receiver::Hook { is_ordered };
-        self.check_ends(sender, receiver)?;
-        let tenant = tenant_of(self.active_name(sender)?).to_owned();
-        let queue_bytes = queue_bytes.clamp(MIN_QUEUE_BYTES, MAX_QUEUE_BYTES);
-        self.check_quotas(&tenant, [(Quota::MessageBytes, queue_bytes)])?;
-        let target = LinkTarget::Hook {
-            url: None,
-            secret: None,
-            is_ordered: Some(is_ordered),
-        };
-        let mut equivalent = NewLink::new(sender, name, target);
-        equivalent.queue_bytes = Some(queue_bytes);
-        self.check_measured_usage(&DirectoryCommand::Links(LinkStep::Link(equivalent)))?;
-        self.links.generation = self.links.generation.saturating_add(1);
-        let route = Route {
-            generation: self.links.generation,
-            receiver,
-            queue_bytes,
-            resumption: Resumption::Exact,
-            seen: 0,
-        };
-        self.links.insert(
-            sender,
-            name.to_owned(),
-            Link {
-                tenant,
-                route,
-                hook: None,
-            },
-        );
-        Ok(())
-    }
-
-    pub(super) fn step_links(&mut self, index: Index, time: u64, step: LinkStep) -> CommandResult {
-        match step {
-            LinkStep::Link(new) => self.set_link(index, time, new),
-            LinkStep::Unlink {
-                sender,
-                link,
-                expected,
-            } => {
-                if let Some(old) = self.link(sender, &link) {
-                    check_generation(&link, old.route.generation, expected)?;
-                    self.override_lock(sender);
-                    self.links.remove(sender, &link);
-                }
-                Ok(Vec::new())
-            }
-            LinkStep::SetHookHosts { tenant, hosts } => self.set_hook_hosts(tenant, hosts),
-            LinkStep::SkipGenerations { through } => {
-                self.links.generation = self.links.generation.max(through);
-                Ok(Vec::new())
-            }
-        }
-    }
-
-    pub(super) fn set_link(&mut self, index: Index, time: u64, new: NewLink) -> CommandResult {
-        check_link_name(&new.link)?;
-        let tenant = tenant_of(self.active_name(new.sender)?).to_owned();
-        let old = self.link(new.sender, &new.link);
-        let previous = old.map(|link| link.route);
-        check_generation(
-            &new.link,
-            previous.map_or(0, |route| route.generation),
-            new.expected,
-        )?;
-        let (receiver, hook) = receiver_of(&new.link, new.target, old, time)?;
-        if old.is_none() {
-            self.check_ends(new.sender, receiver)?;
-        }
-        let previous_bytes = previous.map(|route| route.queue_bytes);
-        let bytes = new
-            .queue_bytes
-            .or(previous_bytes)
-            .unwrap_or(DEFAULT_QUEUE_BYTES);
-        if !(MIN_QUEUE_BYTES..=MAX_QUEUE_BYTES).contains(&bytes) {
-            return Err(LinkRefusal::BadQueueBytes { bytes }.into());
-        }
-        let more = bytes.saturating_sub(previous_bytes.unwrap_or(0));
-        self.check_quotas(&tenant, [(Quota::MessageBytes, more)])?;
-        let keeps_generation = new.is_open && new.resumption == Resumption::Exact;
-        let route = match previous.filter(|route| keeps_generation && route.queue_bytes == bytes) {
-            Some(route) => Route { receiver, ..route },
-            None => {
-                // A directory from a backup has forgotten generations, but its indexes jump ahead.
-                self.links.generation = self.links.generation.saturating_add(1).max(index);
-                Route {
-                    generation: self.links.generation,
-                    receiver,
-                    queue_bytes: bytes,
-                    resumption: new.resumption,
-                    seen: new.seen,
-                }
-            }
-        };
-        if let (None, Receiver::Fsm(to)) = (previous, receiver) {
-            self.links.joined.insert(new.sender, route.generation);
-            self.links.joined.insert(to, route.generation);
-        }
-        let link = Link {
-            tenant,
-            route,
-            hook,
-        };
-        self.links.insert(new.sender, new.link, link);
-        Ok(route.generation.to_le_bytes().to_vec())
-    }
-
-    /// Returns the name of a group's fsm. Fails if the fsm is unknown or retiring.
-    pub(super) fn active_name(&self, group: GroupId) -> Result<&str, Refusal> {
-        match self.fsm_of(group) {
-            Some((name, fsm)) if !fsm.retiring => Ok(name),
-            Some((name, _)) => Err(Refusal::Retiring {
-                name: name.to_owned(),
-                group: group.0,
-            }),
-            None => Err(Refusal::UnknownGroup { group: group.0 }),
-        }
-    }
-
-    /// Checks that another link from `sender` to `receiver` is allowed.
-    fn check_ends(&self, sender: GroupId, receiver: Receiver) -> Result<(), Refusal> {
-        let from = self.active_name(sender)?;
-        if self.links_of(sender).count() >= MAX_OUTGOING_LINKS {
-            return Err(LinkRefusal::TooManyOutgoing { fsm: from.into() }.into());
-        }
-        let Receiver::Fsm(receiver) = receiver else {
-            return Ok(());
-        };
-        let to = self.active_name(receiver)?;
-        if tenant_of(to) != tenant_of(from) {
-            let tenant = tenant_of(from).to_owned();
-            return Err(LinkRefusal::OtherTenant { tenant }.into());
-        }
-        if self.links_to(receiver).count() >= MAX_INCOMING_LINKS {
-            return Err(LinkRefusal::TooManyIncoming { fsm: to.into() }.into());
-        }
-        Ok(())
-    }
-
-    fn set_hook_hosts(&mut self, tenant: String, hosts: HookHosts) -> CommandResult {
-        check_name(&tenant)?;
-        self.check_tenant(&tenant)?;
-        if hosts.len() > MAX_HOOK_HOSTS {
-            let hosts = hosts.len() as u64;
-            return Err(LinkRefusal::TooManyHosts { hosts }.into());
-        }
-        if hosts.is_empty() {
-            self.links.hosts.remove(&tenant);
-        } else {
-            self.links.hosts.insert(tenant, hosts);
-        }
-        Ok(Vec::new())
+        Linker::new(self).keep_hook_options(sender, name, queue_bytes, is_ordered)
     }
 }
 

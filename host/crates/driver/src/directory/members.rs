@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::fsm::{Fsm, Placement, Wanted};
 use super::node::{Founder, NewNode, Node, NodeRole};
 use super::refusal::Refusal;
 use super::state::CommandResult;
@@ -361,6 +362,69 @@ impl ClusterMembers {
                 address: quic.to_owned(),
                 node: id.0,
             }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the desired members of group 0. Every node has a full replica, and a leaving node stays until it is
+    /// dropped.
+    pub(super) fn wanted_system(&self) -> Wanted {
+        let nodes = self.nodes.iter();
+        let (voters, learners): (Vec<_>, Vec<_>) = nodes.partition(|(_, node)| node.role.votes());
+        let ids = |nodes: Vec<(&NodeId, _)>| nodes.into_iter().map(|(id, _)| *id).collect();
+        Wanted {
+            voters: ids(voters),
+            learners: ids(learners),
+            witnesses: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the desired members of an fsm's group.
+    pub(super) fn wanted(&self, fsm: &Fsm) -> Wanted {
+        // Node roles do not apply to a replica set. A leaving node stays until a replacement is chosen.
+        if let Some(set) = fsm.replica_set() {
+            let voters = set.nodes.iter().copied().collect();
+            return Wanted {
+                voters,
+                ..Wanted::default()
+            };
+        }
+        let here = |role| {
+            let mut nodes = self.with_role(role);
+            if let Placement::Nodes(placed) = &fsm.placement {
+                nodes.retain(|node| placed.contains(node));
+            }
+            nodes
+        };
+        let voters = here(NodeRole::Voter);
+        // Use fewer witnesses than voters. More would add no fault tolerance, and a single voter with a witness would
+        // need both nodes to be up.
+        let useful = voters.len().saturating_sub(1);
+        let witnesses = here(NodeRole::Witness).into_iter().take(useful);
+        Wanted {
+            learners: here(NodeRole::Learner),
+            witnesses: witnesses.collect(),
+            voters,
+        }
+    }
+
+    /// Refuses nodes that are unknown or leaving.
+    pub(super) fn check_nodes(&self, nodes: &[NodeId]) -> Result<(), Refusal> {
+        let stays = |node: &NodeId| self.nodes.get(node).is_some_and(|n| !n.leaving);
+        match nodes.iter().find(|node| !stays(node)) {
+            Some(node) => Err(Refusal::BadPlacement { node: node.0 }),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses nodes that cannot host a replica, unless they had one `before`.
+    pub(super) fn check_hosts(&self, nodes: &[NodeId], before: &[NodeId]) -> Result<(), Refusal> {
+        if nodes.is_empty() || !nodes.is_sorted_by(|a, b| a < b) {
+            return Err(Refusal::BadNodes);
+        }
+        let mut new = nodes.iter().filter(|node| !before.contains(node));
+        match new.find(|node| !self.runs_fsms(**node)) {
+            Some(node) => Err(Refusal::BadPlacement { node: node.0 }),
             None => Ok(()),
         }
     }

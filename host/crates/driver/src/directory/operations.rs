@@ -18,8 +18,10 @@ use super::pages::Pages;
 use super::state::DirectoryState;
 use crate::links::Receiver;
 use crate::operations::{
-    MAX_MEMBERS, Operation, OperationId, OperationKind, Preparation, RestoreTarget,
+    MAX_MEMBERS, Operation, OperationId, OperationKind, OperationPhase, Preparation, RestoreTarget,
 };
+
+pub(super) use steps::Coordinator;
 
 /// The maximum number of ended operations kept per tenant, so that clients can read their outcomes.
 const MAX_ENDED_PER_TENANT: usize = 128;
@@ -27,6 +29,7 @@ const MAX_ENDED_PER_TENANT: usize = 128;
 /// The maximum total of members and links in a tenant's ended operations. The newest record is always kept.
 const MAX_ENDED_ITEMS: usize = 2 * MAX_MEMBERS;
 
+/// The operations in progress, their locks, and the most recent outcomes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Operations {
     last_id: OperationId,
@@ -106,6 +109,37 @@ impl Operations {
             }
         }
     }
+
+    /// The operations in progress, oldest first.
+    fn all_active(&self) -> impl Iterator<Item = &Operation> {
+        self.active.iter().map(|(_, operation)| operation)
+    }
+
+    /// The operation that has locked a group.
+    fn lock_of(&self, group: GroupId) -> Option<&Operation> {
+        self.get_active(self.locks.get(&group)?.1)
+    }
+
+    fn get_active(&self, id: OperationId) -> Option<&Operation> {
+        self.active.get(&id).map(|(_, operation)| operation)
+    }
+
+    /// The sender, name and size of each route that the restore in progress will write.
+    pub(super) fn restored_links(&self, group: GroupId) -> impl Iterator<Item = (&str, &str, u64)> {
+        let links = match self.lock_of(group).map(|operation| &operation.kind) {
+            Some(OperationKind::Restore { links, .. }) => links.as_slice(),
+            _ => &[],
+        };
+        links
+            .iter()
+            .map(|link| (link.from.as_str(), link.link.as_str(), link.queue_bytes))
+    }
+
+    fn undecided(&self, id: OperationId) -> Option<Operation> {
+        self.get_active(id)
+            .filter(|operation| operation.phase == OperationPhase::Preparing)
+            .cloned()
+    }
 }
 
 fn item_count(operation: &Operation) -> usize {
@@ -127,15 +161,12 @@ impl DirectoryState {
 
     /// The operations in progress, oldest first.
     pub fn active_operations(&self) -> impl Iterator<Item = &Operation> {
-        self.operations
-            .active
-            .iter()
-            .map(|(_, operation)| operation)
+        self.operations.all_active()
     }
 
     /// The operation that has locked a group.
     pub fn lock_of(&self, group: GroupId) -> Option<&Operation> {
-        self.active_operation(self.operations.locks.get(&group)?.1)
+        self.operations.lock_of(group)
     }
 
     /// The highest id that this copy of the directory has assigned or skipped.
@@ -157,7 +188,7 @@ impl DirectoryState {
 
     /// What a member must prepare. For a restore, the member's leader adds the fields that depend on the upload.
     pub fn preparation(&self, id: OperationId, group: GroupId) -> Option<Preparation> {
-        let operation = self.active_operation(id)?;
+        let operation = self.operations.get_active(id)?;
         Some(match &operation.kind {
             OperationKind::Restore { .. } => {
                 let state = operation.restore_of(group)?;
@@ -195,12 +226,5 @@ impl DirectoryState {
             },
             OperationKind::CancelRestore { .. } => Preparation::StayEmpty,
         })
-    }
-
-    fn active_operation(&self, id: OperationId) -> Option<&Operation> {
-        self.operations
-            .active
-            .get(&id)
-            .map(|(_, operation)| operation)
     }
 }

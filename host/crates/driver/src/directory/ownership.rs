@@ -6,9 +6,11 @@ use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
+use super::fsms::Fsms;
 use super::pages::Pages;
 use super::state::{CommandResult, DirectoryState};
-use super::storage_usage::{QueueUsage, StorageUsage};
+use super::storage_usage::{QueueUsage, StorageRecorder, StorageUsage};
+use super::tenant::{DEFAULT_TENANT, TenantRegistry, tenant_of};
 use super::tenant_ids::TenantIdentity;
 
 /// An idempotent change to tenant ids or measured storage. Needs the feature `operations`. New variants are appended.
@@ -48,6 +50,53 @@ impl Ownership {
     pub(super) fn is_used(&self) -> bool {
         self.identities.len() + self.storage.len() > 0
     }
+
+    pub(super) fn identity(&self, tenant: &str) -> Option<&TenantIdentity> {
+        self.identities.get(tenant).map(|(_, identity)| identity)
+    }
+
+    pub(super) fn set_identity(&mut self, tenant: &str, identity: TenantIdentity) {
+        if tenant != DEFAULT_TENANT {
+            self.identities.insert(tenant.to_owned(), identity);
+        }
+    }
+
+    /// The recorded usage of an fsm.
+    pub(super) fn storage_usage(&self, group: GroupId) -> &StorageUsage {
+        static NONE: StorageUsage = StorageUsage {
+            queues: BTreeMap::new(),
+            table_bytes: 0,
+        };
+        self.storage
+            .get(&group)
+            .map_or(&NONE, |(_, (_, usage))| usage)
+    }
+
+    pub(super) fn set_storage_usage(&mut self, index: Index, group: GroupId, usage: StorageUsage) {
+        if usage == StorageUsage::default() {
+            self.storage.remove(&group);
+        } else {
+            self.storage.insert(group, (index, usage));
+        }
+    }
+
+    pub(super) fn storage_of(
+        &self,
+        fsms: &Fsms,
+        tenant: &str,
+    ) -> impl Iterator<Item = (GroupId, &StorageUsage)> {
+        self.storage.iter().filter_map(move |(group, (_, usage))| {
+            (tenant_of(fsms.of(*group)?.0) == tenant).then_some((*group, usage))
+        })
+    }
+
+    pub(super) fn queue_usage(&self, group: GroupId, link: &str) -> QueueUsage {
+        self.storage_usage(group)
+            .queues
+            .get(link)
+            .copied()
+            .unwrap_or_default()
+    }
 }
 
 impl DirectoryState {
@@ -59,13 +108,13 @@ impl DirectoryState {
     ) -> CommandResult {
         match step {
             OwnershipStep::RestoreTenant { name, id, created } => {
-                self.restore_tenant((index, time), &name, id, created)
+                TenantRegistry::new(self).restore((index, time), &name, id, created)
             }
             OwnershipStep::ReserveQueues { group, queues } => {
-                self.reserve_queues(index, group, queues)
+                StorageRecorder::new(self).reserve_queues(index, group, queues)
             }
             OwnershipStep::Measure { group, usage, seen } => {
-                self.record_measurement((index, seen), group, usage);
+                StorageRecorder::new(self).record_measurement((index, seen), group, usage);
                 Ok(Vec::new())
             }
         }

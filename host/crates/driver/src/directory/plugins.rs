@@ -6,11 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::Digest;
-use coracle_proto::GroupId;
 use serde::{Deserialize, Serialize};
 
 use super::fsm::Fsm;
+use super::fsms::Fsms;
+use super::history::Histories;
 use super::refusal::Refusal;
+use super::signatures::{MAX_SIGNERS, Signer};
 use super::state::{CommandResult, DirectoryState};
 use super::tenant::{Quota, tenant_of};
 use crate::features::Feature;
@@ -30,30 +32,37 @@ pub struct Plugin {
     pub bytes: u64,
 }
 
-impl DirectoryState {
-    /// Registers a plugin for all tenants.
-    pub(super) fn register_plugin(&mut self, digest: Digest, plugin: Plugin) -> CommandResult {
-        self.owners.remove(&digest);
-        self.keep_plugin(digest, plugin)
-    }
+/// Registers plugins and their signatures, and evicts unused plugins.
+pub(super) struct PluginRegistry<'a> {
+    plugins: &'a mut BTreeMap<Digest, Plugin>,
+    unused: &'a mut Vec<Digest>,
+    owners: &'a mut BTreeMap<Digest, BTreeSet<String>>,
+    signatures: &'a mut BTreeMap<Digest, BTreeSet<Signer>>,
+    signers: &'a BTreeMap<String, BTreeSet<Signer>>,
+    fsms: &'a Fsms,
+    histories: &'a Histories,
+}
 
-    /// Registers a plugin for `tenant`, in addition to the other tenants that have uploaded it.
-    pub(super) fn upload_plugin(
-        &mut self,
-        digest: Digest,
-        plugin: Plugin,
-        tenant: String,
-    ) -> CommandResult {
-        if self.may_use(&tenant, &digest) {
-            return self.keep_plugin(digest, plugin);
+impl<'a> PluginRegistry<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self {
+            plugins: &mut state.plugins,
+            unused: &mut state.unused,
+            owners: &mut state.owners,
+            signatures: &mut state.signatures,
+            signers: &state.signers,
+            fsms: &state.fsms,
+            histories: &state.histories,
         }
-        let superfluous = self.room_for_plugin(&tenant, &digest)?;
-        self.disown_plugins(&tenant, |digest| superfluous.contains(digest));
-        self.owners.entry(digest).or_default().insert(tenant);
-        self.keep_plugin(digest, plugin)
     }
 
-    fn keep_plugin(&mut self, digest: Digest, plugin: Plugin) -> CommandResult {
+    /// Registers a plugin for all tenants.
+    pub(super) fn register(&mut self, digest: Digest, plugin: Plugin) -> CommandResult {
+        self.owners.remove(&digest);
+        self.insert(digest, plugin)
+    }
+
+    pub(super) fn insert(&mut self, digest: Digest, plugin: Plugin) -> CommandResult {
         self.plugins.insert(digest, plugin);
         // A repeated upload makes the plugin the newest again.
         self.unused.retain(|unused| *unused != digest);
@@ -61,6 +70,98 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
+    /// Removes the tenant's ownership of the selected unused plugins, and deletes those with no other owner.
+    pub(super) fn disown(&mut self, tenant: &str, which: impl Fn(&Digest) -> bool) {
+        let mut free = Vec::new();
+        self.owners.retain(|digest, owners| {
+            if which(digest) && owners.remove(tenant) && owners.is_empty() {
+                free.push(*digest);
+            }
+            !owners.is_empty()
+        });
+        for digest in free {
+            self.unused.retain(|unused| *unused != digest);
+            self.plugins.remove(&digest);
+            self.signatures.remove(&digest);
+        }
+    }
+
+    /// Forgets plugins that no fsm uses, if there are too many of them.
+    pub(super) fn evict_unused(&mut self) {
+        let mut unused: BTreeSet<_> = self
+            .plugins
+            .keys()
+            .chain(self.unused.iter())
+            .copied()
+            .collect();
+        let kept = self
+            .histories
+            .iter()
+            .flat_map(|(_, history)| history.plugins());
+        for used in self.fsms.values().flat_map(plugins).chain(kept) {
+            // Stop early: thousands of fsms usually share a few plugins.
+            if unused.remove(&used) && unused.is_empty() {
+                break;
+            }
+        }
+        self.unused.retain(|digest| unused.contains(digest));
+        unused.retain(|digest| !self.unused.contains(digest));
+        self.unused.extend(unused);
+        while let Some(at) = self.next_to_evict() {
+            let digest = self.unused.remove(at);
+            self.plugins.remove(&digest);
+            self.owners.remove(&digest);
+            self.signatures.remove(&digest);
+        }
+    }
+
+    /// Returns the position in `unused` of the next plugin to evict, if any.
+    fn next_to_evict(&self) -> Option<usize> {
+        let mut all = 0_u64;
+        let mut held: BTreeMap<&str, u64> = BTreeMap::new();
+        for digest in self.unused.iter() {
+            let plugin = self.plugins.get(digest);
+            let bytes = plugin.map_or(0, |plugin| plugin.bytes.max(MIN_PLUGIN_BYTES));
+            let held = held.entry(first_owner(self.owners, digest)).or_default();
+            *held = held.saturating_add(bytes);
+            all = all.saturating_add(bytes);
+        }
+        let (_, older) = self.unused.split_last()?;
+        if all <= MAX_UNUSED_PLUGIN_BYTES || older.is_empty() {
+            return None;
+        }
+        let largest = held.into_iter().max_by_key(|(_, bytes)| *bytes);
+        let largest = largest.map(|(owner, _)| owner);
+        let oldest = older
+            .iter()
+            .position(|digest| Some(first_owner(self.owners, digest)) == largest);
+        Some(oldest.unwrap_or_default())
+    }
+
+    /// Records a verified signature. Idempotent.
+    pub(super) fn add_signature(&mut self, plugin: Digest, signer: Signer) -> CommandResult {
+        if !self.plugins.contains_key(&plugin) {
+            return Err(Refusal::UnknownPlugin { plugin });
+        }
+        let signatures = self.signatures.entry(plugin).or_default();
+        if signatures.len() >= MAX_SIGNERS && !signatures.contains(&signer) {
+            // Evict untrusted signatures, or one tenant could lock out the signers of all others.
+            let trusts = |signer: &Signer| {
+                self.signers
+                    .values()
+                    .any(|trusted| trusted.contains(signer))
+            };
+            if !trusts(&signer) {
+                return Err(Refusal::TooManySigners);
+            }
+            signatures.retain(trusts);
+        }
+        signatures.insert(signer);
+        Ok(Vec::new())
+    }
+}
+
+impl DirectoryState {
     /// Returns the tenant's plugins to evict for `new`: the longest unused first, and those kept for a rollback last.
     ///
     /// # Errors
@@ -108,8 +209,8 @@ impl DirectoryState {
                 self.unused.iter().position(|digest| digest == plugin),
             )
         });
-        let gone = usize::try_from((all + 1).saturating_sub(*most)).unwrap_or(usize::MAX);
-        Ok(unused.into_iter().take(gone).collect())
+        let excess = usize::try_from((all + 1).saturating_sub(*most)).unwrap_or(usize::MAX);
+        Ok(unused.into_iter().take(excess).collect())
     }
 
     /// Returns the tenants to which a plugin is restricted. Empty if all tenants may use it.
@@ -129,30 +230,6 @@ impl DirectoryState {
         self.plugins.contains_key(plugin) && (is_free || self.owns(tenant, plugin))
     }
 
-    /// Removes the tenant's ownership of the selected unused plugins, and deletes those with no other owner.
-    pub(super) fn disown_plugins(&mut self, tenant: &str, which: impl Fn(&Digest) -> bool) {
-        let mut free = Vec::new();
-        self.owners.retain(|digest, owners| {
-            if which(digest) && owners.remove(tenant) && owners.is_empty() {
-                free.push(*digest);
-            }
-            !owners.is_empty()
-        });
-        for digest in free {
-            self.unused.retain(|unused| *unused != digest);
-            self.plugins.remove(&digest);
-            self.signatures.remove(&digest);
-        }
-    }
-
-    /// Retains `plugin` for a group's upgrade. Otherwise, it could be evicted after reaching a majority but before the
-    /// upgrade entry is logged.
-    pub(super) fn plan_upgrade(&mut self, group: GroupId, plugin: Digest) -> CommandResult {
-        let name = self.fsm_of(group).map_or("", |(name, _)| name);
-        self.check_upgrade(name, plugin)?;
-        self.change_plugins(group, |fsm| fsm.planned = Some(plugin))
-    }
-
     /// Checks that an fsm may be upgraded to a plugin.
     ///
     /// # Errors
@@ -164,77 +241,23 @@ impl DirectoryState {
         self.check_signed(fsm, plugin)
     }
 
-    pub(super) fn set_plugin(&mut self, group: GroupId, plugin: Digest) -> CommandResult {
-        self.change_plugins(group, |fsm| fsm.plugin = plugin)
-    }
-
-    fn change_plugins(&mut self, group: GroupId, change: impl FnOnce(&mut Fsm)) -> CommandResult {
-        match self.fsms.of_mut(group) {
-            Some(fsm) => change(fsm),
-            None => return Err(Refusal::UnknownGroup { group: group.0 }),
-        }
-        self.evict_unused();
-        Ok(Vec::new())
-    }
-
     /// Whether nodes that have this plugin are to keep it.
     pub fn wants_plugin(&self, plugin: &Digest) -> bool {
         // An fsm's leader may have reported a plugin that was already evicted.
         self.plugins.contains_key(plugin) || self.fsms.values().any(|fsm| fsm.plugin == *plugin)
     }
 
-    /// Forgets plugins that no fsm uses, if there are too many of them.
-    pub(super) fn evict_unused(&mut self) {
-        let mut unused: BTreeSet<_> = self.plugins.keys().chain(&self.unused).copied().collect();
-        let kept = self
-            .histories
-            .iter()
-            .flat_map(|(_, history)| history.plugins());
-        for used in self.fsms.values().flat_map(plugins).chain(kept) {
-            // Stop early: thousands of fsms usually share a few plugins.
-            if unused.remove(&used) && unused.is_empty() {
-                break;
-            }
-        }
-        self.unused.retain(|digest| unused.contains(digest));
-        unused.retain(|digest| !self.unused.contains(digest));
-        self.unused.extend(unused);
-        while let Some(at) = self.superfluous() {
-            let digest = self.unused.remove(at);
-            self.plugins.remove(&digest);
-            self.owners.remove(&digest);
-            self.signatures.remove(&digest);
-        }
-    }
-
-    /// Returns the position in `unused` of the next plugin to evict, if any.
-    fn superfluous(&self) -> Option<usize> {
-        let mut all = 0_u64;
-        let mut held: BTreeMap<&str, u64> = BTreeMap::new();
-        for digest in &self.unused {
-            let plugin = self.plugins.get(digest);
-            let its = plugin.map_or(0, |plugin| plugin.bytes.max(MIN_PLUGIN_BYTES));
-            let held = held.entry(self.first_owner(digest)).or_default();
-            *held = held.saturating_add(its);
-            all = all.saturating_add(its);
-        }
-        let (_, older) = self.unused.split_last()?;
-        if all <= MAX_UNUSED_PLUGIN_BYTES || older.is_empty() {
-            return None;
-        }
-        let most = held.into_iter().max_by_key(|(_, bytes)| *bytes);
-        let most = most.map(|(owner, _)| owner);
-        let its = older
-            .iter()
-            .position(|digest| Some(self.first_owner(digest)) == most);
-        Some(its.unwrap_or_default())
-    }
-
     /// Returns the tenant that is charged for an unused plugin, or an empty string for a shared plugin.
     pub fn first_owner(&self, plugin: &Digest) -> &str {
-        let owners = self.owners.get(plugin);
-        owners.and_then(BTreeSet::first).map_or("", String::as_str)
+        first_owner(&self.owners, plugin)
     }
+}
+
+fn first_owner<'a>(owners: &'a BTreeMap<Digest, BTreeSet<String>>, plugin: &Digest) -> &'a str {
+    owners
+        .get(plugin)
+        .and_then(BTreeSet::first)
+        .map_or("", String::as_str)
 }
 
 /// Returns an fsm's current and planned plugins.
@@ -244,6 +267,7 @@ fn plugins(fsm: &Fsm) -> impl Iterator<Item = Digest> {
 
 #[cfg(test)]
 mod tests {
+    use coracle_proto::GroupId;
     use coracle_proto::Index;
 
     use super::super::DirectoryCommand;

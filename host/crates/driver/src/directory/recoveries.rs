@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::command::DirectoryCommand;
 use super::fsm::{Fsm, Placement};
+use super::membership::Membership;
+use super::operations::Coordinator;
 use super::refusal::Refusal;
-use super::replicas::MoveReason;
+use super::replicas::Placer;
 use super::state::{CommandResult, DirectoryState};
 use crate::operations::OperationPhase;
 use crate::recovery::{Recovery, RecoveryStep};
@@ -51,6 +53,84 @@ impl Recoveries {
 
     pub(super) fn remove(&mut self, group: GroupId) {
         self.fsms.remove_mut(&group);
+    }
+}
+
+/// Records the start and the end of recoveries.
+pub(super) struct RecoveryRecorder<'a> {
+    state: &'a mut DirectoryState,
+}
+
+impl<'a> RecoveryRecorder<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self { state }
+    }
+
+    pub(super) fn apply(&mut self, index: Index, time: u64, step: RecoveryStep) -> CommandResult {
+        match step {
+            RecoveryStep::Begin {
+                group,
+                recovery,
+                lost,
+            } => self.begin((index, time), group, recovery, &lost)?,
+            RecoveryStep::Finish {
+                group,
+                index,
+                members,
+            } => {
+                if self
+                    .state
+                    .recovery_of(group)
+                    .is_some_and(|recovery| recovery.index == index)
+                    && let Some(fsm) = self.state.fsms.of_mut(group)
+                {
+                    fsm.members = Some(members);
+                    self.state.recoveries.remove(group);
+                }
+            }
+            RecoveryStep::RequireBackupReview => self.state.recoveries.needs_backup_review = true,
+        }
+        Ok(Vec::new())
+    }
+
+    fn begin(
+        &mut self,
+        (index, time): (Index, u64),
+        group: GroupId,
+        recovery: Recovery,
+        lost: &BTreeSet<NodeId>,
+    ) -> Result<(), Refusal> {
+        self.state
+            .fsm_of(group)
+            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
+        let remains = |node: NodeId| !self.state.members.is_removed(node) && !lost.contains(&node);
+        // A second source would form a second group.
+        let has_other_source = self
+            .state
+            .recovery_of(group)
+            .is_some_and(|earlier| earlier.source != recovery.source && remains(earlier.source));
+        if has_other_source || self.state.highest_index_of(group) >= recovery.index {
+            return Ok(());
+        }
+        if !remains(recovery.source) {
+            return Err(Refusal::RemovedNode {
+                node: recovery.source.0,
+            });
+        }
+        if !lost.is_empty() {
+            Membership::new(self.state).drop_lost_nodes(index, lost)?;
+        }
+        if self
+            .state
+            .lock_of(group)
+            .is_some_and(|operation| operation.phase == OperationPhase::Preparing)
+        {
+            Coordinator::new(self.state).abandon_member((index, time), group);
+        }
+        Placer::new(self.state).vacate_removed_nodes(group, recovery.source);
+        self.state.recoveries.needs_backup_review |= self.state.backups.is_some();
+        self.state.recoveries.fsms.insert_mut(group, recovery);
+        Ok(())
     }
 }
 
@@ -108,99 +188,6 @@ impl DirectoryState {
             };
             trial.apply(index, 0, command.clone())?;
             commands.push(command);
-        }
-    }
-
-    pub(super) fn step_recovery(
-        &mut self,
-        index: Index,
-        time: u64,
-        step: RecoveryStep,
-    ) -> CommandResult {
-        match step {
-            RecoveryStep::Begin {
-                group,
-                recovery,
-                lost,
-            } => self.begin_recovery((index, time), group, recovery, &lost)?,
-            RecoveryStep::Finish {
-                group,
-                index,
-                members,
-            } => {
-                if self
-                    .recovery_of(group)
-                    .is_some_and(|recovery| recovery.index == index)
-                    && let Some(fsm) = self.fsms.of_mut(group)
-                {
-                    fsm.members = Some(members);
-                    self.recoveries.remove(group);
-                }
-            }
-            RecoveryStep::RequireBackupReview => self.recoveries.needs_backup_review = true,
-        }
-        Ok(Vec::new())
-    }
-
-    fn begin_recovery(
-        &mut self,
-        (index, time): (Index, u64),
-        group: GroupId,
-        recovery: Recovery,
-        lost: &BTreeSet<NodeId>,
-    ) -> Result<(), Refusal> {
-        self.fsm_of(group)
-            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
-        let remains = |node: NodeId| !self.members.is_removed(node) && !lost.contains(&node);
-        // A second source would form a second group.
-        let has_other_source = self
-            .recovery_of(group)
-            .is_some_and(|earlier| earlier.source != recovery.source && remains(earlier.source));
-        if has_other_source || self.highest_index_of(group) >= recovery.index {
-            return Ok(());
-        }
-        if !remains(recovery.source) {
-            return Err(Refusal::RemovedNode {
-                node: recovery.source.0,
-            });
-        }
-        if !lost.is_empty() {
-            self.drop_lost_nodes(index, lost)?;
-        }
-        if self
-            .lock_of(group)
-            .is_some_and(|operation| operation.phase == OperationPhase::Preparing)
-        {
-            self.abandon_member((index, time), group);
-        }
-        self.vacate_removed_nodes(group, recovery.source);
-        self.recoveries.needs_backup_review |= self.backups.is_some();
-        self.recoveries.fsms.insert_mut(group, recovery);
-        Ok(())
-    }
-
-    /// Drops all of these nodes or none. Other fsms may still count on them, but they must be refused from now on.
-    fn drop_lost_nodes(&mut self, index: Index, lost: &BTreeSet<NodeId>) -> Result<(), Refusal> {
-        let mut members = self.members.clone();
-        for node in lost {
-            members.drop_node(index, *node, None)?;
-        }
-        self.members = members;
-        self.fsms
-            .update_named_nodes(|nodes| nodes.retain(|node| !lost.contains(node)));
-        Ok(())
-    }
-
-    /// Keeps the steward of the source from adding the removed nodes to the group again.
-    fn vacate_removed_nodes(&mut self, group: GroupId, source: NodeId) {
-        if let Some(Placement::Replicas(set)) =
-            self.fsms.of_mut(group).map(|fsm| &mut fsm.placement)
-        {
-            set.nodes.retain(|node| !self.members.is_removed(*node));
-            if set.nodes.is_empty() {
-                set.nodes.push(source);
-            }
-            set.reason = MoveReason::Leaving;
         }
     }
 }

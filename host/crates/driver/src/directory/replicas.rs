@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use coracle_proto::{GroupId, Index, NodeId};
+use coracle_proto::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::fsm::{NewFsm, Placement};
+use super::fsm::Placement;
+use super::fsms::Fsms;
+use super::members::ClusterMembers;
+use super::node::NodeRole;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState};
-use super::tenant::tenant_of;
+use super::tenant::{Quotas, check_tenant, tenant_of};
 
 /// The maximum number of replicas of an fsm. Each command waits for a majority of them.
 pub const MAX_REPLICAS: u8 = 9;
@@ -153,44 +156,25 @@ pub enum PlacementStep {
     },
 }
 
-impl DirectoryState {
-    /// Creates an fsm whose first voters are the nodes of its replicas.
-    pub(super) fn create_placed(
-        &mut self,
-        index: Index,
-        mut new: NewFsm,
-        count: u8,
-        (base, for_restore): (Index, bool),
-    ) -> CommandResult {
-        let name = new.name.clone();
-        if let Some(old) = self.fsms.get(&name) {
-            if !old.retiring && old.replica_set().is_none_or(|set| set.count != count) {
-                let group = old.group.0;
-                return Err(Refusal::NameTaken { name, group });
-            }
-            // A retry may have chosen other nodes, because the loads have changed.
-            new.nodes.clone_from(&old.nodes);
-            return self.create(index, new, base);
+/// Changes the placement rules, and the nodes on which fsms are placed.
+pub(super) struct Placer<'a> {
+    fsms: &'a mut Fsms,
+    placement: &'a mut PlacementRules,
+    members: &'a ClusterMembers,
+    tenants: &'a BTreeMap<String, Quotas>,
+}
+
+impl<'a> Placer<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self {
+            fsms: &mut state.fsms,
+            placement: &mut state.placement,
+            members: &state.members,
+            tenants: &state.tenants,
         }
-        self.placement.of(tenant_of(&name)).check_count(count)?;
-        self.check_hosts(&new.nodes, &[])?;
-        let (nodes, reason) = (new.nodes.clone(), MoveReason::Count);
-        let reply = match for_restore {
-            true => self.create_for_restore(index, new, base)?,
-            false => self.create(index, new, base)?,
-        };
-        self.set_replicas(
-            GroupId(index),
-            ReplicaSet {
-                count,
-                nodes,
-                reason,
-            },
-        );
-        Ok(reply)
     }
 
-    pub(super) fn step_placement(&mut self, step: PlacementStep) -> CommandResult {
+    pub(super) fn apply(&mut self, step: PlacementStep) -> CommandResult {
         match step {
             PlacementStep::SetClusterRule {
                 rule,
@@ -202,7 +186,7 @@ impl DirectoryState {
             }
             PlacementStep::SetTenantRule { tenant, rule } => {
                 rule.check()?;
-                self.check_tenant(&tenant)?;
+                check_tenant(self.tenants, &tenant)?;
                 match rule == ReplicaRule::default() {
                     true => self.placement.tenants.remove(&tenant),
                     false => self.placement.tenants.insert(tenant, rule),
@@ -219,9 +203,9 @@ impl DirectoryState {
                 after,
                 reason,
             } => {
-                let set = self.fsm_of(group).and_then(|(_, fsm)| fsm.replica_set());
+                let set = self.fsms.of(group).and_then(|(_, fsm)| fsm.replica_set());
                 if let Some(count) = set.filter(|set| set.nodes == before).map(|set| set.count) {
-                    self.check_hosts(&after, &before)?;
+                    self.members.check_hosts(&after, &before)?;
                     let nodes = after;
                     self.set_replicas(
                         group,
@@ -239,7 +223,7 @@ impl DirectoryState {
 
     fn set_count(&mut self, group: GroupId, count: u8, by_admin: bool) -> Result<(), Refusal> {
         let unknown = Refusal::UnknownGroup { group: group.0 };
-        let (name, fsm) = self.fsm_of(group).ok_or(unknown)?;
+        let (name, fsm) = self.fsms.of(group).ok_or(unknown)?;
         self.placement.of(tenant_of(name)).check_count(count)?;
         let set = match &fsm.placement {
             Placement::Replicas(set) => ReplicaSet {
@@ -252,12 +236,12 @@ impl DirectoryState {
             }
             Placement::Nodes(_) | Placement::All => {
                 // Fill up with learners, which already have the state.
-                let wanted = self.wanted(fsm);
+                let wanted = self.members.wanted(fsm);
                 let keep = wanted.voters.len().max(count.into());
                 let all = wanted.voters.into_iter().chain(wanted.learners);
                 let mut nodes = Vec::from_iter(all.take(keep));
                 nodes.sort_unstable();
-                self.check_hosts(&nodes, &[])?;
+                self.members.check_hosts(&nodes, &[])?;
                 let reason = MoveReason::Count;
                 ReplicaSet {
                     count,
@@ -270,31 +254,42 @@ impl DirectoryState {
         Ok(())
     }
 
-    fn set_replicas(&mut self, group: GroupId, set: ReplicaSet) {
+    pub(super) fn set_replicas(&mut self, group: GroupId, set: ReplicaSet) {
         let fsm = self.fsms.of_mut(group);
         fsm.expect("invariant: the fsm was looked up").placement = Placement::Replicas(set);
     }
 
-    /// Refuses nodes that cannot host a replica, unless they had one `before`.
-    fn check_hosts(&self, nodes: &[NodeId], before: &[NodeId]) -> Result<(), Refusal> {
-        if nodes.is_empty() || !nodes.is_sorted_by(|a, b| a < b) {
-            return Err(Refusal::BadNodes);
+    pub(super) fn place(&mut self, name: String, placement: Placement) -> CommandResult {
+        if matches!(placement, Placement::Replicas(_)) {
+            return Err(Refusal::Malformed);
         }
-        let mut new = nodes.iter().filter(|node| !before.contains(node));
-        match new.find(|node| !self.members.runs_fsms(**node)) {
-            Some(node) => Err(Refusal::BadPlacement { node: node.0 }),
-            None => Ok(()),
+        if let Placement::Nodes(nodes) = &placement {
+            if nodes.is_empty() || !nodes.is_sorted_by(|a, b| a < b) {
+                return Err(Refusal::BadNodes);
+            }
+            self.members.check_nodes(nodes)?;
+            let voters = self.members.with_role(NodeRole::Voter);
+            if !nodes.iter().any(|node| voters.contains(node)) {
+                return Err(Refusal::NoVoterPlaced { name });
+            }
         }
+        match self.fsms.get_mut(&name) {
+            Some(fsm) => fsm.placement = placement,
+            None => return Err(Refusal::UnknownFsm { name }),
+        }
+        Ok(Vec::new())
     }
 
-    /// Refuses to drop a node while an fsm is placed on it.
-    pub(super) fn check_vacated(&self, node: NodeId) -> Result<(), Refusal> {
-        match self.fsms.iter().find(|(_, fsm)| fsm.is_placed_on(node)) {
-            Some((name, _)) => Err(Refusal::NotVacated {
-                name: name.clone(),
-                node: node.0,
-            }),
-            None => Ok(()),
+    /// Keeps the steward of the source from adding the removed nodes to the group again.
+    pub(super) fn vacate_removed_nodes(&mut self, group: GroupId, source: NodeId) {
+        if let Some(Placement::Replicas(set)) =
+            self.fsms.of_mut(group).map(|fsm| &mut fsm.placement)
+        {
+            set.nodes.retain(|node| !self.members.is_removed(*node));
+            if set.nodes.is_empty() {
+                set.nodes.push(source);
+            }
+            set.reason = MoveReason::Leaving;
         }
     }
 }

@@ -1,13 +1,12 @@
 //! Plugin signatures, and the signers that each tenant trusts.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use coracle_contract::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::refusal::Refusal;
-use super::state::{CommandResult, DirectoryState, check_name};
+use super::state::DirectoryState;
 use super::tenant::tenant_of;
 
 /// The maximum number of trusted signers per tenant, and of signatures per plugin.
@@ -30,46 +29,6 @@ impl fmt::Debug for Signer {
 }
 
 impl DirectoryState {
-    /// Restricts a tenant to plugins signed by one of `signers`. An empty set allows all plugins.
-    pub(super) fn set_signers(
-        &mut self,
-        tenant: String,
-        signers: BTreeSet<Signer>,
-    ) -> CommandResult {
-        check_name(&tenant)?;
-        self.check_tenant(&tenant)?;
-        if signers.len() > MAX_SIGNERS {
-            return Err(Refusal::TooManySigners);
-        }
-        match signers.is_empty() {
-            true => self.signers.remove(&tenant),
-            false => self.signers.insert(tenant, signers),
-        };
-        Ok(Vec::new())
-    }
-
-    /// Records a verified signature. Idempotent.
-    pub(super) fn sign_plugin(&mut self, plugin: Digest, signer: Signer) -> CommandResult {
-        if !self.plugins.contains_key(&plugin) {
-            return Err(Refusal::UnknownPlugin { plugin });
-        }
-        let signatures = self.signatures.entry(plugin).or_default();
-        if signatures.len() >= MAX_SIGNERS && !signatures.contains(&signer) {
-            // Evict untrusted signatures, or one tenant could lock out the signers of all others.
-            let trusts = |signer: &Signer| {
-                self.signers
-                    .values()
-                    .any(|trusted| trusted.contains(signer))
-            };
-            if !trusts(&signer) {
-                return Err(Refusal::TooManySigners);
-            }
-            signatures.retain(trusts);
-        }
-        signatures.insert(signer);
-        Ok(Vec::new())
-    }
-
     /// Checks that the plugin has a signature that the fsm's tenant trusts, if the tenant requires one.
     pub fn check_signed(&self, fsm: &str, plugin: Digest) -> Result<(), Refusal> {
         let tenant = tenant_of(fsm);

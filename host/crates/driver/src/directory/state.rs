@@ -3,28 +3,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::{Digest, Limits};
-use coracle_proto::{GroupId, Index, NodeId};
+use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
-use super::access::AccessTokens;
+use super::access::{AccessTokens, TokenRegistry};
 use super::audit::Trail;
 use super::authority::Authorities;
-use super::backups::Backups;
+use super::backups::{BackupRecorder, Backups};
 use super::command::DirectoryCommand;
-use super::fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
+use super::fsm::{Fsm, Wanted};
 use super::fsms::Fsms;
 use super::history::Histories;
+use super::lifecycle::FsmLifecycle;
 use super::link_table::LinkTable;
+use super::links::Linker;
 use super::members::ClusterMembers;
-use super::node::NodeRole;
-use super::operations::Operations;
+use super::membership::Membership;
+use super::operations::{Coordinator, Operations};
 use super::ownership::Ownership;
-use super::plugins::Plugin;
-use super::recoveries::Recoveries;
+use super::plugins::{Plugin, PluginRegistry};
+use super::recoveries::{Recoveries, RecoveryRecorder};
 use super::refusal::Refusal;
-use super::replicas::PlacementRules;
+use super::replicas::{PlacementRules, Placer};
 use super::signatures::Signer;
-use super::tenant::{DEFAULT_TENANT, Quotas, tenant_of};
+use super::storage_usage::StorageChecker;
+use super::tenant::{DEFAULT_TENANT, Quotas, TenantRegistry};
+use super::updates::FsmUpdater;
 use super::verification::{Lineage, Verification};
 use super::versions::{self, InUse};
 use crate::features::Feature;
@@ -36,6 +40,9 @@ pub const MAX_NAME: usize = 63;
 pub(super) type CommandResult = Result<Vec<u8>, Refusal>;
 
 /// The state of the directory.
+///
+/// This type stores the data and answers lookups. `apply` passes each command to the field that it changes, or to a
+/// handler, such as `Membership` or `Linker`, that borrows the fields involved. The field order is the storage format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DirectoryState {
     /// The plugins that may be used.
@@ -172,50 +179,19 @@ impl DirectoryState {
     /// Returns the desired members of group 0. Every node has a full replica, and a leaving node stays until it is
     /// dropped.
     pub fn wanted_system(&self) -> Wanted {
-        let nodes = self.members.nodes.iter();
-        let (voters, learners): (Vec<_>, Vec<_>) = nodes.partition(|(_, node)| node.role.votes());
-        let ids = |nodes: Vec<(&NodeId, _)>| nodes.into_iter().map(|(id, _)| *id).collect();
-        Wanted {
-            voters: ids(voters),
-            learners: ids(learners),
-            witnesses: BTreeSet::new(),
-        }
+        self.members.wanted_system()
     }
 
     /// Returns the desired members of an fsm's group.
     pub fn wanted(&self, fsm: &Fsm) -> Wanted {
-        // Node roles do not apply to a replica set. A leaving node stays until a replacement is chosen.
-        if let Some(set) = fsm.replica_set() {
-            let voters = set.nodes.iter().copied().collect();
-            return Wanted {
-                voters,
-                ..Wanted::default()
-            };
-        }
-        let here = |role| {
-            let mut nodes = self.members.with_role(role);
-            if let Placement::Nodes(placed) = &fsm.placement {
-                nodes.retain(|node| placed.contains(node));
-            }
-            nodes
-        };
-        let voters = here(NodeRole::Voter);
-        // Use fewer witnesses than voters. More would add no fault tolerance, and a single voter with a witness would
-        // need both nodes to be up.
-        let useful = voters.len().saturating_sub(1);
-        let witnesses = here(NodeRole::Witness).into_iter().take(useful);
-        Wanted {
-            learners: here(NodeRole::Learner),
-            witnesses: witnesses.collect(),
-            voters,
-        }
+        self.members.wanted(fsm)
     }
 
     /// Applies one command of the entry at `index` with the entry's time, nanoseconds since the
     /// Unix epoch; returns the reply. A refusal changes nothing.
     pub fn apply(&mut self, index: Index, time: u64, command: DirectoryCommand) -> CommandResult {
-        self.check_locks(&command)?;
-        self.check_measured_usage(&command)?;
+        self.operations.check_locks(&self.fsms, &command)?;
+        StorageChecker::new(self).check_command(&command)?;
         let reply = self.dispatch(index, time, command)?;
         self.links.forget_secrets(time);
         Ok(reply)
@@ -225,37 +201,41 @@ impl DirectoryState {
         use DirectoryCommand as C;
         let members = &mut self.members;
         match command {
-            C::RegisterPlugin { digest, plugin } => self.register_plugin(digest, plugin),
-            C::CreateFsm(new) => self.create(index, new, 0),
-            C::CreateFsmAbove { fsm, base } => self.create(index, fsm, base),
-            C::CreateFsmForRestore { fsm, base } => self.create_for_restore(index, fsm, base),
+            C::RegisterPlugin { digest, plugin } => {
+                PluginRegistry::new(self).register(digest, plugin)
+            }
+            C::CreateFsm(new) => FsmLifecycle::new(self).create(index, new, 0),
+            C::CreateFsmAbove { fsm, base } => FsmLifecycle::new(self).create(index, fsm, base),
+            C::CreateFsmForRestore { fsm, base } => {
+                FsmLifecycle::new(self).create_for_restore(index, fsm, base)
+            }
             C::CreatePlacedFsm {
                 fsm,
                 replicas,
                 base,
                 for_restore,
-            } => self.create_placed(index, fsm, replicas, (base, for_restore)),
-            C::Placement(step) => self.step_placement(step),
-            C::Links(step) => self.step_links(index, time, step),
-            C::Recovery(step) => self.step_recovery(index, time, step),
-            C::Operation(step) => self.step_operation((index, time), step),
+            } => FsmLifecycle::new(self).create_placed(index, fsm, replicas, (base, for_restore)),
+            C::Placement(step) => Placer::new(self).apply(step),
+            C::Links(step) => Linker::new(self).apply(index, time, step),
+            C::Recovery(step) => RecoveryRecorder::new(self).apply(index, time, step),
+            C::Operation(step) => Coordinator::new(self).apply((index, time), step),
             C::Ownership(step) => self.step_ownership(index, time, step),
-            C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
-            C::RetireFsm { name } => self.retire(name),
-            C::DropFsm { group } => self.drop_fsm(group),
+            C::SetFsmPlugin { group, plugin } => FsmUpdater::new(self).set_plugin(group, plugin),
+            C::RetireFsm { name } => FsmLifecycle::new(self).retire(name),
+            C::DropFsm { group } => FsmLifecycle::new(self).drop_fsm(group),
             C::FoundCluster { cluster, founders } => members.found(index, cluster, founders),
             C::AddNode(new) => members.add(index, time, new),
             C::SetNodeRole {
                 node,
                 role,
                 expected,
-            } => self.change_node(node, |state| {
-                state.members.set_role(index, node, role, expected)
-            }),
+            } => Membership::new(self).set_role(index, node, role, expected),
             C::ReplaceNode { old, new, expected } => {
-                self.change_node(old, |state| state.replace_node(index, old, new, expected))
+                Membership::new(self).replace_node(index, old, new, expected)
             }
-            C::CompleteStaging { node, expected } => self.complete_staging(index, node, expected),
+            C::CompleteStaging { node, expected } => {
+                Membership::new(self).complete_staging(index, node, expected)
+            }
             C::SetNodeAddress {
                 node,
                 quic,
@@ -268,40 +248,48 @@ impl DirectoryState {
                 expected,
             } => members.set_priority(index, node, priority, expected),
             C::RemoveNode { node, expected } => {
-                self.change_node(node, |state| state.members.remove(index, node, expected))
+                Membership::new(self).remove_node(index, node, expected)
             }
-            C::DropNode { node, expected } => self.drop_node(index, node, expected),
+            C::DropNode { node, expected } => {
+                Membership::new(self).drop_node(index, node, expected)
+            }
             C::CreateToken { id, token } => members.create_token(time, id, token),
             C::RevokeToken { id } => members.revoke_token(id),
-            C::ReportMembers { group, members } => self.report_members(group, members),
-            C::PlaceFsm { name, placement } => self.place(name, placement),
-            C::PlanUpgrade { group, plugin } => self.plan_upgrade(group, plugin),
+            C::ReportMembers { group, members } => self.fsms.report_members(group, members),
+            C::PlaceFsm { name, placement } => Placer::new(self).place(name, placement),
+            C::PlanUpgrade { group, plugin } => FsmUpdater::new(self).plan_upgrade(group, plugin),
             C::SetLimits {
                 group,
                 limits,
                 seen,
-            } => self.set_limits(group, limits, seen),
-            C::FoundAccess { token } => self.found_access(token),
-            C::CreateAccess { digest, by, token } => self.create_access(time, (digest, by), token),
-            C::RevokeAccess { digest } => self.revoke_access(digest),
-            C::SetTenant { name, quotas } => {
-                self.create_or_update_tenant((index, time), &name, quotas)
+            } => FsmUpdater::new(self).set_limits(group, limits, seen),
+            C::FoundAccess { token } => TokenRegistry::new(self).create_first(token),
+            C::CreateAccess { digest, by, token } => {
+                TokenRegistry::new(self).create(time, (digest, by), token)
             }
-            C::RemoveTenant { name } => self.remove_tenant(&name),
+            C::RevokeAccess { digest } => TokenRegistry::new(self).revoke(digest),
+            C::SetTenant { name, quotas } => {
+                TenantRegistry::new(self).create_or_update((index, time), &name, quotas)
+            }
+            C::RemoveTenant { name } => TenantRegistry::new(self).remove(&name),
             C::UploadPlugin {
                 digest,
                 plugin,
                 tenant,
-            } => self.upload_plugin(digest, plugin, tenant),
+            } => TenantRegistry::new(self).upload_plugin(digest, plugin, tenant),
             C::BeginDeed { id, deed } => self.trail.record_start(time, id, deed),
             C::EndDeed { id, outcome } => self.trail.record_outcome(id, outcome),
-            C::SetSigners { tenant, signers } => self.set_signers(tenant, signers),
-            C::SignPlugin { plugin, signer } => self.sign_plugin(plugin, signer),
+            C::SetSigners { tenant, signers } => {
+                TenantRegistry::new(self).set_signers(tenant, signers)
+            }
+            C::SignPlugin { plugin, signer } => {
+                PluginRegistry::new(self).add_signature(plugin, signer)
+            }
             C::ReplaceAuthority(step) => self.authorities.replace(step),
-            C::Revise { group, step } => self.revise(group, step),
+            C::Revise { group, step } => FsmUpdater::new(self).revise(group, step),
             C::UseFeature { name, members } => self.use_feature((index, time), name, members),
             C::RewindTokens { from, to } => self.rewind_tokens(from.max(time), to),
-            C::Backups(step) => self.step_backups(index, time, step),
+            C::Backups(step) => BackupRecorder::new(self).apply(index, time, step),
         }
     }
 
@@ -323,226 +311,12 @@ impl DirectoryState {
                 });
             }
             if name == Feature::Operations.name() {
-                self.identify_existing_tenants((index, time));
+                TenantRegistry::new(self).assign_ids((index, time));
             }
             self.features.insert(name);
         }
         Ok(Vec::new())
     }
-
-    pub(super) fn create(&mut self, index: Index, new: NewFsm, base: Index) -> CommandResult {
-        check_fsm_name(&new.name)?;
-        check_unique(&new)?;
-        let reply = |group: GroupId| group.0.to_le_bytes().to_vec();
-        if let Some(old) = self.fsms.get(&new.name) {
-            let (name, group) = (new.name.clone(), old.group.0);
-            let is_same = is_same_request(old, &new) && base <= self.base_of(old.group);
-            return match (old.retiring, is_same) {
-                (true, _) => Err(Refusal::Retiring { name, group }),
-                (false, true) => Ok(reply(old.group)),
-                (false, false) => Err(Refusal::NameTaken { name, group }),
-            };
-        }
-        if !self.may_use(tenant_of(&new.name), &new.plugin) {
-            return Err(Refusal::UnknownPlugin { plugin: new.plugin });
-        }
-        self.check_signed(&new.name, new.plugin)?;
-        self.check_room(&new)?;
-        // The requester may have missed a node's removal, and nothing would correct the group later.
-        if !self.members.nodes.is_empty() {
-            self.check_nodes(&new.nodes)?;
-        }
-        let group = GroupId(index);
-        if self.fsm_of(group).is_some() {
-            return Err(Refusal::SameEntry { index });
-        }
-        let fsm = Fsm {
-            group,
-            plugin: new.plugin,
-            created: new.plugin,
-            planned: None,
-            config: new.config,
-            limits: new.limits,
-            nodes: new.nodes,
-            retiring: false,
-            placement: Placement::All,
-            members: None,
-        };
-        self.fsms.insert(new.name.clone(), fsm);
-        self.release_over_quota(tenant_of(&new.name));
-        self.bases.extend((base > 0).then_some((group, base)));
-        // Recomputing the unused plugins may scan all fsms, and only a plugin's first fsm changes the result. Older
-        // releases always recompute, and may find more after a migration.
-        if self.unused.contains(&new.plugin) || !self.uses(Feature::CreateMany) {
-            self.evict_unused();
-        }
-        Ok(reply(group))
-    }
-
-    /// Creates an fsm that awaits a restore. A retry leaves the existing fsm unchanged.
-    pub(super) fn create_for_restore(
-        &mut self,
-        index: Index,
-        new: NewFsm,
-        base: Index,
-    ) -> CommandResult {
-        let is_new = !self.fsms.contains_key(&new.name);
-        let reply = self.create(index, new, base)?;
-        self.for_restore.extend(is_new.then_some(GroupId(index)));
-        Ok(reply)
-    }
-
-    /// Refuses nodes that are unknown or leaving.
-    fn check_nodes(&self, nodes: &[NodeId]) -> Result<(), Refusal> {
-        let stays = |node: &NodeId| self.members.nodes.get(node).is_some_and(|n| !n.leaving);
-        match nodes.iter().find(|node| !stays(node)) {
-            Some(node) => Err(Refusal::BadPlacement { node: node.0 }),
-            None => Ok(()),
-        }
-    }
-
-    fn retire(&mut self, name: String) -> CommandResult {
-        let group = self.fsm(&name).ok_or(Refusal::UnknownFsm { name })?.group;
-        self.retire_group(group);
-        Ok(Vec::new())
-    }
-
-    pub(super) fn retire_group(&mut self, group: GroupId) {
-        if let Some(fsm) = self.fsms.of_mut(group) {
-            fsm.retiring = true;
-            self.links.remove_fsm(group);
-        }
-    }
-
-    fn report_members(&mut self, group: GroupId, members: GroupMembers) -> CommandResult {
-        let unknown = Refusal::UnknownGroup { group: group.0 };
-        let fsm = self.fsms.of_mut(group).ok_or(unknown)?;
-        // A deposed leader may be late with its report.
-        if fsm
-            .members
-            .as_ref()
-            .is_none_or(|old| old.index <= members.index)
-        {
-            fsm.members = Some(members);
-        }
-        Ok(Vec::new())
-    }
-
-    pub(super) fn place(&mut self, name: String, placement: Placement) -> CommandResult {
-        if matches!(placement, Placement::Replicas(_)) {
-            return Err(Refusal::Malformed);
-        }
-        if let Placement::Nodes(nodes) = &placement {
-            if nodes.is_empty() || !nodes.is_sorted_by(|a, b| a < b) {
-                return Err(Refusal::BadNodes);
-            }
-            self.check_nodes(nodes)?;
-            let voters = self.members.with_role(NodeRole::Voter);
-            if !nodes.iter().any(|node| voters.contains(node)) {
-                return Err(Refusal::NoVoterPlaced { name });
-            }
-        }
-        match self.fsms.get_mut(&name) {
-            Some(fsm) => fsm.placement = placement,
-            None => return Err(Refusal::UnknownFsm { name }),
-        }
-        Ok(Vec::new())
-    }
-
-    /// Applies `change` to a node, and undoes it if an fsm would be left without a voter.
-    fn change_node(
-        &mut self,
-        node: NodeId,
-        change: impl FnOnce(&mut Self) -> CommandResult,
-    ) -> CommandResult {
-        let before = self.clone();
-        let reply = change(self)?;
-        let fsms = self.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
-        let without_voter = fsms
-            .filter(|(_, fsm)| fsm.placement != Placement::All)
-            .find(|(_, fsm)| self.wanted(fsm).voters.is_empty());
-        let Some((name, _)) = without_voter else {
-            return Ok(reply);
-        };
-        let (name, node) = (name.clone(), node.0);
-        *self = before;
-        Err(Refusal::OnlyPlace { name, node })
-    }
-
-    fn replace_node(
-        &mut self,
-        index: Index,
-        old: NodeId,
-        new: NodeId,
-        expected: Option<Index>,
-    ) -> CommandResult {
-        let reply = self.members.replace(index, old, new, expected)?;
-        self.add_to_placements(old, new);
-        Ok(reply)
-    }
-
-    fn complete_staging(
-        &mut self,
-        index: Index,
-        node: NodeId,
-        expected: Option<Index>,
-    ) -> CommandResult {
-        let known = self.members.nodes.get(&node);
-        let replaces = known.and_then(|known| known.replaces);
-        let reply = self.members.complete_staging(index, node, expected)?;
-        // Fsms may have been placed on the old node since the replacement began.
-        if let Some(old) = replaces {
-            self.add_to_placements(old, node);
-        }
-        Ok(reply)
-    }
-
-    /// Adds `new` to every placement that names `old`.
-    fn add_to_placements(&mut self, old: NodeId, new: NodeId) {
-        self.fsms.update_named_nodes(|nodes| {
-            if nodes.contains(&old)
-                && let Err(at) = nodes.binary_search(&new)
-            {
-                nodes.insert(at, new);
-            }
-        });
-    }
-
-    fn drop_node(&mut self, index: Index, node: NodeId, expected: Option<Index>) -> CommandResult {
-        self.check_vacated(node)?;
-        let reply = self.members.drop_node(index, node, expected)?;
-        self.fsms
-            .update_named_nodes(|nodes| nodes.retain(|placed| *placed != node));
-        Ok(reply)
-    }
-
-    fn drop_fsm(&mut self, group: GroupId) -> CommandResult {
-        let found = self.fsm_of(group);
-        match found.map(|(name, fsm)| (name.to_owned(), fsm.retiring)) {
-            Some((name, true)) => {
-                self.fsms.remove(&name);
-                self.limits.remove(&group);
-                self.bases.remove(&group);
-                self.recoveries.remove(group);
-                self.for_restore.remove(&group);
-                self.histories.remove(group);
-                self.operations.forget_group(group);
-                self.ownership.storage.remove(&group);
-                self.evict_unused();
-                Ok(Vec::new())
-            }
-            Some((_, false)) => Err(Refusal::NotRetiring { group: group.0 }),
-            None => Ok(Vec::new()),
-        }
-    }
-}
-
-/// Returns true if `new` repeats the request that created `old`, so that a retry gets the same group.
-fn is_same_request(old: &Fsm, new: &NewFsm) -> bool {
-    old.created == new.plugin
-        && old.config == new.config
-        && old.limits == new.limits
-        && old.nodes == new.nodes
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
@@ -575,14 +349,4 @@ fn bad_name(name: &str) -> Refusal {
     // Truncate the name to bound the size of the refusal.
     let name = name.chars().take(2 * MAX_NAME).collect();
     Refusal::BadName { name }
-}
-
-fn check_unique(fsm: &NewFsm) -> Result<(), Refusal> {
-    if fsm.nodes.is_empty() || !fsm.nodes.is_sorted_by(|a, b| a < b) {
-        return Err(Refusal::BadNodes);
-    }
-    if !fsm.config.is_sorted_by(|(a, _), (b, _)| a < b) {
-        return Err(Refusal::BadConfig);
-    }
-    Ok(())
 }

@@ -14,9 +14,8 @@ use super::command::DirectoryCommand;
 use super::links::LinkStep;
 use super::refusal::Refusal;
 use super::state::{CommandResult, DirectoryState};
-use super::tenant::{Quota, check_quota, tenant_of};
+use super::tenant::{Quota, QuotaChecker, tenant_of};
 use crate::links::{DEFAULT_QUEUE_BYTES, LinkView, MAX_OUTGOING_LINKS};
-use crate::operations::OperationKind;
 
 /// Messages and answers of a link stay below this multiple of its `queue_bytes`, since either may overshoot.
 pub const QUEUE_OVERSHOOT: u64 = 4;
@@ -101,17 +100,233 @@ impl StorageUsage {
     }
 }
 
+/// Computes the storage beyond a tenant's reservations, and checks requests for more.
+pub(super) struct StorageChecker<'a> {
+    state: &'a DirectoryState,
+}
+
+impl<'a> StorageChecker<'a> {
+    pub(super) fn new(state: &'a DirectoryState) -> Self {
+        Self { state }
+    }
+
+    /// What the recorded storage of a tenant adds to its reservations.
+    pub(super) fn measured_usage(&self, tenant: &str) -> [(Quota, u64); 2] {
+        let (mut queues, mut tables) = (0_u64, 0_u64);
+        for (group, usage) in self.state.ownership.storage_of(&self.state.fsms, tenant) {
+            for (link, queue) in &usage.queues {
+                queues = queues
+                    .saturating_add(queue.bytes().saturating_sub(self.route_bytes(group, link)));
+            }
+            tables =
+                tables.saturating_add(usage.table_bytes.saturating_sub(self.store_limit(group)));
+        }
+        [(Quota::MessageBytes, queues), (Quota::StoreBytes, tables)]
+    }
+
+    /// Refuses a new fsm, link or limit for which the recorded storage leaves no quota.
+    pub(super) fn check_command(&self, command: &DirectoryCommand) -> Result<(), Refusal> {
+        let Some((fsm, quota, more)) = self.requested_storage(command) else {
+            return Ok(());
+        };
+        let tenant = tenant_of(fsm);
+        // Without recorded storage the command checks its own quotas, so old entries replay with the same refusals.
+        if more == 0
+            || self
+                .state
+                .ownership
+                .storage_of(&self.state.fsms, tenant)
+                .next()
+                .is_none()
+        {
+            return Ok(());
+        }
+        let quotas = QuotaChecker::new(self.state);
+        quotas.check_usage(tenant, quota, (quotas.used(tenant, quota), more))
+    }
+
+    /// The fsm for which a command asks for storage, and the bytes that are not counted yet.
+    fn requested_storage<'c>(
+        &'c self,
+        command: &'c DirectoryCommand,
+    ) -> Option<(&'c str, Quota, u64)> {
+        use DirectoryCommand as C;
+        match command {
+            C::CreateFsm(fsm)
+            | C::CreateFsmAbove { fsm, .. }
+            | C::CreatePlacedFsm {
+                fsm,
+                for_restore: false,
+                ..
+            } if self.state.fsm(&fsm.name).is_none() => {
+                Some((&fsm.name, Quota::StoreBytes, fsm.limits.store_bytes))
+            }
+            C::SetLimits { group, limits, .. } => {
+                let counted = self
+                    .store_limit(*group)
+                    .max(self.state.storage_usage(*group).table_bytes);
+                Some((
+                    self.state.fsm_of(*group)?.0,
+                    Quota::StoreBytes,
+                    limits.store_bytes.saturating_sub(counted),
+                ))
+            }
+            C::Links(LinkStep::Link(new)) => {
+                let routed = self
+                    .state
+                    .link(new.sender, &new.link)
+                    .map(|link| link.route.queue_bytes);
+                let bytes = new.queue_bytes.or(routed).unwrap_or(DEFAULT_QUEUE_BYTES);
+                let counted = self
+                    .state
+                    .ownership
+                    .queue_usage(new.sender, &new.link)
+                    .bytes()
+                    .max(routed.unwrap_or(0));
+                Some((
+                    self.state.fsm_of(new.sender)?.0,
+                    Quota::MessageBytes,
+                    bytes.saturating_sub(counted),
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    /// Refuses more messages and answers than any links within the tenant's quota could hold.
+    fn check_backlog(
+        &self,
+        tenant: &str,
+        group: GroupId,
+        queues: &BTreeMap<String, QueueUsage>,
+    ) -> Result<(), Refusal> {
+        let needed = |group: GroupId, queues: &BTreeMap<String, QueueUsage>| {
+            let unrouted = queues.iter().map(|(link, queue)| {
+                queue
+                    .stored
+                    .div_ceil(QUEUE_OVERSHOOT)
+                    .saturating_sub(self.planned_route_bytes(group, link))
+            });
+            unrouted.fold(0, u64::saturating_add)
+        };
+        let others = self
+            .state
+            .ownership
+            .storage_of(&self.state.fsms, tenant)
+            .filter(|(other, _)| *other != group);
+        let others = others
+            .map(|(other, usage)| needed(other, &usage.queues))
+            .fold(0, u64::saturating_add);
+        let more = needed(group, queues);
+        // The fsm's leader has checked this state on its own.
+        if others == 0 || more <= needed(group, &self.state.storage_usage(group).queues) {
+            return Ok(());
+        }
+        let used = self.state.routed_queue_bytes(tenant).saturating_add(others);
+        QuotaChecker::new(self.state).check_usage(tenant, Quota::MessageBytes, (used, more))
+    }
+
+    fn route_bytes(&self, group: GroupId, link: &str) -> u64 {
+        self.state
+            .link(group, link)
+            .map_or(0, |link| link.route.queue_bytes)
+    }
+
+    /// The size of a link's route after the restore in progress.
+    fn planned_route_bytes(&self, group: GroupId, link: &str) -> u64 {
+        let fsm = self.state.fsm_of(group).map_or("", |(name, _)| name);
+        let restored = self
+            .state
+            .operations
+            .restored_links(group)
+            .find(|(sender, name, _)| *sender == fsm && *name == link);
+        restored.map_or_else(|| self.route_bytes(group, link), |(_, _, bytes)| bytes)
+    }
+
+    fn store_limit(&self, group: GroupId) -> u64 {
+        self.state
+            .fsm_of(group)
+            .map_or(0, |(_, fsm)| self.state.limits_of(fsm).store_bytes)
+    }
+}
+
+/// Records measured storage, and the queue reservations of restores.
+pub(super) struct StorageRecorder<'a> {
+    state: &'a mut DirectoryState,
+}
+
+impl<'a> StorageRecorder<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self { state }
+    }
+
+    /// Adds the queues of a saved state to the usage. The present queues stay counted, because the restore may abort.
+    pub(super) fn reserve_queues(
+        &mut self,
+        index: Index,
+        group: GroupId,
+        queues: BTreeMap<String, QueueUsage>,
+    ) -> CommandResult {
+        let (name, _) = self
+            .state
+            .fsm_of(group)
+            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
+        let (tenant, quota) = (tenant_of(name), Quota::MessageBytes);
+        let (storage, quotas) = (
+            StorageChecker::new(self.state),
+            QuotaChecker::new(self.state),
+        );
+        storage.check_backlog(tenant, group, &queues)?;
+        let mut usage = self.state.storage_usage(group).clone();
+        let mut used = quotas.used(tenant, quota);
+        for (sender, link, bytes) in self.state.operations.restored_links(group) {
+            let routed = self
+                .state
+                .fsm(sender)
+                .map_or(0, |fsm| storage.route_bytes(fsm.group, link));
+            used = used.saturating_add(bytes.saturating_sub(routed));
+        }
+        for (link, saved) in queues {
+            let (old, route_bytes) = (
+                self.state.ownership.queue_usage(group, &link),
+                storage.planned_route_bytes(group, &link),
+            );
+            let mut new = QueueUsage {
+                size: old.size,
+                stored: old.stored.max(saved.stored),
+            };
+            let more = saved.size.saturating_sub(old.bytes());
+            if route_bytes == 0 && quotas.check_usage(tenant, quota, (used, more)).is_ok() {
+                new.size = old.size.max(saved.size);
+            }
+            if new.exceeds(route_bytes) {
+                used = used.saturating_add(new.bytes() - old.bytes());
+                usage.queues.insert(link, new);
+            }
+        }
+        self.state.ownership.set_storage_usage(index, group, usage);
+        Ok(Vec::new())
+    }
+
+    /// Ignores a measurement that could erase the reservation of a restore.
+    pub(super) fn record_measurement(
+        &mut self,
+        (index, seen): (Index, Index),
+        group: GroupId,
+        usage: StorageUsage,
+    ) {
+        let record = self.state.ownership.storage.get(&group);
+        let is_current = record.is_none_or(|(_, (recorded, _))| *recorded <= seen);
+        if is_current && self.state.fsm_of(group).is_some() && self.state.lock_of(group).is_none() {
+            self.state.ownership.set_storage_usage(index, group, usage);
+        }
+    }
+}
+
 impl DirectoryState {
     /// The recorded usage of an fsm.
     pub fn storage_usage(&self, group: GroupId) -> &StorageUsage {
-        static NONE: StorageUsage = StorageUsage {
-            queues: BTreeMap::new(),
-            table_bytes: 0,
-        };
-        self.ownership
-            .storage
-            .get(&group)
-            .map_or(&NONE, |(_, (_, usage))| usage)
+        self.ownership.storage_usage(group)
     }
 
     /// The fsms that have a recorded usage.
@@ -135,7 +350,7 @@ impl DirectoryState {
             {
                 usage.size = 0;
             }
-            usage.exceeds(self.route_bytes(group, link))
+            usage.exceeds(StorageChecker::new(self).route_bytes(group, link))
         });
         queues
     }
@@ -147,233 +362,7 @@ impl DirectoryState {
 
     /// Whether a restore may give this size to a queue, after [`ReserveQueues`](super::OwnershipStep::ReserveQueues).
     pub fn is_queue_reserved(&self, group: GroupId, link: &str, size: u64) -> bool {
-        self.planned_route_bytes(group, link) > 0 || size <= self.queue_usage(group, link).size
-    }
-
-    /// What the recorded storage of a tenant adds to its reservations.
-    pub(super) fn measured_usage(&self, tenant: &str) -> [(Quota, u64); 2] {
-        let (mut queues, mut tables) = (0_u64, 0_u64);
-        for (group, usage) in self.storage_of(tenant) {
-            for (link, queue) in &usage.queues {
-                queues = queues
-                    .saturating_add(queue.bytes().saturating_sub(self.route_bytes(group, link)));
-            }
-            tables =
-                tables.saturating_add(usage.table_bytes.saturating_sub(self.store_limit(group)));
-        }
-        [(Quota::MessageBytes, queues), (Quota::StoreBytes, tables)]
-    }
-
-    /// Refuses a new fsm, link or limit for which the recorded storage leaves no quota.
-    pub(super) fn check_measured_usage(&self, command: &DirectoryCommand) -> Result<(), Refusal> {
-        let Some((fsm, quota, more)) = self.requested_storage(command) else {
-            return Ok(());
-        };
-        let tenant = tenant_of(fsm);
-        // Without recorded storage the command checks its own quotas, so old entries replay with the same refusals.
-        if more == 0 || self.storage_of(tenant).next().is_none() {
-            return Ok(());
-        }
-        self.check_usage(tenant, quota, (self.used(tenant, quota), more))
-    }
-
-    /// The fsm for which a command asks for storage, and the bytes that are not counted yet.
-    fn requested_storage<'a>(
-        &'a self,
-        command: &'a DirectoryCommand,
-    ) -> Option<(&'a str, Quota, u64)> {
-        use DirectoryCommand as C;
-        match command {
-            C::CreateFsm(fsm)
-            | C::CreateFsmAbove { fsm, .. }
-            | C::CreatePlacedFsm {
-                fsm,
-                for_restore: false,
-                ..
-            } if self.fsm(&fsm.name).is_none() => {
-                Some((&fsm.name, Quota::StoreBytes, fsm.limits.store_bytes))
-            }
-            C::SetLimits { group, limits, .. } => {
-                let counted = self
-                    .store_limit(*group)
-                    .max(self.storage_usage(*group).table_bytes);
-                Some((
-                    self.fsm_of(*group)?.0,
-                    Quota::StoreBytes,
-                    limits.store_bytes.saturating_sub(counted),
-                ))
-            }
-            C::Links(LinkStep::Link(new)) => {
-                let routed = self
-                    .link(new.sender, &new.link)
-                    .map(|link| link.route.queue_bytes);
-                let bytes = new.queue_bytes.or(routed).unwrap_or(DEFAULT_QUEUE_BYTES);
-                let counted = self
-                    .queue_usage(new.sender, &new.link)
-                    .bytes()
-                    .max(routed.unwrap_or(0));
-                Some((
-                    self.fsm_of(new.sender)?.0,
-                    Quota::MessageBytes,
-                    bytes.saturating_sub(counted),
-                ))
-            }
-            _ => None,
-        }
-    }
-
-    /// Adds the queues of a saved state to the usage. The present queues stay counted, because the restore may abort.
-    pub(super) fn reserve_queues(
-        &mut self,
-        index: Index,
-        group: GroupId,
-        queues: BTreeMap<String, QueueUsage>,
-    ) -> CommandResult {
-        let (name, _) = self
-            .fsm_of(group)
-            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
-        let (tenant, quota) = (tenant_of(name), Quota::MessageBytes);
-        self.check_backlog(tenant, group, &queues)?;
-        let mut usage = self.storage_usage(group).clone();
-        let mut used = self.used(tenant, quota);
-        for (sender, link, bytes) in self.restored_links(group) {
-            let routed = self
-                .fsm(sender)
-                .map_or(0, |fsm| self.route_bytes(fsm.group, link));
-            used = used.saturating_add(bytes.saturating_sub(routed));
-        }
-        for (link, saved) in queues {
-            let (old, route_bytes) = (
-                self.queue_usage(group, &link),
-                self.planned_route_bytes(group, &link),
-            );
-            let mut new = QueueUsage {
-                size: old.size,
-                stored: old.stored.max(saved.stored),
-            };
-            let more = saved.size.saturating_sub(old.bytes());
-            if route_bytes == 0 && self.check_usage(tenant, quota, (used, more)).is_ok() {
-                new.size = old.size.max(saved.size);
-            }
-            if new.exceeds(route_bytes) {
-                used = used.saturating_add(new.bytes() - old.bytes());
-                usage.queues.insert(link, new);
-            }
-        }
-        self.set_storage_usage(index, group, usage);
-        Ok(Vec::new())
-    }
-
-    /// Refuses more messages and answers than any links within the tenant's quota could hold.
-    fn check_backlog(
-        &self,
-        tenant: &str,
-        group: GroupId,
-        queues: &BTreeMap<String, QueueUsage>,
-    ) -> Result<(), Refusal> {
-        let needed = |group: GroupId, queues: &BTreeMap<String, QueueUsage>| {
-            let unrouted = queues.iter().map(|(link, queue)| {
-                queue
-                    .stored
-                    .div_ceil(QUEUE_OVERSHOOT)
-                    .saturating_sub(self.planned_route_bytes(group, link))
-            });
-            unrouted.fold(0, u64::saturating_add)
-        };
-        let others = self.storage_of(tenant).filter(|(other, _)| *other != group);
-        let others = others
-            .map(|(other, usage)| needed(other, &usage.queues))
-            .fold(0, u64::saturating_add);
-        let more = needed(group, queues);
-        // The fsm's leader has checked this state on its own.
-        if others == 0 || more <= needed(group, &self.storage_usage(group).queues) {
-            return Ok(());
-        }
-        let used = self.routed_queue_bytes(tenant).saturating_add(others);
-        self.check_usage(tenant, Quota::MessageBytes, (used, more))
-    }
-
-    /// Ignores a measurement that could erase the reservation of a restore.
-    pub(super) fn record_measurement(
-        &mut self,
-        (index, seen): (Index, Index),
-        group: GroupId,
-        usage: StorageUsage,
-    ) {
-        let record = self.ownership.storage.get(&group);
-        let is_current = record.is_none_or(|(_, (recorded, _))| *recorded <= seen);
-        if is_current && self.fsm_of(group).is_some() && self.lock_of(group).is_none() {
-            self.set_storage_usage(index, group, usage);
-        }
-    }
-
-    fn set_storage_usage(&mut self, index: Index, group: GroupId, usage: StorageUsage) {
-        if usage == StorageUsage::default() {
-            self.ownership.storage.remove(&group);
-        } else {
-            self.ownership.storage.insert(group, (index, usage));
-        }
-    }
-
-    fn storage_of(&self, tenant: &str) -> impl Iterator<Item = (GroupId, &StorageUsage)> {
-        self.ownership
-            .storage
-            .iter()
-            .filter_map(move |(group, (_, usage))| {
-                (tenant_of(self.fsm_of(*group)?.0) == tenant).then_some((*group, usage))
-            })
-    }
-
-    fn queue_usage(&self, group: GroupId, link: &str) -> QueueUsage {
-        self.storage_usage(group)
-            .queues
-            .get(link)
-            .copied()
-            .unwrap_or_default()
-    }
-
-    fn route_bytes(&self, group: GroupId, link: &str) -> u64 {
-        self.link(group, link)
-            .map_or(0, |link| link.route.queue_bytes)
-    }
-
-    /// The size of a link's route after the restore in progress.
-    fn planned_route_bytes(&self, group: GroupId, link: &str) -> u64 {
-        let fsm = self.fsm_of(group).map_or("", |(name, _)| name);
-        let restored = self
-            .restored_links(group)
-            .find(|(sender, name, _)| *sender == fsm && *name == link);
-        restored.map_or_else(|| self.route_bytes(group, link), |(_, _, bytes)| bytes)
-    }
-
-    /// The sender, name and size of each route that the restore in progress will write.
-    fn restored_links(&self, group: GroupId) -> impl Iterator<Item = (&str, &str, u64)> {
-        let links = match self.lock_of(group).map(|operation| &operation.kind) {
-            Some(OperationKind::Restore { links, .. }) => links.as_slice(),
-            _ => &[],
-        };
-        links
-            .iter()
-            .map(|link| (link.from.as_str(), link.link.as_str(), link.queue_bytes))
-    }
-
-    fn store_limit(&self, group: GroupId) -> u64 {
-        self.fsm_of(group)
-            .map_or(0, |(_, fsm)| self.limits_of(fsm).store_bytes)
-    }
-
-    fn used(&self, tenant: &str, quota: Quota) -> u64 {
-        self.usage(tenant).remove(&quota).unwrap_or(0)
-    }
-
-    fn check_usage(
-        &self,
-        tenant: &str,
-        quota: Quota,
-        (used, more): (u64, u64),
-    ) -> Result<(), Refusal> {
-        self.tenants.get(tenant).map_or(Ok(()), |quotas| {
-            check_quota(tenant, quotas, quota, (used, more))
-        })
+        StorageChecker::new(self).planned_route_bytes(group, link) > 0
+            || size <= self.ownership.queue_usage(group, link).size
     }
 }

@@ -3,17 +3,19 @@
 //! The fsm `shop/orders` belongs to the tenant `shop`. A name without a slash belongs to `default`, which always
 //! exists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use coracle_contract::{Digest, Limits};
-use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
 use super::access::Scope;
 use super::fsm::NewFsm;
+use super::plugins::{Plugin, PluginRegistry};
 use super::refusal::Refusal;
+use super::signatures::{MAX_SIGNERS, Signer};
 use super::state::{CommandResult, DirectoryState, check_name};
+use super::storage_usage::StorageChecker;
 
 /// The tenant of every name without a tenant prefix.
 pub const DEFAULT_TENANT: &str = "default";
@@ -104,7 +106,7 @@ pub fn tenant_of(fsm: &str) -> &str {
 }
 
 /// Returns the amount of each quota that an fsm with `limits` consumes.
-fn quota_usage(limits: &Limits) -> [(Quota, u64); 4] {
+pub(super) fn quota_usage(limits: &Limits) -> [(Quota, u64); 4] {
     // The defaults are free, so that fsms that predate these limits still fit their quotas.
     let usual = Limits::default();
     let timers = limits.timer_bytes.saturating_sub(usual.timer_bytes);
@@ -145,52 +147,20 @@ impl ResourceTotals {
     }
 }
 
-impl DirectoryState {
-    /// Replaces a tenant's quotas, creating the tenant if necessary.
-    pub(super) fn set_tenant(&mut self, name: String, quotas: Quotas) -> CommandResult {
-        check_name(&name)?;
-        if let Some(&weight) = quotas.get(&Quota::Weight)
-            && !(1..=MAX_WEIGHT).contains(&weight)
-        {
-            return Err(Refusal::BadWeight { weight });
-        }
-        if self.tenants.len() >= MAX_TENANTS && !self.tenants.contains_key(&name) {
-            return Err(Refusal::TooManyTenants);
-        }
-        self.tenants.insert(name.clone(), quotas);
-        self.release_over_quota(&name);
-        Ok(Vec::new())
-    }
+/// Computes a tenant's usage, and checks requests against its quotas.
+pub(super) struct QuotaChecker<'a> {
+    state: &'a DirectoryState,
+}
 
-    /// Deletes a tenant that has no fsm, along with its tokens. Idempotent.
-    pub(super) fn remove_tenant(&mut self, name: &str) -> CommandResult {
-        let fsms = self.fsms_of(name).count() as u64;
-        if fsms > 0 {
-            let name = name.to_owned();
-            return Err(Refusal::TenantInUse { name, fsms });
-        }
-        self.tenants.remove(name);
-        self.signers.remove(name);
-        self.ownership.identities.remove(name);
-        self.operations.forget_tenant(name);
-        self.links.hosts.remove(name);
-        self.placement.tenants.remove(name);
-        let whole = Scope::Tenant(name.to_owned());
-        self.access.retain(|_, token| !whole.covers(&token.scope));
-        self.disown_plugins(name, |_| true);
-        Ok(Vec::new())
-    }
-
-    /// Returns the names of a tenant's fsms.
-    pub fn fsms_of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = &'a str> + 'a {
-        let names = self.fsms.keys().map(String::as_str);
-        names.filter(move |name| tenant_of(name) == tenant)
+impl<'a> QuotaChecker<'a> {
+    pub(super) fn new(state: &'a DirectoryState) -> Self {
+        Self { state }
     }
 
     /// Returns a tenant's usage of the quotas that the directory tracks, which excludes rates.
-    pub fn usage(&self, tenant: &str) -> Quotas {
+    fn usage(&self, tenant: &str) -> Quotas {
         let mut used = self.reserved(tenant);
-        for (quota, bytes) in self
+        for (quota, bytes) in StorageChecker::new(self.state)
             .measured_usage(tenant)
             .into_iter()
             .filter(|(_, bytes)| *bytes > 0)
@@ -199,7 +169,11 @@ impl DirectoryState {
             *sum = sum.saturating_add(bytes);
         }
         if let Some(bytes) = used.get_mut(&Quota::SnapshotBytes) {
-            let sizes = self.kept_sizes(tenant).into_iter();
+            let sizes = self
+                .state
+                .histories
+                .kept_sizes(&self.state.fsms, tenant)
+                .into_iter();
             *bytes = sizes
                 .map(|(size, _)| size)
                 .fold(*bytes, u64::saturating_add);
@@ -209,12 +183,13 @@ impl DirectoryState {
 
     /// Returns a tenant's usage without measured storage, and without rollback data, which is released on demand.
     fn reserved(&self, tenant: &str) -> Quotas {
-        let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
-        let Some(mut sums) = self.fsms.totals_of(tenant) else {
+        let mut used =
+            Quotas::from([(Quota::Plugins, self.state.plugins_of(tenant).count() as u64)]);
+        let Some(mut sums) = self.state.fsms.totals_of(tenant) else {
             return used;
         };
-        for (group, (limits, _)) in &self.limits {
-            if let Some((name, fsm)) = self.fsm_of(*group)
+        for (group, (limits, _)) in &self.state.limits {
+            if let Some((name, fsm)) = self.state.fsm_of(*group)
                 && tenant_of(name) == tenant
             {
                 sums.subtract(&fsm.limits);
@@ -222,54 +197,9 @@ impl DirectoryState {
             }
         }
         used.extend(sums.by_quota());
-        let queues = self.links.queue_bytes(tenant);
+        let queues = self.state.links.queue_bytes(tenant);
         used.extend((queues > 0).then_some((Quota::MessageBytes, queues)));
         used
-    }
-
-    /// Checks that the new fsm's tenant exists and has enough quota.
-    pub fn check_room(&self, new: &NewFsm) -> Result<(), Refusal> {
-        let tenant = tenant_of(&new.name);
-        self.check_tenant(tenant)?;
-        self.check_quotas(tenant, quota_usage(&new.limits))
-    }
-
-    /// Refuses a tenant that does not exist.
-    pub(super) fn check_tenant(&self, tenant: &str) -> Result<(), Refusal> {
-        if tenant != DEFAULT_TENANT && !self.tenants.contains_key(tenant) {
-            let name = tenant.to_owned();
-            return Err(Refusal::UnknownTenant { name });
-        }
-        Ok(())
-    }
-
-    /// Records a group's new limits, if they fit its tenant's quotas.
-    pub(super) fn set_limits(
-        &mut self,
-        group: GroupId,
-        limits: Limits,
-        seen: Index,
-    ) -> CommandResult {
-        let unknown = Refusal::UnknownGroup { group: group.0 };
-        let (name, fsm) = self.fsm_of(group).ok_or(unknown)?;
-        if self.limits.get(&group).is_some_and(|last| seen < last.1) {
-            return Ok(Vec::new());
-        }
-        let mut more = quota_usage(&limits);
-        for ((_, more), (_, had)) in more.iter_mut().zip(quota_usage(&self.limits_of(fsm))) {
-            *more = more.saturating_sub(had);
-        }
-        let tenant = tenant_of(name).to_owned();
-        self.check_quotas(&tenant, more)?;
-        let previous = self.limits.insert(group, (limits, seen));
-        // The fsm may still refuse a higher limit. Its leader confirms the limit by repeating it with a later index.
-        let is_confirmed = previous.is_some_and(|(reserved, index)| {
-            index < seen && limits.snapshot_bytes <= reserved.snapshot_bytes
-        });
-        if is_confirmed || !self.uses(crate::features::Feature::Operations) {
-            self.release_over_quota(&tenant);
-        }
-        Ok(Vec::new())
     }
 
     /// Checks that a tenant's quotas allow the additional usage `more`.
@@ -278,7 +208,12 @@ impl DirectoryState {
         tenant: &str,
         more: impl IntoIterator<Item = (Quota, u64)>,
     ) -> Result<(), Refusal> {
-        let Some(quotas) = self.tenants.get(tenant).filter(|quotas| !quotas.is_empty()) else {
+        let Some(quotas) = self
+            .state
+            .tenants
+            .get(tenant)
+            .filter(|quotas| !quotas.is_empty())
+        else {
             return Ok(());
         };
         let used = self.reserved(tenant);
@@ -290,6 +225,144 @@ impl DirectoryState {
         Ok(())
     }
 
+    pub(super) fn used(&self, tenant: &str, quota: Quota) -> u64 {
+        self.usage(tenant).remove(&quota).unwrap_or(0)
+    }
+
+    pub(super) fn check_usage(
+        &self,
+        tenant: &str,
+        quota: Quota,
+        (used, more): (u64, u64),
+    ) -> Result<(), Refusal> {
+        self.state.tenants.get(tenant).map_or(Ok(()), |quotas| {
+            check_quota(tenant, quotas, quota, (used, more))
+        })
+    }
+}
+
+/// Creates, changes and removes tenants and the resources that they own.
+pub(super) struct TenantRegistry<'a> {
+    pub(super) state: &'a mut DirectoryState,
+}
+
+impl<'a> TenantRegistry<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self { state }
+    }
+
+    /// Replaces a tenant's quotas, creating the tenant if necessary.
+    pub(super) fn set_quotas(&mut self, name: String, quotas: Quotas) -> CommandResult {
+        check_name(&name)?;
+        if let Some(&weight) = quotas.get(&Quota::Weight)
+            && !(1..=MAX_WEIGHT).contains(&weight)
+        {
+            return Err(Refusal::BadWeight { weight });
+        }
+        if self.state.tenants.len() >= MAX_TENANTS && !self.state.tenants.contains_key(&name) {
+            return Err(Refusal::TooManyTenants);
+        }
+        self.state.tenants.insert(name.clone(), quotas);
+        self.release_over_quota(&name);
+        Ok(Vec::new())
+    }
+
+    /// Deletes a tenant that has no fsm, along with its tokens. Idempotent.
+    pub(super) fn remove(&mut self, name: &str) -> CommandResult {
+        let fsms = self.state.fsms_of(name).count() as u64;
+        if fsms > 0 {
+            let name = name.to_owned();
+            return Err(Refusal::TenantInUse { name, fsms });
+        }
+        self.state.tenants.remove(name);
+        self.state.signers.remove(name);
+        self.state.ownership.identities.remove(name);
+        self.state.operations.forget_tenant(name);
+        self.state.links.hosts.remove(name);
+        self.state.placement.tenants.remove(name);
+        let whole = Scope::Tenant(name.to_owned());
+        self.state
+            .access
+            .retain(|_, token| !whole.covers(&token.scope));
+        PluginRegistry::new(self.state).disown(name, |_| true);
+        Ok(Vec::new())
+    }
+
+    /// Releases retained states, largest first, until the tenant is within its quota, so that they never block an fsm.
+    pub(super) fn release_over_quota(&mut self, tenant: &str) {
+        let quota = Quota::SnapshotBytes;
+        let Some(limit) = self
+            .state
+            .tenants
+            .get(tenant)
+            .and_then(|quotas| quotas.get(&quota))
+        else {
+            return;
+        };
+        let excess = self
+            .state
+            .usage(tenant)
+            .get(&quota)
+            .map_or(0, |used| used.saturating_sub(*limit));
+        self.state
+            .histories
+            .release_largest(&self.state.fsms, tenant, excess);
+    }
+
+    /// Restricts a tenant to plugins signed by one of `signers`. An empty set allows all plugins.
+    pub(super) fn set_signers(
+        &mut self,
+        tenant: String,
+        signers: BTreeSet<Signer>,
+    ) -> CommandResult {
+        check_name(&tenant)?;
+        check_tenant(&self.state.tenants, &tenant)?;
+        if signers.len() > MAX_SIGNERS {
+            return Err(Refusal::TooManySigners);
+        }
+        match signers.is_empty() {
+            true => self.state.signers.remove(&tenant),
+            false => self.state.signers.insert(tenant, signers),
+        };
+        Ok(Vec::new())
+    }
+
+    /// Registers a plugin for `tenant`, in addition to the other tenants that have uploaded it.
+    pub(super) fn upload_plugin(
+        &mut self,
+        digest: Digest,
+        plugin: Plugin,
+        tenant: String,
+    ) -> CommandResult {
+        if self.state.may_use(&tenant, &digest) {
+            return PluginRegistry::new(self.state).insert(digest, plugin);
+        }
+        let evicted = self.state.room_for_plugin(&tenant, &digest)?;
+        PluginRegistry::new(self.state).disown(&tenant, |digest| evicted.contains(digest));
+        self.state.owners.entry(digest).or_default().insert(tenant);
+        PluginRegistry::new(self.state).insert(digest, plugin)
+    }
+}
+
+impl DirectoryState {
+    /// Returns the names of a tenant's fsms.
+    pub fn fsms_of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = &'a str> + 'a {
+        let names = self.fsms.keys().map(String::as_str);
+        names.filter(move |name| tenant_of(name) == tenant)
+    }
+
+    /// Returns a tenant's usage of the quotas that the directory tracks, which excludes rates.
+    pub fn usage(&self, tenant: &str) -> Quotas {
+        QuotaChecker::new(self).usage(tenant)
+    }
+
+    /// Checks that the new fsm's tenant exists and has enough quota.
+    pub fn check_room(&self, new: &NewFsm) -> Result<(), Refusal> {
+        let tenant = tenant_of(&new.name);
+        check_tenant(&self.tenants, tenant)?;
+        QuotaChecker::new(self).check_quotas(tenant, quota_usage(&new.limits))
+    }
+
     /// Returns the private plugins that a tenant has uploaded.
     pub(super) fn plugins_of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = &'a Digest> {
         let owned = self.owners.iter();
@@ -298,8 +371,20 @@ impl DirectoryState {
     }
 }
 
+/// Refuses a tenant that does not exist.
+pub(super) fn check_tenant(
+    tenants: &BTreeMap<String, Quotas>,
+    tenant: &str,
+) -> Result<(), Refusal> {
+    if tenant != DEFAULT_TENANT && !tenants.contains_key(tenant) {
+        let name = tenant.to_owned();
+        return Err(Refusal::UnknownTenant { name });
+    }
+    Ok(())
+}
+
 /// Checks that `used + more` is within one quota.
-pub(super) fn check_quota(
+fn check_quota(
     tenant: &str,
     quotas: &Quotas,
     quota: Quota,
@@ -322,6 +407,7 @@ mod tests {
     use super::super::tests::{PLUGIN, create, register};
     use super::super::{AccessToken, DirectoryCommand as C, Plugin, Role};
     use super::*;
+    use coracle_proto::GroupId;
 
     fn after(commands: impl IntoIterator<Item = C>) -> DirectoryState {
         let mut state = DirectoryState::default();

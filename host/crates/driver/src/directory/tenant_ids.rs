@@ -4,9 +4,9 @@ use coracle_contract::Digest;
 use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
-use super::audit::AuditedOperation;
+use super::audit::{AuditedOperation, Trail};
 use super::state::{CommandResult, DirectoryState};
-use super::tenant::{DEFAULT_TENANT, Quotas};
+use super::tenant::{DEFAULT_TENANT, Quotas, TenantRegistry};
 use crate::Hasher;
 use crate::features::Feature;
 
@@ -20,17 +20,84 @@ pub(super) struct TenantIdentity {
     predates_id: bool,
 }
 
+impl TenantRegistry<'_> {
+    /// Sets a tenant's quotas. A tenant that this creates gets a new id.
+    pub(super) fn create_or_update(
+        &mut self,
+        (index, time): (Index, u64),
+        name: &str,
+        quotas: Quotas,
+    ) -> CommandResult {
+        let is_new = !self.state.tenants.contains_key(name);
+        let reply = self.set_quotas(name.to_owned(), quotas)?;
+        if is_new && self.state.uses(Feature::Operations) {
+            let identity = TenantIdentity {
+                id: self.state.trail.new_tenant_id((index, time), name),
+                created: Some(time / 1000),
+                predates_id: false,
+            };
+            self.state.ownership.set_identity(name, identity);
+        }
+        Ok(reply)
+    }
+
+    /// Creates a tenant with the identity that a backup records. An existing tenant keeps its own identity.
+    pub(super) fn restore(
+        &mut self,
+        entry: (Index, u64),
+        name: &str,
+        id: Option<Digest>,
+        created: Option<u64>,
+    ) -> CommandResult {
+        if !self.state.tenants.contains_key(name) {
+            self.set_quotas(name.to_owned(), Quotas::new())?;
+            let id = id.unwrap_or_else(|| self.state.trail.new_tenant_id(entry, name));
+            self.state.ownership.set_identity(
+                name,
+                TenantIdentity {
+                    id,
+                    created,
+                    predates_id: false,
+                },
+            );
+        }
+        Ok(Vec::new())
+    }
+
+    /// Gives ids to the tenants that exist when the feature comes into use.
+    pub(super) fn assign_ids(&mut self, entry: (Index, u64)) {
+        for name in Vec::from_iter(self.state.tenants.keys().cloned()) {
+            let identity = TenantIdentity {
+                id: self.state.trail.new_tenant_id(entry, &name),
+                created: self.state.tenant_created(&name),
+                predates_id: true,
+            };
+            self.state.ownership.set_identity(&name, identity);
+        }
+    }
+}
+
+impl Trail {
+    /// Another cluster, or this cluster after a recovery, can repeat an index. The entry's time in nanoseconds and the
+    /// random number of the latest audited request make the id unique nevertheless.
+    fn new_tenant_id(&self, (index, time): (Index, u64), name: &str) -> Digest {
+        let request = self.deeds.iter().last().map_or(0, |written| written.id);
+        let [index, time, request] = [index, time, request].map(u64::to_le_bytes);
+        Hasher::digest(&[&index, &time, &request, name.as_bytes()])
+    }
+}
+
 impl DirectoryState {
     /// The id of a tenant, which only a restore of the same tenant uses again.
     pub fn tenant_id(&self, tenant: &str) -> Option<Digest> {
-        self.identity(tenant).map(|identity| identity.id)
+        self.ownership.identity(tenant).map(|identity| identity.id)
     }
 
     /// A time before which the tenant did not exist, in microseconds since the Unix epoch.
     ///
     /// For a tenant that was created without an id, the only evidence is a removal of its name in the audit trail.
     pub fn tenant_created(&self, tenant: &str) -> Option<u64> {
-        match self.identity(tenant) {
+        match self.ownership.identity(tenant) {
             Some(identity) => identity.created,
             None if tenant == DEFAULT_TENANT => None,
             None => {
@@ -45,94 +112,11 @@ impl DirectoryState {
     ///
     /// The key does not change when an existing tenant gets an id, so enabling the feature loses no upload.
     pub fn tenant_key(&self, tenant: &str) -> String {
-        match (self.identity(tenant), self.tenant_created(tenant)) {
+        match (self.ownership.identity(tenant), self.tenant_created(tenant)) {
             (Some(identity), _) if !identity.predates_id => format!("{tenant}@{}", identity.id),
             (_, Some(created)) => format!("{tenant}@{created}"),
             (_, None) => tenant.to_owned(),
         }
-    }
-
-    /// Sets a tenant's quotas. A tenant that this creates gets a new id.
-    pub(super) fn create_or_update_tenant(
-        &mut self,
-        (index, time): (Index, u64),
-        name: &str,
-        quotas: Quotas,
-    ) -> CommandResult {
-        let is_new = !self.tenants.contains_key(name);
-        let reply = self.set_tenant(name.to_owned(), quotas)?;
-        if is_new && self.uses(Feature::Operations) {
-            let identity = TenantIdentity {
-                id: self.new_id((index, time), name),
-                created: Some(time / 1000),
-                predates_id: false,
-            };
-            self.set_identity(name, identity);
-        }
-        Ok(reply)
-    }
-
-    /// Creates a tenant with the identity that a backup records. An existing tenant keeps its own identity.
-    pub(super) fn restore_tenant(
-        &mut self,
-        entry: (Index, u64),
-        name: &str,
-        id: Option<Digest>,
-        created: Option<u64>,
-    ) -> CommandResult {
-        if !self.tenants.contains_key(name) {
-            self.set_tenant(name.to_owned(), Quotas::new())?;
-            let id = id.unwrap_or_else(|| self.new_id(entry, name));
-            self.set_identity(
-                name,
-                TenantIdentity {
-                    id,
-                    created,
-                    predates_id: false,
-                },
-            );
-        }
-        Ok(Vec::new())
-    }
-
-    /// Gives ids to the tenants that exist when the feature comes into use.
-    pub(super) fn identify_existing_tenants(&mut self, entry: (Index, u64)) {
-        for name in Vec::from_iter(self.tenants.keys().cloned()) {
-            let identity = TenantIdentity {
-                id: self.new_id(entry, &name),
-                created: self.tenant_created(&name),
-                predates_id: true,
-            };
-            self.set_identity(&name, identity);
-        }
-    }
-
-    fn identity(&self, tenant: &str) -> Option<&TenantIdentity> {
-        self.ownership
-            .identities
-            .get(tenant)
-            .map(|(_, identity)| identity)
-    }
-
-    fn set_identity(&mut self, tenant: &str, identity: TenantIdentity) {
-        if tenant != DEFAULT_TENANT {
-            self.ownership
-                .identities
-                .insert(tenant.to_owned(), identity);
-        }
-    }
-
-    /// Another cluster, or this cluster after a recovery, can repeat an index. The entry's time in nanoseconds and the
-    /// random number of the latest audited request make the id unique nevertheless.
-    fn new_id(&self, (index, time): (Index, u64), name: &str) -> Digest {
-        let request = self
-            .trail
-            .deeds
-            .iter()
-            .last()
-            .map_or(0, |written| written.id);
-        let [index, time, request] = [index, time, request].map(u64::to_le_bytes);
-        Hasher::digest(&[&index, &time, &request, name.as_bytes()])
     }
 }
 

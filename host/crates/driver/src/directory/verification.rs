@@ -55,7 +55,11 @@ pub struct Verified {
 impl Verification {
     /// Returns the directory's record, or one with the default interval if it has none yet.
     pub fn of(directory: &DirectoryState) -> Self {
-        directory.verification.unwrap_or(Self {
+        Self::or_default(directory.verification)
+    }
+
+    pub(super) fn or_default(recorded: Option<Self>) -> Self {
+        recorded.unwrap_or(Self {
             every_seconds: DEFAULT_VERIFY_SECONDS,
             found: Verified::default(),
         })

@@ -4,18 +4,18 @@
 
 use coracle_proto::{GroupId, Index};
 
+use crate::directory::lifecycle::FsmLifecycle;
 use crate::directory::{DirectoryState, Fsm, Refusal};
 use crate::operations::{Operation, RestoreTarget};
 
-impl DirectoryState {
-    /// Whether another group has taken the name of `group`, or a restore is preparing a group that will.
-    pub fn is_superseded(&self, name: &str, group: GroupId) -> bool {
-        self.fsm(name).is_some_and(|fsm| fsm.group != group)
-            || self.lock_of(group).is_some_and(|operation| {
-                operation.restores().any(|(_, state)| {
-                    matches!(state.target, RestoreTarget::Halted { group: halted, .. } if halted == group)
-                })
-            })
+/// Creates the replacement of a halted fsm, and swaps the two when the restore commits.
+pub(super) struct HaltedReplacer<'a> {
+    state: &'a mut DirectoryState,
+}
+
+impl<'a> HaltedReplacer<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self { state }
     }
 
     /// Creates an empty fsm with the settings of `halted`. No quota applies, because only one of the two will remain.
@@ -26,27 +26,30 @@ impl DirectoryState {
         base: Index,
     ) -> Result<(), Refusal> {
         let group = GroupId(index);
-        if self.fsm_of(group).is_some() {
+        if self.state.fsm_of(group).is_some() {
             return Err(Refusal::SameEntry { index });
         }
-        let (name, old) = self.copy_of_fsm(halted)?;
+        let (name, old) = self.state.fsms.copy_of(halted)?;
         let name = match name.split_once('/') {
             Some((tenant, _)) => format!("{tenant}/restoring-{index}"),
             None => format!("restoring-{index}"),
         };
-        self.check_unreserved(&name)?;
-        if let Some(other) = self.fsm(&name) {
+        self.state
+            .operations
+            .check_unreserved(&self.state.fsms, &name)?;
+        if let Some(other) = self.state.fsm(&name) {
             return Err(Refusal::NameTaken {
                 name,
                 group: other.group.0,
             });
         }
-        let nodes = Vec::from_iter(self.wanted(&old).voters);
+        let nodes = Vec::from_iter(self.state.wanted(&old).voters);
         if nodes.is_empty() {
             return Err(Refusal::BadNodes);
         }
         // The history records a change of plugin before the steward reports it, and a halted fsm may never report.
         let plugin = self
+            .state
             .histories
             .get(halted)
             .and_then(|history| {
@@ -56,24 +59,24 @@ impl DirectoryState {
                     .rfind(|revision| revision.from != revision.to)
             })
             .map(|revision| revision.to)
-            .filter(|plugin| self.wants_plugin(plugin))
+            .filter(|plugin| self.state.wants_plugin(plugin))
             .unwrap_or(old.plugin);
         let new = Fsm {
             group,
             plugin,
             created: plugin,
             planned: None,
-            limits: self.limits_of(&old),
+            limits: self.state.limits_of(&old),
             nodes,
             members: None,
             ..old
         };
         let base = base
-            .max(self.base_of(halted))
-            .max(self.highest_index_of(halted));
-        self.fsms.insert(name, new);
-        self.bases.extend((base > 0).then_some((group, base)));
-        self.for_restore.insert(group);
+            .max(self.state.base_of(halted))
+            .max(self.state.highest_index_of(halted));
+        self.state.fsms.insert(name, new);
+        self.state.bases.extend((base > 0).then_some((group, base)));
+        self.state.for_restore.insert(group);
         Ok(())
     }
 
@@ -85,24 +88,29 @@ impl DirectoryState {
             else {
                 continue;
             };
-            let (name, old) = self.copy_of_fsm(halted)?;
-            let (temporary, mut new) = self.copy_of_fsm(group)?;
+            let (name, old) = self.state.fsms.copy_of(halted)?;
+            let (temporary, mut new) = self.state.fsms.copy_of(group)?;
             // The lock does not prevent a change of placement.
             new.placement.clone_from(&old.placement);
-            self.fsms.remove(&temporary);
-            self.fsms.insert(name, new);
-            self.fsms.insert(temporary, old);
-            self.links.move_fsm(halted, group);
-            self.operations.locks.remove(&halted);
-            self.retire_group(halted);
+            self.state.fsms.remove(&temporary);
+            self.state.fsms.insert(name, new);
+            self.state.fsms.insert(temporary, old);
+            self.state.links.move_fsm(halted, group);
+            self.state.operations.locks.remove(&halted);
+            FsmLifecycle::new(self.state).retire_group(halted);
         }
         Ok(())
     }
+}
 
-    fn copy_of_fsm(&self, group: GroupId) -> Result<(String, Fsm), Refusal> {
-        let (name, fsm) = self
-            .fsm_of(group)
-            .ok_or(Refusal::UnknownGroup { group: group.0 })?;
-        Ok((name.to_owned(), fsm.clone()))
+impl DirectoryState {
+    /// Whether another group has taken the name of `group`, or a restore is preparing a group that will.
+    pub fn is_superseded(&self, name: &str, group: GroupId) -> bool {
+        self.fsm(name).is_some_and(|fsm| fsm.group != group)
+            || self.lock_of(group).is_some_and(|operation| {
+                operation.restores().any(|(_, state)| {
+                    matches!(state.target, RestoreTarget::Halted { group: halted, .. } if halted == group)
+                })
+            })
     }
 }

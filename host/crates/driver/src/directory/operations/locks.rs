@@ -2,36 +2,43 @@
 
 use coracle_proto::GroupId;
 
-use crate::directory::{DirectoryCommand, DirectoryState, HistoryStep, LinkStep, LinkTarget};
-use crate::operations::{Operation, OperationRefusal};
+use super::Operations;
+use crate::directory::fsms::Fsms;
+use crate::directory::{DirectoryCommand, HistoryStep, LinkStep, LinkTarget};
+use crate::operations::{
+    Operation, OperationKind, OperationPhase, OperationRefusal, RestoreTarget,
+};
 
-impl DirectoryState {
+impl Operations {
     /// Refuses a command that would invalidate what an operation has checked.
     pub(in crate::directory) fn check_locks(
         &self,
+        fsms: &Fsms,
         command: &DirectoryCommand,
     ) -> Result<(), OperationRefusal> {
         match command {
             DirectoryCommand::Links(LinkStep::Link(new)) => {
                 if let LinkTarget::Fsm(receiver) = new.target {
-                    self.check_unlocked(receiver)?;
+                    self.check_unlocked(fsms, receiver)?;
                 }
-                self.check_unlocked(new.sender)
+                self.check_unlocked(fsms, new.sender)
             }
-            DirectoryCommand::RetireFsm { name } => self
-                .fsm(name)
-                .map_or(Ok(()), |fsm| self.check_unlocked(fsm.group)),
+            DirectoryCommand::RetireFsm { name } => fsms
+                .get(name)
+                .map_or(Ok(()), |fsm| self.check_unlocked(fsms, fsm.group)),
             DirectoryCommand::Revise {
                 group,
                 step: HistoryStep::Begin(_),
-            } if self.is_being_restored(*group) => self.check_unlocked(*group),
+            } if self.is_being_restored(*group) => self.check_unlocked(fsms, *group),
             DirectoryCommand::CreateFsm(fsm)
             | DirectoryCommand::CreateFsmAbove { fsm, .. }
             | DirectoryCommand::CreateFsmForRestore { fsm, .. }
-            | DirectoryCommand::CreatePlacedFsm { fsm, .. } => self.check_unreserved(&fsm.name),
+            | DirectoryCommand::CreatePlacedFsm { fsm, .. } => {
+                self.check_unreserved(fsms, &fsm.name)
+            }
             DirectoryCommand::RemoveTenant { name } => {
                 let active = self
-                    .active_operations()
+                    .all_active()
                     .find(|operation| operation.tenant == *name);
                 refuse_if(active.and_then(|operation| {
                     Some((operation, operation.members.first()?.fsm.as_str()))
@@ -46,23 +53,50 @@ impl DirectoryState {
             .is_some_and(|operation| operation.restores().next().is_some())
     }
 
-    pub(super) fn check_unlocked(&self, group: GroupId) -> Result<(), OperationRefusal> {
+    pub(super) fn check_unlocked(
+        &self,
+        fsms: &Fsms,
+        group: GroupId,
+    ) -> Result<(), OperationRefusal> {
         refuse_if(
             self.lock_of(group)
-                .zip(self.fsm_of(group).map(|(name, _)| name)),
+                .zip(fsms.of(group).map(|(name, _)| name)),
         )
     }
 
     /// Refuses a name that a restore is about to create, or might remove again.
-    pub(super) fn check_unreserved(&self, name: &str) -> Result<(), OperationRefusal> {
-        match self.fsm(name) {
-            Some(fsm) if self.is_being_restored(fsm.group) => self.check_unlocked(fsm.group),
+    pub(super) fn check_unreserved(&self, fsms: &Fsms, name: &str) -> Result<(), OperationRefusal> {
+        match fsms.get(name) {
+            Some(fsm) if self.is_being_restored(fsm.group) => self.check_unlocked(fsms, fsm.group),
             Some(_) => Ok(()),
             None => {
                 let reserves =
                     |operation: &&Operation| operation.waits_for().any(|member| member.fsm == name);
-                refuse_if(self.active_operations().find(reserves).zip(Some(name)))
+                refuse_if(self.all_active().find(reserves).zip(Some(name)))
             }
+        }
+    }
+
+    /// The groups whose locks a request overrides, because they cannot finish their operations.
+    pub(super) fn overridden_by(&self, kind: &OperationKind) -> Vec<GroupId> {
+        // An undecided operation expires by itself.
+        let is_committed = |group| {
+            self.lock_of(group)
+                .is_some_and(|operation| operation.phase == OperationPhase::Committed)
+        };
+        match kind {
+            OperationKind::Remove {
+                group,
+                is_lost: true,
+            } => vec![*group],
+            OperationKind::Restore { states, .. } => states
+                .iter()
+                .filter_map(|state| match state.target {
+                    RestoreTarget::Halted { group, .. } if is_committed(group) => Some(group),
+                    _ => None,
+                })
+                .collect(),
+            _ => Vec::new(),
         }
     }
 }

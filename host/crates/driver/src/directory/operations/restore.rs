@@ -4,51 +4,32 @@ use std::collections::BTreeMap;
 
 use coracle_proto::{GroupId, Index};
 
+use super::halted::HaltedReplacer;
+use crate::directory::lifecycle::FsmLifecycle;
+use crate::directory::links::Linker;
+use crate::directory::replicas::Placer;
 use crate::directory::{
     DirectoryState, HistoryStep, LinkTarget, NewLink, Refusal, Release, Revision, RevisionKind,
 };
 use crate::features::Feature;
 use crate::links::MIN_QUEUE_BYTES;
-use crate::operations::{
-    AbortReason, MemberState, Operation, OperationId, OperationKind, RestoreLink, RestoreTarget,
-};
+use crate::operations::{MemberState, Operation, OperationKind, RestoreLink, RestoreTarget};
 
-impl DirectoryState {
-    /// Creates a missing member, or aborts the restore if that is refused.
-    pub(super) fn create_member(
-        &mut self,
-        index: Index,
-        id: OperationId,
-        name: &str,
-    ) -> Result<(), Refusal> {
-        let Some(mut operation) = self.undecided(id) else {
-            return Ok(());
-        };
-        let missing = operation
-            .restores()
-            .enumerate()
-            .find_map(|(position, (member, state))| {
-                (member.fsm == name && member.group.is_none())
-                    .then(|| (position, state.target.clone()))
-            });
-        let Some((position, target)) = missing else {
-            return Ok(());
-        };
-        let created = self.atomically(|state| state.create_target(index, target));
-        match created {
-            Ok(()) => {
-                operation.members[position].group = Some(GroupId(index));
-                self.operations.locks.insert(GroupId(index), id);
-                self.operations.store(operation);
-            }
-            // The steward repeats the step in another entry.
-            Err(refusal @ Refusal::SameEntry { .. }) => return Err(refusal),
-            Err(refusal) => self.abort_operation(operation, AbortReason::Directory(refusal)),
-        }
-        Ok(())
+/// Makes the changes to fsms, routes and histories that each phase of a restore requires.
+pub(super) struct Restorer<'a> {
+    state: &'a mut DirectoryState,
+}
+
+impl<'a> Restorer<'a> {
+    pub(super) fn new(state: &'a mut DirectoryState) -> Self {
+        Self { state }
     }
 
-    fn create_target(&mut self, index: Index, target: RestoreTarget) -> Result<(), Refusal> {
+    pub(super) fn create_target(
+        &mut self,
+        index: Index,
+        target: RestoreTarget,
+    ) -> Result<(), Refusal> {
         match target {
             RestoreTarget::New {
                 fsm,
@@ -57,33 +38,48 @@ impl DirectoryState {
                 placement,
             } => {
                 let name = fsm.name.clone();
-                debug_assert!(self.fsm(&name).is_none(), "the name is reserved");
+                debug_assert!(self.state.fsm(&name).is_none(), "the name is reserved");
                 match replicas {
-                    Some(count) => self.create_placed(index, *fsm, count, (base, true))?,
-                    None => self.create_for_restore(index, *fsm, base)?,
+                    Some(count) => FsmLifecycle::new(self.state).create_placed(
+                        index,
+                        *fsm,
+                        count,
+                        (base, true),
+                    )?,
+                    None => FsmLifecycle::new(self.state).create_for_restore(index, *fsm, base)?,
                 };
-                placement.map_or(Ok(()), |placement| self.place(name, placement).map(drop))
+                placement.map_or(Ok(()), |placement| {
+                    Placer::new(self.state).place(name, placement).map(drop)
+                })
             }
-            RestoreTarget::Halted { group, base } => self.create_replacement(index, group, base),
+            RestoreTarget::Halted { group, base } => {
+                HaltedReplacer::new(self.state).create_replacement(index, group, base)
+            }
             RestoreTarget::Existing { .. } => Err(Refusal::Malformed),
         }
     }
 
     /// Writes the routes while a refusal can still abort the restore. With `seen` at 0 they end no hold.
-    pub(super) fn decide_restore(
+    pub(super) fn commit(
         &mut self,
         (index, time): (Index, u64),
         operation: &Operation,
     ) -> Result<(), Refusal> {
-        self.replace_halted(operation)?;
+        HaltedReplacer::new(self.state).replace_halted(operation)?;
         for (link, _) in routes_of(operation) {
-            self.set_link(index, time, link)?;
+            Linker::new(self.state).set_link(index, time, link)?;
         }
         for group in operation.groups() {
-            self.operations.restored.insert(group, operation.id);
+            self.state.operations.restored.insert(group, operation.id);
             // No replay can cross the restore, even if the member is lost before it reports.
-            if let Some(kept) = self.histories.get(group).and_then(|history| history.kept) {
-                self.histories
+            if let Some(kept) = self
+                .state
+                .histories
+                .get(group)
+                .and_then(|history| history.kept)
+            {
+                self.state
+                    .histories
                     .apply(group, HistoryStep::Release(kept.upgrade, Release::Restored));
             }
         }
@@ -91,12 +87,12 @@ impl DirectoryState {
     }
 
     /// Resumes each link whose ends have both committed, unless the link was given up meanwhile.
-    pub(super) fn finish_restore(&mut self, (index, time): (Index, u64), operation: &Operation) {
+    pub(super) fn finish(&mut self, (index, time): (Index, u64), operation: &Operation) {
         for (link, ends) in routes_of(operation) {
             if let [MemberState::Done(seen), MemberState::Done(_)] = ends
-                && self.link(link.sender, &link.link).is_some()
+                && self.state.link(link.sender, &link.link).is_some()
             {
-                let resumed = self.set_link(
+                let resumed = Linker::new(self.state).set_link(
                     index,
                     time,
                     NewLink {
@@ -113,15 +109,20 @@ impl DirectoryState {
                 for (hook, &bytes) in &state.ordered_hooks {
                     // The order matters more than the size. A refused hook stays held without a route.
                     let _refused = self
+                        .state
                         .keep_hook_options(group, hook, bytes, true)
-                        .or_else(|_| self.keep_hook_options(group, hook, MIN_QUEUE_BYTES, true));
+                        .or_else(|_| {
+                            self.state
+                                .keep_hook_options(group, hook, MIN_QUEUE_BYTES, true)
+                        });
                 }
                 for hook in links_of(operation)
                     .iter()
                     .filter(|link| link.to.is_empty() && link.from == member.fsm)
                 {
                     let _refused =
-                        self.keep_hook_options(group, &hook.link, hook.queue_bytes, false);
+                        self.state
+                            .keep_hook_options(group, &hook.link, hook.queue_bytes, false);
                 }
             }
         }
@@ -135,9 +136,9 @@ impl DirectoryState {
         group: GroupId,
         index: Index,
     ) {
-        if self.uses(Feature::History)
+        if self.state.uses(Feature::History)
             && operation.restore_of(group).is_some()
-            && let Some((_, fsm)) = self.fsm_of(group)
+            && let Some((_, fsm)) = self.state.fsm_of(group)
         {
             let revision = Revision {
                 index,
@@ -149,7 +150,9 @@ impl DirectoryState {
                 probation: None,
                 dropped: Vec::new(),
             };
-            self.histories.apply(group, HistoryStep::End(revision));
+            self.state
+                .histories
+                .apply(group, HistoryStep::End(revision));
         }
     }
 }
