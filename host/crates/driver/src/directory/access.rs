@@ -242,6 +242,10 @@ impl<'a> TokenRegistry<'a> {
             *self.access = unexpired;
         }
         self.access.insert(digest, token);
+        debug_assert!(
+            self.access.len() <= MAX_ACCESS_TOKENS,
+            "a new token must fit within the limit"
+        );
         Ok(Vec::new())
     }
 

@@ -49,6 +49,11 @@ impl AuditRecords {
             *count -= 1;
         }
         counts.retain(|_, count| *count > 0);
+        debug_assert_eq!(
+            self.all.len(),
+            MAX_AUDIT_RECORDS,
+            "one eviction restores the limit"
+        );
     }
 
     /// Returns the newest record with this id.

@@ -75,6 +75,10 @@ impl Operations {
     }
 
     fn remember(&mut self, mut operation: Operation) {
+        debug_assert!(
+            !operation.is_active(),
+            "only an ended operation is archived"
+        );
         if let OperationKind::Restore { states, .. } = &mut operation.kind {
             for state in states {
                 // These can be large, and are no part of the outcome.

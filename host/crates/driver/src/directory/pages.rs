@@ -56,6 +56,10 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
             Err(_) if self.0.is_empty() => self.0.push(Arc::new(vec![entry])),
             Err((page, at)) => {
                 let entries = Arc::make_mut(&mut self.0[page]);
+                debug_assert!(
+                    (1..=MAX_PAGE).contains(&entries.len()),
+                    "a page is neither empty nor oversized"
+                );
                 entries.insert(at, entry);
                 if entries.len() > MAX_PAGE {
                     let second = entries.split_off(MAX_PAGE / 2);

@@ -13,6 +13,10 @@ impl DirectoryState {
         let tickets = self.members.tokens.values_mut();
         let ends = access.filter_map(|token| token.expires.as_mut());
         for end in ends.chain(tickets.map(|token| &mut token.expires)) {
+            debug_assert!(
+                *end > from,
+                "expired tokens were deleted, so the subtraction cannot underflow"
+            );
             *end -= by;
         }
         self.links.rewind_secrets(to);

@@ -95,11 +95,20 @@ impl CommandQueue {
         }
         self.commands -= group.commands;
         self.bytes -= group.bytes;
+        debug_assert!(
+            !self.is_empty() || (self.commands, self.bytes) == (0, 0),
+            "the totals of an empty queue must be zero"
+        );
         group
     }
 
     /// Puts commands back that could not be proposed yet.
     pub(super) fn put_back(&mut self, group: CommandBatch) {
+        debug_assert_eq!(
+            group.proposals.len(),
+            group.waiters.len(),
+            "each proposal has one waiter"
+        );
         self.commands += group.commands;
         self.bytes += group.bytes;
         for pair in group.proposals.into_iter().zip(group.waiters).rev() {

@@ -27,6 +27,11 @@ impl Timers {
         if let Some(at) = deadline {
             self.order.insert((at, group));
         }
+        debug_assert_eq!(
+            self.order.len(),
+            self.armed.len(),
+            "each group has at most one deadline"
+        );
     }
 
     /// The earliest deadline.

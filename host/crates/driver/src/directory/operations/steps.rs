@@ -164,7 +164,11 @@ impl<'a> Coordinator<'a> {
     }
 
     fn abort(&mut self, mut operation: Operation, reason: AbortReason) {
-        debug_assert_eq!(operation.phase, OperationPhase::Preparing);
+        debug_assert_eq!(
+            operation.phase,
+            OperationPhase::Preparing,
+            "only an undecided operation can abort"
+        );
         for (member, state) in operation.restores() {
             if let (Some(group), RestoreTarget::New { .. } | RestoreTarget::Halted { .. }) =
                 (member.group, &state.target)

@@ -40,6 +40,11 @@ impl Health {
 
     /// Clears the condition `from`, if it is the current one.
     pub(super) fn recover(&mut self, from: Availability) {
+        debug_assert_ne!(
+            from,
+            Availability::Stopped,
+            "a stopped replica never recovers"
+        );
         if self.availability == from {
             self.availability = Availability::Open;
         }

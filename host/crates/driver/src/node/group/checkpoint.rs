@@ -37,6 +37,7 @@ impl Checkpoint {
 
     /// Records that the checkpoint was appended at `index`.
     pub(super) fn proposed(&mut self, index: Index) {
+        debug_assert_eq!(self.proposed, None, "only one checkpoint may be in flight");
         self.proposed = Some(index);
     }
 

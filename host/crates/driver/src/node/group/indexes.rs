@@ -140,7 +140,10 @@ impl Indexes {
     }
 
     fn assert_order(&self) {
-        debug_assert!(self.applied.max(self.announced) <= self.commit, "{self:?}");
+        debug_assert!(
+            self.applied.max(self.announced) <= self.commit,
+            "only committed entries can be announced or applied: {self:?}"
+        );
     }
 }
 

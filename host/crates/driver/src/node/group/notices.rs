@@ -34,6 +34,11 @@ impl CommitNotices {
 
     /// Sends a message, unless it is a notice that may wait.
     pub(super) fn send(&mut self, turn: &mut Turn<'_>, envelope: Envelope, may_wait: bool) {
+        debug_assert_eq!(
+            self.until.is_some(),
+            !self.held.is_empty(),
+            "a deadline is set exactly while notices are delayed"
+        );
         let Message::Append { entries, .. } = &envelope.message else {
             self.release(turn);
             return turn.out.sends.push(envelope);

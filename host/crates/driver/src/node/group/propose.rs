@@ -163,6 +163,10 @@ impl Group {
 
     /// Proposes a batch of commands. Returns false if no more can be proposed now.
     fn propose_commands(&mut self, turn: &mut Turn<'_>, batch: CommandBatch) -> bool {
+        debug_assert!(
+            !batch.proposals.is_empty(),
+            "a batch contains at least one proposal"
+        );
         let Some(time) = self.proposals.timestamp(&self.replica, turn) else {
             self.proposals.refuse_for_clock(turn, batch.waiters);
             return true;

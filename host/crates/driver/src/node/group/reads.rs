@@ -18,6 +18,7 @@ impl Reads {
     /// Registers a waiter, and returns the id to pass to the core.
     pub(super) fn register(&mut self, turn: &mut Turn<'_>, waiter: WaiterId) -> ReadId {
         let id = ReadId(turn.shared.next_id());
+        debug_assert!(!self.waiting.contains_key(&id), "read ids are never reused");
         self.waiting.insert(id, waiter);
         id
     }

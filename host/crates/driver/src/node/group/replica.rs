@@ -144,6 +144,7 @@ impl Replica {
 
     /// Sets the replica's kind if it is unknown, and starts the worker of a full replica.
     pub(super) fn set_kind(&mut self, turn: &mut Turn<'_>, kind: ReplicaKind) {
+        debug_assert_ne!(kind, ReplicaKind::Unknown, "the new kind must be known");
         if self.kind != ReplicaKind::Unknown {
             return;
         }

@@ -253,6 +253,10 @@ impl Snapshotting {
         let mut peers = replica.raft.status().peers;
         peers.retain(|_| !is_short);
         let index = self.catch_ups.floor(&peers, lowest, usual);
+        debug_assert!(
+            index <= usual,
+            "lagging followers can only extend the retained log"
+        );
         self.is_held = index < usual;
         let kept = self.kept;
         let kept = kept.filter(|from| !is_short && *from > self.floor);
@@ -268,6 +272,10 @@ impl Snapshotting {
     }
 
     pub(super) fn compact(&mut self, replica: &Replica, turn: &mut Turn<'_>, floor: Floor) {
+        debug_assert!(
+            floor.last.index >= self.floor,
+            "compaction must not lower the floor"
+        );
         let id = turn.shared.next_write_id();
         let pending = (id, floor.last, floor.snapshot.clone());
         self.compacting.push_back(pending);
