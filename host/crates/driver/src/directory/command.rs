@@ -170,9 +170,11 @@ pub enum DirectoryCommand {
     Revise { group: GroupId, step: HistoryStep },
     /// Changes the backup schedule, or records a run. Only with the feature `backups`.
     Backups(BackupStep),
-    /// Like `CreateFsmAbove`, for an fsm that has no state machine until a restore gives it one. Only with the feature `restores`.
+    /// Like `CreateFsmAbove`, for an fsm that has no state machine until a restore gives it one. Only with the feature
+    /// `restores`.
     CreateFsmForRestore { fsm: NewFsm, base: Index },
-    /// Like `CreateFsmAbove` or `CreateFsmForRestore`, for an fsm with a number of replicas. Only with the feature `placement`.
+    /// Like `CreateFsmAbove` or `CreateFsmForRestore`, for an fsm with a number of replicas. Only with the feature
+    /// `placement`.
     CreatePlacedFsm {
         fsm: NewFsm,
         replicas: u8,

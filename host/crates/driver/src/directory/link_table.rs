@@ -118,7 +118,8 @@ impl LinkTable {
         }
     }
 
-    /// Forgets the replaced secrets that have ceased to sign. No reply depends on them, so older releases may keep theirs.
+    /// Forgets the replaced secrets that have ceased to sign. No reply depends on them, so older releases may keep
+    /// theirs.
     pub(super) fn forget_secrets(&mut self, time: u64) {
         let all = self.overlaps.iter().map(|entry| &entry.0);
         let ended = all.take_while(|(end, ..)| *end <= time).cloned().collect();

@@ -81,7 +81,8 @@ pub enum LinkTarget {
     },
 }
 
-/// Why the directory refuses a [`LinkStep`]. It is replicated as a [`Refusal`], so new variants are added at the end only.
+/// Why the directory refuses a [`LinkStep`]. It is replicated as a [`Refusal`], so new variants are added at the end
+/// only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LinkRefusal {
     #[error(

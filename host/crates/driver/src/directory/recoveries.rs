@@ -169,8 +169,8 @@ impl DirectoryState {
         })
     }
 
-    /// Returns the commands that let the `removal` of a lost node succeed: an fsm that names no other voter is placed on
-    /// all nodes. Its data stays, and moves if the node comes back. Fails if the removal would still be refused.
+    /// Returns the commands that let the `removal` of a lost node succeed: an fsm that names no other voter is placed
+    /// on all nodes. Its data stays, and moves if the node comes back. Fails if the removal would still be refused.
     pub fn placements_before(
         &self,
         removal: &DirectoryCommand,

@@ -342,7 +342,8 @@ impl DirectoryState {
     ) -> BTreeMap<String, QueueUsage> {
         let mut queues = QueueUsage::of(view);
         queues.retain(|link, usage| {
-            // The courier resizes or closes every queue that is not held, so the size of such a queue follows its route.
+            // The courier resizes or closes every queue that is not held, so the size of such a queue follows its
+            // route.
             if view
                 .links
                 .outgoing(link)

@@ -193,7 +193,7 @@ impl Group {
     pub(super) fn on_timeout(&mut self, turn: &mut Turn<'_>) {
         self.notices.release(turn);
         self.report_unsent_snapshots(turn);
-        self.snapshots.release_log(&self.replica, turn);
+        self.snapshots.release_log(&mut self.replica, turn);
         self.changes.expire(turn);
         self.skips.expire_leases(&self.replica, turn);
         self.proposals.expire_pause(turn.now);
@@ -244,7 +244,8 @@ impl Group {
             Progress::Checkpointed(snapshot) => {
                 self.proposals.checkpoint.taken(snapshot.last.index);
                 self.replica.health.suspended = None;
-                self.snapshots.on_checkpoint(&self.replica, turn, snapshot);
+                self.snapshots
+                    .on_checkpoint(&mut self.replica, turn, snapshot);
             }
             Progress::IndexRaised(snapshot) => self.on_index_raised(turn, snapshot),
             Progress::CheckpointDue { urgent } => self.proposals.checkpoint.report(urgent),
@@ -255,7 +256,9 @@ impl Group {
             Progress::NextTimer(due) => self.proposals.timer_scheduler.set(turn.now, due),
             Progress::TimersChained => self.proposals.timer_scheduler.chained(),
             Progress::IgnoresCallers(index) => self.proposals.callers.ignored_at(index),
-            Progress::Keep(from) => self.snapshots.retain_log_from(&self.replica, turn, from),
+            Progress::Keep(from) => self
+                .snapshots
+                .retain_log_from(&mut self.replica, turn, from),
             Progress::Held { waiter, applied } => {
                 if let Some(index) =
                     self.skips

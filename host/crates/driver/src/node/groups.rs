@@ -160,7 +160,7 @@ impl Groups<'_> {
             Event::SnapshotFetched { group, snapshot } => {
                 let is_hosted = self.with(turn, group, |hosted, turn| {
                     hosted.snapshots.on_fetched(
-                        &hosted.replica,
+                        &mut hosted.replica,
                         &hosted.skips,
                         &mut hosted.proposals,
                         turn,

@@ -1,8 +1,8 @@
 //! Batches commands while others are in flight, because an entry costs as much as dozens of commands.
 //!
 //! A few commands are faster individually, since the disks, the network and the guest then work in parallel. The first
-//! [`BATCH_THRESHOLD`] are therefore proposed immediately. Further commands wait until some are applied, the entry is full, or
-//! [`NodeConfig::gather_time`] has passed.
+//! [`BATCH_THRESHOLD`] are therefore proposed immediately. Further commands wait until some are applied, the entry is
+//! full, or [`NodeConfig::gather_time`] has passed.
 //!
 //! In a burst from many clients that each send one command, most commands are still in the sockets by then. After a
 //! burst's entry, batching therefore continues while commands keep arriving. If that entry took 2 ms, batching lasts at

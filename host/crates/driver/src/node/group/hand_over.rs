@@ -191,7 +191,7 @@ impl Group {
     /// Handles a new reason why the node must not lead.
     pub(in crate::node) fn on_unfit(&mut self, turn: &mut Turn<'_>) {
         self.hand_over.reset_unfit_backoff();
-        self.snapshots.release_log(&self.replica, turn);
+        self.snapshots.release_log(&mut self.replica, turn);
         if !self.replica.leads() {
             return;
         }

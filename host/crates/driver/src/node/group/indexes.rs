@@ -10,8 +10,8 @@
 //! - `applied` passes `announced` after a snapshot, and after a restart with an applied hint.
 //! - `hinted` is above `applied` after a restart, until the worker has replayed the log.
 //! - `inherited` is above `last` once a leader has replaced an uncommitted tail.
-//! - `commit` can pass `last` by a fault of the disk or of a peer. The core does not know the applied hint, so it lets a
-//!   leader that has lost data replace entries below it.
+//! - `commit` can pass `last` by a fault of the disk or of a peer. The core does not know the applied hint, so it lets
+//!   a leader that has lost data replace entries below it.
 
 use coracle_proto::{Index, Initial};
 

@@ -134,7 +134,8 @@ impl Proposals {
         let lag = self.time.saturating_sub(turn.wall) / 1_000_000_000;
         for waiter in waiters {
             let reason = format!(
-                "the clock of this node is {lag} s behind the last entry; if the clock is right, see `coracle time rewind`"
+                "the clock of this node is {lag} s behind the last entry; if the clock is right, see \
+                 `coracle time rewind`"
             );
             turn.refuse(waiter, NotApplied::Unavailable { reason });
         }

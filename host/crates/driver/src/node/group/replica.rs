@@ -95,7 +95,7 @@ impl Replica {
         self.raft.gives_way_to(envelope)
     }
 
-    pub(super) fn write(&self, turn: &mut Turn<'_>, id: Option<PersistId>, kind: WriteKind) {
+    pub(super) fn write(&mut self, turn: &mut Turn<'_>, id: Option<PersistId>, kind: WriteKind) {
         let resets_known_in = kind.resets_known_in();
         turn.out.writes.push(Write {
             group: self.group,
@@ -114,7 +114,7 @@ impl Replica {
     }
 
     /// Stores what a replica needs to recognize its successor, as long as its log lacks its own addition.
-    pub(in crate::node) fn store_known_in(&self, turn: &mut Turn<'_>) {
+    pub(in crate::node) fn store_known_in(&mut self, turn: &mut Turn<'_>) {
         if turn.shared.stores_known_in
             && let Some(term) = self.raft.known_in_to_store()
         {

@@ -104,7 +104,7 @@ impl Snapshotting {
 
     /// Compacts the log that was retained for followers, once they no longer need it or disk space is low. This cannot
     /// wait for the next checkpoint, which never comes if the fsm is idle or the disk is full.
-    pub(super) fn release_log(&mut self, replica: &Replica, turn: &mut Turn<'_>) {
+    pub(super) fn release_log(&mut self, replica: &mut Replica, turn: &mut Turn<'_>) {
         let Some(newest) = self.newest().filter(|_| self.is_held) else {
             return;
         };
@@ -119,7 +119,7 @@ impl Snapshotting {
     /// Handles a durable checkpoint by compacting the log below it.
     pub(super) fn on_checkpoint(
         &mut self,
-        replica: &Replica,
+        replica: &mut Replica,
         turn: &mut Turn<'_>,
         snapshot: SnapshotRef,
     ) {
@@ -148,7 +148,7 @@ impl Snapshotting {
     /// checkpoint.
     pub(super) fn retain_log_from(
         &mut self,
-        replica: &Replica,
+        replica: &mut Replica,
         turn: &mut Turn<'_>,
         from: Option<Index>,
     ) {
@@ -183,7 +183,7 @@ impl Snapshotting {
     /// matches the log. Other snapshots are ignored.
     pub(in crate::node) fn on_fetched(
         &mut self,
-        replica: &Replica,
+        replica: &mut Replica,
         skips: &Skips,
         proposals: &mut Proposals,
         turn: &mut Turn<'_>,
@@ -271,7 +271,7 @@ impl Snapshotting {
         })
     }
 
-    pub(super) fn compact(&mut self, replica: &Replica, turn: &mut Turn<'_>, floor: Floor) {
+    pub(super) fn compact(&mut self, replica: &mut Replica, turn: &mut Turn<'_>, floor: Floor) {
         debug_assert!(
             floor.last.index >= self.floor,
             "compaction must not lower the floor"
