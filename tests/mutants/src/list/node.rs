@@ -93,12 +93,12 @@ macro_rules! mutants_with_node {
                 "return Err(Refusal::NotFounded);" => ""
         LastPlaceLost "last-place-lost"
             "The only node that an fsm is placed on may be demoted."
-            "host/crates/driver/src/directory/state.rs":
-                "self.wanted(fsm).voters.is_empty()" => "false"
+            "host/crates/driver/src/directory/membership.rs":
+                "self.members.wanted(fsm).voters.is_empty()" => "false"
         MostlyWitnesses "mostly-witnesses"
             "An fsm is to have more witnesses than nodes that run it."
-            "host/crates/driver/src/directory/state.rs":
-                "voters.len()" => "usize::MAX"
+            "host/crates/driver/src/directory/members.rs":
+                "voters.len().saturating_sub(1)" => "usize::MAX"
         RetiringNotHosted "retiring-not-hosted"
             "A node does not begin an fsm that is to be removed, though its log needs a majority to end."
             "host/crates/driver/src/steward/hosting.rs":
@@ -150,23 +150,23 @@ macro_rules! mutants_with_node {
         OutlivesMaker "outlives-maker"
             "A token lasts longer than the one that it was made with."
             "host/crates/driver/src/directory/access.rs":
-                "own <= most" => "true"
+                "own <= latest" => "true"
         EndedMakes "ended-makes"
             "A token makes others after its end."
             "host/crates/driver/src/directory/access.rs":
-                "!maker.has_ended(time)" => "true"
+                "!creator.has_ended(time)" => "true"
         ChildMakes "child-makes"
             "A token that no admin has made makes others, which stay when its own maker is revoked."
             "host/crates/driver/src/directory/access.rs":
-                "maker.parent.is_some()" => "false"
+                "creator.parent.is_some()" => "false"
         MoreThanMaker "more-than-maker"
             "A token makes others that may do more."
             "host/crates/driver/src/directory/access.rs":
-                "!token.is_within(maker)" => "false"
+                "!token.is_within(creator)" => "false"
         NameOfAnother "name-of-another"
             "Whoever makes a token names it like somebody else."
             "host/crates/driver/src/directory/access.rs":
-                "token.principal = format!(\"{}/{}\", maker.principal, token.principal);" => ""
+                "token.principal = format!(\"{}/{}\", creator.principal, token.principal);" => ""
         ChildrenStay "children-stay"
             "Tokens that were made with a revoked one are good."
             "host/crates/driver/src/directory/access.rs":
@@ -178,7 +178,7 @@ macro_rules! mutants_with_node {
         TokensWithoutEnd "tokens-without-end"
             "Somebody makes so many tokens that there is no room for those of others."
             "host/crates/driver/src/directory/access.rs":
-                "self.access.values().filter(made).count() >= MAX_MADE_TOKENS" => "false"
+                "self.access.values().filter(is_child).count() >= MAX_CHILD_TOKENS" => "false"
         OneTooMany "one-too-many"
             "A tenant gets an fsm more than its quotas allow."
             "host/crates/driver/src/directory/tenant.rs":
@@ -186,7 +186,7 @@ macro_rules! mutants_with_node {
         TenantKeepsTokens "tenant-keeps-tokens"
             "The tokens of a tenant that was removed are good for the next one of that name."
             "host/crates/driver/src/directory/tenant.rs":
-                "self.access.retain(|_, token| !whole.covers(&token.scope));" => ""
+                "self.state.access.retain(|_, token| !whole.covers(&token.scope));" => ""
         UsedTenantGoes "used-tenant-goes"
             "A tenant is removed that has an fsm."
             "host/crates/driver/src/directory/tenant.rs":

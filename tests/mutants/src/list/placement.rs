@@ -41,7 +41,7 @@ macro_rules! mutants_with_placement {
         LateMoveCounts "late-move-counts"
             "A move that was decided on older nodes undoes those since."
             "host/crates/driver/src/directory/replicas.rs":
-                "it.nodes == before" => "true"
+                "set.nodes == before" => "true"
     } } };
 }
 

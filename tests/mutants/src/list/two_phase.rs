@@ -5,7 +5,7 @@ macro_rules! mutants_with_two_phase {
         LockIgnored "lock-ignored"
             "An operation begins on an fsm that another operation has locked."
             "host/crates/driver/src/directory/operations/begin.rs":
-                "self.check_unlocked(group)?;" => ""
+                "self.state.operations.check_unlocked(&self.state.fsms, group)?;" => ""
         OperationIdIgnored "operation-id-ignored"
             "A member applies a late entry of an earlier operation."
             "host/crates/driver/src/fsm/participant.rs":
@@ -27,7 +27,7 @@ macro_rules! mutants_with_two_phase {
             "A committed operation can be cancelled."
             "host/crates/driver/src/directory/operations/steps.rs":
                 "return Err(OperationRefusal::Committed { id });"
-                    => "self.operations.store(Operation {
+                    => "self.state.operations.store(Operation {
                         phase: OperationPhase::Aborted(AbortReason::Cancelled), ..operation });"
         StaleDirectoryAborts "stale-directory-aborts"
             "A leader aborts an operation that its copy of the directory has not seen begin."
@@ -60,7 +60,7 @@ macro_rules! mutants_with_two_phase {
         RestoreLeavesLinksHeld "restore-leaves-links-held"
             "The restore of a cut does not resume its links."
             "host/crates/driver/src/directory/operations/steps.rs":
-                "self.finish_restore(now, &operation);" => ""
+                "Restorer::new(self.state).finish(now, &operation);" => ""
     } } };
 }
 
