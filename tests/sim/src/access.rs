@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use coracle_contract::Digest;
-use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, Quota, Role, Scope, Signer};
+use coracle_driver::directory::{
+    AccessToken, AuditedOperation, DirectoryCommand, Quota, Role, Scope, Signer,
+};
 
 use crate::invariants::access::{TENANTS, places};
 use crate::random::Random;
@@ -56,7 +58,7 @@ pub(crate) fn command(number: u64, now: u64) -> DirectoryCommand {
         },
         _ => C::BeginDeed {
             id: random.next(),
-            deed: Deed {
+            deed: AuditedOperation {
                 token: random.next(),
                 principal: "x".into(),
                 from: "127.0.0.1:1".into(),
