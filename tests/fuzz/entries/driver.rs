@@ -7,10 +7,10 @@ use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 use super::chain::Chain;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::HostState;
-use super::keys::{Keyed, body_digest};
+use super::keys::{KeyedOutcome, body_digest};
 use super::label::Label;
 use super::sessions::Sessions;
-use super::state_file::{Remembered, read_label, read_sessions, write_sessions};
+use super::state_file::{SessionSection, read_label, read_sessions, write_sessions};
 use super::verdict::Verdict;
 use crate::links::Links;
 use crate::payload::{Body, decode};
@@ -112,7 +112,7 @@ pub fn sessions(replies: &[Vec<u8>]) -> Vec<u8> {
         };
         let verdict = Verdict::Applied(Outcome::Ok(reply.clone()));
         table.advance(sequence, LogId { term: 2, index }, &[verdict]);
-        table.keys.insert(Keyed {
+        table.keys.insert(KeyedOutcome {
             key,
             body: body_digest(reply),
             position: LogId { term: 2, index },
@@ -138,7 +138,7 @@ pub fn read(section: Bytes) -> Option<Vec<u8>> {
     Some(written(&table, label))
 }
 
-fn written((sessions, host_state): &Remembered, label: Option<Label>) -> Vec<u8> {
+fn written((sessions, host_state): &SessionSection, label: Option<Label>) -> Vec<u8> {
     let mut writer = Memory::default();
     match write_sessions(&mut writer, (sessions, host_state.as_ref()), label) {
         Ok(()) => writer.written,

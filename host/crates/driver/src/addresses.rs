@@ -30,7 +30,8 @@ pub struct StoredAddresses {
     /// The index of the last membership change seen. Earlier changes are replayed after a restart, and ignored.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub index: Index,
-    /// Addresses that an edit has replaced. They are not dialled, so that a copy of a cluster leaves the original alone.
+    /// Addresses that an edit has replaced. They are not dialled, so that a copy of a cluster leaves the original
+    /// alone.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left: BTreeMap<u64, String>,
 }
@@ -80,8 +81,11 @@ impl AddressBook {
     /// The other nodes.
     pub fn peers(&self) -> BTreeSet<NodeId> {
         let known = self.kept.nodes.iter().map(|entry| NodeId(entry.id));
-        let heard = self.told.keys().chain(self.callers.keys()).copied();
-        known.chain(heard).filter(|peer| *peer != self.node).collect()
+        let contacted = self.told.keys().chain(self.callers.keys()).copied();
+        known
+            .chain(contacted)
+            .filter(|peer| *peer != self.node)
+            .collect()
     }
 
     /// Returns the candidate addresses of `node`, most likely first.

@@ -8,7 +8,7 @@ mod scheduler;
 #[cfg(test)]
 mod tests;
 
-pub use catalog::{Catalog, Identity, Listing, OwnedBackup, DivergedBackups, VerificationStatus};
+pub use catalog::{Catalog, DivergedBackups, Identity, Listing, OwnedBackup, VerificationStatus};
 pub use pruning::Series;
 pub use scheduler::{Report, Scheduler, Step};
 

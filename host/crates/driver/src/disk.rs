@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Opens a file for reading and writing; creates it (empty) if `create`.
     fn open(&self, path: &Path, create: bool) -> io::Result<Box<dyn File>>;
-    /// Replaces `to` by `from`, atomically; durable after `sync_dir` of the folder.
+    /// Replaces `to` by `from`, atomically; durable after `sync_dir` of the directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Creates a folder and its parents.
+    /// Creates a directory and its parents.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes a folder's entries durable.
+    /// Makes a directory's entries durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// The files in a folder, sorted by name; empty if there is no such folder.
+    /// The files in a directory, sorted by name; empty if there is no such directory.
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>>;
     /// Returns the free disk space in bytes, if known.
     fn free_bytes(&self) -> io::Result<Option<u64>>;

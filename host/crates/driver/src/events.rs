@@ -14,7 +14,7 @@ use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
 pub use self::cursor::{BadCursor, Cursor};
-pub use self::feed::{Feed, Page, Start, FeedError};
+pub use self::feed::{Feed, FeedError, Page, Start};
 
 /// The bytes charged per event in addition to its topic and data. Changing this changes replicated behaviour.
 const EVENT_OVERHEAD: u64 = 96;
@@ -36,7 +36,7 @@ pub struct Event {
 
 /// The metadata of an fsm's event stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Marks {
+pub(crate) struct StreamMetadata {
     /// The number of the next event.
     next: u64,
     /// The digest of all events so far.
@@ -54,11 +54,11 @@ pub(crate) struct Marks {
 /// A buffer of the newest events. Eviction depends on size, never on time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Events {
-    marks: Marks,
+    marks: StreamMetadata,
     kept: VecDeque<Arc<Event>>,
     bytes: u64,
     /// Whether the retained events are unloaded, and exist only in the newest snapshot.
-    is_shelved: bool,
+    is_unloaded: bool,
 }
 
 impl Event {
@@ -68,7 +68,7 @@ impl Event {
 }
 
 /// FNV-1a. A guest that forges a collision hides only its own divergence.
-pub(crate) fn mixed(digest: u64, parts: &[&[u8]]) -> u64 {
+pub(crate) fn mix_digest(digest: u64, parts: &[&[u8]]) -> u64 {
     let step = |digest: u64, word: u64| (digest ^ word).wrapping_mul(0x0100_0000_01b3);
     parts.iter().fold(digest, |digest, part| {
         let begun = step(digest, part.len() as u64 + 1);
@@ -79,7 +79,7 @@ pub(crate) fn mixed(digest: u64, parts: &[&[u8]]) -> u64 {
 
 impl Events {
     /// Creates an empty buffer from a snapshot's metadata, before the events are [restored](Self::restore).
-    pub(crate) fn with_marks(marks: Marks) -> Self {
+    pub(crate) fn with_metadata(marks: StreamMetadata) -> Self {
         Self {
             marks,
             ..Self::default()
@@ -92,7 +92,7 @@ impl Events {
         self.kept.push_back(Arc::new(event));
     }
 
-    pub(crate) fn marks(&self) -> Marks {
+    pub(crate) fn marks(&self) -> StreamMetadata {
         self.marks
     }
 
@@ -122,7 +122,7 @@ impl Events {
     /// Adds an event of the entry with this index and time.
     pub(crate) fn push(&mut self, (index, time): (Index, u64), topic: &[u8], data: &[u8]) {
         let marks = &mut self.marks;
-        marks.digest = mixed(marks.digest, &[&index.to_le_bytes(), topic, data]);
+        marks.digest = mix_digest(marks.digest, &[&index.to_le_bytes(), topic, data]);
         (marks.next, marks.last_index) = (marks.next + 1, index);
         let digest = marks.digest;
         self.restore(Event {
@@ -148,8 +148,8 @@ impl Events {
     /// which distinguishes earlier cursors from later ones.
     pub(crate) fn reset(&mut self, index: Index) {
         let next = self.marks.next + 1;
-        let digest = mixed(self.marks.digest, &[&index.to_le_bytes()]);
-        *self = Self::with_marks(Marks {
+        let digest = mix_digest(self.marks.digest, &[&index.to_le_bytes()]);
+        *self = Self::with_metadata(StreamMetadata {
             next,
             digest,
             last_index: index,
@@ -160,7 +160,7 @@ impl Events {
     }
 
     /// Records that waiting commands should be retried after the entry at `index`.
-    pub(crate) fn stir(&mut self, index: Index) {
+    pub(crate) fn wake_waiters(&mut self, index: Index) {
         self.marks.stirred = index;
     }
 
@@ -169,18 +169,18 @@ impl Events {
         self.marks.last_index <= index
     }
 
-    /// Frees the events' memory. They must be [reloaded](Self::unshelve) before the next entry.
-    pub(crate) fn shelve(&mut self) {
-        self.is_shelved |= !self.kept.is_empty();
+    /// Frees the events' memory. They must be [reloaded](Self::reload) before the next entry.
+    pub(crate) fn unload(&mut self) {
+        self.is_unloaded |= !self.kept.is_empty();
         (self.kept, self.bytes) = (VecDeque::new(), 0);
     }
 
-    pub(crate) fn are_shelved(&self) -> bool {
-        self.is_shelved
+    pub(crate) fn are_unloaded(&self) -> bool {
+        self.is_unloaded
     }
 
     /// Reloads the events from a snapshot that contains all of them.
-    pub(crate) fn unshelve(&mut self, saved: Self) {
+    pub(crate) fn reload(&mut self, saved: Self) {
         *self = Self {
             marks: self.marks,
             ..saved

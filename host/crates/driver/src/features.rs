@@ -1,8 +1,8 @@
 //! Feature negotiation: a new wire or log format is used only once all nodes support it (docs/internals/formats.md).
 //!
-//! Each node advertises its features in its hello. Before a feature's first use, [`FeatureSupport::first_use`] finds the nodes
-//! that lack it. If there are none, the directory permanently records the feature as in use, and nodes that lack it can
-//! no longer connect. Until then nothing new is written, so every node can be downgraded.
+//! Each node advertises its features in its hello. Before a feature's first use, [`FeatureSupport::first_use`] finds
+//! the nodes that lack it. If there are none, the directory permanently records the feature as in use, and nodes that
+//! lack it can no longer connect. Until then nothing new is written, so every node can be downgraded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -46,8 +46,8 @@ features! {
     Monitor = "monitor",
     /// The directory may have a host name as the address of a node.
     HostNames = "host-names",
-    /// Plugins that import the interface `methods`, and with them timers, events and waiting; the limits `timer_bytes` and
-    /// `event_bytes`.
+    /// Plugins that import the interface `methods`, and with them timers, events and waiting; the limits `timer_bytes`
+    /// and `event_bytes`.
     Methods = "methods",
     /// The directory has the [history](crate::directory::History) of fsms, and their logs may have rollbacks.
     History = "history",
@@ -66,7 +66,8 @@ features! {
     Placement = "placement",
     /// One request to the leader of group 0 may create many fsms.
     CreateMany = "create-many",
-    /// Plugins that import the interface `store`, and with them snapshots that have rows; the limit and the quota `store_bytes`.
+    /// Plugins that import the interface `store`, and with them snapshots that have rows; the limit and the quota
+    /// `store_bytes`.
     Store = "store",
     /// The directory, logs and snapshots may have [links](crate::links); the quota `message_bytes`.
     Messages = "messages",
@@ -110,7 +111,10 @@ impl Feature {
 
     /// Returns the feature names that this release advertises.
     pub fn names() -> BTreeSet<String> {
-        Self::ALL.iter().map(|feature| feature.name().to_owned()).collect()
+        Self::ALL
+            .iter()
+            .map(|feature| feature.name().to_owned())
+            .collect()
     }
 }
 
@@ -123,10 +127,10 @@ impl fmt::Display for Feature {
 /// The features that each node of the cluster currently advertises.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureSupport {
-    /// The index of the last membership change before the census.
+    /// The index of the last membership change before the features were collected.
     members: Index,
     /// The features of each node, or `None` if the node is unreachable.
-    named: BTreeMap<NodeId, Option<BTreeSet<String>>>,
+    advertised: BTreeMap<NodeId, Option<BTreeSet<String>>>,
     /// See [`Feature::guaranteed`].
     guaranteed: &'static [Feature],
 }
@@ -149,28 +153,28 @@ impl FeatureUnavailable {
             (&self.silent, "start or remove", " (unreachable)"),
         ];
         let kinds = kinds.iter().filter(|(nodes, ..)| !nodes.is_empty());
-        let remedies = kinds.map(|(nodes, remedy, why)| {
+        let remedies = kinds.map(|(nodes, remedy, detail)| {
             let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
-            format!("{remedy} {}{why}", nodes.join(", "))
+            format!("{remedy} {}{detail}", nodes.join(", "))
         });
         remedies.collect::<Vec<_>>().join("; ")
     }
 }
 
 impl FeatureSupport {
-    /// Takes a census of all nodes in the directory, since every role applies the log of group 0.
+    /// Collects the features of all nodes in the directory, since every role applies the log of group 0.
     ///
     /// `system` adds the members of group 0, which may still need the vote of a node that the directory has dropped.
-    /// `named` returns the features that a node advertises on a live connection.
+    /// `advertised` returns the features that a node advertises on a live connection.
     pub fn take(
         directory: &DirectoryState,
         system: impl IntoIterator<Item = NodeId>,
-        named: impl Fn(NodeId) -> Option<BTreeSet<String>>,
+        advertised: impl Fn(NodeId) -> Option<BTreeSet<String>>,
     ) -> Self {
         let nodes = directory.members.nodes.keys().copied().chain(system);
         Self {
             members: directory.members.index,
-            named: nodes.map(|node| (node, named(node))).collect(),
+            advertised: nodes.map(|node| (node, advertised(node))).collect(),
             guaranteed: Feature::guaranteed(directory),
         }
     }
@@ -178,32 +182,38 @@ impl FeatureSupport {
     /// Leaves out nodes that will never run again.
     #[must_use]
     pub fn without(mut self, lost: &BTreeSet<NodeId>) -> Self {
-        self.named.retain(|node, _| !lost.contains(node));
+        self.advertised.retain(|node, _| !lost.contains(node));
         self
     }
 
     /// The nodes that were counted, in ascending order.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        self.named.keys().copied()
+        self.advertised.keys().copied()
     }
 
     /// Returns the features that any node advertises, including those unknown to this release.
     pub fn features(&self) -> BTreeSet<String> {
-        self.named.values().flatten().flatten().cloned().collect()
+        self.advertised
+            .values()
+            .flatten()
+            .flatten()
+            .cloned()
+            .collect()
     }
 
     /// Returns the nodes that do not advertise `feature`, in ascending order.
     pub fn lacking(&self, feature: &str) -> impl Iterator<Item = NodeId> {
-        let names = move |named: &BTreeSet<String>| named.contains(feature);
+        let names = move |advertised: &BTreeSet<String>| advertised.contains(feature);
         let is_guaranteed = self.guaranteed.iter().any(|known| known.name() == feature);
-        let lacking = self.named.iter().filter(move |_| !is_guaranteed);
-        let lacking = lacking.filter(move |(_, named)| !named.as_ref().is_some_and(names));
+        let lacking = self.advertised.iter().filter(move |_| !is_guaranteed);
+        let lacking =
+            lacking.filter(move |(_, advertised)| !advertised.as_ref().is_some_and(names));
         lacking.map(|(node, _)| *node)
     }
 
-    /// The command that records a feature as in use. The directory refuses it if a node has joined since the census.
+    /// The command that records a feature as in use. The directory refuses it if a node has joined in the meantime.
     pub fn first_use(&self, feature: Feature) -> Result<DirectoryCommand, FeatureUnavailable> {
-        let answers = |node: &NodeId| self.named[node].is_some();
+        let answers = |node: &NodeId| self.advertised[node].is_some();
         let (older, silent): (Vec<_>, Vec<_>) = self.lacking(feature.name()).partition(answers);
         if !older.is_empty() || !silent.is_empty() {
             return Err(FeatureUnavailable {
@@ -270,26 +280,26 @@ pub(crate) mod tests {
     #[test]
     fn a_feature_waits_for_every_node_whatever_its_role() {
         for old in (1..=4).map(NodeId) {
-            let named = |node| {
+            let advertised = |node| {
                 Some(if node == old {
                     BTreeSet::new()
                 } else {
                     Feature::names()
                 })
             };
-            let refused = FeatureSupport::take(&mixed(), [], named).first_use(FEATURE);
+            let refused = FeatureSupport::take(&mixed(), [], advertised).first_use(FEATURE);
             assert_eq!(refused.expect_err("one lacks it").older, [old]);
         }
     }
 
     #[test]
     fn the_refusal_names_who_lacks_it_and_what_to_do() {
-        let named = |node: NodeId| match node.0 {
+        let advertised = |node: NodeId| match node.0 {
             1 => Some(Feature::names()),
             2 | 4 => Some(BTreeSet::new()),
             _ => None,
         };
-        let refused = FeatureSupport::take(&mixed(), [], named).first_use(FEATURE);
+        let refused = FeatureSupport::take(&mixed(), [], advertised).first_use(FEATURE);
         assert_eq!(
             refused.expect_err("three lack it").to_string(),
             "cannot enable the feature tokenless until every node is reachable and supports it: upgrade n2, n4; start or remove n3 (unreachable)"
@@ -313,19 +323,19 @@ pub(crate) mod tests {
 
     #[test]
     fn a_dropped_node_counts_as_long_as_group_0_has_it() {
-        let named = |node: NodeId| (node.0 < 9).then(Feature::names);
-        let refused = FeatureSupport::take(&mixed(), [NodeId(9)], named).first_use(FEATURE);
+        let advertised = |node: NodeId| (node.0 < 9).then(Feature::names);
+        let refused = FeatureSupport::take(&mixed(), [NodeId(9)], advertised).first_use(FEATURE);
         assert_eq!(refused.expect_err("it may vote").silent, [NodeId(9)]);
     }
 
     #[test]
     fn what_only_a_newer_node_names_holds_nothing_up_and_is_shown() {
-        let named = |node: NodeId| {
+        let advertised = |node: NodeId| {
             let mut names = Feature::names();
             names.extend((node.0 == 2).then(|| "unheard-of".to_owned()));
             Some(names)
         };
-        let census = FeatureSupport::take(&mixed(), [], named);
+        let census = FeatureSupport::take(&mixed(), [], advertised);
         assert!(census.first_use(FEATURE).is_ok());
         assert!(census.features().contains("unheard-of"));
         assert!(census.lacking("unheard-of").eq([1, 3, 4].map(NodeId)));
@@ -360,14 +370,19 @@ pub(crate) mod tests {
         let mut directory = Directory::start(0, None, None).expect("starts");
         let (index, time, seed) = (1, 0, [0; 32]);
         let applied = directory.apply(&Environment { index, time, seed }, &frame);
-        assert!(matches!(applied, Err(Fault::Unsupported(why)) if why.contains("unheard-of")));
+        assert!(
+            matches!(applied, Err(Fault::Unsupported(detail)) if detail.contains("unheard-of"))
+        );
     }
 
     #[test]
     fn names_are_short_words_and_differ() {
         assert_eq!(Feature::names().len(), Feature::ALL.len());
         // The other fields of the handshake may use 256 of its 1024 bytes.
-        let bytes: usize = Feature::ALL.iter().map(|feature| feature.name().len() + 1).sum();
+        let bytes: usize = Feature::ALL
+            .iter()
+            .map(|feature| feature.name().len() + 1)
+            .sum();
         assert!(bytes <= 768, "{bytes}");
     }
 }

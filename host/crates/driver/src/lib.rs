@@ -2,9 +2,9 @@
 //!
 //! This crate is synchronous and has no threads, clock or randomness, so the host and the simulator run the same code.
 //!
-//! The main polled objects are the node (consensus for all groups of a process), one worker per group (the state
-//! machine with its sessions, outcome chain and checkpoints), and the [`steward`], which reconciles group membership.
-//! [`task`] defines the messages between a node and its workers.
+//! The main components are the node (consensus for all groups of a process), one worker per group (the state machine
+//! with its sessions, outcome chain and checkpoints), and the reconciler in [`steward`], which manages group
+//! membership. [`task`] defines the messages between a node and its workers.
 
 pub mod addresses;
 pub mod backups;

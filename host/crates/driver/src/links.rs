@@ -4,22 +4,18 @@
 //! incoming positions. The [`OutboxRelay`] on the fsm's leader reconciles the links with the routes, and delivers the
 //! messages.
 
-mod courier;
 mod entry;
 mod fences;
 #[cfg(test)]
 pub(crate) mod golden;
 mod incoming;
 mod outgoing;
-mod parcel;
 mod policy;
+mod protocol;
+mod relay;
 mod route;
 mod table;
 
-pub use self::courier::{
-    ANSWER_OVERFLOW_BYTES, Action, Attempt, OutboxRelay, Drain, HOOK_CONCURRENCY, HOOK_EXPIRY,
-    MAX_RETRY_DELAY, ActionId,
-};
 pub use self::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender, Span};
 pub use self::incoming::Incoming;
 pub(crate) use self::incoming::{Admission, Rejection};
@@ -28,9 +24,13 @@ pub use self::outgoing::{
     DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HoldReason, LinkState, MAX_QUEUE_BYTES, MESSAGE_OVERHEAD,
     MIN_QUEUE_BYTES, MessageId, Outgoing, Queued,
 };
-pub use self::parcel::{LinkRequest, LinkResponse};
 pub use self::policy::{
     DEFAULT_RETRY_NOT_FOUND, DeliveryPolicy, HOOK_WINDOW, PolicyChange, WindowChange,
+};
+pub use self::protocol::{LinkRequest, LinkResponse};
+pub use self::relay::{
+    ANSWER_OVERFLOW_BYTES, Action, ActionId, Attempt, Drain, HOOK_CONCURRENCY, HOOK_EXPIRY,
+    MAX_RETRY_DELAY, OutboxRelay,
 };
 pub use self::route::{Receiver, Resumption, Route, Routes};
 pub(crate) use self::table::{LinkRecord, Settled};

@@ -124,7 +124,9 @@ impl Write {
     /// Returns the payload size in bytes.
     pub fn bytes(&self) -> usize {
         match &self.kind {
-            WriteKind::Append { entries, .. } => entries.iter().map(|entry| entry.payload.len()).sum(),
+            WriteKind::Append { entries, .. } => {
+                entries.iter().map(|entry| entry.payload.len()).sum()
+            }
             _ => 0,
         }
     }

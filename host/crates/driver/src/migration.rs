@@ -1,4 +1,5 @@
-//! The log entries of an online schema change (docs/internals/design-tables.md). They need the feature `schema-changes`.
+//! The log entries of an online schema change (docs/internals/design-tables.md). They need the feature
+//! `schema-changes`.
 //!
 //! The switch has no entry of its own: an ordinary upgrade or code rollback converts what remains.
 

@@ -1,7 +1,8 @@
 //! Operations that change several logs and either finish or change nothing (docs/internals/design-operations.md).
 //!
 //! This is two-phase commit with presumed abort. The directory keeps an [`Operation`] and decides its outcome. The log
-//! of each member receives [`OperationEntry`]s, which lead to a [`Mark`]. Stewards compare the two with [`member_step`].
+//! of each member receives [`OperationEntry`]s, which lead to a [`Mark`]. Stewards compare the two with
+//! [`member_step`].
 
 mod entry;
 mod error;

@@ -56,10 +56,10 @@ pub const MAX_GROUP_BYTES: usize = 256 << 10;
 pub const PAYLOAD_VERSION: u8 = 1;
 
 /// The length of the payload header: kind, version, time and seed.
-const HEAD: usize = 1 + 1 + 8 + 32;
+const HEADER_BYTES: usize = 1 + 1 + 8 + 32;
 
 /// The minimum encoded size of a command: its flags, and its length in the frame.
-const MIN_COMMAND: usize = 1 + 4;
+const MIN_COMMAND_BYTES: usize = 1 + 4;
 
 const COMMANDS: u8 = 1;
 const CREATE: u8 = 2;
@@ -151,8 +151,8 @@ pub enum Body {
     Export,
     /// Set the group's time to this entry's time, even if that is earlier. Only with the feature `clocks`.
     Rewind,
-    /// Fire the first of the timers that are due at the time of this entry. Each replica finds them in its own table, so
-    /// a leader that is behind or deposed can fire none twice. Only with the feature `methods`.
+    /// Fire the first of the timers that are due at the time of this entry. Each replica finds them in its own table,
+    /// so a leader that is behind or deposed can fire none twice. Only with the feature `methods`.
     Timers {
         /// The group's initial members, unless its log has changed them. No other entry lists them, and a replica that
         /// joins later must report the same members to the machine.
@@ -167,7 +167,8 @@ pub enum Body {
         /// A timer due less than this many nanoseconds after the timer that set it is queued after all due timers.
         least_step: u64,
     },
-    /// Like [`Rewind`](Self::Rewind), and the timers that were to fire at once still do. Only with the feature `timer-order`.
+    /// Like [`Rewind`](Self::Rewind), and the timers that were to fire at once still do. Only with the feature
+    /// `timer-order`.
     RewindWithHooks,
     /// Start the state machine with the state of an image, or not at all. Only with the feature `restores`.
     CreateFrom {
@@ -281,7 +282,7 @@ impl Batch {
     }
 
     fn of_delivery(header: DeliveryHeader, frame: Bytes) -> Result<Self, PayloadError> {
-        let bodies = bodies_of(&frame, header.span.digests.len())?;
+        let bodies = body_ranges(&frame, header.span.digests.len())?;
         if bodies.len() > MAX_GROUP_COMMANDS || !is_link_name(&header.sender.fsm) {
             return Err(PayloadError::Run { ordinal: 0 });
         }
@@ -460,15 +461,19 @@ pub(crate) fn encode_batch(
     has_callers: bool,
 ) -> Bytes {
     let bodies: Vec<&Bytes> = proposals.iter().flat_map(Proposal::bodies).collect();
-    let bytes: usize = bodies.iter().map(|body| MIN_COMMAND + body.len()).sum();
-    let mut out = Vec::with_capacity(HEAD + 8 + bytes + proposals.len() * size_of::<Sequence>());
+    let bytes: usize = bodies
+        .iter()
+        .map(|body| MIN_COMMAND_BYTES + body.len())
+        .sum();
+    let mut out =
+        Vec::with_capacity(HEADER_BYTES + 8 + bytes + proposals.len() * size_of::<Sequence>());
     put_head(&mut out, COMMANDS, time, seed);
     out.put_u32_le(bodies.len() as u32);
     for proposal in proposals {
         match proposal {
-            Proposal::Command(it) | Proposal::Tentative(it) => {
-                let (flags, caller) = (out.len(), it.caller.as_deref().map(str::as_bytes));
-                put_header(&mut out, it.key, caller.filter(|_| has_callers), None);
+            Proposal::Command(single) | Proposal::Tentative(single) => {
+                let (flags, caller) = (out.len(), single.caller.as_deref().map(str::as_bytes));
+                put_header(&mut out, single.key, caller.filter(|_| has_callers), None);
                 if matches!(proposal, Proposal::Tentative(_)) {
                     out[flags] |= IS_TENTATIVE;
                 }
@@ -566,7 +571,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::CreateFrom { .. } => CREATE_FROM,
         Body::Start => START,
     };
-    let mut out = Vec::with_capacity(HEAD);
+    let mut out = Vec::with_capacity(HEADER_BYTES);
     put_head(&mut out, kind, time, seed);
     match body {
         Body::Commands(batch) => put_batch(&mut out, batch),
@@ -741,7 +746,7 @@ fn batch(payload: &Bytes, reader: &mut Reader<'_>) -> Result<Batch, PayloadError
     let mut tentative = Vec::new();
     let (headers, runs) = reader.headers(&mut tentative)?;
     let frame = rest(payload, reader);
-    let bodies = bodies_of(&frame, headers.len())?;
+    let bodies = body_ranges(&frame, headers.len())?;
     Ok(Batch {
         headers,
         runs,
@@ -757,7 +762,7 @@ fn rest(payload: &Bytes, reader: &mut Reader<'_>) -> Bytes {
 }
 
 /// Returns the byte range of each command in `frame`, which must hold `headers` commands.
-fn bodies_of(frame: &[u8], headers: usize) -> Result<Vec<Range<usize>>, PayloadError> {
+fn body_ranges(frame: &[u8], headers: usize) -> Result<Vec<Range<usize>>, PayloadError> {
     let places = read_commands(frame)?;
     match places.len() {
         bodies if bodies != headers || bodies == 0 => Err(PayloadError::Count { headers, bodies }),

@@ -1,10 +1,11 @@
 //! Chooses the nodes of fsms that have a number of replicas, and decides when one moves (docs/operators/placement.md).
 //!
-//! The leader of group 0 polls a [`Placer`]. A move only changes what the directory wants. The [steward](crate::steward) of the
-//! fsm's leader carries it out safely, so a move that is late or wrong costs a transfer and nothing else.
+//! The leader of group 0 polls a [`Placer`]. A move only changes what the directory wants. The
+//! [reconciler](crate::steward) of the fsm's leader carries it out safely, so a move that is late or wrong costs a
+//! transfer and nothing else.
 
 mod capacity;
-mod ledger;
+mod load_tracker;
 mod progress;
 mod round;
 mod sites;
@@ -19,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::capacity::Capacities;
 pub use self::capacity::{Capacity, Space};
-use self::ledger::Ledger;
+use self::load_tracker::LoadTracker;
 use self::progress::Progress;
 pub use self::progress::disk_time;
 pub use self::round::obstacles::{Obstacle, PendingMove};
@@ -61,7 +62,7 @@ pub struct NodeReport {
 /// Makes placement decisions during one term of group 0's leader. See the [module](self).
 #[derive(Debug, Default)]
 pub struct Placer {
-    ledger: Ledger,
+    load_tracker: LoadTracker,
     observations: Observations,
     capacities: Capacities,
     progress: Progress,
@@ -80,8 +81,11 @@ impl Placer {
         reports: &BTreeMap<NodeId, NodeReport>,
     ) {
         self.observations.note(now, directory, reports);
-        self.ledger
-            .weigh(reports.values().flat_map(|report| report.sizes.iter().copied()));
+        self.load_tracker.set_sizes(
+            reports
+                .values()
+                .flat_map(|report| report.sizes.iter().copied()),
+        );
         self.capacities.observe(now, reports);
         let sites = self.sites(now, directory);
         self.pending = Round::new(now, directory, self, sites).pending();
@@ -127,7 +131,7 @@ impl Placer {
 
     /// False for a replica that stays by design, such as on a drained node in a cluster without spare nodes.
     fn can_stall(&self, pending: &PendingMove) -> bool {
-        self.ledger.moving().contains_key(&pending.group)
+        self.load_tracker.moving().contains_key(&pending.group)
             || matches!(pending.obstacle, Obstacle::NoSpace | Obstacle::Failed)
     }
 
@@ -143,9 +147,9 @@ impl Placer {
         let choose = |name: &String| {
             let mut nodes = Vec::new();
             while nodes.len() < count.into()
-                && let Some(node) = sites.best_founder(&nodes, &self.capacities)
+                && let Some(node) = sites.best_initial_node(&nodes, &self.capacities)
             {
-                sites.shift(None, Some(node), 1);
+                sites.move_load(None, Some(node), 1);
                 nodes.push(node);
             }
             nodes.sort_unstable();
@@ -168,29 +172,29 @@ impl Placer {
             self.progress.restart_attempt(now, group);
         }
         for (group, node) in failures {
-            self.progress.note_failure(now, group, node);
+            self.progress.record_failure(now, group, node);
         }
         commands
     }
 
     fn sites(&mut self, now: Instant, directory: &DirectoryState) -> Sites {
-        self.ledger.follow(now, directory);
+        self.load_tracker.follow(now, directory);
         for (_, fsm) in self
-            .ledger
+            .load_tracker
             .moving()
             .keys()
             .filter_map(|group| directory.fsm_of(*group))
         {
-            self.capacities.note_move(now, fsm);
+            self.capacities.record_move(now, fsm);
         }
         self.reserved.retain(|name, (since, _)| {
             now.since(*since) < RESERVATION_TIME && !directory.fsms.contains_key(name)
         });
         let mut sites = self
             .observations
-            .sites(directory, |node| self.ledger.load(node));
+            .sites(directory, |node| self.load_tracker.load(node));
         for node in self.reserved.values().flat_map(|(_, nodes)| nodes) {
-            sites.shift(None, Some(*node), 1);
+            sites.move_load(None, Some(*node), 1);
         }
         sites
     }

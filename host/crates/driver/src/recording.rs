@@ -15,9 +15,9 @@ use crate::Hasher;
 pub const RECORDING_VERSION: u32 = 1;
 
 /// The length of the header before each payload.
-const HEAD: usize = 8 + 8 + 1 + 4;
+const HEADER_BYTES: usize = 8 + 8 + 1 + 4;
 
-const DIGEST: usize = 32;
+const DIGEST_BYTES: usize = 32;
 
 /// An error from decoding a recording.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,7 +26,9 @@ pub enum RecordingError {
     #[error("the recorded entries are damaged or truncated: their digest does not match")]
     Damaged,
     /// The recording's version is unsupported.
-    #[error("the recorded entries have version {version}, but this build reads {RECORDING_VERSION}")]
+    #[error(
+        "the recorded entries have version {version}, but this build reads {RECORDING_VERSION}"
+    )]
     Version {
         /// The version found.
         version: u32,
@@ -41,8 +43,11 @@ pub enum RecordingError {
 
 /// Encodes consecutive entries as a recording.
 pub fn encode(entries: &[Entry]) -> Vec<u8> {
-    let payloads: usize = entries.iter().map(|entry| HEAD + entry.payload.len()).sum();
-    let mut out = Vec::with_capacity(4 + payloads + DIGEST);
+    let payloads: usize = entries
+        .iter()
+        .map(|entry| HEADER_BYTES + entry.payload.len())
+        .sum();
+    let mut out = Vec::with_capacity(4 + payloads + DIGEST_BYTES);
     out.put_u32_le(RECORDING_VERSION);
     for entry in entries {
         out.put_u64_le(entry.index);
@@ -62,7 +67,7 @@ pub fn encode(entries: &[Entry]) -> Vec<u8> {
 /// # Errors
 /// Returns a [`RecordingError`] if the recording is corrupt or has an unsupported version.
 pub fn decode(recording: &Bytes) -> Result<Vec<Entry>, RecordingError> {
-    let end = recording.len().checked_sub(DIGEST);
+    let end = recording.len().checked_sub(DIGEST_BYTES);
     let end = end.filter(|end| *end >= 4).ok_or(RecordingError::Damaged)?;
     if Hasher::digest(&[&recording[..end]]).0[..] != recording[end..] {
         return Err(RecordingError::Damaged);
@@ -85,13 +90,15 @@ pub fn decode(recording: &Bytes) -> Result<Vec<Entry>, RecordingError> {
 }
 
 fn take(rest: &mut Bytes) -> Option<Entry> {
-    if rest.len() < HEAD {
+    if rest.len() < HEADER_BYTES {
         return None;
     }
     let (index, term) = (rest.get_u64_le(), rest.get_u64_le());
     let kinds = [EntryKind::Noop, EntryKind::Normal, EntryKind::Configuration];
     let kind = rest.get_u8();
-    let kind = kinds.into_iter().find(|candidate| *candidate as u8 == kind)?;
+    let kind = kinds
+        .into_iter()
+        .find(|candidate| *candidate as u8 == kind)?;
     let length = rest.get_u32_le() as usize;
     let payload = (rest.len() >= length).then(|| rest.split_to(length))?;
     Some(Entry {

@@ -5,9 +5,9 @@
 //!    links, and make the source the only voter. The other survivors become learners.
 //! 3. The last forced entry, [`RecoveryEntry::RaiseIndex`], saves the state as a snapshot with a much higher index.
 //!    That snapshot replaces the log, so no command is applied at an index that a lost replica may have used.
-//! 4. The source reports the end of the recovery, and its steward resumes changing the members.
+//! 4. The source reports the end of the recovery, and its reconciler resumes changing the members.
 //!
-//! `coracle recover` writes the first two steps into the folders of stopped nodes, for every fsm.
+//! `coracle recover` writes the first two steps into the directorys of stopped nodes, for every fsm.
 
 mod first_state;
 mod forced;

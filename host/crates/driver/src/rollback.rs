@@ -1,5 +1,7 @@
-//! The entry that undoes an upgrade (docs/operators/rollback.md), and the decisions that lead to it. Only with the feature `history`.
+//! The entry that undoes an upgrade (docs/operators/rollback.md), and the decisions that lead to it. Only with the
+//! feature `history`.
 
+mod options;
 pub mod probations;
 mod replica;
 pub mod retention;
@@ -7,7 +9,6 @@ pub mod revising;
 #[cfg(test)]
 mod tests;
 pub mod trials;
-mod ways;
 
 use std::fmt;
 
@@ -15,8 +16,8 @@ use coracle_contract::{Digest, printable};
 use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
 
+pub use self::options::{RollbackOption, RollbackUnavailable, overtakes_replay, undoable};
 pub use self::replica::{Now, Replica};
-pub use self::ways::{RollbackUnavailable, RollbackOption, overtakes_replay, undoable};
 
 /// An entry that returns an fsm to an earlier plugin. Config, limits, keys and sessions are preserved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

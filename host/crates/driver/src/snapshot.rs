@@ -134,7 +134,7 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
 pub trait SnapshotWriter: Send + fmt::Debug {
     /// Appends bytes to a section; sections in ascending order.
     fn write(&mut self, section: Section, bytes: &[u8]) -> Result<(), SnapshotError>;
-    /// Writes the trailer, syncs, renames, syncs the folder. Returns the digest in the trailer.
+    /// Writes the trailer, syncs, renames, syncs the directory. Returns the digest in the trailer.
     fn finish(self: Box<Self>) -> Result<Digest, SnapshotError>;
 }
 

@@ -9,7 +9,7 @@ use coracle_proto::{ChangeRefusal, Index, LogId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotRef;
-use crate::divergence::{Quarantine, ChainVerdict};
+use crate::divergence::{ChainVerdict, Quarantine};
 
 // Earlier releases used this name for the bodies of host entries.
 #[doc(hidden)]

@@ -17,7 +17,7 @@ use crate::fsm::Clocks;
 pub const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The age at which a peer's sample expires.
-const SILENCE: Duration = Duration::from_secs(5);
+const SAMPLE_TTL: Duration = Duration::from_secs(5);
 
 /// How long a node that knows a leader waits for the first sample.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,7 +26,7 @@ const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const JITTER: Duration = Duration::from_millis(10);
 
 /// A time this far before the directory's last entry is not worth holding: the machine booted without a valid time.
-const HOPELESS: Duration = Duration::from_secs(24 * 3600);
+const MAX_PLAUSIBLE_LAG: Duration = Duration::from_secs(24 * 3600);
 
 /// Nanoseconds since the Unix epoch, minus the monotonic clock.
 type Offset = i128;
@@ -79,19 +79,20 @@ struct Sample {
     error: u128,
 }
 
-/// A polled object that selects a node's time. `Clocks::monotonic` must advance while the machine is suspended.
+/// A sans-I/O state machine that selects a node's time. `Clocks::monotonic` must advance while the machine is
+/// suspended.
 #[derive(Debug)]
 pub struct Timekeeper {
     node: NodeId,
     /// The maximum difference between clocks that agree.
     max_offset: Duration,
-    company: ClockPeers,
+    peers: ClockPeers,
     samples: BTreeMap<NodeId, Sample>,
     led_since: Option<Instant>,
     /// The local wall clock at the last evaluation.
     clock: Offset,
     /// The local wall clock, without any unresolved jump.
-    unjumped: Offset,
+    clock_before_jump: Offset,
     /// The time that the node uses.
     time: Offset,
     confirmed: bool,
@@ -104,11 +105,11 @@ impl Timekeeper {
         Self {
             node,
             max_offset,
-            company: ClockPeers::default(),
+            peers: ClockPeers::default(),
             samples: BTreeMap::new(),
             led_since: None,
             clock: 0,
-            unjumped: 0,
+            clock_before_jump: 0,
             time: 0,
             confirmed: false,
             standing: ClockStatus::Comparing,
@@ -118,7 +119,7 @@ impl Timekeeper {
     /// Returns the time to use, in nanoseconds since the Unix epoch. Cheap unless the clock was set.
     pub fn time(&mut self, now: Clocks) -> u64 {
         if offset(now.wall, now.monotonic).abs_diff(self.clock) > JITTER.as_nanos() {
-            self.judge(now);
+            self.evaluate(now);
         }
         match self.standing {
             ClockStatus::Comparing | ClockStatus::Trusted => now.wall,
@@ -144,40 +145,40 @@ impl Timekeeper {
     }
 
     /// Updates the cluster view, and returns the nodes to ask for their time. Call at least every [`INTERVAL`].
-    pub fn poll(&mut self, now: Clocks, company: ClockPeers) -> Vec<NodeId> {
-        let voters = company.voters.intersection(&company.connected);
-        let asked = voters.filter(|voter| **voter != self.node && !company.older.contains(voter));
-        let asked: Vec<NodeId> = asked.copied().collect();
-        self.samples.retain(|node, _| asked.contains(node));
-        if company.has_leader {
+    pub fn poll(&mut self, now: Clocks, peers: ClockPeers) -> Vec<NodeId> {
+        let voters = peers.voters.intersection(&peers.connected);
+        let requested = voters.filter(|voter| **voter != self.node && !peers.older.contains(voter));
+        let requested: Vec<NodeId> = requested.copied().collect();
+        self.samples.retain(|node, _| requested.contains(node));
+        if peers.has_leader {
             self.led_since.get_or_insert(now.monotonic);
         }
-        self.company = company;
-        self.judge(now);
-        asked
+        self.peers = peers;
+        self.evaluate(now);
+        requested
     }
 
-    /// Records a peer's reply to the request sent at `asked`.
-    pub fn heard(&mut self, now: Clocks, from: NodeId, asked: Instant, told: TimeResponse) {
-        let half = now.monotonic.since(asked) / 2;
-        let at = asked + half;
+    /// Records a peer's reply to the request sent at `requested`.
+    pub fn heard(&mut self, now: Clocks, from: NodeId, requested: Instant, response: TimeResponse) {
+        let half = now.monotonic.since(requested) / 2;
+        let at = requested + half;
         // A slower reply has such a large error that it would agree with clocks that are far apart.
         if half <= self.max_offset {
             let sample = Sample {
                 at,
-                clock: told.clock.map(|clock| offset(clock, at)),
-                time: offset(told.time, at),
-                confirmed: told.confirmed,
+                clock: response.clock.map(|clock| offset(clock, at)),
+                time: offset(response.time, at),
+                confirmed: response.confirmed,
                 error: half.as_nanos(),
             };
             self.samples.insert(from, sample);
         }
-        self.judge(now);
+        self.evaluate(now);
     }
 
     /// Trusts a held clock at an operator's request, and returns true if it was held. Cannot override a majority.
     pub fn accept(&mut self, now: Clocks) -> bool {
-        self.judge(now);
+        self.evaluate(now);
         let was_held = self.standing == ClockStatus::Held;
         if was_held {
             self.follow_clock();
@@ -186,20 +187,20 @@ impl Timekeeper {
         was_held
     }
 
-    fn judge(&mut self, now: Clocks) {
+    fn evaluate(&mut self, now: Clocks) {
         self.clock = offset(now.wall, now.monotonic);
         self.samples
-            .retain(|_, sample| now.monotonic.since(sample.at) <= SILENCE);
+            .retain(|_, sample| now.monotonic.since(sample.at) <= SAMPLE_TTL);
         let is_first = self.standing == ClockStatus::Comparing;
         if is_first || self.is_near(self.clock, self.time, 0) {
             self.follow_clock();
-        } else if self.is_near(self.clock, self.unjumped, 0) {
-            self.unjumped = self.clock;
+        } else if self.is_near(self.clock, self.clock_before_jump, 0) {
+            self.clock_before_jump = self.clock;
         }
         if is_first && !self.has_compared(now.monotonic) {
             return;
         }
-        self.standing = if self.is_with_majority() {
+        self.standing = if self.agrees_with_majority() {
             self.follow_clock();
             self.confirmed = true;
             ClockStatus::Trusted
@@ -207,25 +208,25 @@ impl Timekeeper {
             (self.time, self.confirmed) = (time, true);
             ClockStatus::Wrong
         } else {
-            self.judge_alone(now.monotonic)
+            self.evaluate_without_majority(now.monotonic)
         };
     }
 
     /// Returns true if the initial comparison is over. One sample suffices to guard against one wrong clock. If no
     /// sample can arrive, the node must serve without one.
     fn has_compared(&self, now: Instant) -> bool {
-        let ClockPeers { voters, older, .. } = &self.company;
-        let mute = voters
+        let ClockPeers { voters, older, .. } = &self.peers;
+        let unsampled = voters
             .iter()
             .filter(|voter| **voter == self.node || older.contains(voter));
         !self.samples.is_empty()
-            || mute.count() >= majority(voters.len())
+            || unsampled.count() >= majority(voters.len())
             || self
                 .led_since
                 .is_some_and(|at| now.since(at) >= FIRST_ANSWER_TIMEOUT)
     }
 
-    fn is_with_majority(&self) -> bool {
+    fn agrees_with_majority(&self) -> bool {
         // Hysteresis: a clock at the limit must not flap between wrong and trusted.
         let limit = match self.standing {
             ClockStatus::Wrong => self.max_offset * 9 / 10,
@@ -237,17 +238,16 @@ impl Timekeeper {
         let others = self.votes().filter(near).count();
         // Otherwise, the first node to restart would form a majority with a node that is holding back the same jump.
         let abstains = self.confirmed && self.has_jumped();
-        let own = usize::from(self.company.voters.contains(&self.node) && !abstains);
+        let own = usize::from(self.peers.voters.contains(&self.node) && !abstains);
         // A sole voter cannot confirm its own jump.
-        others + own >= majority(self.company.voters.len())
-            && (others > 0 || self.clock == self.time)
+        others + own >= majority(self.peers.voters.len()) && (others > 0 || self.clock == self.time)
     }
 
     /// The median of a majority of clocks that are near each other.
     fn time_of_majority(&self) -> Option<Offset> {
         let mut votes: Vec<_> = self.votes().collect();
         votes.sort_unstable();
-        let needed = majority(self.company.voters.len());
+        let needed = majority(self.peers.voters.len());
         votes.windows(needed).find_map(|votes| {
             let (first, last) = (votes[0], votes[needed - 1]);
             let agree = self.is_near(first.0, last.0, first.1 + last.1);
@@ -256,13 +256,15 @@ impl Timekeeper {
     }
 
     /// Evaluates the clock when no majority agrees on a time.
-    fn judge_alone(&mut self, now: Instant) -> ClockStatus {
-        let logged = offset(self.company.logged, now);
+    fn evaluate_without_majority(&mut self, now: Instant) -> ClockStatus {
+        let logged = offset(self.peers.logged, now);
         let is_possible = |time: &Offset| *time >= logged || self.is_near(*time, logged, 0);
         if !self.confirmed {
             // Time that stands still for a while does less harm than time that has run ahead.
             let all = self.samples.values().map(|sample| sample.time);
-            let earliest = all.chain([self.time, self.unjumped]).filter(is_possible);
+            let earliest = all
+                .chain([self.time, self.clock_before_jump])
+                .filter(is_possible);
             let confirmed = self.samples.values().filter(|sample| sample.confirmed);
             let better = confirmed.map(|sample| sample.time).min().or(earliest.min());
             let error = self.samples.values().map(|sample| sample.error).max();
@@ -274,11 +276,12 @@ impl Timekeeper {
             // The jump preceded this node's restart, so rejoin a hold that other nodes still keep.
             let holds = |sample: &Sample| sample.confirmed && sample.clock.is_none();
             if self.samples.values().any(holds) && !self.is_near(self.clock, self.time, 0) {
-                (self.unjumped, self.confirmed) = (self.time, true);
+                (self.clock_before_jump, self.confirmed) = (self.time, true);
             }
         }
-        let hopeless = logged - HOPELESS.as_nanos().cast_signed();
-        let was_set = self.has_jumped() && self.time < hopeless && self.clock >= hopeless;
+        let earliest_plausible = logged - MAX_PLAUSIBLE_LAG.as_nanos().cast_signed();
+        let was_set =
+            self.has_jumped() && self.time < earliest_plausible && self.clock >= earliest_plausible;
         if was_set || self.is_near(self.clock, self.time, 0) {
             self.follow_clock();
             return ClockStatus::Trusted;
@@ -288,16 +291,16 @@ impl Timekeeper {
 
     fn votes(&self) -> impl Iterator<Item = (Offset, u128)> {
         let voters = self.samples.iter();
-        let voters = voters.filter(|(node, _)| self.company.voters.contains(node));
+        let voters = voters.filter(|(node, _)| self.peers.voters.contains(node));
         voters.filter_map(|(_, sample)| Some((sample.clock?, sample.error)))
     }
 
     fn follow_clock(&mut self) {
-        (self.unjumped, self.time) = (self.clock, self.clock);
+        (self.clock_before_jump, self.time) = (self.clock, self.clock);
     }
 
     fn has_jumped(&self) -> bool {
-        self.unjumped != self.clock
+        self.clock_before_jump != self.clock
     }
 
     fn is_near(&self, one: Offset, other: Offset, error: u128) -> bool {

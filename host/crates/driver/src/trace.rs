@@ -26,12 +26,12 @@ pub struct Tracer {
     /// The last traced heartbeat round of each group that this node leads or has led.
     rounds: BTreeMap<GroupId, (Term, u64)>,
     /// The last traced heartbeat reply of each group.
-    echoes: BTreeMap<GroupId, Echo>,
+    heartbeat_replies: BTreeMap<GroupId, HeartbeatReply>,
 }
 
 /// A heartbeat reply: the leader's round, and whether the reply includes a promise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Echo {
+struct HeartbeatReply {
     term: Term,
     to: ReplicaId,
     round: u64,
@@ -47,7 +47,7 @@ impl Tracer {
             pre_vote: config.raft.pre_vote,
             leads: BTreeSet::new(),
             rounds: BTreeMap::new(),
-            echoes: BTreeMap::new(),
+            heartbeat_replies: BTreeMap::new(),
         }
     }
 
@@ -55,7 +55,7 @@ impl Tracer {
     pub fn started(&mut self, recovered: &Recovered, out: &mut String) {
         self.leads.clear();
         self.rounds.clear();
-        self.echoes.clear();
+        self.heartbeat_replies.clear();
         let pre_vote = self.pre_vote;
         let boot = format_args!(r#""event":"boot","pre_vote":{pre_vote}"#);
         self.line(out, GroupId(0), boot);
@@ -93,14 +93,16 @@ impl Tracer {
                 self.line(out, *group, what);
             }
             Event::Received(envelopes) => {
-                envelopes.iter().for_each(|envelope| self.hears(envelope, out));
+                envelopes
+                    .iter()
+                    .for_each(|envelope| self.trace_received(envelope, out));
             }
             _ => {}
         }
     }
 
     /// Traces an incoming request, if the specification checks its reply.
-    fn hears(&mut self, envelope: &Envelope, out: &mut String) {
+    fn trace_received(&mut self, envelope: &Envelope, out: &mut String) {
         let (group, term, by) = (envelope.group, envelope.term, envelope.from);
         match &envelope.message {
             Message::Vote {
@@ -130,8 +132,12 @@ impl Tracer {
         for change in &outbox.leadership {
             self.leadership(change, out);
         }
-        let grants =
-            |envelope: &&Envelope| matches!(envelope.message, Message::ReadIndexReply { index: Some(_), .. });
+        let grants = |envelope: &&Envelope| {
+            matches!(
+                envelope.message,
+                Message::ReadIndexReply { index: Some(_), .. }
+            )
+        };
         for envelope in outbox.sends.iter().filter(|envelope| !grants(envelope)) {
             self.send(envelope, out);
         }
@@ -166,7 +172,11 @@ impl Tracer {
             matches!(&write.kind, WriteKind::Append { entries, .. }
                 if entries.iter().any(|entry| entry.kind == EntryKind::Configuration))
         };
-        let groups = outbox.writes.iter().filter(changes).map(|write| write.group);
+        let groups = outbox
+            .writes
+            .iter()
+            .filter(changes)
+            .map(|write| write.group);
         groups.filter(|group| self.leads.contains(group)).collect()
     }
 
@@ -206,7 +216,7 @@ impl Tracer {
                 hard_state,
                 entries,
             } => {
-                let (hard_state, entries) = (Hard(*hard_state), Entries(entries));
+                let (hard_state, entries) = (HardStateJson(*hard_state), Entries(entries));
                 let what = format_args!(
                     r#""event":"write","id":"{id}","hard_state":{hard_state},"entries":[{entries}]"#
                 );
@@ -215,7 +225,7 @@ impl Tracer {
             WriteKind::Install {
                 hard_state, floor, ..
             } => {
-                let (hard_state, last) = (Hard(*hard_state), Id(floor.last));
+                let (hard_state, last) = (HardStateJson(*hard_state), Id(floor.last));
                 let what = format_args!(
                     r#""event":"install","id":"{id}","hard_state":{hard_state},"last":{last}"#
                 );
@@ -281,13 +291,13 @@ impl Tracer {
             }
             Message::HeartbeatReply { round, hold, .. } if *round > 0 => {
                 let (round, promised) = (*round, !hold.is_zero());
-                let echo = Echo {
+                let echo = HeartbeatReply {
                     term,
                     to,
                     round,
                     promised,
                 };
-                if self.echoes.insert(group, echo) != Some(echo) {
+                if self.heartbeat_replies.insert(group, echo) != Some(echo) {
                     let what = format_args!(
                         r#""event":"echoes","term":{term},"to":"{to}","round":{round},"promised":{promised}"#
                     );
@@ -343,9 +353,9 @@ impl Display for Vote {
     }
 }
 
-struct Hard(Option<HardState>);
+struct HardStateJson(Option<HardState>);
 
-impl Display for Hard {
+impl Display for HardStateJson {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(HardState { term, vote }) => {

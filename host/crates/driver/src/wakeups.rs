@@ -4,14 +4,14 @@
 //! of its topic immediately, and the others in doubling waves: two after one [`WAVE`], four more after two, and so on,
 //! regardless of the earlier waiters' outcomes. With 4,096 waiters, the last is woken after twelve waves.
 
-mod room;
+mod wait_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coracle_proto::{Index, Instant};
 
-pub use self::room::{Read, WaitQueue};
+pub use self::wait_queue::{Read, WaitQueue};
 use crate::task::WaiterId;
 
 /// The time between two waves.
@@ -68,7 +68,7 @@ impl Wakeups {
         let before = queue.called.len() + queue.idle.range(..id).take(1).count();
         if queue.idle.remove(&id) {
             queue.called.insert(id);
-            self.schedule(id, now + wave_of(before));
+            self.schedule(id, now + wave_delay(before));
         }
     }
 
@@ -78,13 +78,17 @@ impl Wakeups {
         let Some(queue) = self.topics.get_mut(topic) else {
             return;
         };
-        let is_news = |id: &WaiterId| self.waiters.get(id).is_some_and(|waiter| waiter.since <= index);
+        let is_news = |id: &WaiterId| {
+            self.waiters
+                .get(id)
+                .is_some_and(|waiter| waiter.since <= index)
+        };
         let news: Vec<_> = queue.idle.extract_if(.., is_news).collect();
         let before = queue.called.len();
         queue.called.extend(&news);
         let oldest = queue.called.pop_first();
         for (at, id) in news.into_iter().enumerate() {
-            self.schedule(id, now + wave_of(before + at));
+            self.schedule(id, now + wave_delay(before + at));
         }
         if let Some(oldest) = oldest {
             self.schedule(oldest, now);
@@ -140,7 +144,7 @@ impl Wakeups {
 }
 
 /// Returns the delay of a waiter that has `before` waiters ahead of it.
-fn wave_of(before: usize) -> Duration {
+fn wave_delay(before: usize) -> Duration {
     WAVE * (before + 1).ilog2()
 }
 
@@ -163,7 +167,11 @@ mod tests {
     }
 
     fn woken(wakeups: &mut Wakeups, waves: u32) -> Vec<u64> {
-        wakeups.poll(after(waves)).iter().map(|waiter| waiter.0).collect()
+        wakeups
+            .poll(after(waves))
+            .iter()
+            .map(|waiter| waiter.0)
+            .collect()
     }
 
     #[test]

@@ -8,7 +8,7 @@ use crate::directory::{Lineage, MAX_ANCESTORS, Parting, Scope};
 
 /// Only a restored cluster's directory exceeds this index, because a restore raises indexes to the time in
 /// microseconds.
-const RESTORED_ABOVE: Index = 1 << 48;
+const RESTORED_INDEX_THRESHOLD: Index = 1 << 48;
 
 /// The verification status of a backup, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,9 +86,9 @@ pub struct Catalog {
 impl Catalog {
     pub fn new(mut listings: Vec<Listing>) -> Self {
         let mut catalog = Self::default();
-        for it in &listings {
-            if let Some(lineage) = &it.lineage {
-                let owner = identity(&it.cluster, lineage.time);
+        for backup_listing in &listings {
+            if let Some(lineage) = &backup_listing.lineage {
+                let owner = identity(&backup_listing.cluster, lineage.time);
                 catalog.lineages.insert(owner, lineage.clone());
             }
         }
@@ -107,8 +107,18 @@ impl Catalog {
             *so_far = listing.sequence.max(*so_far);
             catalog.backups.push(OwnedBackup { owner, listing });
         }
-        let place = |listing: &Listing| (listing.sequence, listing.index, listing.time, !listing.is_copy, listing.id.clone());
-        catalog.backups.sort_by_cached_key(|backup| place(&backup.listing));
+        let place = |listing: &Listing| {
+            (
+                listing.sequence,
+                listing.index,
+                listing.time,
+                !listing.is_copy,
+                listing.id.clone(),
+            )
+        };
+        catalog
+            .backups
+            .sort_by_cached_key(|backup| place(&backup.listing));
         catalog.backups.reverse();
         catalog
     }
@@ -125,7 +135,10 @@ impl Catalog {
     /// Returns the sequence for a new backup: `time`, or one more than the highest existing sequence if that is
     /// greater.
     pub fn next_sequence(&self, cluster: &str, time: u64) -> u64 {
-        let same = self.backups.iter().find(|backup| backup.owner.cluster == cluster);
+        let same = self
+            .backups
+            .iter()
+            .find(|backup| backup.owner.cluster == cluster);
         let highest = same.map_or(0, |backup| backup.listing.sequence);
         time.max(highest.saturating_add(1))
     }
@@ -140,35 +153,47 @@ impl Catalog {
             sequence: restored.listing.sequence,
         };
         let earlier = self.lineages.get(&restored.owner);
-        let earlier = earlier.into_iter().flat_map(|lineage| lineage.ancestors.clone());
+        let earlier = earlier
+            .into_iter()
+            .flat_map(|lineage| lineage.ancestors.clone());
         let all = [parting].into_iter().chain(earlier);
         all.take(MAX_ANCESTORS).collect()
     }
 
     /// Returns a cluster's ancestors, nearest first, each with the sequence of the backup that was restored.
     pub fn ancestors(&self, of: &Identity) -> Vec<(Identity, u64)> {
-        let Some(lineage) = self.lineages.get(of).filter(|lineage| !lineage.ancestors.is_empty()) else {
+        let Some(lineage) = self
+            .lineages
+            .get(of)
+            .filter(|lineage| !lineage.ancestors.is_empty())
+        else {
             // Release 0.2.0 records no ancestor, but its directory index approximates the time of the restore.
             let index = self.of(of).map(|backup| backup.listing.index).min();
-            let parted = index.filter(|index| *index > RESTORED_ABOVE);
-            return Vec::from_iter(parted.map(|at| (identity(&of.cluster, 0), at)));
+            let restored_at = index.filter(|index| *index > RESTORED_INDEX_THRESHOLD);
+            return Vec::from_iter(restored_at.map(|at| (identity(&of.cluster, 0), at)));
         };
         let resolve = |parting: &Parting| match parting.born {
-            0 | 1 => self.adopter(&parting.cluster, (parting.index, parting.time), false),
+            0 | 1 => self.infer_owner(&parting.cluster, (parting.index, parting.time), false),
             born => identity(&parting.cluster, born),
         };
         let partings = lineage.ancestors.iter();
-        partings.map(|parting| (resolve(parting), parting.sequence)).collect()
+        partings
+            .map(|parting| (resolve(parting), parting.sequence))
+            .collect()
     }
 
     /// Returns the newest backup for which `fits` is true, if any.
     ///
     /// A restored cluster's backups follow its ancestor's. If the ancestor has written a backup since, the order is
     /// ambiguous and this fails.
-    pub fn newest(&self, fits: impl Fn(&OwnedBackup) -> bool) -> Result<Option<&OwnedBackup>, DivergedBackups<'_>> {
+    pub fn newest(
+        &self,
+        fits: impl Fn(&OwnedBackup) -> bool,
+    ) -> Result<Option<&OwnedBackup>, DivergedBackups<'_>> {
         let mut heads = Vec::<&OwnedBackup>::new();
         // A copy may have come without its chunks.
-        let counts = |listing: &Listing| !listing.is_copy || listing.soundness != VerificationStatus::Hurt;
+        let counts =
+            |listing: &Listing| !listing.is_copy || listing.soundness != VerificationStatus::Hurt;
         for backup in self.backups.iter().filter(|backup| counts(&backup.listing)) {
             if fits(backup) && heads.iter().all(|head| head.owner != backup.owner) {
                 heads.push(backup);
@@ -177,9 +202,13 @@ impl Catalog {
         let follows = |head: &OwnedBackup, other: &Identity| {
             let (ancestors, last) = (self.ancestors(&head.owner), self.of(other).next());
             let last = last.map_or(0, |backup| backup.listing.sequence);
-            head.owner == *other || ancestors.iter().any(|(ancestor, at)| ancestor == other && last <= *at)
+            head.owner == *other
+                || ancestors
+                    .iter()
+                    .any(|(ancestor, at)| ancestor == other && last <= *at)
         };
-        let follows_all = |head: &&OwnedBackup| heads.iter().all(|other| follows(head, &other.owner));
+        let follows_all =
+            |head: &&OwnedBackup| heads.iter().all(|other| follows(head, &other.owner));
         match heads.iter().copied().find(follows_all) {
             None if !heads.is_empty() => Err(DivergedBackups(heads)),
             found => Ok(found),
@@ -189,19 +218,21 @@ impl Catalog {
     /// The backups of one cluster, the newest first.
     pub fn of<'a>(&'a self, owner: &Identity) -> impl Iterator<Item = &'a OwnedBackup> + use<'a> {
         let owner = owner.clone();
-        self.backups.iter().filter(move |backup| backup.owner == owner)
+        self.backups
+            .iter()
+            .filter(move |backup| backup.owner == owner)
     }
 
     /// The identity of a cluster whose directory is at this index.
     pub fn identity_of(cluster: &str, lineage: Option<&Lineage>, index: Index) -> Identity {
-        let without = u64::from(index > RESTORED_ABOVE);
+        let without = u64::from(index > RESTORED_INDEX_THRESHOLD);
         identity(cluster, lineage.map_or(without, |lineage| lineage.time))
     }
 
     fn owner_of(&self, backup: &Listing) -> Identity {
         match &backup.lineage {
             Some(lineage) => identity(&backup.cluster, lineage.time),
-            None => self.adopter(
+            None => self.infer_owner(
                 &backup.cluster,
                 (backup.index, backup.time),
                 backup.is_scheduled,
@@ -211,8 +242,13 @@ impl Catalog {
 
     /// Returns the owner of a backup without a lineage, which predates the lineage or comes from the 0.2.0 command
     /// line.
-    fn adopter(&self, cluster: &str, (index, time): (Index, u64), is_scheduled: bool) -> Identity {
-        let is_restored = |index| index > RESTORED_ABOVE;
+    fn infer_owner(
+        &self,
+        cluster: &str,
+        (index, time): (Index, u64),
+        is_scheduled: bool,
+    ) -> Identity {
+        let is_restored = |index| index > RESTORED_INDEX_THRESHOLD;
         let adopts = |(owner, lineage): &(&Identity, &Lineage)| {
             let fits = match index < lineage.index {
                 // A backup from before the lineage needs a cluster without ancestors. A later one can only be manual.

@@ -9,7 +9,7 @@ use crate::directory::BackupSchedule;
 /// Up to this size, a backup is verified early so that the last verified one need not stay beyond `keep`.
 const SMALL_BYTES: u64 = 64 << 20;
 
-const MICROS: u64 = 1_000_000;
+const MICROS_PER_SECOND: u64 = 1_000_000;
 
 /// Backups that share a retention count, newest first. They have the same cluster, scope and tenant, and agree in
 /// whether they are scheduled and complete.
@@ -20,8 +20,15 @@ impl Catalog {
     /// Groups all backups except copies into series.
     pub fn series(&self) -> Vec<Series<'_>> {
         let mut all = Vec::<Series<'_>>::new();
-        for backup in self.backups().iter().filter(|backup| !backup.listing.is_copy) {
-            match all.iter_mut().find(|series| is_alike(series.newest(), backup)) {
+        for backup in self
+            .backups()
+            .iter()
+            .filter(|backup| !backup.listing.is_copy)
+        {
+            match all
+                .iter_mut()
+                .find(|series| is_same_series(series.newest(), backup))
+            {
                 Some(series) => series.0.push(backup),
                 None => all.push(Series(vec![backup])),
             }
@@ -30,8 +37,14 @@ impl Catalog {
     }
 }
 
-fn is_alike(newer: &OwnedBackup, older: &OwnedBackup) -> bool {
-    let kind = |listing: &Listing| (listing.scope.clone(), listing.is_scheduled, listing.is_complete);
+fn is_same_series(newer: &OwnedBackup, older: &OwnedBackup) -> bool {
+    let kind = |listing: &Listing| {
+        (
+            listing.scope.clone(),
+            listing.is_scheduled,
+            listing.is_complete,
+        )
+    };
     newer.owner == older.owner
         && kind(&newer.listing) == kind(&older.listing)
         && is_same_tenant(&newer.listing, &older.listing)
@@ -65,7 +78,7 @@ impl<'a> Series<'a> {
 
     /// Returns true if the series has backups beyond the newest `keep`.
     pub fn exceeds(&self, keep: NonZeroU32) -> bool {
-        self.end_of(keep) < self.0.len()
+        self.retention_end(keep) < self.0.len()
     }
 
     /// Returns the ids of the backups to prune, newest first.
@@ -76,14 +89,14 @@ impl<'a> Series<'a> {
         let known = self.position(VerificationStatus::Read);
         let spared = [known, self.position(VerificationStatus::Verified)];
         let is_doubted = |at| self.has_failed_before(known) && Some(at) < known;
-        let may_go = |(at, backup): &(usize, &&OwnedBackup)| match backup.listing.soundness {
+        let can_prune = |(at, backup): &(usize, &&OwnedBackup)| match backup.listing.soundness {
             VerificationStatus::Failed => true,
             VerificationStatus::Hurt => known.is_some(),
             VerificationStatus::Untried => known.is_some() && !is_doubted(*at),
             VerificationStatus::Read | VerificationStatus::Verified => !spared.contains(&Some(*at)),
         };
-        let beyond = self.0.iter().enumerate().skip(self.end_of(keep));
-        let expired: BTreeSet<usize> = beyond.filter(may_go).map(|(at, _)| at).collect();
+        let beyond = self.0.iter().enumerate().skip(self.retention_end(keep));
+        let expired: BTreeSet<usize> = beyond.filter(can_prune).map(|(at, _)| at).collect();
         let remaining = (0..self.0.len()).filter(|at| !expired.contains(at));
         let missing: BTreeSet<&String> = remaining
             .flat_map(|at| &self.0[at].listing.missing)
@@ -102,7 +115,11 @@ impl<'a> Series<'a> {
     ///
     /// A damaged backup counts, because the damage may affect only other fsms.
     fn newest_copies(&self, fsm: &str) -> impl Iterator<Item = usize> {
-        let levels = [VerificationStatus::Hurt, VerificationStatus::Untried, VerificationStatus::Read];
+        let levels = [
+            VerificationStatus::Hurt,
+            VerificationStatus::Untried,
+            VerificationStatus::Read,
+        ];
         levels.into_iter().filter_map(move |least| {
             let mut listings = self.0.iter().map(|backup| &backup.listing);
             listings.position(|listing| listing.soundness >= least && listing.saved.contains(fsm))
@@ -124,20 +141,22 @@ impl<'a> Series<'a> {
         // Start times vary slightly, so verify in the run nearest to the due time.
         let early = (schedule.every_seconds / 2).min(every);
         let age = newest.time.checked_sub(self.0[at].listing.time);
-        let is_due = age.is_none_or(|age| age / MICROS >= every - early);
+        let is_due = age.is_none_or(|age| age / MICROS_PER_SECOND >= every - early);
         let is_in_the_way =
-            at >= self.end_of(schedule.keep) && (is_full || newest.bytes <= SMALL_BYTES);
+            at >= self.retention_end(schedule.keep) && (is_full || newest.bytes <= SMALL_BYTES);
         (is_due || is_in_the_way || self.has_failed_before(Some(at))).then_some(newest)
     }
 
     /// Returns the backups that are damaged or failed to restore.
-    pub(super) fn hurt(&self) -> impl Iterator<Item = &'a Listing> {
+    pub(super) fn damaged(&self) -> impl Iterator<Item = &'a Listing> {
         let all = self.0.iter().map(|backup| &backup.listing);
         all.filter(|listing| listing.soundness <= VerificationStatus::Failed)
     }
 
     fn position(&self, least: VerificationStatus) -> Option<usize> {
-        self.0.iter().position(|backup| backup.listing.soundness >= least)
+        self.0
+            .iter()
+            .position(|backup| backup.listing.soundness >= least)
     }
 
     fn has_failed_before(&self, end: Option<usize>) -> bool {
@@ -146,9 +165,10 @@ impl<'a> Series<'a> {
     }
 
     /// Returns the position after the newest `keep` undamaged backups.
-    fn end_of(&self, keep: NonZeroU32) -> usize {
+    fn retention_end(&self, keep: NonZeroU32) -> usize {
         let all = self.0.iter().enumerate();
-        let mut counted = all.filter(|(_, backup)| backup.listing.soundness > VerificationStatus::Hurt);
+        let mut counted =
+            all.filter(|(_, backup)| backup.listing.soundness > VerificationStatus::Hurt);
         let last = counted.nth(keep.get() as usize - 1);
         last.map_or(self.0.len(), |(at, _)| at + 1)
     }

@@ -72,7 +72,7 @@ struct Run {
     outcome: BackupOutcome,
     /// The error from the full repository, while the run is freeing space.
     full: Option<String>,
-    has_made_room: bool,
+    has_freed_space: bool,
     has_verified: bool,
     surveyed: Option<(Catalog, Identity)>,
     removed: Vec<String>,
@@ -86,7 +86,7 @@ pub struct Scheduler {
     phase: Phase,
     run: Run,
     /// The value of `now` when the scheduler last tried to begin a run.
-    asked: Option<u64>,
+    requested_at: Option<u64>,
 }
 
 impl Scheduler {
@@ -95,7 +95,7 @@ impl Scheduler {
             node,
             phase: Phase::Idle,
             run: Run::default(),
-            asked: None,
+            requested_at: None,
         }
     }
 
@@ -108,9 +108,9 @@ impl Scheduler {
             self.phase = Phase::Idle;
             return None;
         };
-        let is_due = leads && backups.due(now) <= now && !self.rests(backups, now);
+        let is_due = leads && backups.due(now) <= now && !self.must_wait(backups, now);
         if is_due && self.phase == Phase::CaughtUp {
-            self.asked = Some(now);
+            self.requested_at = Some(now);
         }
         let step = match self.phase {
             Phase::Idle => is_due.then_some(Step::CatchUp),
@@ -141,21 +141,24 @@ impl Scheduler {
 
     /// Returns true if the next run must wait, judging by the local time. After a clock was ahead, runs are dated in
     /// the future until a rewind, so their times cannot determine the schedule.
-    fn rests(&self, backups: &Backups, now: u64) -> bool {
+    fn must_wait(&self, backups: &Backups, now: u64) -> bool {
         let is_ahead = backups.runs.front().is_some_and(|run| run.ended > now);
         let pause = match backups.failures {
             0 => backups.schedule.every_seconds,
             _ => backups.schedule.every_seconds.min(RETRY_SECONDS),
         };
         let has_just_run = self
-            .asked
+            .requested_at
             .is_some_and(|at| (at..at.saturating_add(pause)).contains(&now));
         is_ahead && has_just_run && !backups.is_wanted && backups.running.is_none()
     }
 
     /// Returns true if another run has replaced this one, whose current step must then be cancelled.
     pub fn is_replaced(&self, directory: &DirectoryState) -> bool {
-        let running = directory.backups.as_ref().and_then(|backups| backups.running);
+        let running = directory
+            .backups
+            .as_ref()
+            .and_then(|backups| backups.running);
         !matches!(self.phase, Phase::Idle | Phase::CaughtUp)
             && running.is_none_or(|run| run.index != self.run.began)
     }
@@ -185,8 +188,8 @@ impl Scheduler {
                 (run.outcome, run.has_verified) = (outcome, false);
                 Phase::Survey
             }
-            (Phase::Take, Report::Full(why)) if !run.has_made_room => {
-                (run.full, run.has_made_room) = (Some(why), true);
+            (Phase::Take, Report::Full(reason)) if !run.has_freed_space => {
+                (run.full, run.has_freed_space) = (Some(reason), true);
                 Phase::Survey
             }
             (Phase::Survey, Report::Surveyed(catalog, own)) => {
@@ -194,8 +197,8 @@ impl Scheduler {
                 Phase::Verify
             }
             (Phase::Verify, report) => {
-                if let Report::Failed(why) | Report::Full(why) = report {
-                    run.fail(why);
+                if let Report::Failed(reason) | Report::Full(reason) = report {
+                    run.fail(reason);
                 }
                 run.has_verified = true;
                 Phase::Survey
@@ -213,8 +216,8 @@ impl Scheduler {
             }
             (
                 Phase::Take | Phase::Survey | Phase::Prune,
-                Report::Failed(why) | Report::Full(why),
-            ) => run.end(Some(why)),
+                Report::Failed(reason) | Report::Full(reason),
+            ) => run.end(Some(reason)),
             (Phase::RecordVerified, _) => Phase::End,
             // The run still seems to be under way if its end was not recorded, so the leader repeats it.
             _ => Phase::Idle,
@@ -231,7 +234,7 @@ impl Scheduler {
         }
         // A replaced run prunes nothing, because its successor may keep more backups.
         let counts = |_: &Series<'_>| !self.is_replaced(directory);
-        let series = scheduled(catalog, own).filter(counts);
+        let series = scheduled_series(catalog, own).filter(counts);
         series
             .flat_map(|series| series.to_prune(backups.schedule.keep))
             .collect()
@@ -241,7 +244,7 @@ impl Scheduler {
         let (catalog, own) = self.run.surveyed.as_ref()?;
         let schedule = &directory.backups.as_ref()?.schedule;
         let every = Verification::of(directory).every_seconds;
-        let newest = scheduled(catalog, own).next()?;
+        let newest = scheduled_series(catalog, own).next()?;
         let due = newest.to_verify(schedule, every, self.makes_room());
         due.filter(|_| !self.run.has_verified)
             .map(|listing| listing.id.clone())
@@ -249,11 +252,15 @@ impl Scheduler {
 
     fn verified(&self, directory: &DirectoryState) -> Option<BackupStep> {
         let (catalog, own) = self.run.surveyed.as_ref()?;
-        let all = Vec::from_iter(scheduled(catalog, own));
-        let complete = all.iter().find(|series| series.newest().listing.is_complete);
+        let all = Vec::from_iter(scheduled_series(catalog, own));
+        let complete = all
+            .iter()
+            .find(|series| series.newest().listing.is_complete);
         let newest = complete.and_then(|series| series.newest_with(VerificationStatus::Verified));
-        let hurt = all.iter().flat_map(Series::hurt);
-        let hurt = hurt.filter(|listing| !self.run.removed.contains(&listing.id)).count();
+        let hurt = all.iter().flat_map(Series::damaged);
+        let hurt = hurt
+            .filter(|listing| !self.run.removed.contains(&listing.id))
+            .count();
         let verified = Verified {
             time: newest.map(|listing| listing.time / 1_000_000),
             hurt: catalog.unreadable.saturating_add(hurt as u32),
@@ -266,21 +273,24 @@ impl Scheduler {
 
 impl Run {
     /// Records an error. Only the first is kept, since it is the most informative.
-    fn fail(&mut self, why: String) {
-        self.outcome.error.get_or_insert(why);
+    fn fail(&mut self, reason: String) {
+        self.outcome.error.get_or_insert(reason);
     }
 
     fn end(&mut self, error: Option<String>) -> Phase {
-        if let Some(why) = self.full.take() {
-            self.outcome.error = Some(why);
+        if let Some(reason) = self.full.take() {
+            self.outcome.error = Some(reason);
         }
-        error.into_iter().for_each(|why| self.fail(why));
+        error.into_iter().for_each(|reason| self.fail(reason));
         Phase::RecordVerified
     }
 }
 
 /// Returns the series of this cluster's scheduled backups, most recent first.
-fn scheduled<'a>(catalog: &'a Catalog, own: &'a Identity) -> impl Iterator<Item = Series<'a>> {
+fn scheduled_series<'a>(
+    catalog: &'a Catalog,
+    own: &'a Identity,
+) -> impl Iterator<Item = Series<'a>> {
     let all = catalog.series().into_iter();
     all.filter(move |series| series.newest().owner == *own && series.newest().listing.is_scheduled)
 }

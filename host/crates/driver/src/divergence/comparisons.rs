@@ -9,16 +9,16 @@ use super::ChainReports;
 use crate::fsm::{CHAIN_INTERVAL, Mode, WorkerStatus};
 
 /// The comparison interval of an idle fsm. A replica may have restarted and reached a different result.
-const REST: Duration = Duration::from_secs(30);
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The minimum and maximum delay between repair checkpoints, so that a repeatedly diverging node cannot overload
 /// others.
-const CURE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+const REPAIR_BACKOFF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
 /// The number of rounds to wait for a history point. A replica knows its image's digest only after saving the image.
 const POINT_ROUNDS: u8 = 60;
 
 /// The comparisons of the groups that a node leads. Each round calls [`due`](Self::due), asks the replicas, calls
-/// [`heard`](Self::heard) and [`judge`](super::judge()) for each group, and brings the rulings to the replicas.
+/// [`heard`](Self::heard) and [`judge`](super::judge()) for each group, and brings the verdicts to the replicas.
 #[derive(Debug, Default)]
 pub struct Comparisons(BTreeMap<GroupId, Comparison>);
 
@@ -33,7 +33,7 @@ struct Comparison {
     /// The index and time at which all responding replicas agreed.
     agreed: Option<(Index, Instant)>,
     /// The time of the last repair checkpoint, and the backoff after it.
-    cured: (Instant, Duration),
+    last_repair: (Instant, Duration),
 }
 
 impl Comparisons {
@@ -61,7 +61,10 @@ impl Comparisons {
         led: impl IntoIterator<Item = &'a WorkerStatus>,
     ) -> Vec<(GroupId, Index)> {
         let (mut before, mut due) = (std::mem::take(&mut self.0), Vec::new());
-        for own in led.into_iter().filter(|status| status.group != GroupId::SYSTEM) {
+        for own in led
+            .into_iter()
+            .filter(|status| status.group != GroupId::SYSTEM)
+        {
             let mut comparison = before.remove(&own.group).unwrap_or_default();
             due.extend(comparison.due(now, own).map(|index| (own.group, index)));
             self.0.insert(own.group, comparison);
@@ -71,7 +74,9 @@ impl Comparisons {
 
     /// Schedules idle groups for another comparison, because the set of reachable peers has changed.
     pub fn peers_changed(&mut self) {
-        self.0.values_mut().for_each(|comparison| comparison.agreed = None);
+        self.0
+            .values_mut()
+            .for_each(|comparison| comparison.agreed = None);
     }
 
     /// Records the replicas' reports. Returns true if the leader should propose a checkpoint.
@@ -80,26 +85,28 @@ impl Comparisons {
         now: Instant,
         own: &WorkerStatus,
         index: Index,
-        said: &ChainReports,
+        reports: &ChainReports,
     ) -> bool {
         let Some(comparison) = self.0.get_mut(&own.group) else {
             return false;
         };
-        let head = said.values().find_map(|report| report.head);
-        let agree = said
+        let head = reports.values().find_map(|report| report.head);
+        let agree = reports
             .values()
             .all(|report| report.head == head && report.quarantine.is_none());
-        if index == comparison.point.0 && said.values().all(|report| report.head.is_some()) {
+        if index == comparison.point.0 && reports.values().all(|report| report.head.is_some()) {
             comparison.point.1 = 0;
         }
         comparison.agreed = agree.then_some((index, now));
-        let mut quarantines = said.values().filter_map(|report| report.quarantine);
-        let undecided = quarantines.clone().filter(|quarantine| !quarantine.is_outvoted());
+        let mut quarantines = reports.values().filter_map(|report| report.quarantine);
+        let undecided = quarantines
+            .clone()
+            .filter(|quarantine| !quarantine.is_outvoted());
         let disputed = undecided
             .map(|quarantine| quarantine.ruling.index)
             .filter(|at| *at < index)
             .max();
-        let free = said
+        let free = reports
             .values()
             .filter(|report| report.quarantine.is_none())
             .map(|report| report.applied);
@@ -109,9 +116,10 @@ impl Comparisons {
             false => at,
         };
         comparison.earlier = disputed.or(behind.map(kept));
-        let can_be_cured = own.snapshot_index..=free.max().unwrap_or(0);
-        quarantines.any(|quarantine| quarantine.is_outvoted() && can_be_cured.contains(&quarantine.through))
-            && comparison.may_cure(now)
+        let repairable = own.snapshot_index..=free.max().unwrap_or(0);
+        quarantines
+            .any(|quarantine| quarantine.is_outvoted() && repairable.contains(&quarantine.through))
+            && comparison.try_start_repair(now)
     }
 }
 
@@ -133,10 +141,10 @@ impl Comparison {
             return Some(point);
         }
         let index = self.earlier.take().unwrap_or(index);
-        let rests = self
+        let agreed_recently = self
             .agreed
-            .is_some_and(|(at, when)| at == index && now.since(when) < REST);
-        (index > 0 && !rests).then_some(index)
+            .is_some_and(|(at, when)| at == index && now.since(when) < IDLE_INTERVAL);
+        (index > 0 && !agreed_recently).then_some(index)
     }
 
     fn point_due(&mut self, own: &WorkerStatus) -> Option<Index> {
@@ -148,9 +156,9 @@ impl Comparison {
         (*left % 2 == 1).then_some(*index)
     }
 
-    fn may_cure(&mut self, now: Instant) -> bool {
-        let ((last, pause), (first, longest)) = (self.cured, CURE_PAUSES);
-        self.cured = match now.since(last) {
+    fn try_start_repair(&mut self, now: Instant) -> bool {
+        let ((last, pause), (first, longest)) = (self.last_repair, REPAIR_BACKOFF);
+        self.last_repair = match now.since(last) {
             since if since < pause => return false,
             since if since > longest * 2 => (now, first),
             _ => (now, (pause * 2).clamp(first, longest)),

@@ -25,9 +25,9 @@ pub fn confirm(
     source: NodeId,
     head: Option<Digest>,
     configuration: &Configuration,
-    said: &ChainReports,
+    reports: &ChainReports,
 ) -> Confirmation {
-    if said
+    if reports
         .get(&source)
         .is_some_and(|testimony| testimony.quarantine.is_some())
     {
@@ -35,12 +35,12 @@ pub fn confirm(
     }
     let voters = configuration.voters.difference(&configuration.witnesses);
     let needed = majority(voters.clone().count());
-    let skipped = said.values().map(|testimony| testimony.skipped).max();
+    let skipped = reports.values().map(|testimony| testimony.skipped).max();
     let (mut agreeing, mut pending, mut is_disputed) = (0, 0, false);
     for voter in voters {
         if voter.node == source {
             agreeing += 1;
-        } else if let Some(testimony) = said.get(&voter.node)
+        } else if let Some(testimony) = reports.get(&voter.node)
             && !super::judge::is_outvoted(testimony)
         {
             // A replica that has not seen the latest skip still has the chain from before that skip.

@@ -4,7 +4,7 @@ use coracle_contract::Digest;
 use coracle_proto::quorum::majority;
 use coracle_proto::{Configuration, Index, NodeId};
 
-use super::{Finding, ChainVerdict, ChainReports, ChainReport};
+use super::{ChainReport, ChainReports, ChainVerdict, Finding};
 
 /// Why an operator cannot choose a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -34,15 +34,20 @@ pub fn compared_nodes(configuration: &Configuration) -> Vec<NodeId> {
         .collect()
 }
 
-/// Compares the chain heads at `index`, and returns a ruling for each replica whose status changes.
+/// Compares the chain heads at `index`, and returns a verdict for each replica whose status changes.
 pub fn judge(
     index: Index,
     configuration: &Configuration,
-    said: &ChainReports,
+    reports: &ChainReports,
 ) -> Vec<(NodeId, ChainVerdict)> {
-    let skipped = said.values().map(|report| report.skipped).max().unwrap_or(0);
+    let skipped = reports
+        .values()
+        .map(|report| report.skipped)
+        .max()
+        .unwrap_or(0);
     let head = |report: &ChainReport| {
-        report.head
+        report
+            .head
             .filter(|_| report.skipped == skipped && !is_outvoted(report))
     };
     let needed = majority(
@@ -51,16 +56,19 @@ pub fn judge(
             .difference(&configuration.witnesses)
             .count(),
     );
-    let voters = || of_voters(configuration, said).map(|(_, report)| report);
+    let voters = || voter_reports(configuration, reports).map(|(_, report)| report);
     let votes: Vec<Digest> = voters().filter_map(head).collect();
     let count = |vote: &Digest| votes.iter().filter(|other| *other == vote).count();
     let right = votes.iter().copied().find(|vote| count(vote) >= needed);
     // A late learner must stop too, even if the voters have lost their chain heads in restarts.
-    let have_stopped = voters().filter(|report| report.quarantine.is_some()).count() >= needed
+    let have_stopped = voters()
+        .filter(|report| report.quarantine.is_some())
+        .count()
+        >= needed
         && voters().all(|report| report.quarantine.is_some());
     let is_disputed =
         right.is_none() && (have_stopped || votes.iter().any(|vote| *vote != votes[0]));
-    rulings(index, said, |_, report| match report.quarantine {
+    collect_verdicts(index, reports, |_, report| match report.quarantine {
         None if is_disputed => (report.applied >= index).then_some(Finding::Undecided),
         None => (head(report)? != right?).then_some(Finding::Outvoted(right)),
         // Agreement at an index before the dispute does not resolve it.
@@ -70,10 +78,10 @@ pub fn judge(
     })
 }
 
-/// Returns the rulings that make the state of `chosen` authoritative. `said` must hold reports for index 0, where no
-/// replica has a head.
+/// Returns the verdicts that make the state of `chosen` authoritative. `reports` must hold reports for index 0, where
+/// no replica has a head.
 ///
-/// Apply the rulings in order: a comparison that saw the chosen replica running beside an undecided one would stop it
+/// Apply the verdicts in order: a comparison that saw the chosen replica running beside an undecided one would stop it
 /// again.
 ///
 /// # Errors
@@ -81,41 +89,44 @@ pub fn judge(
 pub fn trust(
     chosen: NodeId,
     configuration: &Configuration,
-    said: &ChainReports,
+    reports: &ChainReports,
 ) -> Result<Vec<(NodeId, ChainVerdict)>, NotTrusted> {
-    let mut voters = of_voters(configuration, said);
-    let (_, its) = voters
+    let mut voters = voter_reports(configuration, reports);
+    let (_, chosen_report) = voters
         .clone()
         .find(|(node, _)| *node == chosen)
         .ok_or(NotTrusted::Silent(chosen))?;
-    let disputed = said
+    let disputed = reports
         .values()
         .filter_map(|report| Some(report.quarantine?.ruling.index))
         .min();
     let disputed = disputed.ok_or(NotTrusted::Undisputed)?;
-    let goes_on = |report: &ChainReport| report.quarantine.is_none() && report.applied >= disputed;
-    if let Some((other, _)) = voters.find(|(_, report)| !goes_on(its) && goes_on(report)) {
+    let is_running =
+        |report: &ChainReport| report.quarantine.is_none() && report.applied >= disputed;
+    if let Some((other, _)) =
+        voters.find(|(_, report)| !is_running(chosen_report) && is_running(report))
+    {
         return Err(NotTrusted::Overtaken(other));
     }
-    if said
+    if reports
         .values()
         .filter_map(|report| report.quarantine)
-        .any(|quarantine| quarantine.through > its.committed)
+        .any(|quarantine| quarantine.through > chosen_report.committed)
     {
         return Err(NotTrusted::Behind(chosen));
     }
-    let mut rulings = rulings(0, said, |node, report| match report.quarantine? {
+    let mut verdicts = collect_verdicts(0, reports, |node, report| match report.quarantine? {
         quarantine if node == chosen && quarantine.is_outvoted() => Some(Finding::Reinstated),
         _ if node == chosen => Some(Finding::Right),
         quarantine => (!quarantine.is_outvoted()).then_some(Finding::Outvoted(None)),
     });
-    rulings.sort_by_key(|(node, _)| *node == chosen);
-    Ok(rulings)
+    verdicts.sort_by_key(|(node, _)| *node == chosen);
+    Ok(verdicts)
 }
 
-fn rulings(
+fn collect_verdicts(
     index: Index,
-    said: &ChainReports,
+    reports: &ChainReports,
     find: impl Fn(NodeId, &ChainReport) -> Option<Finding>,
 ) -> Vec<(NodeId, ChainVerdict)> {
     let rule = |(node, report): (&NodeId, &ChainReport)| {
@@ -129,17 +140,19 @@ fn rulings(
             },
         ))
     };
-    said.iter().filter_map(rule).collect()
+    reports.iter().filter_map(rule).collect()
 }
 
-fn of_voters<'a>(
+fn voter_reports<'a>(
     configuration: &'a Configuration,
-    said: &'a ChainReports,
+    reports: &'a ChainReports,
 ) -> impl Iterator<Item = (NodeId, &'a ChainReport)> + Clone {
     let voters = configuration.voters.difference(&configuration.witnesses);
-    voters.filter_map(|voter| Some((voter.node, said.get(&voter.node)?)))
+    voters.filter_map(|voter| Some((voter.node, reports.get(&voter.node)?)))
 }
 
 pub(super) fn is_outvoted(testimony: &ChainReport) -> bool {
-    testimony.quarantine.is_some_and(|quarantine| quarantine.is_outvoted())
+    testimony
+        .quarantine
+        .is_some_and(|quarantine| quarantine.is_outvoted())
 }

@@ -1,4 +1,5 @@
-//! Divergence: replicas have applied the same entries, and their outcome chains differ. Only a fault of a host can cause it.
+//! Divergence: replicas have applied the same entries, and their outcome chains differ. Only a fault of a host can
+//! cause it.
 //!
 //! The leader of a group asks every replica for the head of its chain at one index ([`Comparisons`]), and makes a
 //! [`ChainVerdict`] for each that must stop or may continue ([`judge()`]). For example, with three voters:
@@ -10,8 +11,8 @@
 //! a   b   c     all are quarantined until an operator trusts one of them
 //! ```
 //!
-//! None of this is in the log, and messages may be lost or late. So a ruling names the head that it is about, a replica
-//! with another head ignores it, and the next comparison makes up for what is missing.
+//! None of this is in the log, and messages may be lost or late. So a verdict names the head that it is about, a
+//! replica with another head ignores it, and the next comparison makes up for what is missing.
 
 mod comparisons;
 mod confirmation;
@@ -78,7 +79,7 @@ pub enum Finding {
 /// transfers its leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quarantine {
-    /// The ruling that caused the quarantine.
+    /// The verdict that caused the quarantine.
     pub ruling: ChainVerdict,
     /// The replica's last applied entry. A later snapshot must come from another replica, and ends the quarantine.
     pub through: Index,

@@ -12,7 +12,7 @@ fn voters(count: usize) -> Configuration {
 
 /// Builds one report per character. A letter is a chain head, in upper case if the replica is in an undecided
 /// quarantine. `-` is an unreachable replica, and `?` is a replica that has not reached the index.
-fn said(heads: &str) -> ChainReports {
+fn reports(heads: &str) -> ChainReports {
     let testimony = |letter: u8| {
         let head = (letter != b'?').then(|| Digest([letter.to_ascii_lowercase(); 32]));
         let ruling = ChainVerdict {
@@ -64,7 +64,7 @@ fn a_minority_is_outvoted_and_without_a_majority_all_stop() {
         ("abaca", "n2 out, n4 out"),
     ] {
         assert_eq!(
-            short(judge(INDEX, &voters(heads.len()), &said(heads))),
+            short(judge(INDEX, &voters(heads.len()), &reports(heads))),
             wanted,
             "{heads}"
         );
@@ -80,7 +80,7 @@ fn whoever_is_silent_or_stopped_no_replica_of_the_true_majority_is_ever_outvoted
             .collect();
         let lower = heads.to_lowercase();
         let could_win = |letter| lower.matches([letter, '-', '?']).count() >= 3;
-        for (node, ruling) in judge(INDEX, &voters(5), &said(&heads)) {
+        for (node, ruling) in judge(INDEX, &voters(5), &reports(&heads)) {
             let own = char::from(lower.as_bytes()[node.0 as usize - 1]);
             let holds = match ruling.finding {
                 Finding::Outvoted(_) => !could_win(own),
@@ -95,23 +95,25 @@ fn whoever_is_silent_or_stopped_no_replica_of_the_true_majority_is_ever_outvoted
 #[test]
 fn learners_are_judged_and_have_no_say() {
     assert_eq!(
-        short(judge(INDEX, &voters(1), &said("abb"))),
+        short(judge(INDEX, &voters(1), &reports("abb"))),
         "n2 out, n3 out"
     );
-    assert_eq!(short(judge(INDEX, &voters(3), &said("a--b"))), "");
+    assert_eq!(short(judge(INDEX, &voters(3), &reports("a--b"))), "");
 }
 
 #[test]
 fn neither_a_skip_that_not_all_know_nor_an_earlier_agreement_decides_anything() {
-    let mut skipping = said("abb");
-    skipping.entry(NodeId(1)).and_modify(|report| report.skipped = 4);
+    let mut skipping = reports("abb");
+    skipping
+        .entry(NodeId(1))
+        .and_modify(|report| report.skipped = 4);
     assert_eq!(judge(INDEX, &voters(3), &skipping), []);
-    assert_eq!(judge(INDEX - 1, &voters(3), &said("AAA")), []);
+    assert_eq!(judge(INDEX - 1, &voters(3), &reports("AAA")), []);
 }
 
 #[test]
 fn an_operator_may_choose_any_replica_that_no_other_has_overtaken() {
-    let choose = |heads| trust(NodeId(1), &voters(3), &said(heads)).map(short);
+    let choose = |heads| trust(NodeId(1), &voters(3), &reports(heads)).map(short);
     assert_eq!(choose("AB?").unwrap(), "n2 out, n1 right");
     assert_eq!(choose("aB").unwrap(), "n2 out");
     assert_eq!(
@@ -146,7 +148,7 @@ fn a_snapshot_is_confirmed_by_a_majority_or_by_all_available_voters() {
             NodeId(1),
             Some(Digest([b'a'; 32])),
             &voters(heads.len()),
-            &said(heads),
+            &reports(heads),
         );
         assert_eq!(found, wanted, "{heads}");
     }

@@ -7,7 +7,7 @@ use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of characters of an invalid cursor that an error quotes.
-const SHOWN: usize = 80;
+const MAX_QUOTED_CHARS: usize = 80;
 
 /// A position between two events, valid on every replica. Clients treat its text as opaque.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +20,9 @@ pub struct Cursor {
 
 /// The error from parsing an invalid cursor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid cursor: expected the complete id of an event or heartbeat of this fsm")]
+#[error(
+    "{0:?} is not a valid cursor: expected the complete id of an event or heartbeat of this fsm"
+)]
 pub struct BadCursor(String);
 
 impl Cursor {
@@ -58,6 +60,6 @@ impl FromStr for Cursor {
         };
         // Require an exact round trip: a truncated cursor would appear to come from another history.
         let whole = read().filter(|cursor| cursor.to_string() == text);
-        whole.ok_or_else(|| BadCursor(text.chars().take(SHOWN).collect()))
+        whole.ok_or_else(|| BadCursor(text.chars().take(MAX_QUOTED_CHARS).collect()))
     }
 }

@@ -15,11 +15,11 @@ const PAGE_EVENTS: usize = 1024;
 
 /// A handle on the published events of one fsm; cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct Feed(Arc<RwLock<Option<Shown>>>);
+pub struct Feed(Arc<RwLock<Option<PublishedEvents>>>);
 
 /// The events as of one entry.
 #[derive(Debug)]
-struct Shown {
+struct PublishedEvents {
     group: GroupId,
     applied: Index,
     events: Events,
@@ -72,12 +72,12 @@ impl Feed {
     pub(crate) fn publish(&self, group: GroupId, applied: Index, events: Option<&Events>) {
         let mut shown = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match (shown.as_mut(), events) {
-            (Some(shown), Some(events)) if events.go_on_from(&shown.events) => {
+            (Some(shown), Some(events)) if events.continues_from(&shown.events) => {
                 shown.applied = applied;
-                shown.events.follow(events);
+                shown.events.sync_with(events);
             }
             (_, events) => {
-                *shown = events.cloned().map(|events| Shown {
+                *shown = events.cloned().map(|events| PublishedEvents {
                     group,
                     applied,
                     events,
@@ -126,7 +126,7 @@ impl Feed {
     }
 }
 
-impl Shown {
+impl PublishedEvents {
     /// Resolves `start` to a cursor within, or at the end of, the events in memory.
     fn cursor(&self, start: Start) -> Result<Cursor, FeedError> {
         let (events, marks) = (&self.events, &self.events.marks);
@@ -137,7 +137,7 @@ impl Shown {
             Start::Index(index) if index >= marks.last_index => (index, marks.next),
             Start::Index(index) if index < marks.reset.1 => return Err(FeedError::Reset),
             Start::Index(index) if index < marks.dropped.1 => return Err(FeedError::Compacted),
-            Start::Index(_) if events.is_shelved => return Err(FeedError::Asleep),
+            Start::Index(_) if events.is_unloaded => return Err(FeedError::Asleep),
             Start::Index(index) => {
                 let before = events.kept.partition_point(|event| event.index <= index);
                 (index, events.first() + before as u64)
@@ -164,7 +164,7 @@ impl Shown {
         }
         let digest = events
             .digest_before(cursor.number)
-            .ok_or(match events.is_shelved {
+            .ok_or(match events.is_unloaded {
                 true => FeedError::Asleep,
                 false => FeedError::Compacted,
             })?;
@@ -191,14 +191,14 @@ impl Events {
     }
 
     /// Returns true if these events result from `older` by appending and evicting only.
-    fn go_on_from(&self, older: &Self) -> bool {
-        self.is_shelved == older.is_shelved
+    fn continues_from(&self, older: &Self) -> bool {
+        self.is_unloaded == older.is_unloaded
             && self.first() >= older.first()
             && self.digest_before(older.marks.next) == Some(older.marks.digest)
     }
 
-    /// Updates these events to match `newer`, which must [continue](Self::go_on_from) them.
-    fn follow(&mut self, newer: &Self) {
+    /// Updates these events to match `newer`, which must [continue](Self::continues_from) them.
+    fn sync_with(&mut self, newer: &Self) {
         let (gone, known) = (
             newer.first() - self.first(),
             self.marks.next - newer.first(),

@@ -58,7 +58,10 @@ fn what_is_dropped_is_compacted_and_what_is_replaced_is_reset() {
     events.trim(EVENT_OVERHEAD + 10);
     let feed = shown(&events, 7);
     assert_eq!(entries(&feed, early, &[]), Err(FeedError::Compacted));
-    assert_eq!(entries(&feed, Start::Index(3), &[]), Err(FeedError::Compacted));
+    assert_eq!(
+        entries(&feed, Start::Index(3), &[]),
+        Err(FeedError::Compacted)
+    );
     assert_eq!(entries(&feed, Start::Index(4), &[]), Ok(vec![7]));
     let last = end_of(&events, 7);
     events.reset(8);
@@ -89,11 +92,11 @@ fn a_feed_follows_step_by_step_and_pages_join_without_a_gap() {
 fn shelved_events_are_needed_only_by_who_is_behind() {
     let saved = emitted([3, 4]);
     let (mut events, last) = (saved.clone(), end_of(&saved, 4));
-    events.shelve();
+    events.unload();
     let feed = shown(&events, 4);
     assert_eq!((events.bytes(), entries(&feed, last, &[])), (0, Ok(vec![])));
     assert_eq!(entries(&feed, Start::Index(3), &[]), Err(FeedError::Asleep));
-    events.unshelve(saved);
+    events.reload(saved);
     feed.publish(GROUP, 4, Some(&events));
     assert_eq!(entries(&feed, Start::Index(3), &[]), Ok(vec![4]));
 }

@@ -9,50 +9,50 @@ use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, LogId};
 
 use super::base::Base;
-use super::calls::{Applied, Calls};
+use super::calls::{AppliedEntry, CallApplier};
 use super::chain::ChainLink;
+use super::chain_history::UnpublishedHeads;
 use super::checkpoint::{Checkpoint, Conclusion, Staged, has_timers};
 use super::effects::Change;
 use super::entries::{configuration, decode, environment, read};
-use super::firing::Round;
+use super::firing::TimerSelection;
 use super::freeze;
 use super::guest::Guest;
 use super::host_state::HostState;
 use super::instance::Instance;
 use super::lockstep::Lockstep;
 use super::lookahead::{Lookahead, can_be_skipped};
-use super::migrating::Migrating;
+use super::migrating::MigrationApplier;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::participant::Participant;
 use super::plugin_stats::PluginStats;
 use super::recovering::apply_recovery;
-use super::replicated::{Phase, Replicated};
+use super::replicated::{Phase, ReplicatedState};
 use super::row_monitor::RowMonitor;
 use super::runs::EntryResult;
 use super::saver::Saver;
-use super::shelving;
 use super::snapshots::Snapshots;
 use super::status::{Mode, WorkerState, WorkerStatus};
-use super::stop::{GuestFailure, StepError, Stop};
+use super::stop::{GuestFailure, StepError, StopReason};
 use super::totals::Totals;
-use super::trail::Unpublished;
+use super::unloading;
 use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::operations::OperationEntry;
 use crate::payload::{Body, brings_plugin};
 use crate::rollback::Rollback;
-use crate::task::{Answer, UnknownReason, Progress};
+use crate::task::{Answer, Progress, UnknownReason};
 use crate::{Floor, SnapshotRef};
 
-/// Keeps a worker's components at the same log index. Applies entries on request, or returns a [`Stop`].
+/// Keeps a worker's components at the same log index. Applies entries on request, or returns a [`StopReason`].
 #[derive(Debug)]
 pub(super) struct Applier {
     context: WorkerContext,
     group: GroupId,
     /// The floor before the first entry.
     first: Floor,
-    replicated: Replicated,
+    replicated: ReplicatedState,
     guest: Guest,
     /// The state that a prepared restore has loaded. The guest has no live instance meanwhile.
     staged: Option<Box<Staged>>,
@@ -62,13 +62,13 @@ pub(super) struct Applier {
     /// The entry that could not be applied, if it is one that can be skipped.
     stuck: Option<Index>,
     totals: Totals,
-    unpublished: Unpublished,
+    unpublished: UnpublishedHeads,
     /// The last entry's changes to timers and events.
     changes: Vec<Change>,
     /// Set only in a replay that runs alongside the fsm.
     lockstep: Option<Lockstep>,
     /// Whether the plugin or leader may have changed since the last report that the plugin ignores callers.
-    is_ignoring_untold: bool,
+    must_report_ignored_callers: bool,
     has_chained: bool,
 }
 
@@ -82,7 +82,7 @@ impl Applier {
         Self {
             group,
             first: Floor::first(base, floor.configuration.clone()),
-            replicated: Replicated::new(base, floor.configuration.clone()),
+            replicated: ReplicatedState::new(base, floor.configuration.clone()),
             guest: Guest::new(group, context.clone()),
             staged: None,
             row_monitor: RowMonitor::default(),
@@ -90,10 +90,10 @@ impl Applier {
             lookahead: Lookahead::after(base, 0),
             stuck: None,
             totals: Totals::default(),
-            unpublished: Unpublished::default(),
+            unpublished: UnpublishedHeads::default(),
             changes: Vec::new(),
             lockstep: None,
-            is_ignoring_untold: true,
+            must_report_ignored_callers: true,
             has_chained: false,
             context,
         }
@@ -103,7 +103,7 @@ impl Applier {
         &self.context
     }
 
-    pub(super) fn replicated(&self) -> &Replicated {
+    pub(super) fn replicated(&self) -> &ReplicatedState {
         &self.replicated
     }
 
@@ -150,9 +150,10 @@ impl Applier {
     /// Returns the applied index if the plugin ignores callers and the leader may not know that yet.
     pub(super) fn take_ignored_callers(&mut self) -> Option<Index> {
         let ignores = self.guest.asks_caller() == Some(false);
-        let is_news = self.is_ignoring_untold && ignores && self.state() == WorkerState::Running;
-        self.is_ignoring_untold &= !is_news;
-        is_news.then(|| self.applied())
+        let should_report =
+            self.must_report_ignored_callers && ignores && self.state() == WorkerState::Running;
+        self.must_report_ignored_callers &= !should_report;
+        should_report.then(|| self.applied())
     }
 
     pub(super) fn lockstep(&mut self) -> &mut Lockstep {
@@ -182,7 +183,7 @@ impl Applier {
     }
 
     /// Clears the stuck entry, so that none is offered for skipping until the worker stops again.
-    pub(super) fn forget_stuck(&mut self) {
+    pub(super) fn clear_stuck(&mut self) {
         self.stuck = None;
     }
 
@@ -270,10 +271,10 @@ impl Applier {
         &mut self,
         snapshot: SnapshotRef,
         outbox: &mut Outbox,
-    ) -> Result<(), Stop> {
-        let (replicated, header) = Replicated::read(&self.context, self.group, &snapshot)?;
+    ) -> Result<(), StopReason> {
+        let (replicated, header) = ReplicatedState::read(&self.context, self.group, &snapshot)?;
         let (last, commit) = (replicated.applied(), self.lookahead.commit());
-        self.unpublished = Unpublished::anew(replicated.chain());
+        self.unpublished = UnpublishedHeads::from_chain(replicated.chain());
         self.totals.failed_at_snapshot = self.totals.failed;
         self.totals.time = replicated.time();
         (self.replicated, self.staged) = (replicated, None);
@@ -282,7 +283,7 @@ impl Applier {
         self.snapshots.install(&header, snapshot, outbox);
         self.lookahead = Lookahead::after(last, header.skipped);
         self.lookahead.commit_through(commit);
-        outbox.covered(last);
+        outbox.on_snapshot_installed(last);
         Ok(())
     }
 
@@ -293,7 +294,7 @@ impl Applier {
     }
 
     /// Rebuilds the live instance if it is missing. The guest may fail only on its first start.
-    pub(super) fn revive(&mut self) -> Result<(), StepError> {
+    pub(super) fn rebuild_instance(&mut self) -> Result<(), StepError> {
         if self.staged.is_some() {
             return Ok(());
         }
@@ -307,11 +308,11 @@ impl Applier {
         let applied = replicated.applied();
         let link = |state| heads.extend(replicated.link_snapshot(state));
         self.guest.rebuild(applied, link)?;
-        self.note_rows();
+        self.update_row_stats();
         Ok(())
     }
 
-    fn note_rows(&mut self) {
+    fn update_row_stats(&mut self) {
         if let Some(live) = self.guest.live() {
             self.row_monitor.note(live.rows());
         }
@@ -319,13 +320,13 @@ impl Applier {
 
     /// Prevents the next snapshot from reusing the files of a corrupt snapshot.
     pub(super) fn distrust_files(&mut self) {
-        self.guest.forget_ancestry();
+        self.guest.reset_baseline();
         self.row_monitor.distrust_files();
     }
 
     /// Adapts the host state after the guest has restored another plugin's snapshot. If only one of the plugins has
     /// methods, the host state is created or dropped, as in an upgrade.
-    pub(super) fn fit_host_state(&mut self) -> Result<(), GuestFailure> {
+    pub(super) fn adapt_host_state(&mut self) -> Result<(), GuestFailure> {
         let timers = self
             .replicated
             .host_state()
@@ -345,12 +346,12 @@ impl Applier {
         Ok(())
     }
 
-    fn ensure_live(&mut self) -> Result<(), Stop> {
+    fn ensure_live(&mut self) -> Result<(), StopReason> {
         if self.guest.mode() != Mode::Asleep {
             let fsm = (&self.context, self.group);
-            shelving::unshelve(fsm, &mut self.replicated, &self.snapshots)?;
+            unloading::reload_events(fsm, &mut self.replicated, &self.snapshots)?;
         }
-        let revived = self.revive();
+        let revived = self.rebuild_instance();
         revived.map_err(|error| error.unexpected(self.applied()))?;
         if let Some(rows) = self.guest.rows() {
             self.row_monitor.check(rows)?;
@@ -359,7 +360,11 @@ impl Applier {
     }
 
     /// Applies entries up to `through`, limited to one read of the log.
-    pub(super) fn apply_up_to(&mut self, through: Index, outbox: &mut Outbox) -> Result<(), Stop> {
+    pub(super) fn apply_up_to(
+        &mut self,
+        through: Index,
+        outbox: &mut Outbox,
+    ) -> Result<(), StopReason> {
         self.stuck = None;
         self.ensure_live()?;
         if self.applied() >= through {
@@ -390,16 +395,17 @@ impl Applier {
         self.ensure_live()
     }
 
-    fn apply(&mut self, entry: &Entry, outbox: &mut Outbox) -> Result<(), Stop> {
+    fn apply(&mut self, entry: &Entry, outbox: &mut Outbox) -> Result<(), StopReason> {
         let mut time = self.replicated.time();
         self.changes.clear();
         self.replicated.enter_term(entry.term);
-        self.is_ignoring_untold |= entry.kind == EntryKind::Noop || brings_plugin(&entry.payload);
+        self.must_report_ignored_callers |=
+            entry.kind == EntryKind::Noop || brings_plugin(&entry.payload);
         let applied = match entry.kind {
-            EntryKind::Noop => Applied::default(),
+            EntryKind::Noop => AppliedEntry::default(),
             EntryKind::Configuration => {
                 self.replicated.configure(configuration(entry)?);
-                Applied::default()
+                AppliedEntry::default()
             }
             EntryKind::Normal => {
                 let payload = decode(entry)?;
@@ -419,11 +425,13 @@ impl Applier {
         }
         let (index, bytes) = (entry.index, entry.payload.len() + applied.extra_bytes);
         let (result, link) = (applied.result, applied.link.unwrap_or(ChainLink::Plain));
-        let head = self.replicated.settle(index, time, &result.verdicts, link);
+        let head = self
+            .replicated
+            .finish_entry(index, time, &result.verdicts, link);
         self.unpublished.heads.extend(head);
-        let fuel = self.guest.settle(index, time, bytes, applied.fuel);
+        let fuel = self.guest.finish_entry(index, time, bytes, applied.fuel);
         self.snapshots.count_entry(bytes, fuel);
-        self.note_rows();
+        self.update_row_stats();
         self.snapshots.count_fuel(self.row_monitor.take_fuel());
         self.totals.count(&result.verdicts);
         self.totals.fuel += fuel + self.guest.take_conversion_fuel();
@@ -449,7 +457,7 @@ impl Applier {
         environment: &Environment,
         body: &Body,
         outbox: &mut Outbox,
-    ) -> Result<Applied, Stop> {
+    ) -> Result<AppliedEntry, StopReason> {
         if self.replicated.is_frozen() && !freeze::admits(body) {
             return Ok(freeze::refuse(&mut self.guest, position.index, body));
         }
@@ -468,7 +476,7 @@ impl Applier {
                 return self.calls().fire_timers(
                     environment,
                     founders,
-                    Round::All { least_step: None },
+                    TimerSelection::All { least_step: None },
                 );
             }
             Body::OrderedTimers {
@@ -476,11 +484,13 @@ impl Applier {
                 least_step,
             } => {
                 let least_step = Some(*least_step);
-                return self
-                    .calls()
-                    .fire_timers(environment, founders, Round::All { least_step });
+                return self.calls().fire_timers(
+                    environment,
+                    founders,
+                    TimerSelection::All { least_step },
+                );
             }
-            Body::Migration(entry) => return self.migrating(environment).apply(entry),
+            Body::Migration(entry) => return self.migration_applier(environment).apply(entry),
             Body::Create(spec) => self.create(environment, spec)?.into(),
             Body::Checkpoint
             | Body::Export
@@ -491,7 +501,7 @@ impl Applier {
             }
             Body::Activate(MachineSpec { plugin, .. })
             | Body::Rollback(Rollback { plugin, .. }) => {
-                self.switch(position, environment, (body, *plugin), outbox)?
+                self.switch_plugin(position, environment, (body, *plugin), outbox)?
             }
             Body::Retire => {
                 self.retire(outbox);
@@ -528,21 +538,21 @@ impl Applier {
         let link = conclusion
             .saved
             .unwrap_or_else(|| self.replicated.link_of(body));
-        Ok(Applied {
+        Ok(AppliedEntry {
             result: EntryResult::single(conclusion.verdict, conclusion.explanation),
             link: Some(link),
-            ..Applied::default()
+            ..AppliedEntry::default()
         })
     }
 
     /// Applies an upgrade, a change of limits or a rollback, after which `plugin` is to run.
-    fn switch(
+    fn switch_plugin(
         &mut self,
         position: LogId,
         environment: &Environment,
         (body, plugin): (&Body, Digest),
         outbox: &mut Outbox,
-    ) -> Result<Conclusion, Stop> {
+    ) -> Result<Conclusion, StopReason> {
         // The entry's snapshot must have the new plugin's counts, so they are set first and undone if the entry fails.
         let previous = (self.plugin() != Some(plugin)).then(|| {
             let stats = PluginStats::inheriting(self.replicated.host_state());
@@ -562,7 +572,7 @@ impl Applier {
             self.snapshots.make_urgent();
         }
         self.replicated.mark_used();
-        self.totals.note_change(conclusion.saved.is_some());
+        self.totals.record_spec_change(conclusion.saved.is_some());
         Ok(conclusion)
     }
 
@@ -572,7 +582,7 @@ impl Applier {
         environment: &Environment,
         entry: &OperationEntry,
         outbox: &mut Outbox,
-    ) -> Result<Conclusion, Stop> {
+    ) -> Result<Conclusion, StopReason> {
         let mut staged = self.staged.take();
         let participant = Participant {
             parts: self.checkpoint(position, environment, outbox),
@@ -583,8 +593,8 @@ impl Applier {
         conclusion
     }
 
-    fn calls(&mut self) -> Calls<'_> {
-        Calls {
+    fn calls(&mut self) -> CallApplier<'_> {
+        CallApplier {
             lookahead: &self.lookahead,
             replicated: &mut self.replicated,
             guest: &mut self.guest,
@@ -596,8 +606,8 @@ impl Applier {
         }
     }
 
-    fn migrating<'a>(&'a mut self, environment: &'a Environment) -> Migrating<'a> {
-        Migrating {
+    fn migration_applier<'a>(&'a mut self, environment: &'a Environment) -> MigrationApplier<'a> {
+        MigrationApplier {
             machines: &*self.context.machines,
             environment,
             is_skipped: self.lookahead.skips(environment.index),
@@ -607,8 +617,12 @@ impl Applier {
         }
     }
 
-    fn create(&mut self, environment: &Environment, spec: &MachineSpec) -> Result<Verdict, Stop> {
-        if let Some(verdict) = self.replicated.created_before() {
+    fn create(
+        &mut self,
+        environment: &Environment,
+        spec: &MachineSpec,
+    ) -> Result<Verdict, StopReason> {
+        if let Some(verdict) = self.replicated.duplicate_create_verdict() {
             return Ok(verdict);
         }
         match self.guest.begin(Base::new(spec, environment, None)) {
@@ -660,8 +674,8 @@ impl Applier {
         };
         self.checkpoint(last, &environment, outbox)
             .save_logical(spec)?;
-        self.note_rows();
-        self.snapshots.restart_count();
+        self.update_row_stats();
+        self.snapshots.reset_backlog();
         self.replicated.mark_used();
         Ok(())
     }
@@ -672,16 +686,16 @@ impl Applier {
         self.guest.reset(None);
         // Requests that wait for a snapshot get the same answer as those that arrive after the retirement.
         self.release_answers(&Verdict::Retired.answer(LogId::default(), None), outbox);
-        self.give_up_files(outbox);
+        self.cancel_pending_saves(outbox);
     }
 
     /// Collects the snapshots that the saver has written.
-    pub(super) fn take_saved(&mut self, outbox: &mut Outbox) -> Result<(), Stop> {
+    pub(super) fn take_saved(&mut self, outbox: &mut Outbox) -> Result<(), StopReason> {
         self.snapshots.take_saved(&mut self.guest, outbox)
     }
 
     /// Writes all snapshots that are queued for the saver.
-    pub(super) fn save_all(&mut self, outbox: &mut Outbox) -> Result<(), Stop> {
+    pub(super) fn save_all(&mut self, outbox: &mut Outbox) -> Result<(), StopReason> {
         self.snapshots.save_until(0, &mut self.guest, outbox)
     }
 
@@ -696,8 +710,9 @@ impl Applier {
     }
 
     /// Cancels the snapshots that are not yet durable, because the fsm is being removed.
-    pub(super) fn give_up_files(&mut self, outbox: &mut Outbox) {
-        self.snapshots.give_up(UnknownReason::Removed, false, outbox);
+    pub(super) fn cancel_pending_saves(&mut self, outbox: &mut Outbox) {
+        self.snapshots
+            .cancel_saves(UnknownReason::Removed, false, outbox);
     }
 
     /// Unloads an idle imaged guest, or requests the checkpoint that is needed first.
@@ -707,8 +722,8 @@ impl Applier {
         }
         self.changes = Vec::new();
         self.totals
-            .note_sleep(self.guest.live().map(Instance::memory_bytes));
-        if !shelving::sleep(&mut self.replicated, &mut self.guest, &self.snapshots) {
+            .record_sleep(self.guest.live().map(Instance::memory_bytes));
+        if !unloading::sleep(&mut self.replicated, &mut self.guest, &self.snapshots) {
             outbox.progress(Progress::CheckpointDue { urgent: false });
         }
     }

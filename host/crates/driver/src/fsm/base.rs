@@ -3,14 +3,14 @@
 use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{GroupId, Index};
 
-use super::ancestry::Ancestry;
+use super::baseline::ImageBaseline;
 use super::header::SnapshotHeader;
 use super::image_file::load;
-use super::instance::{Frozen, Instance};
+use super::instance::{FrozenImage, Instance};
 use super::options::WorkerContext;
 use super::rows_file::read_rows;
 use super::state_file::StateSource;
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use crate::SnapshotRef;
 
 /// The starting point of an instance's history, which continues with the entries after `from`.
@@ -32,11 +32,11 @@ pub(super) struct Base {
 
 /// How an instance was created.
 #[derive(Debug)]
-pub(super) enum Made {
+pub(super) enum StartKind {
     ByInit,
     /// Restored from the portable snapshot with this digest.
     Restored(Digest),
-    Loaded(Frozen, Ancestry),
+    Loaded(FrozenImage, ImageBaseline),
 }
 
 impl Base {
@@ -85,7 +85,7 @@ impl Base {
         context: &WorkerContext,
         group: GroupId,
         slack: bool,
-    ) -> Result<(Instance, Made), StepError> {
+    ) -> Result<(Instance, StartKind), StepError> {
         self.begin(context, group, slack, true)
     }
 
@@ -96,10 +96,10 @@ impl Base {
         group: GroupId,
         slack: bool,
         repeats: bool,
-    ) -> Result<(Instance, Made), StepError> {
+    ) -> Result<(Instance, StartKind), StepError> {
         let (machines, plugin) = (&*context.machines, self.spec.plugin);
         if !machines.has(&plugin) {
-            return Err(Stop::PluginMissing(plugin).into());
+            return Err(StopReason::PluginMissing(plugin).into());
         }
         let mut source = match &self.snapshot {
             Some(snapshot) if self.is_image => return self.load(context, group, snapshot, slack),
@@ -119,9 +119,12 @@ impl Base {
             return Err(error.into());
         }
         let mut instance = started?;
-        instance.reach(self.from, self.time);
+        instance.advance_to(self.from, self.time);
         let digest = source.map(StateSource::finish).transpose()?;
-        Ok((instance, digest.map_or(Made::ByInit, Made::Restored)))
+        Ok((
+            instance,
+            digest.map_or(StartKind::ByInit, StartKind::Restored),
+        ))
     }
 
     fn load(
@@ -130,14 +133,16 @@ impl Base {
         group: GroupId,
         snapshot: &SnapshotRef,
         slack: bool,
-    ) -> Result<(Instance, Made), StepError> {
+    ) -> Result<(Instance, StartKind), StepError> {
         let (machines, files) = (&*context.machines, &context.snapshots);
         let mut reader = files.open(group, snapshot.last, &snapshot.digest)?;
         let header = SnapshotHeader::decode(reader.header()).ok();
-        let no_image = || Stop::Gone(format!("snapshot {} has no image", snapshot.last));
-        let summary = header.and_then(|header| header.image).ok_or_else(no_image)?;
+        let no_image = || StopReason::Gone(format!("snapshot {} has no image", snapshot.last));
+        let summary = header
+            .and_then(|header| header.image)
+            .ok_or_else(no_image)?;
         let rows = read_rows(machines.store(), reader.as_mut())?;
-        let frozen = Frozen {
+        let frozen = FrozenImage {
             image: load(
                 machines,
                 &self.spec,
@@ -148,7 +153,7 @@ impl Base {
             time: self.time,
         };
         let instance = frozen.fork(machines, &self.spec, slack)?;
-        let ancestry = Ancestry::loaded(snapshot, &summary, &*frozen.image);
-        Ok((instance, Made::Loaded(frozen, ancestry)))
+        let baseline = ImageBaseline::loaded(snapshot, &summary, &*frozen.image);
+        Ok((instance, StartKind::Loaded(frozen, baseline)))
     }
 }

@@ -4,23 +4,23 @@ use coracle_contract::Environment;
 
 use super::effects::Effects;
 use super::guest::Guest;
-use super::instance::Frozen;
+use super::instance::FrozenImage;
 use super::options::MAX_FAILURES;
 use super::runs::Cutoff;
-use super::stop::Stop;
+use super::stop::StopReason;
 use super::verdict::Verdict;
 use crate::payload::Batch;
 
 /// The progress of a batch that is being applied.
 #[derive(Debug)]
-struct Pass<'a> {
+struct BatchExecution<'a> {
     guest: &'a mut Guest,
     environment: &'a Environment,
     batch: &'a Batch,
     effects: Effects,
     /// An image taken after some successful commands, so that an imaged fsm replays each at most once, however many
     /// others fail.
-    savepoint: Option<Frozen>,
+    savepoint: Option<FrozenImage>,
     /// The commands that have succeeded since the savepoint.
     succeeded: Vec<usize>,
 }
@@ -32,8 +32,8 @@ pub(super) fn call(
     batch: &Batch,
     ordinals: &[usize],
     failures: u32,
-) -> Result<Effects, Stop> {
-    let mut pass = Pass {
+) -> Result<Effects, StopReason> {
+    let mut pass = BatchExecution {
         guest,
         environment,
         batch,
@@ -63,15 +63,17 @@ fn has_strict_run(batch: &Batch) -> bool {
     runs.any(|run| run.sequence.strict && run.ordinals.len() > 1)
 }
 
-impl Pass<'_> {
+impl BatchExecution<'_> {
     /// Runs the commands in one call and returns true on success. A failure cannot be attributed to a command.
-    fn call_together(&mut self, ordinals: &[usize]) -> Result<bool, Stop> {
+    fn call_together(&mut self, ordinals: &[usize]) -> Result<bool, StopReason> {
         let called = self.guest.call(self.environment, self.batch, ordinals)?;
-        Ok(called.map(|output| self.effects.add(ordinals, output)).is_ok())
+        Ok(called
+            .map(|output| self.effects.add(ordinals, output))
+            .is_ok())
     }
 
     /// Runs one command and returns true if the call succeeded.
-    fn call_one(&mut self, ordinal: usize) -> Result<bool, Stop> {
+    fn call_one(&mut self, ordinal: usize) -> Result<bool, StopReason> {
         let called = self.guest.call(self.environment, self.batch, &[ordinal])?;
         let has_succeeded = called.is_ok();
         match called {
@@ -81,10 +83,10 @@ impl Pass<'_> {
         Ok(has_succeeded)
     }
 
-    fn call_each(&mut self, ordinals: &[usize], mut failures: u32) -> Result<(), Stop> {
+    fn call_each(&mut self, ordinals: &[usize], mut failures: u32) -> Result<(), StopReason> {
         let mut cutoff = Cutoff::default();
         for &ordinal in ordinals {
-            if cutoff.leaves_out(ordinal) {
+            if cutoff.excludes(ordinal) {
                 self.effects.verdicts[ordinal] = Some(Verdict::OutOfOrder);
                 continue;
             }
@@ -106,7 +108,7 @@ impl Pass<'_> {
     }
 
     /// Rebuilds a dropped instance from the state before the entry and the entry's successful commands.
-    fn recover(&mut self) -> Result<(), Stop> {
+    fn recover(&mut self) -> Result<(), StopReason> {
         if self.guest.live().is_some() {
             return Ok(());
         }
@@ -123,7 +125,7 @@ impl Pass<'_> {
             // The output was recorded when the command first ran.
             if let Err(failure) = self.guest.call(self.environment, self.batch, &[ordinal])? {
                 let class = failure.class;
-                return Err(Stop::Host(format!(
+                return Err(StopReason::Host(format!(
                     "rebuild at index {index} differs: command {ordinal} failed: {class:?}"
                 )));
             }

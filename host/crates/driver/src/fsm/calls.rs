@@ -5,21 +5,21 @@ use coracle_contract::rows::Rows;
 use coracle_proto::{Configuration, LogId, NodeId};
 
 use super::batch;
+use super::batch_replay;
 use super::chain::ChainLink;
 use super::dormancy::Trap;
 use super::effects::{Change, Effects};
-use super::firing::{self, Round};
+use super::firing::{self, TimerSelection};
 use super::guest::Guest;
 use super::instance::Instance;
 use super::lockstep::Lockstep;
 use super::lookahead::Lookahead;
 use super::methods;
-use super::replicated::Replicated;
-use super::retrace;
+use super::replicated::ReplicatedState;
 use super::runs::EntryResult;
 use super::snapshots::Snapshots;
 use super::status::Mode;
-use super::stop::Stop;
+use super::stop::StopReason;
 use super::totals::Totals;
 use super::verdict::{CallRecord, Verdict};
 use crate::links::LinkEntry;
@@ -27,9 +27,9 @@ use crate::payload::Batch;
 
 /// The worker's components, borrowed for one entry that calls the guest.
 #[derive(Debug)]
-pub(super) struct Calls<'a> {
+pub(super) struct CallApplier<'a> {
     pub(super) lookahead: &'a Lookahead,
-    pub(super) replicated: &'a mut Replicated,
+    pub(super) replicated: &'a mut ReplicatedState,
     pub(super) guest: &'a mut Guest,
     pub(super) snapshots: &'a mut Snapshots,
     pub(super) totals: &'a mut Totals,
@@ -40,7 +40,7 @@ pub(super) struct Calls<'a> {
 
 /// An entry whose calls are made and recorded.
 #[derive(Debug, Default)]
-pub(super) struct Applied {
+pub(super) struct AppliedEntry {
     pub(super) result: EntryResult,
     /// What the entry adds to the chain beside its verdicts. None stands for [`ChainLink::Plain`].
     pub(super) link: Option<ChainLink>,
@@ -50,16 +50,19 @@ pub(super) struct Applied {
     pub(super) extra_bytes: usize,
 }
 
-impl Calls<'_> {
+impl CallApplier<'_> {
     /// Applies a batch: the replicated state selects the commands, the guest runs them, and the effects are recorded.
     pub(super) fn apply_batch(
         &mut self,
         position: LogId,
         environment: &Environment,
         batch: &Batch,
-    ) -> Result<Applied, Stop> {
+    ) -> Result<AppliedEntry, StopReason> {
         let (mut plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
-        let guide = self.lockstep.as_mut().and_then(|lockstep| lockstep.guide.as_mut());
+        let guide = self
+            .lockstep
+            .as_mut()
+            .and_then(|lockstep| lockstep.guide.as_mut());
         if let Some(guide) = &guide {
             plan.withhold(&guide.withheld());
             if batch.delivery().is_some() {
@@ -72,7 +75,7 @@ impl Calls<'_> {
             Effects::skipped(batch.len())
         } else if let Some(guide) = guide {
             let commands = (batch, &plan.calls()[..]);
-            retrace::call(self.guest, environment, commands, self.replicated, guide)?
+            batch_replay::call(self.guest, environment, commands, self.replicated, guide)?
         } else if let Some((host_state, spec)) =
             self.replicated.host_state().zip(self.replicated.spec())
         {
@@ -92,9 +95,9 @@ impl Calls<'_> {
         self.totals
             .count_batch(&recorded.result, recorded.forgotten);
         self.guest
-            .note_calls(position.index, recorded.call_record, recorded.failed);
+            .record_calls(position.index, recorded.call_record, recorded.failed);
         self.count_failures(recorded.failed);
-        Ok(Applied {
+        Ok(AppliedEntry {
             result: recorded.result,
             ..applied
         })
@@ -105,26 +108,30 @@ impl Calls<'_> {
         &mut self,
         environment: &Environment,
         founders: &[NodeId],
-        round: Round,
-    ) -> Result<Applied, Stop> {
+        round: TimerSelection,
+    ) -> Result<AppliedEntry, StopReason> {
         self.totals.firings += 1;
         let Some((host_state, spec)) = self.replicated.host_state().zip(self.replicated.spec())
         else {
-            return Ok(Applied::default());
+            return Ok(AppliedEntry::default());
         };
         let mut effects = if self.lookahead.skips(environment.index) {
             self.snapshots.make_urgent();
             firing::skip(environment, host_state.timers(), round)
         } else {
             let first = Configuration::initial(founders.iter().copied());
-            let logged = Some(self.replicated.configuration()).filter(|configuration| configuration.index > 0);
+            let logged = Some(self.replicated.configuration())
+                .filter(|configuration| configuration.index > 0);
             let timers = (host_state, &spec.limits);
             let members = logged.unwrap_or(&first);
-            let before = self.lockstep.as_mut().and_then(|lockstep| lockstep.fired.take());
+            let before = self
+                .lockstep
+                .as_mut()
+                .and_then(|lockstep| lockstep.fired.take());
             firing::fire(self.guest, environment, timers, members, round, before)?
         };
         *self.has_chained |= effects.has_overdue();
-        if let Some(trap) = Trap::of(&effects.changes, &effects.explained) {
+        if let Some(trap) = Trap::of(&effects.changes, &effects.explanations) {
             self.guest.published().publish_trap(trap);
         }
         let applied = self.record_changes(environment, &mut effects);
@@ -137,14 +144,14 @@ impl Calls<'_> {
             fired: (!effects.fired.is_empty()).then(|| effects.fired.into()),
             ..CallRecord::default()
         };
-        self.guest.note_calls(environment.index, call_record, 0);
-        self.count_failures(effects.explained.len() as u32);
+        self.guest.record_calls(environment.index, call_record, 0);
+        self.count_failures(effects.explanations.len() as u32);
         let result = EntryResult {
             verdicts: effects.verdicts.into_iter().flatten().collect(),
-            explained: effects.explained,
+            explanations: effects.explanations,
             runs: Vec::new(),
         };
-        Ok(Applied {
+        Ok(AppliedEntry {
             result,
             extra_bytes,
             ..applied
@@ -158,11 +165,12 @@ impl Calls<'_> {
         position: LogId,
         environment: &Environment,
         entry: &LinkEntry,
-    ) -> Result<Applied, Stop> {
+    ) -> Result<AppliedEntry, StopReason> {
         let closed = match entry {
-            LinkEntry::Close { link, .. } | LinkEntry::CloseIfEmpty { link, .. } => {
-                self.replicated.host_state().and_then(|state| state.queue(link))
-            }
+            LinkEntry::Close { link, .. } | LinkEntry::CloseIfEmpty { link, .. } => self
+                .replicated
+                .host_state()
+                .and_then(|state| state.queue(link)),
             _ => None,
         };
         let was_full = closed.is_some_and(|queue| queue.is_full);
@@ -170,8 +178,10 @@ impl Calls<'_> {
         let outcome = host_state.map(|state| state.apply_link(position, environment.time, entry));
         let verdict = outcome.map_or_else(|| self.replicated.refusal(), Verdict::Applied);
         let mut applied = match entry {
-            LinkEntry::Receipts { .. } => self.fire_timers(environment, &[], Round::Answers)?,
-            _ => Applied::default(),
+            LinkEntry::Receipts { .. } => {
+                self.fire_timers(environment, &[], TimerSelection::Answers)?
+            }
+            _ => AppliedEntry::default(),
         };
         if let LinkEntry::Receipts { link, .. }
         | LinkEntry::Open { link, .. }
@@ -189,12 +199,12 @@ impl Calls<'_> {
         }
         // The entry's proposer receives the first verdict.
         applied.result.verdicts.insert(0, verdict);
-        applied.result.explained.clear();
+        applied.result.explanations.clear();
         Ok(applied)
     }
 
     /// Records an entry's effects in the host state and counts their cost.
-    fn record_changes(&mut self, environment: &Environment, effects: &mut Effects) -> Applied {
+    fn record_changes(&mut self, environment: &Environment, effects: &mut Effects) -> AppliedEntry {
         let wasted = effects.spent.map_or(0, |cost| cost.wasted);
         self.totals.fuel_of_failed += effects.fuel_of_failed;
         self.totals.fuel_of_undone += wasted;
@@ -203,10 +213,10 @@ impl Calls<'_> {
         self.snapshots.count_fuel(wasted);
         *self.changes = std::mem::take(&mut effects.changes);
         let link = self.replicated.record_changes(environment, self.changes);
-        Applied {
+        AppliedEntry {
             link: Some(link.with_rows(self.guest.rows().map_or(0, Rows::sum))),
             fuel: effects.spent.map(|cost| cost.kept),
-            ..Applied::default()
+            ..AppliedEntry::default()
         }
     }
 

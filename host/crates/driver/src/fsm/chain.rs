@@ -109,14 +109,14 @@ impl Chain {
 
     pub(super) fn push(&mut self, index: Index, verdicts: &[Verdict], state: Option<&Digest>) {
         self.link(index, verdicts, state, hash_verdict);
-        self.keep(index);
+        self.retain_head(index);
     }
 
     /// Appends a checkpoint, upgrade or restore that saved nothing in engine epoch 1. The failed step is hashed by
     /// name, to match snapshots from the release that had only that epoch.
     fn push_in_first_epoch(&mut self, index: Index, verdicts: &[Verdict]) {
         self.link(index, verdicts, None, hash_verdict_by_name);
-        self.keep(index);
+        self.retain_head(index);
     }
 
     /// Appends an entry that saved an image. The head is not retained, because a replica that loads it from a later
@@ -149,7 +149,7 @@ impl Chain {
         self.head = hasher.finish();
     }
 
-    fn keep(&mut self, index: Index) {
+    fn retain_head(&mut self, index: Index) {
         if !index.is_multiple_of(CHAIN_INTERVAL) {
             return;
         }

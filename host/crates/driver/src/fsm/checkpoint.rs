@@ -21,14 +21,14 @@ pub(super) use self::types::{Checkpoint, Conclusion};
 use super::chain::ChainLink;
 use super::replicated::Phase;
 use super::status::Mode;
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use super::verdict::Verdict;
 use crate::payload::Body;
 use crate::task::Progress;
 
 impl Checkpoint<'_> {
     /// Applies the entry.
-    pub(super) fn apply(mut self, body: &Body) -> Result<Conclusion, Stop> {
+    pub(super) fn apply(mut self, body: &Body) -> Result<Conclusion, StopReason> {
         let Some(spec) = self.replicated.spec().cloned() else {
             return match body {
                 Body::CreateFrom {
@@ -62,17 +62,20 @@ impl Checkpoint<'_> {
                 ..
             } => {
                 let tried = self.restore(&spec, *image, *fills_indexes);
-                self.conclude_upload(tried)
+                self.finish_upload_entry(tried)
             }
             Body::Rollback(rollback) => {
                 let tried = self.roll_back(spec, rollback);
-                self.conclude_upload(tried)
+                self.finish_upload_entry(tried)
             }
             _ => self.take(spec, body),
         }
     }
 
-    fn conclude_upload(&mut self, tried: Result<ChainLink, StepError>) -> Result<Conclusion, Stop> {
+    fn finish_upload_entry(
+        &mut self,
+        tried: Result<ChainLink, StepError>,
+    ) -> Result<Conclusion, StopReason> {
         let conclusion = self.conclude(tried.map(Conclusion::from))?;
         if conclusion.saved.is_none() {
             // Replaying this entry needs the upload, which expires soon. A checkpoint makes the replay unnecessary.
@@ -86,7 +89,7 @@ impl Checkpoint<'_> {
     }
 
     /// Converts a guest failure into an outcome. Any attempt to save restarts the count toward the next checkpoint.
-    fn conclude(&mut self, tried: Result<Conclusion, StepError>) -> Result<Conclusion, Stop> {
+    fn conclude(&mut self, tried: Result<Conclusion, StepError>) -> Result<Conclusion, StopReason> {
         let conclusion = match tried {
             // A skip or an upgrade by log replay, which has already restarted the count.
             Ok(conclusion) if conclusion.saved.is_none() => return Ok(conclusion),
@@ -98,15 +101,15 @@ impl Checkpoint<'_> {
                 Conclusion::from(&failure)
             }
         };
-        self.snapshots.restart_count();
+        self.snapshots.reset_backlog();
         Ok(conclusion)
     }
 
     /// Applies a checkpoint, an export or an epoch change.
-    fn take(&mut self, spec: MachineSpec, body: &Body) -> Result<Conclusion, Stop> {
+    fn take(&mut self, spec: MachineSpec, body: &Body) -> Result<Conclusion, StopReason> {
         let tried = match (body, self.guest.mode()) {
             _ if self.is_skipped() => {
-                self.snapshots.restart_count();
+                self.snapshots.reset_backlog();
                 Ok(Verdict::SKIPPED.into())
             }
             (Body::Epoch(epoch), _) => self.save_logical(&spec.in_epoch(*epoch)).map(Into::into),

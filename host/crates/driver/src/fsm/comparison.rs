@@ -6,10 +6,10 @@ use bytes::Bytes;
 use coracle_contract::{Effect, FILL_INDEXES, Message, Schema};
 use coracle_proto::Index;
 
+use super::difference_summary::{DifferenceSummary, MAX_EXAMPLES};
 use super::effects::{Change, fired};
 use super::host_state::{HostState, is_host_timer};
 use super::round_trip::is_same_answer;
-use super::tally::{MAX_EXAMPLES, DifferenceSummary};
 use super::verdict::Verdict;
 use crate::payload::Batch;
 use crate::task::Outcome;
@@ -101,7 +101,10 @@ impl Comparison {
     pub(super) fn add_changes(&mut self, index: Index, [actual, other]: [&[Change]; 2]) {
         if actual != other {
             self.add_timers(index, actual, other);
-            let (events, sends) = ([actual, other].map(emitted), [actual, other].map(sent));
+            let (events, sends) = (
+                [actual, other].map(emitted_events),
+                [actual, other].map(sent_messages),
+            );
             add_lists(&mut self.events, index, &events, |one, other| {
                 one.0 == other.0 && is_same_answer(&one.1, &other.1)
             });
@@ -110,9 +113,9 @@ impl Comparison {
     }
 
     fn add_timers(&mut self, index: Index, actual: &[Change], other: &[Change]) {
-        let mut its = BTreeMap::<_, VecDeque<_>>::new();
+        let mut candidate = BTreeMap::<_, VecDeque<_>>::new();
         for (command, _, outcome) in fired(other) {
-            its.entry(command).or_default().push_back(outcome);
+            candidate.entry(command).or_default().push_back(outcome);
         }
         let mut note = |command: &Bytes, both: [Option<&Outcome>; 2]| {
             // Two plugins fill different indexes, and only a failure of that is a loss.
@@ -124,10 +127,10 @@ impl Comparison {
             }
         };
         for (command, _, was) in fired(actual) {
-            let would_be = its.get_mut(command).and_then(VecDeque::pop_front);
+            let would_be = candidate.get_mut(command).and_then(VecDeque::pop_front);
             note(command, [Some(was), would_be]);
         }
-        for (command, outcomes) in its {
+        for (command, outcomes) in candidate {
             for outcome in outcomes {
                 note(command, [None, Some(outcome)]);
             }
@@ -153,7 +156,7 @@ fn add_lists<T: Clone>(
     }
 }
 
-fn sent(changes: &[Change]) -> Vec<Message> {
+fn sent_messages(changes: &[Change]) -> Vec<Message> {
     let messages = changes.iter().filter_map(|change| match change {
         Change::Effect(_, Effect::Send(message)) => Some(message.clone()),
         _ => None,
@@ -161,7 +164,7 @@ fn sent(changes: &[Change]) -> Vec<Message> {
     messages.collect()
 }
 
-fn emitted(changes: &[Change]) -> Vec<(Bytes, Bytes)> {
+fn emitted_events(changes: &[Change]) -> Vec<(Bytes, Bytes)> {
     let events = changes.iter().filter_map(|change| match change {
         Change::Effect(_, Effect::Emit { topic, data }) => Some((topic.clone(), data.clone())),
         _ => None,
@@ -170,11 +173,13 @@ fn emitted(changes: &[Change]) -> Vec<(Bytes, Bytes)> {
 }
 
 /// The timers that two machines have set differently, by their commands.
-pub(super) fn set_timers(
+pub(super) fn compare_pending_timers(
     both: [(Option<&HostState>, Option<&Schema>); 2],
 ) -> DifferenceSummary<Bytes, TimerState> {
     let [mut actual, mut other] = both.map(|(host_state, _)| {
-        let all = host_state.into_iter().flat_map(|state| state.timers().all());
+        let all = host_state
+            .into_iter()
+            .flat_map(|state| state.timers().all());
         let own = all.filter(|(command, ..)| !is_host_timer(command));
         let states = own.map(|(command, place, is_dormant)| match is_dormant {
             true => (command, TimerState::Dormant),
@@ -182,11 +187,13 @@ pub(super) fn set_timers(
         });
         states.collect::<BTreeMap<_, _>>()
     });
-    let [stranded, its] = both.map(|(host_state, schema)| {
-        let all = host_state.into_iter().flat_map(|state| state.stranded(schema));
+    let [stranded, candidate] = both.map(|(host_state, schema)| {
+        let all = host_state
+            .into_iter()
+            .flat_map(|state| state.stranded(schema));
         all.collect::<BTreeSet<_>>()
     });
-    for command in its.difference(&stranded) {
+    for command in candidate.difference(&stranded) {
         other.insert(*command, TimerState::Stranded);
     }
     let mut found = DifferenceSummary::default();

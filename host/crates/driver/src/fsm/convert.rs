@@ -6,10 +6,10 @@ use coracle_contract::{Digest, Explanation, Machines};
 
 use super::header::SnapshotHeader;
 use super::image_file::load;
-use super::instance::Frozen;
+use super::instance::FrozenImage;
 use super::rows_file::read_rows;
 use super::state_file::copy_sections;
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
@@ -57,7 +57,7 @@ pub fn convert(
     }
     let (spec, environment) = (&header.spec, &header.environment);
     let image = load(machines, spec, (&summary.outline, rows), reader)??;
-    let instance = Frozen::behind(environment, image).fork(machines, spec, false)?;
+    let instance = FrozenImage::after_entry(environment, image).fork(machines, spec, false)?;
     instance.write_state(environment, &spec.limits, writer.as_mut())?;
     Ok(writer.finish()?)
 }
@@ -69,9 +69,9 @@ impl From<StepError> for ConvertError {
                 Self::Save(failure.detail)
             }
             StepError::Guest(failure) => Self::Load(failure.detail),
-            StepError::Stop(Stop::Unsupported(reason)) => Self::Load((&*reason).into()),
-            StepError::Stop(Stop::Starved(reason)) => Self::NoMemory(reason),
-            StepError::Stop(Stop::NoRoom(reason)) => Self::NoRoom(reason),
+            StepError::Stop(StopReason::Unsupported(reason)) => Self::Load((&*reason).into()),
+            StepError::Stop(StopReason::Starved(reason)) => Self::NoMemory(reason),
+            StepError::Stop(StopReason::NoRoom(reason)) => Self::NoRoom(reason),
             StepError::Stop(stop) => Self::Host(stop.to_string()),
         }
     }

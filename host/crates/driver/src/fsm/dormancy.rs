@@ -3,8 +3,8 @@
 use coracle_contract::Explanation;
 
 use super::effects::{Change, fired};
-use super::timers::shown_method;
-use super::verdict::Explained;
+use super::timers::method_label;
+use super::verdict::Explanations;
 
 /// Why a timer has trapped or exceeded a limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,11 +17,11 @@ pub struct Trap {
 
 impl Trap {
     /// Finds the trap of an entry that has fired timers. No timer follows one that has failed, so there is at most one.
-    pub(super) fn of(changes: &[Change], explained: &Explained) -> Option<Self> {
-        let explanation = explained.values().next_back()?.clone();
+    pub(super) fn of(changes: &[Change], explanations: &Explanations) -> Option<Self> {
+        let explanation = explanations.values().next_back()?.clone();
         let (command, due, _) = fired(changes).last()?;
         Some(Self {
-            method: shown_method(command),
+            method: method_label(command),
             due,
             explanation,
         })

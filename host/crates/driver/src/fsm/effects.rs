@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use coracle_contract::{Draws, Effect, Ending, Explanation, FailureClass, Reply, Returned};
 
-use super::verdict::{Call, Explained, Verdict};
+use super::verdict::{Call, Explanations, Verdict};
 use crate::task::Outcome;
 
 /// The result of a successful call.
@@ -60,7 +60,7 @@ pub(super) fn fired(changes: &[Change]) -> impl Iterator<Item = (&Bytes, u64, &O
 
 /// The cost of an entry's calls into a machine with methods. It is identical on all replicas.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Spent {
+pub(super) struct ExecutionCost {
     /// The fuel of the calls that were kept.
     pub(super) kept: u64,
     /// The fuel of the calls that were undone.
@@ -74,7 +74,7 @@ pub(super) struct Spent {
 pub(super) struct Effects {
     /// One verdict per command, or `None` for a command that was not run.
     pub(super) verdicts: Vec<Option<Verdict>>,
-    pub(super) explained: Explained,
+    pub(super) explanations: Explanations,
     /// Each command had a call of its own, although the guest takes several at once.
     pub(super) one_by_one: bool,
     pub(super) fuel_of_failed: u64,
@@ -88,7 +88,7 @@ pub(super) struct Effects {
     pub(super) calls: Vec<usize>,
     /// The calls for timers, or of a replay, that were kept.
     pub(super) fired: Vec<Call>,
-    pub(super) spent: Option<Spent>,
+    pub(super) spent: Option<ExecutionCost>,
 }
 
 impl Effects {
@@ -101,7 +101,7 @@ impl Effects {
     pub(super) fn new(commands: usize) -> Self {
         Self {
             verdicts: vec![None; commands],
-            explained: Explained::new(),
+            explanations: Explanations::new(),
             one_by_one: false,
             fuel_of_failed: 0,
             draws: BTreeMap::new(),
@@ -121,7 +121,7 @@ impl Effects {
     }
 
     /// Notes the random bytes of a call that begins with this command, or that was undone for it.
-    pub(super) fn note_draws(&mut self, ordinal: usize, draws: Draws) {
+    pub(super) fn record_draws(&mut self, ordinal: usize, draws: Draws) {
         match draws.is_empty() {
             true => self.draws.remove(&ordinal),
             false => self.draws.insert(ordinal, draws),
@@ -130,7 +130,7 @@ impl Effects {
 
     /// Adds the output of the call for these commands.
     pub(super) fn add(&mut self, ordinals: &[usize], output: Output) {
-        self.note_draws(ordinals[0], output.drawn);
+        self.record_draws(ordinals[0], output.drawn);
         for (&ordinal, reply) in ordinals.iter().zip(output.replies) {
             self.verdicts[ordinal] = Some(Verdict::Applied(reply.into()));
         }
@@ -156,7 +156,7 @@ impl Effects {
     /// Adds a command that has failed in a call of its own.
     pub(super) fn add_failure(&mut self, ordinal: usize, failure: Failure) {
         self.verdicts[ordinal] = Some(Verdict::Applied(Outcome::Failed(failure.class)));
-        self.explained.insert(ordinal, failure.detail);
+        self.explanations.insert(ordinal, failure.detail);
         self.fuel_of_failed += failure.fuel;
     }
 }

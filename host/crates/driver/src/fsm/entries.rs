@@ -4,7 +4,7 @@ use coracle_contract::Environment;
 use coracle_proto::{Configuration, Entry, GroupId, Index};
 
 use super::options::{READ_BYTES, WorkerContext};
-use super::stop::Stop;
+use super::stop::StopReason;
 use crate::LogError;
 use crate::payload::{self, Body, Payload};
 
@@ -14,7 +14,7 @@ pub(super) fn read(
     group: GroupId,
     from: Index,
     through: Index,
-) -> Result<Vec<Entry>, Stop> {
+) -> Result<Vec<Entry>, StopReason> {
     let entries = context.log.entries(group, from, through, READ_BYTES)?;
     match entries.is_empty() {
         true => Err(LogError::Compacted { group, index: from }.into()),
@@ -23,9 +23,9 @@ pub(super) fn read(
 }
 
 /// Decodes an entry of kind `Normal`.
-pub(super) fn decode(entry: &Entry) -> Result<Payload, Stop> {
+pub(super) fn decode(entry: &Entry) -> Result<Payload, StopReason> {
     payload::decode(&entry.payload)
-        .map_err(|error| Stop::Host(format!("entry {}: {error}", entry.index)))
+        .map_err(|error| StopReason::Host(format!("entry {}: {error}", entry.index)))
 }
 
 /// Returns the environment of an entry's calls. Time moves backwards only on an operator's rewind.
@@ -41,10 +41,10 @@ pub(super) fn environment(index: Index, payload: &Payload, last_time: u64) -> En
 }
 
 /// Decodes an entry of kind `Configuration`.
-pub(super) fn configuration(entry: &Entry) -> Result<Configuration, Stop> {
+pub(super) fn configuration(entry: &Entry) -> Result<Configuration, StopReason> {
     let index = entry.index;
     let configuration = Configuration::decode(&entry.payload)
-        .map_err(|error| Stop::Host(format!("entry {index}: {error}")))?;
+        .map_err(|error| StopReason::Host(format!("entry {index}: {error}")))?;
     Ok(Configuration {
         index,
         ..configuration

@@ -9,28 +9,28 @@ use coracle_contract::{
 };
 use coracle_proto::Configuration;
 
-use super::attempts::{Attempts, too_many_timers};
 use super::effects::{Change, Effects};
+use super::executor::{EntryExecutor, too_many_timers};
 use super::guest::Guest;
 use super::host_state::{HostState, members_call};
 use super::lockstep::FiredTimers;
-use super::options::{FIRED_AT_ONCE, FIRED_BYTES, FIRED_UNDONE};
-use super::overdue::Overdue;
-use super::stop::Stop;
-use super::timers::{Draft, Place, Timers};
+use super::options::{MAX_FIRED_BYTES, MAX_FIRED_TIMERS, MAX_UNDONE_TIMERS};
+use super::overdue::OverdueTimers;
+use super::stop::StopReason;
+use super::timers::{FiringOrder, TimerDraft, Timers};
 use super::verdict::{Call, Verdict};
 use crate::task::Outcome;
 
 /// Which timers an entry fires.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Round {
+pub(super) enum TimerSelection {
     /// All due timers. `least_step` is set only for an entry with ordered timers.
     All { least_step: Option<u64> },
     /// Only answers, which thus need no entry of their own. The other timers keep the pace that their alarm sets.
     Answers,
 }
 
-impl Round {
+impl TimerSelection {
     fn least_step(self) -> Option<u64> {
         match self {
             Self::All { least_step } => least_step,
@@ -38,9 +38,13 @@ impl Round {
         }
     }
 
-    fn due(self, timers: &Timers, time: u64) -> impl Iterator<Item = (&Bytes, Place)> {
+    fn due(self, timers: &Timers, time: u64) -> impl Iterator<Item = (&Bytes, FiringOrder)> {
         let takes_all = matches!(self, Self::All { .. });
-        let looked_at = if takes_all { usize::MAX } else { FIRED_AT_ONCE };
+        let looked_at = if takes_all {
+            usize::MAX
+        } else {
+            MAX_FIRED_TIMERS
+        };
         let due = timers.due_at(time).take(looked_at);
         due.filter(move |(command, _)| takes_all || answered_link(command).is_some())
     }
@@ -48,11 +52,11 @@ impl Round {
 
 /// The progress of an entry that fires timers.
 #[derive(Debug)]
-struct Firing<'a> {
-    attempts: Attempts<'a>,
+struct TimerExecution<'a> {
+    executor: EntryExecutor<'a>,
     limits: &'a Limits,
-    draft: Draft<'a>,
-    overdue: Overdue,
+    draft: TimerDraft<'a>,
+    overdue: OverdueTimers,
     effects: Effects,
     /// Bytes of the commands, their results and their effects.
     bytes: usize,
@@ -66,14 +70,14 @@ pub(super) fn fire(
     environment: &Environment,
     (host_state, limits): (&HostState, &Limits),
     members: &Configuration,
-    round: Round,
+    round: TimerSelection,
     mut before: Option<FiredTimers>,
-) -> Result<Effects, Stop> {
-    let mut firing = Firing {
-        attempts: Attempts::new(guest, environment, host_state),
+) -> Result<Effects, StopReason> {
+    let mut firing = TimerExecution {
+        executor: EntryExecutor::new(guest, environment, host_state),
         limits,
         draft: host_state.draft(limits),
-        overdue: Overdue::new(environment.time, round.least_step()),
+        overdue: OverdueTimers::new(environment.time, round.least_step()),
         effects: Effects::new(0),
         bytes: 0,
         has_links: host_state.links().is_some(),
@@ -99,22 +103,22 @@ pub(super) fn fire(
             true => Call::of_timer(stream, place.due, &members_call(members)),
             false => Call::of_timer(stream, place.due, &command),
         };
-        let mut goes_on = false;
+        let mut can_continue = false;
         call.draws = before.as_mut().and_then(|fired| fired.take(&command));
         if before.is_none() || call.draws.is_some() {
-            goes_on = firing.fire(&command, place, call)? && !firing.is_full();
+            can_continue = firing.fire(&command, place, call)? && !firing.is_full();
         }
-        if !goes_on && !before.as_ref().is_some_and(|fired| fired.has_more(stream)) {
+        if !can_continue && !before.as_ref().is_some_and(|fired| fired.has_more(stream)) {
             break;
         }
     }
-    firing.effects.spent = Some(firing.attempts.finish()?);
+    firing.effects.spent = Some(firing.executor.finish()?);
     Ok(firing.effects)
 }
 
 /// Returns the effects of a skipped timer entry, which keep the timer that stopped the host from firing again at once.
-pub(super) fn skip(environment: &Environment, timers: &Timers, round: Round) -> Effects {
-    let due = round.due(timers, environment.time).take(FIRED_AT_ONCE);
+pub(super) fn skip(environment: &Environment, timers: &Timers, round: TimerSelection) -> Effects {
+    let due = round.due(timers, environment.time).take(MAX_FIRED_TIMERS);
     let changes = due.map(|(command, place)| Change::Fired {
         command: command.clone(),
         due: place.due,
@@ -125,9 +129,14 @@ pub(super) fn skip(environment: &Environment, timers: &Timers, round: Round) -> 
     Effects { changes, ..skipped }
 }
 
-impl Firing<'_> {
+impl TimerExecution<'_> {
     /// Fires a timer. Returns false after a failure, which ends the round because its fuel differs between replicas.
-    fn fire(&mut self, command: &Bytes, place: Place, call: Call) -> Result<bool, Stop> {
+    fn fire(
+        &mut self,
+        command: &Bytes,
+        place: FiringOrder,
+        call: Call,
+    ) -> Result<bool, StopReason> {
         let ordinal = self.effects.verdicts.len();
         self.effects.verdicts.push(None);
         // Free the timer's space first, so that it can set itself again. An answer counts against its link instead.
@@ -135,14 +144,14 @@ impl Firing<'_> {
             self.draft.put(command, false);
         }
         let first_change = self.effects.changes.len();
-        let called = self.attempts.call(&call)?.and_then(|returned| {
-            let Some((_, bytes)) = self.draft.first_beyond(&returned) else {
+        let called = self.executor.call(&call)?.and_then(|returned| {
+            let Some((_, bytes)) = self.draft.first_over_limit(&returned) else {
                 return Ok(returned);
             };
-            self.attempts.undo();
+            self.executor.undo();
             Err(too_many_timers(self.limits, bytes))
         });
-        let goes_on = called.is_ok();
+        let can_continue = called.is_ok();
         match called {
             Ok(returned) => self.take(ordinal, (command, place), call, returned),
             Err(failure) => self.effects.add_failure(ordinal, failure),
@@ -161,17 +170,23 @@ impl Firing<'_> {
             };
             self.effects.changes.insert(first_change, fired);
         }
-        Ok(goes_on)
+        Ok(can_continue)
     }
 
-    fn take(&mut self, ordinal: usize, timer: (&[u8], Place), call: Call, returned: Vec<Returned>) {
+    fn take(
+        &mut self,
+        ordinal: usize,
+        timer: (&[u8], FiringOrder),
+        call: Call,
+        returned: Vec<Returned>,
+    ) {
         if let Some(undone) = returned.iter().find(|result| result.needs_undo) {
-            self.attempts.undo();
+            self.executor.undo();
             return self.effects.add_undone(ordinal, &undone.ending);
         }
         self.bytes += call.frame.len() + returned.iter().map(size).sum::<usize>();
         self.effects.fired.push(call.clone());
-        self.attempts.keep(call);
+        self.executor.keep(call);
         self.draft.take(&returned);
         let effects = returned.first().map_or(&[][..], |result| &result.effects);
         let overdue = self.overdue.take(timer, effects);
@@ -180,10 +195,10 @@ impl Firing<'_> {
     }
 
     fn is_full(&self) -> bool {
-        let spent = self.attempts.spent();
-        self.effects.verdicts.len() >= FIRED_AT_ONCE
-            || self.bytes >= FIRED_BYTES
-            || spent.undone >= FIRED_UNDONE
+        let spent = self.executor.spent();
+        self.effects.verdicts.len() >= MAX_FIRED_TIMERS
+            || self.bytes >= MAX_FIRED_BYTES
+            || spent.undone >= MAX_UNDONE_TIMERS
             || spent.kept + spent.wasted >= self.limits.command_fuel
     }
 }

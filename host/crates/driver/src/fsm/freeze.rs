@@ -4,9 +4,9 @@
 
 use coracle_proto::Index;
 
-use super::calls::Applied;
+use super::calls::AppliedEntry;
 use super::guest::Guest;
-use super::runs::{EntryResult, take_back_the_rest};
+use super::runs::{EntryResult, reject_after_cutoff};
 use super::verdict::{CallRecord, Verdict};
 use crate::links::LinkEntry;
 use crate::payload::Body;
@@ -25,11 +25,11 @@ pub(super) fn admits(body: &Body) -> bool {
 }
 
 /// Refuses an entry without using up its idempotency keys or session numbers.
-pub(super) fn refuse(guest: &mut Guest, index: Index, body: &Body) -> Applied {
+pub(super) fn refuse(guest: &mut Guest, index: Index, body: &Body) -> AppliedEntry {
     let mut result = EntryResult::single(Verdict::Frozen, None);
     if let Body::Commands(batch) = body {
         result.verdicts = vec![Verdict::Frozen; batch.len()];
-        take_back_the_rest(batch, &mut result.verdicts);
+        reject_after_cutoff(batch, &mut result.verdicts);
         result.runs = batch
             .runs()
             .iter()
@@ -40,10 +40,10 @@ pub(super) fn refuse(guest: &mut Guest, index: Index, body: &Body) -> Applied {
             left_out: (0..batch.len()).collect(),
             ..CallRecord::default()
         };
-        guest.note_calls(index, record, 0);
+        guest.record_calls(index, record, 0);
     }
-    Applied {
+    AppliedEntry {
         result,
-        ..Applied::default()
+        ..AppliedEntry::default()
     }
 }

@@ -10,27 +10,33 @@ use coracle_proto::{GroupId, Index, Instant};
 
 /// The newest confirmed read point of each group.
 #[derive(Debug, Default)]
-pub struct Freshness(BTreeMap<GroupId, Point>);
+pub struct Freshness(BTreeMap<GroupId, ReadPoint>);
 
 #[derive(Debug, Clone, Copy)]
-struct Point {
+struct ReadPoint {
     index: Index,
-    asked: Instant,
+    requested_at: Instant,
 }
 
 impl Freshness {
-    /// Records that a leader confirmed `index` for a request made no earlier than `asked`, by this node's clock.
-    pub fn confirmed(&mut self, group: GroupId, index: Index, asked: Instant) {
-        let point = self.0.entry(group).or_insert(Point { index, asked });
-        if asked > point.asked {
-            *point = Point { index, asked };
+    /// Records that a leader confirmed `index` for a request made no earlier than `requested_at`, by this node's clock.
+    pub fn confirmed(&mut self, group: GroupId, index: Index, requested_at: Instant) {
+        let point = self.0.entry(group).or_insert(ReadPoint {
+            index,
+            requested_at,
+        });
+        if requested_at > point.requested_at {
+            *point = ReadPoint {
+                index,
+                requested_at,
+            };
         }
     }
 
     /// Returns the maximum age of the state at index `applied`, if known.
     pub fn age(&self, group: GroupId, applied: Index, now: Instant) -> Option<Duration> {
         let point = self.0.get(&group)?;
-        (applied >= point.index).then(|| now.since(point.asked))
+        (applied >= point.index).then(|| now.since(point.requested_at))
     }
 
     /// Forgets a group that was removed from this node.

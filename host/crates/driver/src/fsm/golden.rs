@@ -9,7 +9,7 @@ use super::chain::Chain;
 use super::effects::Change;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::{HostRecord, HostState};
-use super::keys::Keyed;
+use super::keys::KeyedOutcome;
 use super::sessions::Record;
 use super::verdict::Verdict;
 use crate::task::{Outcome, Step};
@@ -92,7 +92,7 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
 
 #[test]
 fn remembered_commands_have_their_golden_bytes() {
-    let session = |outcome| Keyed {
+    let session = |outcome| KeyedOutcome {
         key: [3; 16],
         body: Digest([4; 32]),
         position: LogId {
@@ -202,7 +202,7 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
     };
     let (mut host_state, mut restored) = (HostState::default(), HostState::default());
     host_state.replace(200, None);
-    host_state.go_on(
+    host_state.on_spec_changed(
         &Environment {
             index: 250,
             ..entry
@@ -224,7 +224,9 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
         |record| postcard::to_stdvec(record).expect("plain data encodes"),
         |bytes| postcard::from_bytes(bytes).expect("a record"),
     );
-    host_state.records().for_each(|record| restored.restore(record));
+    host_state
+        .records()
+        .for_each(|record| restored.restore(record));
     assert!(!host_state.take_dropped().is_empty(), "a timer has refused");
     assert_eq!(restored, host_state);
 }

@@ -12,16 +12,18 @@ use coracle_contract::{
 };
 use coracle_proto::{GroupId, Index};
 
-use super::ancestry::Ancestry;
-use super::base::{Base, Made};
+use super::base::{Base, StartKind};
+use super::baseline::ImageBaseline;
 use super::effects::{Failure, Output};
-use super::instance::{Frozen, Instance};
-use super::options::{Backlog, MAX_FREEZE_DOUBLINGS, SMALL_BYTES, WorkerContext, WorkerOptions};
+use super::instance::{FrozenImage, Instance};
+use super::options::{
+    Backlog, MAX_FREEZE_DOUBLINGS, SMALL_FSM_BYTES, WorkerContext, WorkerOptions,
+};
 use super::output_mark::OutputMark;
 use super::shared::Published;
 use super::state_file::StateSource;
 use super::status::{Mode, WorkerState};
-use super::stop::{GuestFailure, StepError, Stop};
+use super::stop::{GuestFailure, StepError, StopReason};
 use super::verdict::{Call, CallRecord, CallRecords};
 use crate::payload::Batch;
 use crate::task::Step;
@@ -40,12 +42,12 @@ pub(super) struct Guest {
     /// The live instance, or `None` until it is rebuilt.
     live: Option<Instance>,
     /// The newest image of the history.
-    frozen: Option<Frozen>,
+    frozen: Option<FrozenImage>,
     /// The work applied since the newest image.
     unfrozen: Backlog,
     /// The number of periodic freezes since a call last failed or was undone. Each lengthens the interval.
     freezes_since_failure: u32,
-    ancestry: Ancestry,
+    baseline: ImageBaseline,
     mode: Mode,
     /// Whether the plugin reads the caller, or `None` before the first instance.
     asks_caller: Option<bool>,
@@ -69,7 +71,7 @@ impl Guest {
             frozen: None,
             unfrozen: Backlog::default(),
             freezes_since_failure: 0,
-            ancestry: Ancestry::default(),
+            baseline: ImageBaseline::default(),
             mode: Mode::Logical,
             asks_caller: None,
             schema: None,
@@ -130,8 +132,8 @@ impl Guest {
     }
 
     /// Gives the live instance the rows that the migration entry at `index` has produced.
-    pub(super) fn replace_rows(&mut self, index: Index, rows: Rows) -> Result<(), Stop> {
-        self.live_to("migrate")?.replace_rows(rows.clone())?;
+    pub(super) fn replace_rows(&mut self, index: Index, rows: Rows) -> Result<(), StopReason> {
+        self.require_live("migrate")?.replace_rows(rows.clone())?;
         self.replaced_rows = Some((index, rows));
         // Rehearsals start from the newest image, and should find the new rows there.
         self.unfrozen.is_urgent = true;
@@ -155,8 +157,8 @@ impl Guest {
         self.histories_begun
     }
 
-    pub(super) fn ancestry(&self) -> Ancestry {
-        self.ancestry.clone()
+    pub(super) fn baseline(&self) -> ImageBaseline {
+        self.baseline.clone()
     }
 
     pub(super) fn published(&self) -> &Published {
@@ -178,12 +180,12 @@ impl Guest {
     /// Drops the instance and the image. The next one is made from the base.
     pub(super) fn unload(&mut self) {
         (self.live, self.frozen) = (None, None);
-        self.forget_ancestry();
+        self.reset_baseline();
     }
 
     /// Makes the next saved image a full one, independent of earlier files.
-    pub(super) fn forget_ancestry(&mut self) {
-        self.ancestry = Ancestry::default();
+    pub(super) fn reset_baseline(&mut self) {
+        self.baseline = ImageBaseline::default();
     }
 
     /// Replaces the history by one that has only this base, or by none. Nothing is started yet.
@@ -218,12 +220,12 @@ impl Guest {
     }
 
     /// Starts a new history from `base`. On failure, the old history remains.
-    pub(super) fn begin(&mut self, base: Base) -> Result<Made, StepError> {
+    pub(super) fn begin(&mut self, base: Base) -> Result<StartKind, StepError> {
         // Two instances at once would need twice the memory.
         self.discard();
         let (instance, made) = self.first_instance(&base)?;
         self.call_records.clear();
-        self.begin_with(instance, base, Ancestry::default());
+        self.begin_with(instance, base, ImageBaseline::default());
         Ok(made)
     }
 
@@ -232,7 +234,7 @@ impl Guest {
         self.discard();
         let (mut instance, _) = self.first_instance(&base)?;
         instance.replay(&self.context, self.group, applied, &self.call_records)?;
-        self.begin_with(instance, base, Ancestry::default());
+        self.begin_with(instance, base, ImageBaseline::default());
         Ok(())
     }
 
@@ -246,7 +248,7 @@ impl Guest {
         self.discard();
         let machines = &*self.context.machines;
         if !machines.has(&spec.plugin) {
-            return Err(Stop::PluginMissing(spec.plugin).into());
+            return Err(StopReason::PluginMissing(spec.plugin).into());
         }
         match self.output_mark.repeats(environment.index, 0) {
             true => Instance::start_again(machines, spec, environment, Some(source), false),
@@ -254,20 +256,20 @@ impl Guest {
         }
     }
 
-    fn first_instance(&self, base: &Base) -> Result<(Instance, Made), StepError> {
+    fn first_instance(&self, base: &Base) -> Result<(Instance, StartKind), StepError> {
         let repeats = self.output_mark.repeats(base.environment.index, 0);
         base.begin(&self.context, self.group, false, repeats)
     }
 
     /// Begins a new history with an instance that was made elsewhere.
-    pub(super) fn begin_with(&mut self, instance: Instance, base: Base, ancestry: Ancestry) {
-        (self.frozen, self.ancestry) = (None, ancestry);
+    pub(super) fn begin_with(&mut self, instance: Instance, base: Base, baseline: ImageBaseline) {
+        (self.frozen, self.baseline) = (None, baseline);
         self.histories_begun += 1;
         self.rebase(base);
-        self.go_live(instance);
+        self.set_live(instance);
     }
 
-    fn go_live(&mut self, mut instance: Instance) {
+    fn set_live(&mut self, mut instance: Instance) {
         // The replayed calls' fuel was counted when they first ran.
         instance.take_fuel();
         self.mode = match instance.is_imaged() {
@@ -308,16 +310,16 @@ impl Guest {
         instance.replay(context, group, applied, &self.call_records)?;
         match made {
             None => {}
-            Some(Made::Loaded(frozen, ancestry)) => {
-                (self.frozen, self.ancestry) = (Some(frozen), ancestry);
+            Some(StartKind::Loaded(frozen, baseline)) => {
+                (self.frozen, self.baseline) = (Some(frozen), baseline);
             }
-            Some(Made::ByInit) => self.forget_ancestry(),
-            Some(Made::Restored(digest)) => {
-                self.forget_ancestry();
+            Some(StartKind::ByInit) => self.reset_baseline(),
+            Some(StartKind::Restored(digest)) => {
+                self.reset_baseline();
                 restored(digest);
             }
         }
-        self.go_live(instance);
+        self.set_live(instance);
         if self.mode == Mode::Imaged {
             // Take an image now, so that the next failure does not repeat this replay.
             self.freeze()?;
@@ -326,7 +328,7 @@ impl Guest {
     }
 
     /// Returns the digest of the base's portable snapshot if the plugin is missing, so that no rebuild can compute it.
-    pub(super) fn digest_without_plugin(&self) -> Result<Option<Digest>, Stop> {
+    pub(super) fn digest_without_plugin(&self) -> Result<Option<Digest>, StopReason> {
         let base = self.base();
         let base = base.filter(|base| !self.context.machines.has(&base.spec.plugin));
         let snapshot = base.and_then(|base| base.snapshot.as_ref());
@@ -340,9 +342,9 @@ impl Guest {
         environment: &Environment,
         batch: &Batch,
         ordinals: &[usize],
-    ) -> Result<Result<Output, Failure>, Stop> {
+    ) -> Result<Result<Output, Failure>, StopReason> {
         let (index, first) = (environment.index, ordinals.first().copied().unwrap_or(0));
-        let live = self.live_for(index, first)?;
+        let live = self.instance_for_call(index, first)?;
         let before = live.fuel_used();
         let failure = match live.apply(environment, batch, ordinals) {
             Ok(output) if output.replies.len() == ordinals.len() => {
@@ -350,7 +352,11 @@ impl Guest {
                 return Ok(Ok(output));
             }
             Ok(Output { replies, .. }) => {
-                let detail = format!("the plugin returned {} replies to {} commands", replies.len(), ordinals.len());
+                let detail = format!(
+                    "the plugin returned {} replies to {} commands",
+                    replies.len(),
+                    ordinals.len()
+                );
                 GuestFailure::bad_result(Step::Apply, &detail)
             }
             Err(StepError::Guest(failure)) => failure,
@@ -361,7 +367,7 @@ impl Guest {
         };
         let fuel = live.fuel_used().saturating_sub(before);
         self.output_mark.failed(index, first, ordinals.len() == 1);
-        self.lose(failure, fuel).map(Err)
+        self.drop_poisoned(failure, fuel).map(Err)
     }
 
     /// Calls a machine with methods, and returns the results and the fuel used. A failure drops the instance.
@@ -369,9 +375,9 @@ impl Guest {
         &mut self,
         environment: &Environment,
         call: &Call,
-    ) -> Result<Result<(Vec<Returned>, u64), Failure>, Stop> {
+    ) -> Result<Result<(Vec<Returned>, u64), Failure>, StopReason> {
         let (index, first) = (environment.index, call.origin.stream as usize);
-        let live = self.live_for(index, first)?;
+        let live = self.instance_for_call(index, first)?;
         let before = live.fuel_used();
         let called = live.call_methods(environment, call);
         let fuel = live.fuel_used().saturating_sub(before);
@@ -384,7 +390,7 @@ impl Guest {
                 let is_alone = read_commands(&call.frame).is_ok_and(|commands| commands.len() == 1);
                 self.output_mark.failed(index, first, is_alone);
                 match error {
-                    StepError::Guest(failure) => self.lose(failure, fuel).map(Err),
+                    StepError::Guest(failure) => self.drop_poisoned(failure, fuel).map(Err),
                     StepError::Stop(stop) => Err(stop),
                 }
             }
@@ -392,10 +398,12 @@ impl Guest {
     }
 
     /// Drops the instance that a failed call has poisoned.
-    fn lose(&mut self, failure: GuestFailure, fuel: u64) -> Result<Failure, Stop> {
+    fn drop_poisoned(&mut self, failure: GuestFailure, fuel: u64) -> Result<Failure, StopReason> {
         let GuestFailure { class, detail, .. } = failure;
         let Some(class) = class else {
-            return Err(Stop::Host(format!("apply: unclassified error: {detail}")));
+            return Err(StopReason::Host(format!(
+                "apply: unclassified error: {detail}"
+            )));
         };
         drop(self.live.take());
         self.freezes_since_failure = 0;
@@ -415,34 +423,38 @@ impl Guest {
     }
 
     /// Returns the live instance for a call that starts at `ordinal`, and silences it if the call is a replay.
-    fn live_for(&mut self, index: Index, ordinal: usize) -> Result<&mut Instance, Stop> {
+    fn instance_for_call(
+        &mut self,
+        index: Index,
+        ordinal: usize,
+    ) -> Result<&mut Instance, StopReason> {
         let repeats = self.output_mark.repeats(index, ordinal);
-        let live = self.live_to("call")?;
+        let live = self.require_live("call")?;
         live.set_silent(repeats);
         Ok(live)
     }
 
-    fn live_to(&mut self, what: &str) -> Result<&mut Instance, Stop> {
-        let missing = || Stop::Host(format!("there is no live instance to {what}"));
+    fn require_live(&mut self, what: &str) -> Result<&mut Instance, StopReason> {
+        let missing = || StopReason::Host(format!("there is no live instance to {what}"));
         self.live.as_mut().ok_or_else(missing)
     }
 
     /// Takes a temporary image within an entry. Returns `None` unless the fsm is imaged.
-    pub(super) fn savepoint(&mut self) -> Result<Option<Frozen>, Stop> {
+    pub(super) fn savepoint(&mut self) -> Result<Option<FrozenImage>, StopReason> {
         let live = self.live.as_mut().filter(|_| self.mode == Mode::Imaged);
         live.map(Instance::freeze).transpose()
     }
 
     /// Recreates the instance from a savepoint.
-    pub(super) fn roll_back(&mut self, savepoint: &Frozen) -> Result<(), StepError> {
+    pub(super) fn roll_back(&mut self, savepoint: &FrozenImage) -> Result<(), StepError> {
         if let Some(base) = &self.base {
-            self.go_live(savepoint.fork(&*self.context.machines, &base.spec, false)?);
+            self.set_live(savepoint.fork(&*self.context.machines, &base.spec, false)?);
         }
         Ok(())
     }
 
     /// Records how the batch at `index` was called. `failed` is the number of failed commands.
-    pub(super) fn note_calls(&mut self, index: Index, call_record: CallRecord, failed: u32) {
+    pub(super) fn record_calls(&mut self, index: Index, call_record: CallRecord, failed: u32) {
         self.unfrozen.is_urgent |=
             self.mode != Mode::Logical && call_record.one_by_one && failed > 0;
         if call_record != CallRecord::default() && self.base.is_some() {
@@ -452,7 +464,7 @@ impl Guest {
 
     /// Completes the entry at `index` and returns the fuel it used. `kept` supplies that amount if the calls ran on
     /// several instances.
-    pub(super) fn settle(
+    pub(super) fn finish_entry(
         &mut self,
         index: Index,
         time: u64,
@@ -460,7 +472,7 @@ impl Guest {
         kept: Option<u64>,
     ) -> u64 {
         let fuel = self.live.as_mut().map_or(0, |live| {
-            live.reach(index, time);
+            live.advance_to(index, time);
             live.take_fuel()
         });
         let fuel = kept.unwrap_or(fuel);
@@ -476,7 +488,7 @@ impl Guest {
         writer: &mut dyn SnapshotWriter,
     ) -> Result<(), StepError> {
         let (Some(mut live), Some(base)) = (self.live.take(), &self.base) else {
-            return Err(Stop::Host("there is no live instance to save".into()).into());
+            return Err(StopReason::Host("there is no live instance to save".into()).into());
         };
         if base.spec.epoch == spec.epoch {
             // Saving may succeed only under the new limits.
@@ -487,28 +499,31 @@ impl Guest {
     }
 
     /// Takes an image of the live instance between two entries.
-    pub(super) fn freeze(&mut self) -> Result<Arc<dyn Image>, Stop> {
-        let at = self.live_to("freeze")?.at();
+    pub(super) fn freeze(&mut self) -> Result<Arc<dyn Image>, StopReason> {
+        let at = self.require_live("freeze")?.at();
         if let Some(frozen) = self.frozen.as_ref().filter(|frozen| frozen.at == at) {
             return Ok(Arc::clone(&frozen.image));
         }
         // Release the old image first, or every modified page would be copied for it.
         self.frozen = None;
         self.published.withdraw();
-        let frozen = self.live_to("freeze").and_then(Instance::freeze);
+        let frozen = self.require_live("freeze").and_then(Instance::freeze);
         (self.frozen, self.unfrozen) = (frozen.clone().ok(), Backlog::default());
         self.publish(at, WorkerState::Running);
         frozen.map(|frozen| frozen.image)
     }
 
     /// The image for the checkpoint entry with this environment.
-    pub(super) fn freeze_behind(&mut self, environment: &Environment) -> Result<Frozen, Stop> {
-        let frozen = Frozen::behind(environment, self.freeze()?);
+    pub(super) fn freeze_for_checkpoint(
+        &mut self,
+        environment: &Environment,
+    ) -> Result<FrozenImage, StopReason> {
+        let frozen = FrozenImage::after_entry(environment, self.freeze()?);
         // The log may be compacted through this entry once the file is saved, so rebuilds must start after it.
         Ok(self.frozen.insert(frozen).clone())
     }
 
-    pub(super) fn freeze_if_due(&mut self) -> Result<(), Stop> {
+    pub(super) fn freeze_if_due(&mut self) -> Result<(), StopReason> {
         let (Mode::Imaged, Some(live)) = (self.mode, &self.live) else {
             return Ok(());
         };
@@ -529,7 +544,7 @@ impl Guest {
     }
 
     /// Starts to compact the table files of an imaged instance. Returns false if the deletions could not be flushed.
-    pub(super) fn compact_rows(&mut self) -> Result<bool, Stop> {
+    pub(super) fn compact_rows(&mut self) -> Result<bool, StopReason> {
         let Some(mut rows) = self.rows().cloned() else {
             return Ok(true);
         };
@@ -537,7 +552,7 @@ impl Guest {
         if rows.compact().is_err() {
             return Ok(false);
         }
-        self.live_to("compact")?.replace_rows(rows)?;
+        self.require_live("compact")?.replace_rows(rows)?;
         // The previous image would keep the old files, and an undo would return to them.
         self.frozen = None;
         self.freeze().map(|_| true)
@@ -545,7 +560,7 @@ impl Guest {
 
     /// Freezes an idle instance twice, so that a failed call replays nothing and the private page copies are freed.
     /// Each freeze keeps only the copies modified since the previous one.
-    pub(super) fn rest(&mut self) -> Result<(), Stop> {
+    pub(super) fn freeze_idle(&mut self) -> Result<(), StopReason> {
         self.freeze()?;
         // This changes no page, so readers keep what they have.
         if let (Some(frozen), Some(live)) = (&mut self.frozen, &mut self.live) {
@@ -560,7 +575,7 @@ impl Guest {
         let (Some(live), Some(base)) = (&self.live, &self.base) else {
             return false;
         };
-        let is_small = base.snapshot.is_none() && live.memory_bytes() <= SMALL_BYTES;
+        let is_small = base.snapshot.is_none() && live.memory_bytes() <= SMALL_FSM_BYTES;
         if (base.is_image || is_small) && !self.context.options.freezes_after(unsaved) {
             self.unload();
             self.mode = Mode::Asleep;

@@ -71,7 +71,9 @@ pub struct SessionSummary {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// This build does not know its format.
-    #[error("unsupported snapshot header: format {format}, but this build reads up to {SNAPSHOT_FORMAT}")]
+    #[error(
+        "unsupported snapshot header: format {format}, but this build reads up to {SNAPSHOT_FORMAT}"
+    )]
     Format {
         /// The format number in the header.
         format: u32,
@@ -167,8 +169,11 @@ mod configuration {
     use coracle_proto::Configuration;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-    pub(super) fn serialize<S: Serializer>(it: &Configuration, to: S) -> Result<S::Ok, S::Error> {
-        it.encode().to_vec().serialize(to)
+    pub(super) fn serialize<S: Serializer>(
+        value: &Configuration,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        value.encode().to_vec().serialize(to)
     }
 
     pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Configuration, D::Error> {

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::dropped::DroppedWork;
 use super::effects::Change;
-use super::timers::{Draft, Place, TimerLog, TimerStatus, Timers, shown_method};
-use crate::events::{Event, Events, Marks, mixed};
+use super::timers::{FiringOrder, TimerDraft, TimerLog, TimerStatus, Timers, method_label};
+use crate::events::{Event, Events, StreamMetadata, mix_digest};
 use crate::links::{LinkEntry, LinkRecord, LinkView, Links, Outgoing, Settled, Settlement};
 use crate::task::Outcome;
 
@@ -28,7 +28,7 @@ pub(super) struct HostState {
     timers: Timers,
     events: Events,
     /// The machine has the method [`ON_MEMBERS`].
-    hears_members: bool,
+    observes_members: bool,
     /// The links, or `None` if the fsm never had one and so behaves as in releases without messages.
     links: Option<Links>,
     /// The links on which sends must wait. Snapshots have them in the mark of the operation.
@@ -43,19 +43,19 @@ pub(super) enum HostRecord {
     /// The first record.
     Head {
         log: TimerLog,
-        marks: Marks,
-        hears_members: bool,
+        marks: StreamMetadata,
+        observes_members: bool,
     },
     Timer {
         command: Vec<u8>,
-        place: Place,
+        place: FiringOrder,
         is_dormant: bool,
     },
     /// A retained event. Events are stored in order.
     Event(Event),
     /// A part of the links, which needs the feature `messages`.
     Link(LinkRecord),
-    /// A timer waits for room on a link.
+    /// A timer waits for queue space on a link.
     Blocked { command: Vec<u8>, link: String },
 }
 
@@ -70,7 +70,7 @@ pub struct TableStatus {
 
 impl HostState {
     /// Creates the host state of an fsm that gains methods at `index`. Events from earlier plugins count as lost.
-    pub(super) fn behind_upgrade(index: Index) -> Self {
+    pub(super) fn after_upgrade(index: Index) -> Self {
         let mut host_state = Self::default();
         host_state.events.reset(index);
         host_state
@@ -93,15 +93,17 @@ impl HostState {
     /// Cancels the [stranded](Self::stranded) timers and returns their number.
     pub(super) fn drop_stranded(&mut self, schema: Option<&Schema>) -> usize {
         let stranded: Vec<_> = self.stranded(schema).cloned().collect();
-        stranded.iter().for_each(|command| self.timers.cancel(command));
+        stranded
+            .iter()
+            .for_each(|command| self.timers.cancel(command));
         for command in &stranded {
-            self.note_dropped_timer(command, "a rollback removed its method");
+            self.record_dropped_timer(command, "a rollback removed its method");
         }
         stranded.len()
     }
 
-    fn note_dropped_timer(&mut self, command: &[u8], cause: &'static str) {
-        let method = shown_method(command);
+    fn record_dropped_timer(&mut self, command: &[u8], cause: &'static str) {
+        let method = method_label(command);
         self.dropped.push(DroppedWork::Timer { method, cause });
     }
 
@@ -109,9 +111,10 @@ impl HostState {
         std::mem::take(&mut self.dropped)
     }
 
-    /// Cancels the host timers that an upgrade has just set, if the old plugin with the schema `before` lacks their methods.
+    /// Cancels the host timers that an upgrade has just set, if the old plugin with the schema `before` lacks their
+    /// methods.
     pub(super) fn undo_begin(&mut self, before: &Schema) {
-        self.hears_members = before.method(ON_MEMBERS.as_bytes()).is_some();
+        self.observes_members = before.method(ON_MEMBERS.as_bytes()).is_some();
         for name in HOST_TIMERS.map(str::as_bytes) {
             if before.method(name).is_none() {
                 self.timers.cancel(name);
@@ -163,8 +166,8 @@ impl HostState {
             .saturating_add(answers.map(|pending| pending.bytes).sum())
     }
 
-    pub(super) fn draft(&self, limits: &Limits) -> Draft<'_> {
-        Draft::new(&self.timers, self.timer_limit(limits))
+    pub(super) fn draft(&self, limits: &Limits) -> TimerDraft<'_> {
+        TimerDraft::new(&self.timers, self.timer_limit(limits))
     }
 
     /// The callbacks of the messages that have no answer yet.
@@ -232,10 +235,12 @@ impl HostState {
             }
             LinkEntry::DropAnswers { link } => {
                 let dormant = self.timers.dormant().map(|timer| timer.0.clone());
-                let its: Vec<_> = dormant
+                let dormant_answers: Vec<_> = dormant
                     .filter(|command| answered_link(command) == Some(link))
                     .collect();
-                its.iter().for_each(|command| self.timers.cancel(command));
+                dormant_answers
+                    .iter()
+                    .for_each(|command| self.timers.cancel(command));
             }
             _ => {}
         }
@@ -288,7 +293,7 @@ impl HostState {
     }
 
     /// If `outcome` waits for space on a link, marks that link as full and returns its name.
-    pub(super) fn note_wait<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
+    pub(super) fn record_wait<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
         let (Some(links), Outcome::NotYet(topic)) = (&mut self.links, outcome) else {
             return None;
         };
@@ -306,7 +311,7 @@ impl HostState {
         }
     }
 
-    /// Wakes the commands and timers that wait for a link, whether it has room or is gone.
+    /// Wakes the commands and timers that wait for a link, because its queue has space or was removed.
     pub(super) fn wake(&mut self, entry: &Environment, link: &str, limits: &Limits) {
         let topic = format!("{LINK_TOPIC_PREFIX}{link}");
         self.events
@@ -354,11 +359,11 @@ impl HostState {
                 } => {
                     let link = self.links.as_ref().and_then(|_| answered_link(command));
                     let is_ok = matches!(outcome, Outcome::Ok(_));
-                    let awaited = self.note_wait(outcome);
+                    let awaited = self.record_wait(outcome);
                     let stays = awaited.is_some() || (link.is_some() && !is_ok);
                     self.timers.fired(command, *due, outcome, stays);
                     if !stays && matches!(outcome, Outcome::Refused(_) | Outcome::NotYet(_)) {
-                        self.note_dropped_timer(command, "its method refused or waited");
+                        self.record_dropped_timer(command, "its method refused or waited");
                     }
                     if let Some(link) = awaited {
                         self.timers.block(command, link);
@@ -366,19 +371,22 @@ impl HostState {
                     freed.extend(link.filter(|_| is_ok));
                 }
                 Change::Effect(_, Effect::Send(message)) => {
-                    let sent = self.links.as_mut().map_or(0, |links| links.send(entry, message));
-                    digest = mixed(digest, &[&sent.to_le_bytes()]);
+                    let sent = self
+                        .links
+                        .as_mut()
+                        .map_or(0, |links| links.send(entry, message));
+                    digest = mix_digest(digest, &[&sent.to_le_bytes()]);
                 }
                 Change::Effect(_, Effect::Emit { topic, data }) => {
                     self.events.push((entry.index, entry.time), topic, data);
                     self.events.trim(limits.event_bytes);
                 }
                 Change::Effect(_, Effect::Set { due, command }) => {
-                    digest = mixed(digest, &[command, &due.to_le_bytes()]);
+                    digest = mix_digest(digest, &[command, &due.to_le_bytes()]);
                     self.timers.set(command, *due, entry.time);
                 }
                 Change::Effect(_, Effect::Cancel { command }) => {
-                    digest = mixed(digest, &[command]);
+                    digest = mix_digest(digest, &[command]);
                     self.timers.cancel(command);
                 }
                 Change::Overdue { command, ready } => self.timers.bring_forward(command, *ready),
@@ -387,15 +395,15 @@ impl HostState {
         for link in freed {
             self.release(entry, link, limits);
         }
-        mixed(digest, &[&self.events.digest().to_le_bytes()])
+        mix_digest(digest, &[&self.events.digest().to_le_bytes()])
     }
 
     /// Sets the host timers for a plugin that starts by a creation, an upgrade or a restore.
     pub(super) fn begin(&mut self, entry: &Environment, schema: &Schema) {
-        self.hears_members = schema.method(ON_MEMBERS.as_bytes()).is_some();
+        self.observes_members = schema.method(ON_MEMBERS.as_bytes()).is_some();
         for name in HOST_TIMERS {
             if schema.method(name.as_bytes()).is_some() {
-                self.call_soon(name, entry);
+                self.schedule_host_call(name, entry);
             } else {
                 self.timers.cancel_method(name, false);
             }
@@ -406,24 +414,24 @@ impl HostState {
     pub(super) fn start(&mut self, entry: &Environment, schema: &Schema) {
         for name in [ON_START, FILL_INDEXES] {
             if schema.method(name.as_bytes()).is_some() {
-                self.call_soon(name, entry);
+                self.schedule_host_call(name, entry);
             }
         }
     }
 
-    fn call_soon(&mut self, name: &str, entry: &Environment) {
+    fn schedule_host_call(&mut self, name: &str, entry: &Environment) {
         self.timers
             .set(name.as_bytes(), entry.time.max(1), entry.time);
     }
 
     /// Revives dormant timers and updates the events after a change of plugin or limits.
-    pub(super) fn go_on(&mut self, entry: &Environment, limits: &Limits) {
+    pub(super) fn on_spec_changed(&mut self, entry: &Environment, limits: &Limits) {
         // A dormant membership call may be outdated, so report the current members instead.
         if self.timers.cancel_method(ON_MEMBERS, true) {
-            self.call_soon(ON_MEMBERS, entry);
+            self.schedule_host_call(ON_MEMBERS, entry);
         }
         self.timers.revive();
-        self.events.stir(entry.index);
+        self.events.wake_waiters(entry.index);
         self.events.trim(limits.event_bytes);
     }
 
@@ -456,7 +464,7 @@ impl HostState {
 
     /// Schedules the call that reports a membership change, unless the configuration is joint.
     pub(super) fn configure(&mut self, configuration: &Configuration, now: u64) {
-        if self.hears_members && configuration.outgoing.is_empty() {
+        if self.observes_members && configuration.outgoing.is_empty() {
             self.timers.cancel(ON_MEMBERS.as_bytes());
             self.timers
                 .set(&members_call(configuration), now.max(1), now);
@@ -468,7 +476,7 @@ impl HostState {
         let head = HostRecord::Head {
             log: self.timers.log().clone(),
             marks: self.events.marks(),
-            hears_members: self.hears_members,
+            observes_members: self.observes_members,
         };
         let timers = self.timers.all();
         let timers = timers.map(|(command, place, is_dormant)| HostRecord::Timer {
@@ -502,12 +510,12 @@ impl HostState {
             HostRecord::Head {
                 log,
                 marks,
-                hears_members,
+                observes_members,
             } => {
                 *self = Self {
                     timers: Timers::with_log(log),
-                    events: Events::with_marks(marks),
-                    hears_members,
+                    events: Events::with_metadata(marks),
+                    observes_members,
                     ..Self::default()
                 };
             }

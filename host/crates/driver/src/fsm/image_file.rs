@@ -14,7 +14,7 @@ use coracle_contract::{
 };
 use lz4_flex::block;
 
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
@@ -34,7 +34,8 @@ pub(super) struct PageTree {
     leaves: BTreeMap<u32, Digest>,
 }
 
-/// The pages whose bytes differ from those of an older image. A page that was changed and changed back is not among them.
+/// The pages whose bytes differ from those of an older image. A page that was changed and changed back is not among
+/// them.
 #[derive(Debug)]
 pub(super) struct Changes {
     pub(super) since: Generation,
@@ -43,7 +44,11 @@ pub(super) struct Changes {
 
 impl PageTree {
     /// Updates the digests to `image`, which must descend from the previous image.
-    pub(super) fn follow(&mut self, image: &dyn Image, pause: Pause<'_>) -> Result<Changes, Stop> {
+    pub(super) fn follow(
+        &mut self,
+        image: &dyn Image,
+        pause: Pause<'_>,
+    ) -> Result<Changes, StopReason> {
         let (mut page, mut pages) = ([0; PAGE_BYTES], Vec::new());
         // Clear the generation first, so that a retry after an error does not trust partially updated leaves.
         let since = std::mem::take(&mut self.generation);
@@ -90,7 +95,7 @@ pub(super) fn write_pages(
     image: &dyn Image,
     numbers: &[u32],
     pause: Pause<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), StopReason> {
     let mut pages = vec![[0; PAGE_BYTES]; BLOCK_PAGES];
     for numbers in numbers.chunks(BLOCK_PAGES) {
         for (number, page) in numbers.iter().zip(&mut pages) {
@@ -113,7 +118,7 @@ pub(super) fn block(numbers: &[u32], pages: &[Page]) -> [Vec<u8>; 2] {
     [head, packed]
 }
 
-fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), Stop> {
+fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), StopReason> {
     let read = image.read(number, into);
     read.map_err(|fault| StepError::of(Step::Snapshot, fault).unexpected(0))
 }
@@ -137,10 +142,10 @@ pub(super) fn load(
 /// Reads an image's pages from a snapshot file.
 pub(super) struct PageSource<'a> {
     reader: &'a mut dyn SnapshotReader,
-    /// The page numbers of the current block, of which `given` have been returned.
+    /// The page numbers of the current block, of which `pages_read` have been returned.
     numbers: Vec<u32>,
     pages: Vec<Page>,
-    given: usize,
+    pages_read: usize,
     rows: Option<Rows>,
     /// The error from reading the file, if any.
     failed: Option<SnapshotError>,
@@ -152,7 +157,7 @@ impl<'a> PageSource<'a> {
             reader,
             numbers: Vec::new(),
             pages: Vec::new(),
-            given: 0,
+            pages_read: 0,
             rows: None,
             failed: None,
         }
@@ -160,32 +165,32 @@ impl<'a> PageSource<'a> {
 
     /// Reads the next block; false at the end.
     fn decode(&mut self) -> Result<bool, Fault> {
-        let Some(count) = self.some(1)?.first().map(|count| usize::from(*count)) else {
+        let Some(count) = self.read_some(1)?.first().map(|count| usize::from(*count)) else {
             return Ok(false);
         };
         if !(1..=BLOCK_PAGES).contains(&count) {
             return Err(malformed());
         }
-        let head = self.exactly(4 * count + 4)?;
+        let head = self.read_exact(4 * count + 4)?;
         let numbers = head.as_chunks().0.iter();
         self.numbers = numbers.map(|bytes| u32::from_le_bytes(*bytes)).collect();
         let len = self.numbers.pop().map_or(0, |len| len as usize);
         if len > block::get_maximum_output_size(count * PAGE_BYTES) {
             return Err(malformed());
         }
-        let packed = self.exactly(len)?;
+        let packed = self.read_exact(len)?;
         self.pages.resize(count, [0; PAGE_BYTES]);
-        self.given = 0;
+        self.pages_read = 0;
         match block::decompress_into(&packed, self.pages.as_flattened_mut()) {
             Ok(bytes) if bytes == count * PAGE_BYTES => Ok(true),
             _ => Err(malformed()),
         }
     }
 
-    fn exactly(&mut self, len: usize) -> Result<Vec<u8>, Fault> {
+    fn read_exact(&mut self, len: usize) -> Result<Vec<u8>, Fault> {
         let mut bytes = Vec::with_capacity(len);
         while bytes.len() < len {
-            match self.some(len - bytes.len())? {
+            match self.read_some(len - bytes.len())? {
                 more if more.is_empty() => return Err(malformed()),
                 more => bytes.extend(more),
             }
@@ -193,7 +198,7 @@ impl<'a> PageSource<'a> {
         Ok(bytes)
     }
 
-    fn some(&mut self, max: usize) -> Result<Vec<u8>, Fault> {
+    fn read_some(&mut self, max: usize) -> Result<Vec<u8>, Fault> {
         self.reader.read(Section::Pages, max).map_err(|error| {
             let fault = Fault::Host(error.to_string());
             self.failed = Some(error);
@@ -208,13 +213,13 @@ impl Pages for PageSource<'_> {
     }
 
     fn next(&mut self) -> Result<Option<(u32, &Page)>, Fault> {
-        if self.given == self.numbers.len() && !self.decode()? {
+        if self.pages_read == self.numbers.len() && !self.decode()? {
             return Ok(None);
         }
-        self.given += 1;
+        self.pages_read += 1;
         Ok(Some((
-            self.numbers[self.given - 1],
-            &self.pages[self.given - 1],
+            self.numbers[self.pages_read - 1],
+            &self.pages[self.pages_read - 1],
         )))
     }
 }

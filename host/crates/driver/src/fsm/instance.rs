@@ -11,10 +11,10 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
 use super::effects::Output;
 use super::entries::{decode, environment, read};
-use super::needs::RequiredLimits;
 use super::options::WorkerContext;
+use super::required_limits::RequiredLimits;
 use super::state_file::StateSink;
-use super::stop::{GuestFailure, StepError, Stop};
+use super::stop::{GuestFailure, StepError, StopReason};
 use super::verdict::{Call, CallRecord, CallRecords};
 use crate::SnapshotWriter;
 use crate::payload::{Batch, Body};
@@ -38,15 +38,15 @@ pub(super) struct Instance {
 
 /// An image, and where in the log it was taken.
 #[derive(Debug, Clone)]
-pub(super) struct Frozen {
+pub(super) struct FrozenImage {
     pub(super) image: Arc<dyn Image>,
     pub(super) at: Index,
     pub(super) time: u64,
 }
 
-impl Frozen {
+impl FrozenImage {
     /// Marks `image` as the state after the entry of `environment`.
-    pub(super) fn behind(environment: &Environment, image: Arc<dyn Image>) -> Self {
+    pub(super) fn after_entry(environment: &Environment, image: Arc<dyn Image>) -> Self {
         let (at, time) = (environment.index, environment.time);
         Self { image, at, time }
     }
@@ -58,7 +58,8 @@ impl Frozen {
         spec: &MachineSpec,
         slack: bool,
     ) -> Result<Instance, StepError> {
-        Instance::fork(machines, spec, self, slack).map_err(|fault| StepError::of(Step::Restore, fault))
+        Instance::fork(machines, spec, self, slack)
+            .map_err(|fault| StepError::of(Step::Restore, fault))
     }
 }
 
@@ -91,11 +92,11 @@ impl Instance {
         Ok(Self::new(machine, environment.index, environment.time))
     }
 
-    /// Like [`Frozen::fork`], but returns the fault without attributing it to a step.
+    /// Like [`FrozenImage::fork`], but returns the fault without attributing it to a step.
     pub(super) fn fork(
         machines: &dyn Machines,
         spec: &MachineSpec,
-        frozen: &Frozen,
+        frozen: &FrozenImage,
         slack: bool,
     ) -> Result<Self, Fault> {
         let machine = machines.fork(spec, &*frozen.image, slack)?;
@@ -128,7 +129,7 @@ impl Instance {
     }
 
     /// Records that the entry at `at` has been applied.
-    pub(super) fn reach(&mut self, at: Index, time: u64) {
+    pub(super) fn advance_to(&mut self, at: Index, time: u64) {
         (self.at, self.time) = (at, time);
     }
 
@@ -145,7 +146,7 @@ impl Instance {
         self.machine.rows()
     }
 
-    pub(super) fn replace_rows(&mut self, rows: Rows) -> Result<(), Stop> {
+    pub(super) fn replace_rows(&mut self, rows: Rows) -> Result<(), StopReason> {
         let replaced = self.machine.replace_rows(rows);
         replaced.map_err(|fault| StepError::of(Step::Apply, fault).unexpected(self.at))
     }
@@ -348,11 +349,11 @@ impl Instance {
     }
 
     /// Takes an image without changing the instance's state.
-    pub(super) fn freeze(&mut self) -> Result<Frozen, Stop> {
+    pub(super) fn freeze(&mut self) -> Result<FrozenImage, StopReason> {
         let (at, time) = (self.at, self.time);
         let image = self.machine.freeze();
         let image = image.map_err(|fault| StepError::of(Step::Snapshot, fault).unexpected(at))?;
-        Ok(Frozen { image, at, time })
+        Ok(FrozenImage { image, at, time })
     }
 
     /// Writes a portable snapshot. Consumes the instance, because the call changes it on this replica only.

@@ -15,11 +15,11 @@ use crate::task::Outcome;
 pub(super) type Key = [u8; 16];
 
 #[expect(clippy::disallowed_types, reason = "the map is never iterated")]
-type Numbers = std::collections::HashMap<u128, usize>;
+type KeyIndex = std::collections::HashMap<u128, usize>;
 
 /// The stored result of a command with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Keyed {
+pub(super) struct KeyedOutcome {
     pub(super) key: Key,
     pub(super) body: Digest,
     /// The position of the entry that applied the command.
@@ -29,17 +29,17 @@ pub(super) struct Keyed {
 
 /// A FIFO table of idempotency keys, limited in count and bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Keys {
+pub(super) struct IdempotencyKeys {
     /// Each key's sequence number. Lookups are random accesses, so the map is kept small.
-    by_key: Numbers,
-    order: VecDeque<Keyed>,
+    by_key: KeyIndex,
+    order: VecDeque<KeyedOutcome>,
     /// The sequence number of the oldest key.
     first: usize,
     bytes: usize,
 }
 
-impl Keys {
-    pub(super) fn get(&self, key: &Key) -> Option<&Keyed> {
+impl IdempotencyKeys {
+    pub(super) fn get(&self, key: &Key) -> Option<&KeyedOutcome> {
         let number = self.by_key.get(&u128::from_le_bytes(*key))?;
         self.order.get(number.wrapping_sub(self.first))
     }
@@ -54,7 +54,7 @@ impl Keys {
     }
 
     /// Stores a command unless its key is already present. Returns the number of evicted commands.
-    pub(super) fn insert(&mut self, keyed: Keyed) -> usize {
+    pub(super) fn insert(&mut self, keyed: KeyedOutcome) -> usize {
         let Entry::Vacant(place) = self.by_key.entry(u128::from_le_bytes(keyed.key)) else {
             return 0;
         };
@@ -69,7 +69,7 @@ impl Keys {
     }
 
     /// Iterates over the stored commands, oldest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Keyed> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &KeyedOutcome> {
         self.order.iter()
     }
 
@@ -91,7 +91,7 @@ pub(super) fn body_digest(body: &[u8]) -> Digest {
     Hasher::digest(&[body])
 }
 
-fn size(keyed: &Keyed) -> usize {
+fn size(keyed: &KeyedOutcome) -> usize {
     SESSION_OVERHEAD + keyed.outcome.size()
 }
 
@@ -103,10 +103,10 @@ mod tests {
         LogId { term: 1, index }
     }
 
-    fn keyed(number: u64, outcome: usize) -> Keyed {
+    fn keyed(number: u64, outcome: usize) -> KeyedOutcome {
         let mut key = [0; 16];
         key[..8].copy_from_slice(&number.to_le_bytes());
-        Keyed {
+        KeyedOutcome {
             key,
             body: Digest([0; 32]),
             position: position(number),
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn the_oldest_is_forgotten_first_when_there_are_too_many() {
-        let mut keys = Keys::default();
+        let mut keys = IdempotencyKeys::default();
         for number in 0..=SESSION_COMMANDS as u64 {
             keys.insert(keyed(number, 0));
         }
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn the_oldest_are_forgotten_when_there_are_too_many_bytes_but_never_the_newest() {
-        let mut keys = Keys::default();
+        let mut keys = IdempotencyKeys::default();
         keys.insert(keyed(1, 10));
         keys.insert(keyed(2, SESSION_BYTES / 2));
         assert_eq!(keys.insert(keyed(4, 2 * SESSION_BYTES)), 2);
@@ -146,9 +146,9 @@ mod tests {
 
     #[test]
     fn the_first_outcome_of_a_key_stays() {
-        let mut keys = Keys::default();
+        let mut keys = IdempotencyKeys::default();
         keys.insert(keyed(1, 1));
-        keys.insert(Keyed {
+        keys.insert(KeyedOutcome {
             position: position(9),
             ..keyed(1, 2)
         });

@@ -4,8 +4,8 @@
 //! the record `Ended(0)` | version u8 | the label in postcard
 //! ```
 //!
-//! It is the first record of the sessions. Nodes of 944e5cb read that record, which changes nothing, and pass over the rest.
-//! So a file that has a label needs no feature, and restores in that release too.
+//! It is the first record of the sessions. Nodes of 944e5cb read that record, which changes nothing, and pass over the
+//! rest. So a file that has a label needs no feature, and restores in that release too.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ use crate::directory::DirectoryHandle;
 /// The label's format version. Later versions may append fields.
 const VERSION: u8 = 1;
 
-const CARRIER: Record = Record::Ended(0);
+const RECORD_PREFIX: Record = Record::Ended(0);
 
 /// The names that a snapshot's header lacks. They are untrusted in an uploaded file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,13 +42,13 @@ impl Label {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(&(CARRIER, VERSION, self)).expect("invariant: plain data encodes")
+        postcard::to_stdvec(&(RECORD_PREFIX, VERSION, self)).expect("invariant: plain data encodes")
     }
 
     /// Decodes a label, or returns `None` for any other record.
     pub(super) fn decode(record: &[u8]) -> Option<Self> {
         match postcard::from_bytes::<(Record, u8, Self)>(record) {
-            Ok((carrier, VERSION.., label)) if carrier == CARRIER => Some(label),
+            Ok((carrier, VERSION.., label)) if carrier == RECORD_PREFIX => Some(label),
             _ => None,
         }
     }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use coracle_contract::Draws;
 use coracle_proto::GroupId;
 
-use super::options::{FIRED_AT_ONCE, WorkerContext};
-use super::replicated::Recorded;
+use super::options::{MAX_FIRED_TIMERS, WorkerContext};
+use super::replicated::BatchRecord;
 use super::shared::Published;
 use super::verdict::Verdict;
 
@@ -16,15 +16,15 @@ use super::verdict::Verdict;
 pub(super) struct Lockstep {
     /// The verdicts and the calls of the replica's last batch.
     pub(super) verdicts: Vec<Verdict>,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<RecordedCall>,
     /// How the first replica applied the next entry. This and `fired` are set only on the second replica.
-    pub(super) guide: Option<Guide>,
+    pub(super) guide: Option<RecordedBatch>,
     pub(super) fired: Option<FiredTimers>,
 }
 
 /// A call that was kept, or a command that was refused in one that was undone.
 #[derive(Debug, Clone)]
-pub(super) struct Step {
+pub(super) struct RecordedCall {
     /// The commands' ordinals: non-empty and ascending.
     pub(super) ordinals: Vec<usize>,
     pub(super) draws: Draws,
@@ -33,9 +33,9 @@ pub(super) struct Step {
 
 /// How the first replica has applied a batch.
 #[derive(Debug)]
-pub(super) struct Guide {
+pub(super) struct RecordedBatch {
     pub(super) verdicts: Vec<Verdict>,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<RecordedCall>,
     /// The data needed to recreate the first replica's instance before the batch.
     pub(super) first: (WorkerContext, GroupId, Published),
     /// The random bytes of each command that shared a call, computed on demand.
@@ -53,13 +53,13 @@ pub(super) struct FiredTimers {
 
 impl Lockstep {
     /// Records a batch's verdicts and calls. `is_single` is true if the guest takes one command per call.
-    pub(super) fn note(&mut self, recorded: &Recorded, is_single: bool) {
+    pub(super) fn note(&mut self, recorded: &BatchRecord, is_single: bool) {
         self.verdicts.clone_from(&recorded.result.verdicts);
         self.steps.clear();
         if self.guide.is_some() {
             return;
         }
-        let step = |ordinals: Vec<usize>, is_kept| Step {
+        let step = |ordinals: Vec<usize>, is_kept| RecordedCall {
             draws: recorded
                 .draws
                 .get(&ordinals[0])
@@ -80,7 +80,7 @@ impl Lockstep {
     }
 }
 
-impl Guide {
+impl RecordedBatch {
     /// The ordinals of the commands that stay without effect.
     pub(super) fn withheld(&self) -> Vec<usize> {
         let all = 0..self.verdicts.len();
@@ -102,7 +102,7 @@ impl FiredTimers {
                 .or_default()
                 .push_back(stream);
         }
-        let postponed = due.take(FIRED_AT_ONCE).cloned().collect();
+        let postponed = due.take(MAX_FIRED_TIMERS).cloned().collect();
         Self { streams, postponed }
     }
 
@@ -121,6 +121,6 @@ impl FiredTimers {
 
     /// Returns true if the entry must keep firing, because the remaining timers have their random numbers only in it.
     pub(super) fn has_more(&self, fired: u32) -> bool {
-        !self.streams.is_empty() && (fired as usize) < 2 * FIRED_AT_ONCE
+        !self.streams.is_empty() && (fired as usize) < 2 * MAX_FIRED_TIMERS
     }
 }

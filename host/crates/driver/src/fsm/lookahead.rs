@@ -19,7 +19,7 @@ use crate::payload::{Body, retires, skips};
 pub(super) struct Lookahead {
     commit: Index,
     /// The index of the last scanned entry.
-    seen: Index,
+    scanned: Index,
     /// The entries that are skipped. Of those below the newest snapshot only the last matters.
     skipped: BTreeSet<Index>,
     /// The first entry that retires the fsm.
@@ -33,7 +33,7 @@ impl Lookahead {
     pub(super) fn after(last: Index, skipped: Index) -> Self {
         Self {
             commit: last,
-            seen: last,
+            scanned: last,
             skipped: (skipped > 0).then_some(skipped).into_iter().collect(),
             end: None,
             searched: 0,
@@ -54,32 +54,32 @@ impl Lookahead {
     }
 
     /// Returns the first committed entry that has not been scanned.
-    pub(super) fn unseen(&self) -> Option<Index> {
-        (self.seen < self.commit).then_some(self.seen + 1)
+    pub(super) fn next_unscanned(&self) -> Option<Index> {
+        (self.scanned < self.commit).then_some(self.scanned + 1)
     }
 
     /// Marks an entry as scanned.
-    pub(super) fn see(&mut self, entry: &Entry) {
-        self.note_end(entry);
-        self.seen = self.seen.max(entry.index);
+    pub(super) fn mark_scanned(&mut self, entry: &Entry) {
+        self.record_retirement(entry);
+        self.scanned = self.scanned.max(entry.index);
     }
 
     /// Searches after `applied` for an entry that retires the fsm, when no other entry could unblock the worker.
     pub(super) fn search_end(&mut self, context: &WorkerContext, group: GroupId, applied: Index) {
-        self.searched = self.searched.max(self.seen).max(applied);
+        self.searched = self.searched.max(self.scanned).max(applied);
         // Ignore read errors, which may be the reason why the worker has stopped.
         while self.searched < self.commit
             && self.end.is_none()
             && let Ok(entries) = read(context, group, self.searched + 1, self.commit)
         {
             for entry in &entries {
-                self.note_end(entry);
+                self.record_retirement(entry);
                 self.searched = entry.index;
             }
         }
     }
 
-    fn note_end(&mut self, entry: &Entry) {
+    fn record_retirement(&mut self, entry: &Entry) {
         if entry.kind == EntryKind::Normal && retires(&entry.payload) {
             self.end.get_or_insert(entry.index);
         }

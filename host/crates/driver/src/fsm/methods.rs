@@ -6,25 +6,25 @@
 
 use coracle_contract::{Ending, Environment, Limits, Returned};
 
-use super::attempts::{Attempts, too_many_timers};
 use super::effects::{Effects, Failure};
+use super::executor::{EntryExecutor, too_many_timers};
 use super::guest::Guest;
 use super::host_state::HostState;
 use super::options::MAX_FAILURES;
 use super::runs::Cutoff;
-use super::stop::Stop;
-use super::timers::Draft;
+use super::stop::StopReason;
+use super::timers::TimerDraft;
 use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
 
 /// The progress of a batch that is being applied.
 #[derive(Debug)]
-struct Pass<'a> {
-    attempts: Attempts<'a>,
+struct BatchExecution<'a> {
+    executor: EntryExecutor<'a>,
     batch: &'a Batch,
     host_state: &'a HostState,
     limits: &'a Limits,
-    draft: Draft<'a>,
+    draft: TimerDraft<'a>,
     effects: Effects,
     cutoff: Cutoff,
     /// The number of failed commands.
@@ -34,12 +34,12 @@ struct Pass<'a> {
     /// Commands below this ordinal run one per call, to find the one that failed a shared call.
     single_below: usize,
     /// An undone command, which gets its verdict once the preceding commands have run again.
-    undone: Option<(usize, Undone)>,
+    undone: Option<(usize, UndoReason)>,
 }
 
 /// Why a command was undone.
 #[derive(Debug)]
-enum Undone {
+enum UndoReason {
     Ended(Ending),
     Failed(Failure),
 }
@@ -51,9 +51,9 @@ pub(super) fn call(
     (batch, ordinals): (&Batch, &[usize]),
     (host_state, limits): (&HostState, &Limits),
     failures: u32,
-) -> Result<Effects, Stop> {
-    let mut pass = Pass {
-        attempts: Attempts::new(guest, environment, host_state),
+) -> Result<Effects, StopReason> {
+    let mut pass = BatchExecution {
+        executor: EntryExecutor::new(guest, environment, host_state),
         batch,
         host_state,
         limits,
@@ -69,34 +69,34 @@ pub(super) fn call(
     while !rest.is_empty() {
         rest = &rest[pass.step(rest)?..];
     }
-    pass.effects.spent = Some(pass.attempts.finish()?);
+    pass.effects.spent = Some(pass.executor.finish()?);
     Ok(pass.effects)
 }
 
-impl Pass<'_> {
+impl BatchExecution<'_> {
     /// Makes one step on the remaining commands. Returns how many received a verdict, possibly zero.
-    fn step(&mut self, rest: &[usize]) -> Result<usize, Stop> {
+    fn step(&mut self, rest: &[usize]) -> Result<usize, StopReason> {
         let first = rest[0];
         let undone = self.undone.take_if(|(ordinal, _)| *ordinal == first);
         match undone {
-            _ if self.cutoff.leaves_out(first) => {
+            _ if self.cutoff.excludes(first) => {
                 self.effects.verdicts[first] = Some(Verdict::OutOfOrder);
             }
-            Some((_, Undone::Ended(Ending::NotYet(topic))))
+            Some((_, UndoReason::Ended(Ending::NotYet(topic))))
                 if self.batch.delivery().is_some() && self.host_state.defers_message(&topic) =>
             {
-                // The sender's courier delivers these messages again, in order.
+                // The sender's relay delivers these messages again, in order.
                 for &ordinal in rest {
                     self.effects.verdicts[ordinal] = Some(Verdict::OutOfOrder);
                 }
                 return Ok(rest.len());
             }
-            Some((_, Undone::Ended(ending))) => {
+            Some((_, UndoReason::Ended(ending))) => {
                 self.effects.add_undone(first, &ending);
                 self.note(first);
                 self.width = 1;
             }
-            Some((_, Undone::Failed(failure))) => self.fail(first, failure),
+            Some((_, UndoReason::Failed(failure))) => self.fail(first, failure),
             None if self.failures >= MAX_FAILURES => {
                 self.effects.verdicts[first] = Some(Verdict::Suspended);
             }
@@ -119,9 +119,9 @@ impl Pass<'_> {
         &rest[..rest.partition_point(|ordinal| *ordinal < end).min(width)]
     }
 
-    fn call(&mut self, ordinals: &[usize]) -> Result<usize, Stop> {
+    fn call(&mut self, ordinals: &[usize]) -> Result<usize, StopReason> {
         let call = Call::of_clients(self.batch, ordinals);
-        let called = self.attempts.call(&call)?;
+        let called = self.executor.call(&call)?;
         if called.is_err() {
             // A shorter call has less fuel, so it can fail where the longer one did not. Re-evaluate the later
             // commands.
@@ -138,21 +138,21 @@ impl Pass<'_> {
                 return Ok(0);
             }
         };
-        let drawn = self.attempts.drawn();
-        if let Some((at, why)) = self.first_to_undo(ordinals, &returned) {
-            self.effects.note_draws(ordinals[at], drawn);
-            self.attempts.undo();
-            self.undone = Some((ordinals[at], why));
+        let drawn = self.executor.drawn();
+        if let Some((at, reason)) = self.first_to_undo(ordinals, &returned) {
+            self.effects.record_draws(ordinals[at], drawn);
+            self.executor.undo();
+            self.undone = Some((ordinals[at], reason));
             return Ok(0);
         }
-        self.effects.note_draws(ordinals[0], drawn);
+        self.effects.record_draws(ordinals[0], drawn);
         if let Some((ordinal, _)) = &self.undone
-            && let Some(its) = self.effects.draws.get_mut(ordinal)
+            && let Some(own_draws) = self.effects.draws.get_mut(ordinal)
         {
             // The undone command drew its random bytes after those of this call.
-            its.from = drawn.to;
+            own_draws.from = drawn.to;
         }
-        self.attempts.keep(call);
+        self.executor.keep(call);
         self.draft.take(&returned);
         self.effects.add_returned(ordinals, returned);
         ordinals.iter().for_each(|ordinal| self.note(*ordinal));
@@ -161,7 +161,11 @@ impl Pass<'_> {
     }
 
     /// Finds the first command that forces the call to be undone, and returns its position and the reason.
-    fn first_to_undo(&self, ordinals: &[usize], returned: &[Returned]) -> Option<(usize, Undone)> {
+    fn first_to_undo(
+        &self,
+        ordinals: &[usize],
+        returned: &[Returned],
+    ) -> Option<(usize, UndoReason)> {
         // A strict session stops at its first unsuccessful command, but the guest has run its later commands too.
         let ends_its_run = |at: usize| {
             let run = self.batch.run_of(ordinals[at]);
@@ -175,9 +179,11 @@ impl Pass<'_> {
         };
         let ended = returned.iter().enumerate().find(is_wrong);
         let before = &returned[..ended.map_or(returned.len(), |(at, _)| at)];
-        match self.draft.first_beyond(before) {
-            Some((at, bytes)) => Some((at, Undone::Failed(too_many_timers(self.limits, bytes)))),
-            None => ended.map(|(at, result)| (at, Undone::Ended(result.ending.clone()))),
+        match self.draft.first_over_limit(before) {
+            Some((at, bytes)) => {
+                Some((at, UndoReason::Failed(too_many_timers(self.limits, bytes))))
+            }
+            None => ended.map(|(at, result)| (at, UndoReason::Ended(result.ending.clone()))),
         }
     }
 

@@ -4,16 +4,16 @@ use coracle_contract::migration::{self, MigrationError, MigrationStatus, Operati
 use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Environment, Fault, MachineSpec, Machines, Source};
 
-use super::calls::Applied;
+use super::calls::AppliedEntry;
 use super::chain::ChainLink;
 use super::guest::Guest;
 use super::options::CHUNK_BYTES;
-use super::replicated::Replicated;
+use super::replicated::ReplicatedState;
 use super::round_trip::Dropping;
 use super::runs::EntryResult;
 use super::snapshots::Snapshots;
 use super::status::Mode;
-use super::stop::{GuestFailure, StepError, Stop};
+use super::stop::{GuestFailure, StepError, StopReason};
 use super::verdict::Verdict;
 use crate::migration::MigrationEntry;
 use crate::rollback::Field;
@@ -22,19 +22,19 @@ use crate::{Section, SnapshotError, SnapshotWriter};
 
 /// The parts of the worker that a migration entry has borrowed.
 #[derive(Debug)]
-pub(super) struct Migrating<'a> {
+pub(super) struct MigrationApplier<'a> {
     pub(super) machines: &'a dyn Machines,
     pub(super) environment: &'a Environment,
     pub(super) is_skipped: bool,
-    pub(super) replicated: &'a Replicated,
+    pub(super) replicated: &'a ReplicatedState,
     pub(super) guest: &'a mut Guest,
     pub(super) snapshots: &'a mut Snapshots,
 }
 
-impl Migrating<'_> {
-    pub(super) fn apply(mut self, entry: &MigrationEntry) -> Result<Applied, Stop> {
+impl MigrationApplier<'_> {
+    pub(super) fn apply(mut self, entry: &MigrationEntry) -> Result<AppliedEntry, StopReason> {
         let Some(spec) = self.replicated.spec() else {
-            return Ok(concluded(self.replicated.refusal()));
+            return Ok(applied_with(self.replicated.refusal()));
         };
         let mut rows = self.guest.rows().cloned().unwrap_or_default();
         let status = MigrationStatus::of(&rows).unwrap_or_default();
@@ -92,7 +92,7 @@ impl Migrating<'_> {
             _ => return Ok(not_applicable()),
         }
         self.guest.replace_rows(self.environment.index, rows)?;
-        Ok(concluded(Verdict::DONE))
+        Ok(applied_with(Verdict::DONE))
     }
 
     fn abort(&mut self, rows: &mut Rows, reason: &str) {
@@ -106,7 +106,7 @@ impl Migrating<'_> {
         spec: &MachineSpec,
         operation: &Operation,
         max_rows: u32,
-    ) -> Result<Applied, Stop> {
+    ) -> Result<AppliedEntry, StopReason> {
         let converted = match self.is_skipped {
             true => Err(StepError::of(
                 Step::Restore,
@@ -126,9 +126,9 @@ impl Migrating<'_> {
         let (rows, mut applied) = match converted {
             Ok((rows, fuel)) => (
                 rows,
-                Applied {
+                AppliedEntry {
                     fuel: Some(fuel),
-                    ..concluded(Verdict::DONE)
+                    ..applied_with(Verdict::DONE)
                 },
             ),
             Err(failure) => {
@@ -151,7 +151,7 @@ impl Migrating<'_> {
     ) -> Result<(Rows, u64), StepError> {
         let (machines, environment) = (self.machines, self.environment);
         if !machines.has(&spec.plugin) {
-            return Err(Stop::PluginMissing(spec.plugin).into());
+            return Err(StopReason::PluginMissing(spec.plugin).into());
         }
         let schema = machines.schema(spec).map_err(MigrationError::from)?;
         let target = Target {
@@ -229,25 +229,25 @@ fn reason_of(failure: &GuestFailure) -> String {
     }
 }
 
-fn concluded(verdict: Verdict) -> Applied {
-    Applied {
+fn applied_with(verdict: Verdict) -> AppliedEntry {
+    AppliedEntry {
         result: EntryResult::single(verdict, None),
-        ..Applied::default()
+        ..AppliedEntry::default()
     }
 }
 
-fn failed(failure: &GuestFailure) -> Applied {
+fn failed(failure: &GuestFailure) -> AppliedEntry {
     let result = EntryResult::single(
         Verdict::Applied(failure.outcome()),
         failure.explanation().cloned(),
     );
-    Applied {
+    AppliedEntry {
         result,
-        ..Applied::default()
+        ..AppliedEntry::default()
     }
 }
 
-fn not_applicable() -> Applied {
+fn not_applicable() -> AppliedEntry {
     failed(&GuestFailure {
         step: Step::Begin,
         class: None,

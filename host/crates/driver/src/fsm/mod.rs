@@ -4,34 +4,37 @@
 //! Everything that a client, peer or guest can observe is a function of the log alone.
 //!
 //! ```text
-//! Worker                tasks, reports, and why it stands still
-//!   Applier             takes each entry through these parts:
-//!     Replicated        what all replicas have alike; saved and installed as one value
-//!     Guest             the instance that applies, and how it is made again
-//!     RowMonitor        the sums of its rows, and whether their files are sound
-//!     Snapshots         the files, and when the next one is due
+//! Worker                 accepts tasks, emits reports, and tracks why it is blocked
+//!   Applier              applies each entry using these components:
+//!     ReplicatedState    host state that is identical on all replicas; saved and installed as one value
+//!     Guest              the live instance, and the data needed to rebuild it
+//!     RowMonitor         the totals of the rows, and the integrity of their files
+//!     Snapshots          the snapshot files, and when the next snapshot is due
 //! ```
 //!
-//! For a batch of commands `Replicated` makes a plan, `Guest` makes the calls and returns their effects as a value, and
-//! `Replicated` records that. A call that is repeated, for a rebuild or for a reader, drops what it returns. No circle of
-//! imports joins the modules, and only `instance` calls a machine (`xtask/tests/house/imports.rs`).
+//! For a batch of commands, `ReplicatedState` makes a plan, `Guest` makes the calls and returns their effects, and
+//! `ReplicatedState` records those effects. A call that is replayed for a rebuild or a reader discards its output. The
+//! modules have no import cycles, and only `instance` calls a machine (`xtask/tests/house/imports.rs`).
 
-mod ancestry;
 mod applier;
-mod attempts;
 mod base;
+mod baseline;
 mod batch;
+mod batch_replay;
 mod calls;
 mod chain;
+mod chain_history;
 mod checkpoint;
 mod command_memory;
 mod comparison;
 mod convert;
+mod difference_summary;
 mod dormancy;
 mod dropped;
 mod effects;
 mod entries;
 mod equal_timers;
+mod executor;
 mod firing;
 mod flatten;
 mod freeze;
@@ -51,7 +54,6 @@ mod lockstep;
 mod lookahead;
 mod methods;
 mod migrating;
-mod needs;
 mod options;
 mod outbox;
 mod output_mark;
@@ -64,8 +66,8 @@ mod reader;
 mod reclaim;
 mod recovering;
 mod replicated;
+mod required_limits;
 mod rerun;
-mod retrace;
 mod round_trip;
 mod row_monitor;
 mod rows_file;
@@ -75,17 +77,15 @@ mod seed;
 mod sends;
 mod sessions;
 mod shared;
-mod shelving;
 mod snapshots;
 mod solo;
 mod state_file;
 mod status;
 mod stop;
-mod tally;
 mod timer_list;
 mod timers;
 mod totals;
-mod trail;
+mod unloading;
 mod upload;
 mod verdict;
 mod worker;
@@ -94,6 +94,7 @@ pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
 pub use command_memory::memory_for_command;
 pub use comparison::{Comparison, Difference, TimerState};
 pub use convert::{ConvertError, convert};
+pub use difference_summary::{DifferenceSummary, ValueDifference};
 pub use dormancy::Trap;
 pub use dropped::{DROP_REPORT_PERIOD, Dropped, DroppedWork};
 pub use effects::Change;
@@ -102,16 +103,16 @@ pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use host_state::TableStatus;
 pub use label::Label;
-pub use needs::RequiredLimits;
 pub use options::{
     MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
     WorkerOptions,
 };
 pub use reader::{Clocks, QueryError, Reader, ReaderStatus};
-pub use rerun::{FinalDifferences, CandidatePlugin, Rerun};
+pub use required_limits::RequiredLimits;
+pub use rerun::{CandidatePlugin, FinalDifferences, Rerun};
 pub use round_trip::{
-    MemoryApproval, FailedCall, Finding, StateChanges, RoundTripError, StateRelay, RoundTrip, Unverified,
-    compare_rows, compare_states, is_same_answer,
+    FailedCall, Finding, MemoryApproval, RoundTrip, RoundTripError, StateChanges, StateRelay,
+    Unverified, compare_rows, compare_states, is_same_answer,
 };
 pub use rows_file::read_rows;
 pub use saver::Saver;
@@ -120,7 +121,6 @@ pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
 pub use state_file::{read_label, read_links, read_mark, stranded_answers, stranded_timers};
 pub use status::{Mode, WorkerState, WorkerStatus};
-pub use tally::{ValueDifference, DifferenceSummary};
 pub use timer_list::{ListedTimer, TimerPosition};
 pub use timers::{TimerFailure, TimerStatus};
 pub use totals::{LastCommands, Totals};

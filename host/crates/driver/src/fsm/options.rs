@@ -46,13 +46,13 @@ pub(super) const TIMER_OVERHEAD: u64 = 128;
 pub(super) const TIMER_RESOLUTION: u64 = 1_000_000;
 
 /// The maximum number of timers that one entry fires. Firing also stops once it has used one command's fuel.
-pub(super) const FIRED_AT_ONCE: usize = 2048;
+pub(super) const MAX_FIRED_TIMERS: usize = 2048;
 
 /// The total size of commands, results and effects at which an entry stops firing timers.
-pub(super) const FIRED_BYTES: usize = 1 << 20;
+pub(super) const MAX_FIRED_BYTES: usize = 1 << 20;
 
 /// The number of undone calls at which an entry stops firing timers.
-pub(super) const FIRED_UNDONE: u32 = 16;
+pub(super) const MAX_UNDONE_TIMERS: u32 = 16;
 
 /// The number of recent timer failures to retain.
 pub(super) const KEPT_TIMER_FAILURES: usize = 8;
@@ -61,7 +61,7 @@ pub(super) const KEPT_TIMER_FAILURES: usize = 8;
 pub(super) const TIMER_TEXT_BYTES: usize = 200;
 
 /// The maximum size of the events that a sleeping fsm keeps in memory to avoid a checkpoint.
-pub(super) const UNSHELVED_BYTES: u64 = 16 << 10;
+pub(super) const MAX_RESIDENT_EVENT_BYTES: u64 = 16 << 10;
 
 /// How many times the page threshold for a freeze may double while no call fails or is undone.
 pub(super) const MAX_FREEZE_DOUBLINGS: u32 = 6;
@@ -73,7 +73,7 @@ const MAX_WORK_DOUBLINGS: u32 = 2;
 pub(super) const MAX_SAVES: usize = 2;
 
 /// The maximum memory of an fsm that may sleep without a snapshot, if it never had one and its log is short.
-pub(super) const SMALL_BYTES: u64 = 4 << 20;
+pub(super) const SMALL_FSM_BYTES: u64 = 4 << 20;
 
 /// A freeze scans the whole page table, so the work between freezes is multiplied by the memory size in these units. At
 /// 1600 MiB, the thresholds of [`WorkerOptions`] are tripled.

@@ -8,7 +8,7 @@ use coracle_proto::{Index, LogId, Term};
 use super::options::{MAX_WAITING, RECENT_BYTES, RECENT_ENTRIES};
 use super::runs::EntryResult;
 use super::verdict::Verdict;
-use crate::task::{Answer, UnknownReason, NotApplied, Progress, Report, WaiterId};
+use crate::task::{Answer, NotApplied, Progress, Report, UnknownReason, WaiterId};
 
 /// The waiters of one group, and the reports that the host has not taken yet.
 #[derive(Debug, Default)]
@@ -17,13 +17,13 @@ pub(super) struct Outbox {
     waiting: BTreeMap<(Index, Term), Vec<Option<WaiterId>>>,
     reads: BTreeMap<Index, Vec<WaiterId>>,
     waiting_reads: usize,
-    recent: VecDeque<Recent>,
+    recent: VecDeque<CachedResult>,
     recent_bytes: usize,
 }
 
 /// The cached result of an applied entry that has no waiter yet.
 #[derive(Debug)]
-struct Recent {
+struct CachedResult {
     position: LogId,
     result: EntryResult,
     bytes: usize,
@@ -56,7 +56,7 @@ impl Outbox {
     }
 
     /// Tells `waiters` that the outcome of their entry is unknown.
-    pub(super) fn unknown(&mut self, waiters: Vec<Option<WaiterId>>, reason: UnknownReason) {
+    pub(super) fn answer_unknown(&mut self, waiters: Vec<Option<WaiterId>>, reason: UnknownReason) {
         self.answer_all(waiters.into_iter().flatten(), &Answer::Unknown { reason });
     }
 
@@ -105,7 +105,7 @@ impl Outbox {
     ) {
         if position.index > applied {
             if self.waiting.len() >= MAX_WAITING {
-                return self.unknown(waiters, UnknownReason::TooMany);
+                return self.answer_unknown(waiters, UnknownReason::TooMany);
             }
             let slot = self.waiting.entry((position.index, position.term));
             return slot.or_default().extend(waiters);
@@ -115,30 +115,30 @@ impl Outbox {
             .iter()
             .find(|recent| recent.position.index == position.index);
         match found {
-            Some(it) => settle(
-                it.position,
-                &it.result,
+            Some(cached) => answer_waiters(
+                cached.position,
+                &cached.result,
                 position.term,
                 waiters,
                 &mut self.reports,
             ),
-            None => self.unknown(waiters, UnknownReason::NotKept),
+            None => self.answer_unknown(waiters, UnknownReason::NotKept),
         }
     }
 
     /// Answers the waiters of an applied entry, or caches its result if it has none.
     pub(super) fn applied(&mut self, position: LogId, result: EntryResult) {
-        let mut asked = false;
+        let mut has_waiter = false;
         while let Some(first) = self.waiting.first_entry() {
             let (index, term) = *first.key();
             if index > position.index {
                 break;
             }
-            asked |= (index, term) == (position.index, position.term);
-            settle(position, &result, term, first.remove(), &mut self.reports);
+            has_waiter |= (index, term) == (position.index, position.term);
+            answer_waiters(position, &result, term, first.remove(), &mut self.reports);
         }
-        if !asked {
-            self.keep(position, result);
+        if !has_waiter {
+            self.cache_result(position, result);
         }
     }
 
@@ -156,7 +156,7 @@ impl Outbox {
     }
 
     /// Answers the reads whose read index has been applied.
-    pub(super) fn reached(&mut self, applied: Index) {
+    pub(super) fn complete_reads(&mut self, applied: Index) {
         while let Some(first) = self.reads.first_entry() {
             let index = *first.key();
             if index > applied {
@@ -171,7 +171,7 @@ impl Outbox {
     }
 
     /// Reports an unknown outcome to the waiters up to `last`, whose entries a snapshot has replaced.
-    pub(super) fn covered(&mut self, last: Index) {
+    pub(super) fn on_snapshot_installed(&mut self, last: Index) {
         self.recent.clear();
         self.recent_bytes = 0;
         while let Some(first) = self.waiting.first_entry() {
@@ -179,14 +179,14 @@ impl Outbox {
                 break;
             }
             let waiters = first.remove();
-            self.unknown(waiters, UnknownReason::Covered);
+            self.answer_unknown(waiters, UnknownReason::Covered);
         }
     }
 
-    /// Fails all waiters because this replica has stopped. Appended commands get `why`, and reads get `refusal`.
-    pub(super) fn end(&mut self, why: UnknownReason, refusal: &str) {
+    /// Fails all waiters because this replica has stopped. Appended commands get `cause`, and reads get `refusal`.
+    pub(super) fn end(&mut self, cause: UnknownReason, refusal: &str) {
         for (_, waiters) in std::mem::take(&mut self.waiting) {
-            self.unknown(waiters, why);
+            self.answer_unknown(waiters, cause);
         }
         for (_, waiters) in std::mem::take(&mut self.reads) {
             for waiter in waiters {
@@ -196,11 +196,11 @@ impl Outbox {
         self.waiting_reads = 0;
     }
 
-    fn keep(&mut self, position: LogId, result: EntryResult) {
-        let said: usize = result.explained.values().map(Explanation::len).sum();
-        let bytes = result.verdicts.iter().map(Verdict::len).sum::<usize>() + said;
+    fn cache_result(&mut self, position: LogId, result: EntryResult) {
+        let explanation_bytes: usize = result.explanations.values().map(Explanation::len).sum();
+        let bytes = result.verdicts.iter().map(Verdict::len).sum::<usize>() + explanation_bytes;
         self.recent_bytes += bytes;
-        self.recent.push_back(Recent {
+        self.recent.push_back(CachedResult {
             position,
             result,
             bytes,
@@ -215,12 +215,12 @@ impl Outbox {
 }
 
 /// Formats the error for a read on a halted worker.
-pub(super) fn halted_here(reason: &str) -> String {
+pub(super) fn halted_message(reason: &str) -> String {
     format!("halted on this node: {reason}")
 }
 
 /// Answers the waiters that expected an entry of `term` at the index of `position`.
-fn settle(
+fn answer_waiters(
     position: LogId,
     result: &EntryResult,
     term: Term,

@@ -10,21 +10,21 @@ use coracle_contract::{Effect, method_of};
 
 use super::effects::Change;
 use super::options::TIMER_RESOLUTION;
-use super::timers::Place;
+use super::timers::FiringOrder;
 
 /// The overdue timers of one entry that have not fired yet.
 #[derive(Debug)]
-pub(super) struct Overdue {
+pub(super) struct OverdueTimers {
     /// The time of the entry.
     time: u64,
     /// The minimum step for a timer to be ordered by due time, or `None` if the entry predates ordered timers.
     least_step: Option<u64>,
-    queue: BTreeMap<Place, Bytes>,
-    places: BTreeMap<Bytes, Place>,
+    queue: BTreeMap<FiringOrder, Bytes>,
+    places: BTreeMap<Bytes, FiringOrder>,
     set: u64,
 }
 
-impl Overdue {
+impl OverdueTimers {
     pub(super) fn new(time: u64, least_step: Option<u64>) -> Self {
         Self {
             time,
@@ -37,16 +37,21 @@ impl Overdue {
 
     /// Pops the first overdue timer if it precedes `next`, the table's next timer. That one was set earlier and wins
     /// ties.
-    pub(super) fn pop_before(&mut self, next: Option<Place>) -> Option<(Bytes, Place)> {
-        let is_first = |place: &Place| next.is_none_or(|to| (place.ready, place.due) < (to.ready, to.due));
-        let first = self.queue.first_entry().filter(|entry| is_first(entry.key()))?;
+    pub(super) fn pop_before(&mut self, next: Option<FiringOrder>) -> Option<(Bytes, FiringOrder)> {
+        let is_first = |place: &FiringOrder| {
+            next.is_none_or(|to| (place.ready, place.due) < (to.ready, to.due))
+        };
+        let first = self
+            .queue
+            .first_entry()
+            .filter(|entry| is_first(entry.key()))?;
         let (place, command) = first.remove_entry();
         self.places.remove(&command);
         Some((command, place))
     }
 
     /// Processes the effects of a fired timer, and returns the additional changes for the timer table.
-    pub(super) fn take(&mut self, by: (&[u8], Place), effects: &[Effect]) -> Vec<Change> {
+    pub(super) fn take(&mut self, setter: (&[u8], FiringOrder), effects: &[Effect]) -> Vec<Change> {
         let mut changes = BTreeMap::new();
         for effect in effects {
             let (Effect::Set { command, .. } | Effect::Cancel { command }) = effect else {
@@ -57,10 +62,10 @@ impl Overdue {
                 changes.remove(command);
             }
             if let Effect::Set { due, .. } = *effect
-                && self.keeps_its_place(by, command, due)
+                && self.keeps_its_place(setter, command, due)
             {
                 self.set += 1;
-                let place = Place::new(due.max(by.1.ready), due, self.set);
+                let place = FiringOrder::new(due.max(setter.1.ready), due, self.set);
                 self.queue.insert(place, command.clone());
                 self.places.insert(command.clone(), place);
                 changes.insert(command.clone(), place.ready);
@@ -70,14 +75,19 @@ impl Overdue {
         changes.into_iter().map(change).collect()
     }
 
-    fn keeps_its_place(&self, (by, its): (&[u8], Place), command: &[u8], due: u64) -> bool {
+    fn keeps_its_place(
+        &self,
+        (setter, setter_place): (&[u8], FiringOrder),
+        command: &[u8],
+        due: u64,
+    ) -> bool {
         let Some(mut least_step) = self.least_step else {
             return false;
         };
-        if method_of(by) == method_of(command) {
+        if method_of(setter) == method_of(command) {
             least_step = least_step.max(TIMER_RESOLUTION);
         }
         due.saturating_add(TIMER_RESOLUTION) <= self.time
-            && due.saturating_sub(its.due) >= least_step
+            && due.saturating_sub(setter_place.due) >= least_step
     }
 }

@@ -7,7 +7,7 @@ use coracle_contract::migration::MigrationStatus;
 
 use super::checkpoint::{Checkpoint, Conclusion, Staged};
 use super::replicated::Phase;
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use super::verdict::Verdict;
 use crate::operations::{
     Mark, MarkState, Obstacle, OperationAction, OperationEntry, OperationId, Preparation,
@@ -22,7 +22,7 @@ pub(super) struct Participant<'a> {
 
 impl Participant<'_> {
     /// Applies the entry. Its result is in the mark; the verdict only explains why an upload did not load.
-    pub(super) fn apply(mut self, entry: &OperationEntry) -> Result<Conclusion, Stop> {
+    pub(super) fn apply(mut self, entry: &OperationEntry) -> Result<Conclusion, StopReason> {
         if *self.parts.replicated.phase() == Phase::Retired {
             return Ok(Verdict::Retired.into());
         }
@@ -53,7 +53,11 @@ impl Participant<'_> {
         self.parts.replicated.set_mark(Mark { id, state });
     }
 
-    fn prepare(&mut self, id: OperationId, preparation: &Preparation) -> Result<Conclusion, Stop> {
+    fn prepare(
+        &mut self,
+        id: OperationId,
+        preparation: &Preparation,
+    ) -> Result<Conclusion, StopReason> {
         let mut conclusion = Conclusion::from(Verdict::DONE);
         let state = match preparation {
             Preparation::Restore {
@@ -134,7 +138,7 @@ impl Participant<'_> {
         })
     }
 
-    fn commit(&mut self, Mark { id, state }: Mark) -> Result<Conclusion, Stop> {
+    fn commit(&mut self, Mark { id, state }: Mark) -> Result<Conclusion, StopReason> {
         let parts = &mut self.parts;
         let index = parts.position.index;
         let committed = Mark {
@@ -146,7 +150,7 @@ impl Participant<'_> {
                 let link = parts
                     .install(staged, Some(committed))
                     .map_err(|error| error.unexpected(index))?;
-                parts.snapshots.restart_count();
+                parts.snapshots.reset_backlog();
                 if staged.fills_indexes {
                     // Each start from this snapshot would build the indexes again.
                     parts.snapshots.make_urgent();

@@ -6,7 +6,7 @@ use coracle_contract::Digest;
 use coracle_proto::LogId;
 
 use super::keys::{Key, body_digest};
-use super::runs::{Cutoff, take_back_the_rest};
+use super::runs::{Cutoff, reject_after_cutoff};
 use super::sessions::Sessions;
 use super::verdict::Verdict;
 use crate::links::{Admission, Rejection};
@@ -15,7 +15,7 @@ use crate::task::Outcome;
 
 /// Which commands an fsm accepts, regardless of key or session.
 #[derive(Debug)]
-pub(super) enum Intake {
+pub(super) enum AdmissionPolicy {
     /// No state machine runs, and every command gets this verdict.
     Closed(Verdict),
     Suspended,
@@ -36,9 +36,9 @@ pub(super) type NewKeys = BTreeMap<Key, (Digest, usize)>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Action {
     Call,
-    Cut(Verdict),
+    Respond(Verdict),
     /// The command duplicates the one with this ordinal in the same batch.
-    Same(usize),
+    Duplicate(usize),
 }
 
 /// The results of a batch's commands.
@@ -54,16 +54,16 @@ pub(super) struct Verdicts {
     pub(super) keys: NewKeys,
 }
 
-impl Intake {
+impl AdmissionPolicy {
     /// Chooses a command's action. `known` is the action that its key or session dictates, if any.
     fn action(&self, known: Option<Action>, body: &[u8]) -> Action {
         let bytes = body.len() as u64;
         match (self, known) {
-            (Self::Closed(verdict), _) => Action::Cut(verdict.clone()),
+            (Self::Closed(verdict), _) => Action::Respond(verdict.clone()),
             (_, Some(action)) => action,
-            (Self::Suspended, None) => Action::Cut(Verdict::Suspended),
+            (Self::Suspended, None) => Action::Respond(Verdict::Suspended),
             (&Self::Open(limit), None) if bytes > limit => {
-                Action::Cut(Verdict::TooLarge { bytes, limit })
+                Action::Respond(Verdict::TooLarge { bytes, limit })
             }
             (Self::Open(_), None) => Action::Call,
         }
@@ -71,7 +71,7 @@ impl Intake {
 }
 
 impl Plan {
-    pub(super) fn new(batch: &Batch, sessions: &Sessions, intake: &Intake) -> Self {
+    pub(super) fn new(batch: &Batch, sessions: &Sessions, intake: &AdmissionPolicy) -> Self {
         let mut plan = Self {
             actions: Vec::with_capacity(batch.len()),
             keys: NewKeys::new(),
@@ -84,10 +84,12 @@ impl Plan {
                     plan.add_run(batch, run, sessions, intake);
                 }
                 // A session's second run would depend on calls that have not run yet, so leaders never propose one.
-                Some(run) => plan.cut_rest(run),
+                Some(run) => plan.reject_rest_of_run(run),
                 None => {
                     let body = batch.body(ordinal);
-                    let known = header.key.and_then(|key| plan.known(key, body, sessions));
+                    let known = header
+                        .key
+                        .and_then(|key| plan.deduplicate(key, body, sessions));
                     plan.actions.push(intake.action(known, body));
                 }
             }
@@ -99,24 +101,29 @@ impl Plan {
     pub(super) fn of_delivery(
         batch: &Batch,
         admission: Result<Admission, Rejection>,
-        intake: &Intake,
+        intake: &AdmissionPolicy,
     ) -> Self {
         let action = |ordinal: usize| {
             let known = match &admission {
                 Err(Rejection) => Some(Verdict::SessionEnded),
-                Ok(it) if ordinal >= it.repeated.len() + it.room => Some(Verdict::OutOfOrder),
-                Ok(it) => it.repeated.get(ordinal).map(|outcome| Verdict::Replayed {
-                    position: LogId::default(),
-                    outcome: outcome.clone(),
-                }),
+                Ok(admitted) if ordinal >= admitted.repeated.len() + admitted.room => {
+                    Some(Verdict::OutOfOrder)
+                }
+                Ok(admitted) => admitted
+                    .repeated
+                    .get(ordinal)
+                    .map(|outcome| Verdict::Replayed {
+                        position: LogId::default(),
+                        outcome: outcome.clone(),
+                    }),
             };
-            match intake.action(known.map(Action::Cut), batch.body(ordinal)) {
+            match intake.action(known.map(Action::Respond), batch.body(ordinal)) {
                 // Each message has an outcome, which its sender is told.
-                Action::Cut(Verdict::TooLarge { bytes, limit }) => {
+                Action::Respond(Verdict::TooLarge { bytes, limit }) => {
                     let reason = format!(
                         "it has {bytes} bytes, and the receiver's `command_bytes` is {limit}"
                     );
-                    Action::Cut(Verdict::Applied(Outcome::BadCall(reason.into())))
+                    Action::Respond(Verdict::Applied(Outcome::BadCall(reason.into())))
                 }
                 action => action,
             }
@@ -127,31 +134,37 @@ impl Plan {
         }
     }
 
-    fn add_run(&mut self, batch: &Batch, run: &RunHeader, sessions: &Sessions, intake: &Intake) {
+    fn add_run(
+        &mut self,
+        batch: &Batch,
+        run: &RunHeader,
+        sessions: &Sessions,
+        intake: &AdmissionPolicy,
+    ) {
         let mut cutoff = Cutoff::default();
         for (ordinal, known) in run.ordinals.clone().zip(sessions.known(run.sequence)) {
-            if cutoff.leaves_out(ordinal) {
+            if cutoff.excludes(ordinal) {
                 break;
             }
-            let action = intake.action(known.map(Action::Cut), batch.body(ordinal));
-            if let Action::Cut(verdict) = &action {
+            let action = intake.action(known.map(Action::Respond), batch.body(ordinal));
+            if let Action::Respond(verdict) = &action {
                 cutoff.note(run, verdict);
             }
             self.actions.push(action);
         }
-        self.cut_rest(run);
+        self.reject_rest_of_run(run);
     }
 
-    fn cut_rest(&mut self, run: &RunHeader) {
-        let cut = Action::Cut(Verdict::OutOfOrder);
+    fn reject_rest_of_run(&mut self, run: &RunHeader) {
+        let cut = Action::Respond(Verdict::OutOfOrder);
         self.actions.resize(run.ordinals.end, cut);
     }
 
     /// Returns the action for a key that is in the table or earlier in this batch. Records the key if it is new.
-    fn known(&mut self, key: Key, body: &[u8], sessions: &Sessions) -> Option<Action> {
+    fn deduplicate(&mut self, key: Key, body: &[u8], sessions: &Sessions) -> Option<Action> {
         let digest = body_digest(body);
         if let Some(keyed) = sessions.keys.get(&key) {
-            return Some(Action::Cut(if keyed.body == digest {
+            return Some(Action::Respond(if keyed.body == digest {
                 Verdict::Replayed {
                     position: keyed.position,
                     outcome: keyed.outcome.clone(),
@@ -161,8 +174,8 @@ impl Plan {
             }));
         }
         match self.keys.get(&key) {
-            Some((first, earlier)) if *first == digest => Some(Action::Same(*earlier)),
-            Some(_) => Some(Action::Cut(Verdict::KeyReused)),
+            Some((first, earlier)) if *first == digest => Some(Action::Duplicate(*earlier)),
+            Some(_) => Some(Action::Respond(Verdict::KeyReused)),
             None => {
                 self.keys.insert(key, (digest, self.actions.len()));
                 None
@@ -173,7 +186,7 @@ impl Plan {
     /// Excludes the commands with these ordinals from the guest's calls.
     pub(super) fn withhold(&mut self, ordinals: &[usize]) {
         for ordinal in ordinals {
-            self.actions[*ordinal] = Action::Cut(Verdict::SKIPPED);
+            self.actions[*ordinal] = Action::Respond(Verdict::SKIPPED);
         }
     }
 
@@ -181,7 +194,7 @@ impl Plan {
     pub(super) fn postpone_like(&mut self, original: &[Verdict]) {
         for (action, verdict) in self.actions.iter_mut().zip(original) {
             if matches!(verdict, Verdict::OutOfOrder | Verdict::Suspended) {
-                *action = Action::Cut(Verdict::OutOfOrder);
+                *action = Action::Respond(Verdict::OutOfOrder);
             }
         }
     }
@@ -211,8 +224,8 @@ impl Plan {
             let is_call = action == Action::Call;
             let verdict = match action {
                 Action::Call => called.unwrap_or(Verdict::Suspended),
-                Action::Cut(verdict) => verdict,
-                Action::Same(earlier) => match &verdicts.all[earlier] {
+                Action::Respond(verdict) => verdict,
+                Action::Duplicate(earlier) => match &verdicts.all[earlier] {
                     // The key is not consumed, and a replayed `NotYet` would be treated as final.
                     not_yet @ Verdict::Applied(Outcome::NotYet(_))
                         if batch.is_tentative(earlier) && batch.is_tentative(ordinal) =>
@@ -234,7 +247,7 @@ impl Plan {
             }
             verdicts.all.push(verdict);
         }
-        take_back_the_rest(batch, &mut verdicts.all);
+        reject_after_cutoff(batch, &mut verdicts.all);
         verdicts
     }
 }

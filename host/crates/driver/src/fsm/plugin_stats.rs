@@ -38,7 +38,7 @@ pub(super) struct PluginStats {
 impl PluginStats {
     /// The counts of a plugin that is about to take over these timers.
     pub(super) fn inheriting(host_state: Option<&HostState>) -> Self {
-        let dormant = broken(host_state).take(MAX_INHERITED_TIMERS + 1);
+        let dormant = failed_timers(host_state).take(MAX_INHERITED_TIMERS + 1);
         let digests = BTreeSet::from_iter(dormant.map(|(command, _)| digest(command)));
         Self {
             is_complete: true,
@@ -51,7 +51,10 @@ impl PluginStats {
     pub(super) fn resume(&mut self, index: Index, host_state: Option<&HostState>) {
         if !self.is_complete {
             self.replaced = index;
-            self.dormant_due = broken(host_state).map(|(_, due)| due).max().unwrap_or(0);
+            self.dormant_due = failed_timers(host_state)
+                .map(|(_, due)| due)
+                .max()
+                .unwrap_or(0);
         }
     }
 
@@ -105,7 +108,7 @@ fn digest(command: &[u8]) -> Digest {
     Hasher::digest(&[command])
 }
 
-fn broken(host_state: Option<&HostState>) -> impl Iterator<Item = (&Bytes, u64)> {
+fn failed_timers(host_state: Option<&HostState>) -> impl Iterator<Item = (&Bytes, u64)> {
     let timers = host_state.into_iter().map(HostState::timers);
     timers.flat_map(|all| {
         all.dormant()

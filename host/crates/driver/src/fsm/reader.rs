@@ -13,11 +13,11 @@ use coracle_contract::{Explanation, FailureClass, Fault, HitLimit, Limits, Reply
 use coracle_proto::{GroupId, Index, Instant};
 
 use super::base::Base;
-use super::instance::Frozen;
+use super::instance::FrozenImage;
 use super::options::{ReaderOptions, WorkerContext};
 use super::shared::{Published, QueryInstance, Target};
 use super::status::WorkerState;
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use crate::operations::FROZEN;
 
 /// Answers queries of one group; belongs to one thread, not necessarily the worker's. A group may have several.
@@ -29,7 +29,7 @@ pub struct Reader {
     options: ReaderOptions,
     /// Whether the last query instance failed. If so, creating another without an image is rate-limited.
     lost: bool,
-    ration: Ration,
+    rebuild_budget: RebuildBudget,
     status: ReaderStatus,
 }
 
@@ -44,7 +44,7 @@ pub struct Clocks {
 
 /// A token bucket that limits rebuilds.
 #[derive(Debug, Clone)]
-struct Ration {
+struct RebuildBudget {
     left: u32,
     since: Instant,
 }
@@ -115,7 +115,7 @@ impl Reader {
             context,
             published,
             lost: false,
-            ration: Ration {
+            rebuild_budget: RebuildBudget {
                 left: options.rebuild_burst,
                 since: Instant::default(),
             },
@@ -133,8 +133,8 @@ impl Reader {
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
         self.check_not_frozen()?;
-        let query_instance = self.follow(now.monotonic, min_index)?;
-        self.ask(query_instance, now.wall, request, caller)
+        let query_instance = self.catch_up(now.monotonic, min_index)?;
+        self.run_query(query_instance, now.wall, request, caller)
     }
 
     /// Like [`query`](Self::query), for a query that arrived with the previous one. Reuses that query's state, even if
@@ -148,7 +148,7 @@ impl Reader {
     ) -> Result<(Index, Reply), QueryError> {
         self.check_not_frozen()?;
         match self.published.query_instance_at(min_index) {
-            Some(query_instance) => self.ask(query_instance, now.wall, request, caller),
+            Some(query_instance) => self.run_query(query_instance, now.wall, request, caller),
             None => self.query(now, min_index, request, caller),
         }
     }
@@ -163,7 +163,7 @@ impl Reader {
         }
     }
 
-    fn ask(
+    fn run_query(
         &mut self,
         mut query_instance: QueryInstance,
         wall: u64,
@@ -200,7 +200,7 @@ impl Reader {
             }
         };
         self.status.fuel += query_instance.instance.take_fuel();
-        self.published.give_back(query_instance);
+        self.published.return_instance(query_instance);
         Ok((environment.index, reply))
     }
 
@@ -210,20 +210,20 @@ impl Reader {
     }
 
     /// Takes a query instance from the pool and brings it up to the applied index. A failure drops the instance.
-    fn follow(&mut self, now: Instant, min_index: Index) -> Result<QueryInstance, QueryError> {
+    fn catch_up(&mut self, now: Instant, min_index: Index) -> Result<QueryInstance, QueryError> {
         let mut target = self.published.target();
         let mut query_instance = target.query_instance.take();
         if query_instance
-            .take_if(|instance| !instance.may_go_on_to(&target))
+            .take_if(|instance| !instance.can_catch_up_to(&target))
             .is_some()
         {
             target = self.published.fresh_target();
         }
-        let base = available(&target)?;
+        let base = require_base(&target)?;
         if target.applied < min_index {
             query_instance
                 .into_iter()
-                .for_each(|instance| self.published.give_back(instance));
+                .for_each(|instance| self.published.return_instance(instance));
             return Err(QueryError::Behind {
                 applied: target.applied,
                 wanted: min_index,
@@ -250,16 +250,18 @@ impl Reader {
         &mut self,
         now: Instant,
         base: Arc<Base>,
-        frozen: Option<&Frozen>,
+        frozen: Option<&FrozenImage>,
     ) -> Result<QueryInstance, QueryError> {
         let started = match frozen {
             Some(frozen) => frozen.fork(&*self.context.machines, &base.spec, true),
-            None if self.lost && !self.ration.take(now, &self.options) => {
+            None if self.lost && !self.rebuild_budget.take(now, &self.options) => {
                 return Err(QueryError::Busy {
                     reason: "too many queries failed recently".into(),
                 });
             }
-            None => base.start(&self.context, self.group, true).map(|started| started.0),
+            None => base
+                .start(&self.context, self.group, true)
+                .map(|started| started.0),
         };
         let instance = started.map_err(|error| self.failed(error))?;
         self.lost = false;
@@ -270,29 +272,36 @@ impl Reader {
     fn failed(&mut self, error: StepError) -> QueryError {
         match error {
             StepError::Stop(
-                Stop::Gone(reason)
-                | Stop::ImageMissing(_, reason)
-                | Stop::NoRoom(reason)
-                | Stop::Starved(reason),
+                StopReason::Gone(reason)
+                | StopReason::ImageMissing(_, reason)
+                | StopReason::NoRoom(reason)
+                | StopReason::Starved(reason),
             ) => QueryError::Busy { reason },
-            StepError::Stop(Stop::PluginMissing(plugin)) => QueryError::Unavailable {
+            StepError::Stop(StopReason::PluginMissing(plugin)) => QueryError::Unavailable {
                 reason: format!("plugin {plugin} is missing on this node"),
             },
-            StepError::Stop(Stop::Host(reason) | Stop::Log(reason) | Stop::Unsupported(reason)) => {
+            StepError::Stop(
+                StopReason::Host(reason)
+                | StopReason::Log(reason)
+                | StopReason::Unsupported(reason),
+            ) => {
                 self.lost = true;
                 QueryError::Unavailable { reason }
             }
             StepError::Guest(failure) => {
                 self.lost = true;
                 self.status.differences += 1;
-                let reason = format!("the query instance's {} failed: {}", failure.step, failure.detail);
+                let reason = format!(
+                    "the query instance's {} failed: {}",
+                    failure.step, failure.detail
+                );
                 QueryError::Unavailable { reason }
             }
         }
     }
 }
 
-impl Ration {
+impl RebuildBudget {
     fn take(&mut self, now: Instant, options: &ReaderOptions) -> bool {
         while self.left < options.rebuild_burst
             && now.since(self.since) >= options.rebuild_interval
@@ -311,7 +320,7 @@ impl Ration {
 }
 
 /// Returns the target's base, or an error if there is no state to query.
-fn available(target: &Target) -> Result<&Arc<Base>, QueryError> {
+fn require_base(target: &Target) -> Result<&Arc<Base>, QueryError> {
     if let WorkerState::Quarantined(quarantine) = &target.state {
         let reason = quarantine.to_string();
         return Err(QueryError::Unavailable { reason });
@@ -328,7 +337,9 @@ fn available(target: &Target) -> Result<&Arc<Base>, QueryError> {
                 format!("the fsm never started: {reason}")
             }
             WorkerState::Retired => "the fsm is retired".into(),
-            WorkerState::WaitingForPlugin { plugin } => format!("plugin {plugin} is missing on this node"),
+            WorkerState::WaitingForPlugin { plugin } => {
+                format!("plugin {plugin} is missing on this node")
+            }
             WorkerState::WaitingForSnapshot { reason, .. }
             | WorkerState::WaitingForRoom { reason }
             | WorkerState::WaitingForUpgrade { reason } => reason.clone(),

@@ -9,7 +9,7 @@ use coracle_proto::Index;
 
 use super::applier::Applier;
 use super::outbox::Outbox;
-use super::stop::Stop;
+use super::stop::StopReason;
 use crate::task::Progress;
 
 /// How many times sleep may be postponed for the same rows: half an hour on a node. A limit is needed because a merge
@@ -43,7 +43,7 @@ enum Phase {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Reclaim {
+pub(super) struct SpaceReclaimer {
     /// The checksum of the rows to which `delays` applies.
     sum: u64,
     delays: u32,
@@ -54,13 +54,13 @@ pub(super) struct Reclaim {
     compacted_at: Option<Index>,
 }
 
-impl Reclaim {
+impl SpaceReclaimer {
     pub(super) fn observe(&mut self, applier: &Applier) {
         self.peak_bytes = self.peak_bytes.max(stored_bytes(applier));
     }
 
     /// Starts a compaction that is due, or publishes the end of a compaction. The guest must be imaged and live.
-    pub(super) fn step(&mut self, applier: &mut Applier) -> Result<(), Stop> {
+    pub(super) fn step(&mut self, applier: &mut Applier) -> Result<(), StopReason> {
         match self.phase {
             Phase::Starting if applier.guest().rows().is_none() => self.phase = Phase::Watching,
             Phase::Starting => {
@@ -124,15 +124,15 @@ impl Reclaim {
             self.delays = 0;
         }
         let spare = store.flush_bytes().saturating_mul(SPARE_FLUSHES);
-        let most = rows
+        let max_bytes = rows
             .stored_bytes()
             .saturating_add(spare)
             .saturating_mul(WASTE_FACTOR);
         let is_compacting = matches!(self.phase, Phase::Compacting { .. }) || self.is_due(applier);
-        let is_merged = !is_compacting && file_bytes(rows) <= most;
+        let is_merged = !is_compacting && file_bytes(rows) <= max_bytes;
         let snapshots = applier.snapshots();
         let is_saved = self.compacted_at < Some(snapshots.index());
-        if is_merged && is_saved && snapshots.linked_bytes() <= most {
+        if is_merged && is_saved && snapshots.linked_bytes() <= max_bytes {
             self.delays = 0;
             return false;
         }

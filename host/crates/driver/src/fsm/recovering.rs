@@ -4,8 +4,8 @@ use coracle_contract::Environment;
 use coracle_proto::{Configuration, Index, LogId};
 
 use super::checkpoint::Checkpoint;
-use super::replicated::Replicated;
-use super::stop::{StepError, Stop};
+use super::replicated::ReplicatedState;
+use super::stop::{StepError, StopReason};
 use crate::SnapshotRef;
 use crate::links::LinkEntry;
 use crate::operations::{MarkState, OperationId};
@@ -16,7 +16,7 @@ use crate::task::Progress;
 pub(super) fn apply_recovery(
     parts: Checkpoint<'_>,
     entry: RecoveryEntry,
-) -> Result<Option<SnapshotRef>, Stop> {
+) -> Result<Option<SnapshotRef>, StopReason> {
     let own = parts.position;
     if parts.lookahead.skips(own.index) || parts.replicated.spec().is_none() {
         return Ok(None);
@@ -47,14 +47,18 @@ pub(super) fn apply_recovery(
 }
 
 /// Halts at entry `index` unless the state includes a restore.
-fn require_restore(replicated: &Replicated, id: OperationId, index: Index) -> Result<(), Stop> {
+fn require_restore(
+    replicated: &ReplicatedState,
+    id: OperationId,
+    index: Index,
+) -> Result<(), StopReason> {
     let is_restored = replicated.mark().is_some_and(|mark| {
         mark.id > id || mark.id == id && matches!(mark.state, MarkState::Committed(_))
     });
     if is_restored {
         return Ok(());
     }
-    Err(Stop::Host(format!(
+    Err(StopReason::Host(format!(
         "the recovered replica has missed restore {id}, which linked fsms may have applied. To keep the older state, \
          run `coracle fsm skip FSM --index {index} --force`. Otherwise repeat the restore with `--replace`"
     )))
@@ -64,9 +68,9 @@ fn require_restore(replicated: &Replicated, id: OperationId, index: Index) -> Re
 fn save_at_raised_index(
     checkpoint: &mut Checkpoint<'_>,
     index: Index,
-) -> Result<SnapshotRef, Stop> {
+) -> Result<SnapshotRef, StopReason> {
     let (position, mut next) = (checkpoint.position, checkpoint.replicated.clone());
-    next.pass_over(position.index);
+    next.skip_to(position.index);
     // The directory ignores a report of members unless its index is above that of the last report.
     next.configure(Configuration {
         index: position.index,
@@ -83,7 +87,7 @@ fn save_at_raised_index(
             .expect("invariant: a snapshot was just saved")
             .clone()),
         Err(StepError::Stop(stop)) => Err(stop),
-        Err(StepError::Guest(failure)) => Err(Stop::Host(format!(
+        Err(StepError::Guest(failure)) => Err(StopReason::Host(format!(
             "the recovery cannot raise the log index, because the plugin's {} fails. To keep the state although \
              fencing tokens may repeat, run `coracle fsm skip FSM --index {index} --force`",
             failure.step

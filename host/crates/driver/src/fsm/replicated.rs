@@ -11,15 +11,15 @@ use super::chain::{Chain, ChainHead, ChainLink};
 use super::effects::{Change, Effects};
 use super::header::{SessionSummary, SnapshotHeader};
 use super::host_state::HostState;
-use super::keys::{Keyed, Keys};
+use super::keys::{IdempotencyKeys, KeyedOutcome};
 use super::label::Label;
 use super::options::{MAX_FAILURES, WorkerContext};
-use super::plan::{Intake, Plan, Verdicts};
+use super::plan::{AdmissionPolicy, Plan, Verdicts};
 use super::plugin_stats::PluginStats;
 use super::runs::EntryResult;
 use super::sessions::Sessions;
 use super::state_file::{read_header, write_sessions};
-use super::stop::{GuestFailure, Stop};
+use super::stop::{GuestFailure, StopReason};
 use super::verdict::{CallRecord, Verdict};
 use crate::events::Events;
 use crate::links::{Admission, DeliveryHeader, Links, Rejection};
@@ -31,7 +31,7 @@ use crate::{SnapshotRef, SnapshotWriter};
 /// The replicated state of one group. A new field must be updated in [`record`](Self::record), saved in
 /// [`write_sessions`](Self::write_sessions), and loaded in [`read`](Self::read).
 #[derive(Debug, Clone)]
-pub(super) struct Replicated {
+pub(super) struct ReplicatedState {
     phase: Phase,
     applied: Index,
     /// The time of the last entry with a timestamp.
@@ -66,7 +66,7 @@ pub(super) enum Phase {
 
 /// A batch whose effects are recorded.
 #[derive(Debug)]
-pub(super) struct Recorded {
+pub(super) struct BatchRecord {
     pub(super) result: EntryResult,
     pub(super) call_record: CallRecord,
     /// The random bytes of its calls, as in the [`Effects`].
@@ -77,7 +77,7 @@ pub(super) struct Recorded {
     pub(super) forgotten: usize,
 }
 
-impl Replicated {
+impl ReplicatedState {
     /// The state before the first entry of a log that begins above `base`.
     pub(super) fn new(base: Index, configuration: Configuration) -> Self {
         Self {
@@ -99,7 +99,7 @@ impl Replicated {
         context: &WorkerContext,
         group: GroupId,
         snapshot: &SnapshotRef,
-    ) -> Result<(Self, SnapshotHeader), Stop> {
+    ) -> Result<(Self, SnapshotHeader), StopReason> {
         let (header, (mut sessions, host_state)) = read_header(context, group, snapshot)?;
         sessions
             .stats
@@ -153,7 +153,7 @@ impl Replicated {
         &self,
         writer: &mut dyn SnapshotWriter,
         label: Option<Label>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         write_sessions(writer, (&self.sessions, self.host_state()), label)
     }
 
@@ -278,7 +278,7 @@ impl Replicated {
         match schema {
             Some(schema) => {
                 let first = || match self.phase {
-                    Phase::Running(_) => HostState::behind_upgrade(entry.index),
+                    Phase::Running(_) => HostState::after_upgrade(entry.index),
                     _ => HostState::default(),
                 };
                 self.host_state
@@ -293,7 +293,7 @@ impl Replicated {
     /// Updates the host state for a change of plugin or limits at `entry`.
     pub(super) fn activate(&mut self, entry: &Environment, spec: &MachineSpec) {
         if let Some(host_state) = &mut self.host_state {
-            host_state.go_on(entry, &spec.limits);
+            host_state.on_spec_changed(entry, &spec.limits);
         }
     }
 
@@ -326,7 +326,7 @@ impl Replicated {
     }
 
     /// Returns the verdict of a repeated `Create`, or `None` for the first.
-    pub(super) fn created_before(&self) -> Option<Verdict> {
+    pub(super) fn duplicate_create_verdict(&self) -> Option<Verdict> {
         match &self.phase {
             Phase::Empty => None,
             Phase::Failed { outcome, .. } => Some(Verdict::Applied(outcome.clone())),
@@ -357,7 +357,7 @@ impl Replicated {
     }
 
     /// Advances the applied index without applying an entry.
-    pub(super) fn pass_over(&mut self, index: Index) {
+    pub(super) fn skip_to(&mut self, index: Index) {
         self.applied = index;
     }
 
@@ -370,7 +370,7 @@ impl Replicated {
 
     /// Replaces the idempotency keys with those of an upload. Sessions belong to the log, so their clients can
     /// continue.
-    pub(super) fn replace_keys(&mut self, keys: Keys) {
+    pub(super) fn replace_keys(&mut self, keys: IdempotencyKeys) {
         self.sessions.keys = keys;
     }
 
@@ -382,9 +382,9 @@ impl Replicated {
     /// Decides which commands of a batch to run.
     pub(super) fn plan(&self, batch: &Batch) -> Plan {
         let intake = match self.spec() {
-            None => Intake::Closed(self.refusal()),
-            Some(_) if self.failures >= MAX_FAILURES => Intake::Suspended,
-            Some(spec) => Intake::Open(spec.limits.command_bytes),
+            None => AdmissionPolicy::Closed(self.refusal()),
+            Some(_) if self.failures >= MAX_FAILURES => AdmissionPolicy::Suspended,
+            Some(spec) => AdmissionPolicy::Open(spec.limits.command_bytes),
         };
         match batch.delivery() {
             Some(header) => Plan::of_delivery(batch, self.admit(header), &intake),
@@ -417,18 +417,22 @@ impl Replicated {
         batch: &Batch,
         plan: Plan,
         effects: Effects,
-    ) -> Recorded {
+    ) -> BatchRecord {
         let mut verdicts = plan.conclude(position, batch, effects.verdicts);
         verdicts.left_out.extend(effects.undone);
         verdicts.left_out.sort_unstable();
-        self.note_waits(&verdicts.all);
-        let forgotten = self.remember(position, batch, &verdicts);
+        self.record_waits(&verdicts.all);
+        let forgotten = self.store_outcomes(position, batch, &verdicts);
         self.mark_used();
-        Recorded {
+        BatchRecord {
             result: EntryResult {
                 verdicts: verdicts.all,
-                explained: effects.explained,
-                runs: batch.runs().iter().map(|run| run.ordinals.clone()).collect(),
+                explanations: effects.explanations,
+                runs: batch
+                    .runs()
+                    .iter()
+                    .map(|run| run.ordinals.clone())
+                    .collect(),
             },
             call_record: CallRecord {
                 left_out: verdicts.left_out,
@@ -443,16 +447,20 @@ impl Replicated {
     }
 
     /// Marks the links on which these commands wait for queue space.
-    fn note_waits(&mut self, verdicts: &[Verdict]) {
-        if let Some(host_state) = self.host_state.as_mut().filter(|state| state.links().is_some()) {
+    fn record_waits(&mut self, verdicts: &[Verdict]) {
+        if let Some(host_state) = self
+            .host_state
+            .as_mut()
+            .filter(|state| state.links().is_some())
+        {
             for outcome in verdicts.iter().filter_map(Verdict::outcome) {
-                host_state.note_wait(outcome);
+                host_state.record_wait(outcome);
             }
         }
     }
 
     /// Stores the outcomes for retries, and returns the number of evicted keys.
-    fn remember(&mut self, position: LogId, batch: &Batch, verdicts: &Verdicts) -> usize {
+    fn store_outcomes(&mut self, position: LogId, batch: &Batch, verdicts: &Verdicts) -> usize {
         if let Some(header) = batch.delivery() {
             if self.admit(header).is_ok()
                 && let Some(links) = self.links_mut()
@@ -465,10 +473,10 @@ impl Replicated {
             return 0;
         }
         for run in batch.runs() {
-            let its = &verdicts.all[run.ordinals.clone()];
-            self.sessions.advance(run.sequence, position, its);
+            let run_verdicts = &verdicts.all[run.ordinals.clone()];
+            self.sessions.advance(run.sequence, position, run_verdicts);
         }
-        self.sessions.make_room();
+        self.sessions.evict_over_limit();
         let mut forgotten = 0;
         for (ordinal, (header, verdict)) in batch.headers().iter().zip(&verdicts.all).enumerate() {
             // A final attempt may duplicate a tentative one in the same batch.
@@ -484,7 +492,7 @@ impl Replicated {
                 && let Some(&(body, _)) = verdicts.keys.get(&key)
                 && !(batch.is_tentative(ordinal) && matches!(outcome, Outcome::NotYet(_)))
             {
-                forgotten += self.sessions.keys.insert(Keyed {
+                forgotten += self.sessions.keys.insert(KeyedOutcome {
                     key,
                     body,
                     position,
@@ -513,7 +521,7 @@ impl Replicated {
     }
 
     /// Completes the entry at `index`. Returns the chain head, unless it still needs an image's digest.
-    pub(super) fn settle(
+    pub(super) fn finish_entry(
         &mut self,
         index: Index,
         time: u64,

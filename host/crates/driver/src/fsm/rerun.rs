@@ -10,18 +10,18 @@ use bytes::Bytes;
 use coracle_contract::{Digest, MachineSpec, Machines};
 use coracle_proto::{Entry, EntryKind, GroupId};
 
-use super::comparison::{Comparison, TimerState, set_timers};
+use super::comparison::{Comparison, TimerState, compare_pending_timers};
+use super::difference_summary::DifferenceSummary;
 use super::effects::fired;
 use super::entries::decode;
 use super::freeze;
 use super::header::SnapshotHeader;
-use super::lockstep::{FiredTimers, Guide, Lockstep};
+use super::lockstep::{FiredTimers, Lockstep, RecordedBatch};
 use super::round_trip::{MemoryApproval, RoundTrip};
 use super::solo::{Solo, SoloError};
 use super::state_file::copy_sections;
 use super::status::Mode;
-use super::stop::Stop;
-use super::tally::DifferenceSummary;
+use super::stop::StopReason;
 use super::verdict::Verdict;
 use crate::links::LinkEntry;
 use crate::migration::MigrationEntry;
@@ -86,8 +86,8 @@ impl Rerun {
             }
             (_, from) => from,
         };
-        let its = logical.map(|snapshot| copy_for(plugin, &*second, group, &snapshot));
-        let mut other = begin(&second, its.transpose()?)?;
+        let candidate = logical.map(|snapshot| copy_for(plugin, &*second, group, &snapshot));
+        let mut other = begin(&second, candidate.transpose()?)?;
         if matches!(role, CandidatePlugin::Predecessor(_)) {
             other.applier().undo_upgrade();
         }
@@ -109,7 +109,7 @@ impl Rerun {
         self.saved = None;
         if entry.kind == EntryKind::Normal {
             let payload = decode(entry)?;
-            self.apply(&Given {
+            self.apply(&ReplayEntry {
                 entry,
                 payload: &payload,
                 is_skipped,
@@ -122,13 +122,16 @@ impl Rerun {
         Ok(self.other.applier().guest_mut().freeze_if_due()?)
     }
 
-    fn apply(&mut self, given: &Given<'_>) -> Result<(), SoloError> {
+    fn apply(&mut self, given: &ReplayEntry<'_>) -> Result<(), SoloError> {
         let (CandidatePlugin::Predecessor(plugin) | CandidatePlugin::Successor(plugin)) = self.role;
-        let its = |spec: &MachineSpec| MachineSpec {
+        let candidate = |spec: &MachineSpec| MachineSpec {
             plugin,
             ..spec.clone()
         };
-        let (body, runs) = (&given.payload.body, self.runs().map(|spec| spec.plugin));
+        let (body, runs) = (
+            &given.payload.body,
+            self.running_spec().map(|spec| spec.plugin),
+        );
         let hold = Body::Link(LinkEntry::HoldAll);
         let is_frozen = self.actual.applier().replicated().is_frozen();
         let (actual, other) = match body {
@@ -139,23 +142,23 @@ impl Rerun {
                     id: entry.id,
                     action,
                 });
-                given.to(&mut self.actual, Some(&freeze))?;
-                return given.to(&mut self.other, Some(&freeze));
+                given.apply_to(&mut self.actual, Some(&freeze))?;
+                return given.apply_to(&mut self.other, Some(&freeze));
             }
             Body::Commands(batch) => return self.apply_batch(given, batch),
             Body::Timers { .. } | Body::OrderedTimers { .. } | Body::Link(_) => {
                 return self.fire_timers(given);
             }
-            Body::Create(spec) => (Some(body), Some(Body::Create(its(spec)))),
+            Body::Create(spec) => (Some(body), Some(Body::Create(candidate(spec)))),
             Body::Activate(spec) if Some(spec.plugin) == runs => {
-                (Some(body), Some(Body::Activate(its(spec))))
+                (Some(body), Some(Body::Activate(candidate(spec))))
             }
-            Body::Rollback(it) if matches!(it.state, StateAfter::Present { .. }) => {
-                given.to(&mut self.actual, Some(body))?;
+            Body::Rollback(rollback) if matches!(rollback.state, StateAfter::Present { .. }) => {
+                given.apply_to(&mut self.actual, Some(body))?;
                 // If the rollback succeeded, restart the other plugin too, so that both observe a start.
-                let spec = self.runs().filter(|spec| Some(spec.plugin) != runs);
-                let restart = spec.map(|spec| Body::Activate(its(spec)));
-                return given.to(&mut self.other, restart.as_ref());
+                let spec = self.running_spec().filter(|spec| Some(spec.plugin) != runs);
+                let restart = spec.map(|spec| Body::Activate(candidate(spec)));
+                return given.apply_to(&mut self.other, restart.as_ref());
             }
             Body::Activate(_)
             | Body::Rollback(_)
@@ -175,17 +178,17 @@ impl Rerun {
             | Body::RewindWithHooks
             | Body::Start => (Some(body), Some(body.clone())),
         };
-        given.to(&mut self.actual, actual)?;
-        given.to(&mut self.other, other.as_ref())
+        given.apply_to(&mut self.actual, actual)?;
+        given.apply_to(&mut self.other, other.as_ref())
     }
 
-    fn runs(&mut self) -> Option<&MachineSpec> {
+    fn running_spec(&mut self) -> Option<&MachineSpec> {
         self.actual.applier().replicated().spec()
     }
 
-    fn apply_batch(&mut self, given: &Given<'_>, batch: &Batch) -> Result<(), SoloError> {
+    fn apply_batch(&mut self, given: &ReplayEntry<'_>, batch: &Batch) -> Result<(), SoloError> {
         *self.actual.applier().lockstep() = Lockstep::default();
-        given.to(&mut self.actual, Some(&given.payload.body))?;
+        given.apply_to(&mut self.actual, Some(&given.payload.body))?;
         let first = self.actual.applier();
         let mut verdicts = std::mem::take(&mut first.lockstep().verdicts);
         for verdict in verdicts.iter_mut().filter(|_| batch.delivery().is_some()) {
@@ -194,7 +197,7 @@ impl Rerun {
                 *verdict = Verdict::SKIPPED;
             }
         }
-        let guide = Guide {
+        let guide = RecordedBatch {
             verdicts,
             steps: std::mem::take(&mut first.lockstep().steps),
             first: (
@@ -206,14 +209,14 @@ impl Rerun {
         };
         self.other.applier().lockstep().guide = Some(guide);
         let unkeyed = Body::Commands(batch.clone().unkeyed());
-        given.to(&mut self.other, Some(&unkeyed))?;
-        let (index, its) = (given.entry.index, self.other.applier().lockstep());
-        let guide = its
+        given.apply_to(&mut self.other, Some(&unkeyed))?;
+        let (index, candidate) = (given.entry.index, self.other.applier().lockstep());
+        let guide = candidate
             .guide
             .take()
             .expect("invariant: applying an entry leaves the recorded batch in place");
         self.found
-            .add_answers(index, batch, [&guide.verdicts, &its.verdicts]);
+            .add_answers(index, batch, [&guide.verdicts, &candidate.verdicts]);
         let changes = [self.actual.take_changes(), self.other.take_changes()];
         self.found.add_changes(index, [&changes[0], &changes[1]]);
         let guest = self.actual.applier().guest_mut();
@@ -224,18 +227,22 @@ impl Rerun {
         Ok(())
     }
 
-    fn fire_timers(&mut self, given: &Given<'_>) -> Result<(), SoloError> {
+    fn fire_timers(&mut self, given: &ReplayEntry<'_>) -> Result<(), SoloError> {
         let body = Some(&given.payload.body);
-        given.to(&mut self.actual, body)?;
+        given.apply_to(&mut self.actual, body)?;
         let changes = self.actual.take_changes();
         let replicated = self.actual.applier().replicated();
         let (host_state, time) = (replicated.host_state().into_iter(), replicated.time());
         let due = host_state.flat_map(|state| state.timers().due_at(time));
-        let before = FiredTimers::new(fired(&changes).map(|timer| timer.0), due.map(|timer| timer.0));
+        let before = FiredTimers::new(
+            fired(&changes).map(|timer| timer.0),
+            due.map(|timer| timer.0),
+        );
         self.other.applier().lockstep().fired = Some(before);
-        given.to(&mut self.other, body)?;
-        let its = self.other.take_changes();
-        self.found.add_changes(given.entry.index, [&changes, &its]);
+        given.apply_to(&mut self.other, body)?;
+        let candidate = self.other.take_changes();
+        self.found
+            .add_changes(given.entry.index, [&changes, &candidate]);
         Ok(())
     }
 
@@ -249,7 +256,7 @@ impl Rerun {
         let (actual, other) = (&*self.actual.applier(), &*self.other.applier());
         let schemas = [actual, other].map(|applier| applier.guest().schema());
         FinalDifferences {
-            timers: set_timers([
+            timers: compare_pending_timers([
                 (actual.replicated().host_state(), schemas[0].as_deref()),
                 (other.replicated().host_state(), schemas[1].as_deref()),
             ]),
@@ -257,15 +264,18 @@ impl Rerun {
         }
     }
 
-    fn states(&mut self, allowance: MemoryApproval<'_>) -> Result<DifferenceSummary<String, String>, String> {
+    fn states(
+        &mut self,
+        allowance: MemoryApproval<'_>,
+    ) -> Result<DifferenceSummary<String, String>, String> {
         let group = self.group;
         let save = |solo: &mut Solo| -> Result<_, SoloError> {
             let saved = solo.save()?;
             let store = &solo.applier().context().snapshots;
             let file = store.open(group, saved.last, &saved.digest);
-            Ok((saved, file.map_err(Stop::from)?))
+            Ok((saved, file.map_err(StopReason::from)?))
         };
-        let (saved, mut its) = save(&mut self.other).map_err(|error| error.to_string())?;
+        let (saved, mut candidate) = save(&mut self.other).map_err(|error| error.to_string())?;
         self.saved = Some(saved);
         let (_, mut actual) = save(&mut self.actual).map_err(|error| error.to_string())?;
         // Free the memory, because the comparison may start a third instance.
@@ -273,7 +283,7 @@ impl Rerun {
             solo.applier().guest_mut().unload();
         }
         let machines = Arc::clone(&self.actual.applier().context().machines);
-        let files: [&mut dyn SnapshotReader; 2] = [actual.as_mut(), its.as_mut()];
+        let files: [&mut dyn SnapshotReader; 2] = [actual.as_mut(), candidate.as_mut()];
         let is_successor = matches!(self.role, CandidatePlugin::Successor(_));
         let compared = RoundTrip::new(&*machines, None, allowance).contrast(files, is_successor);
         compared.map_err(|error| error.to_string())
@@ -289,7 +299,7 @@ impl Rerun {
             Some(saved) => Ok(saved),
             None => {
                 // A failed attempt to save leaves no instance.
-                self.other.applier().revive()?;
+                self.other.applier().rebuild_instance()?;
                 self.other.save()
             }
         }
@@ -298,15 +308,15 @@ impl Rerun {
 
 /// An entry of the log.
 #[derive(Debug)]
-struct Given<'a> {
+struct ReplayEntry<'a> {
     entry: &'a Entry,
     payload: &'a Payload,
     is_skipped: bool,
 }
 
-impl Given<'_> {
+impl ReplayEntry<'_> {
     /// Applies the entry to a replica with `body` substituted, or as a no-op if `body` is `None`.
-    fn to(&self, solo: &mut Solo, body: Option<&Body>) -> Result<(), SoloError> {
+    fn apply_to(&self, solo: &mut Solo, body: Option<&Body>) -> Result<(), SoloError> {
         // Skip the checkpoints of an imaged fsm, which are slow and change nothing.
         let is_imaged = solo.applier().guest().mode() == Mode::Imaged;
         let (time, seed) = (self.payload.time, self.payload.seed);
@@ -324,9 +334,13 @@ impl Given<'_> {
     }
 }
 
-fn is_image(store: &dyn SnapshotStore, group: GroupId, file: &SnapshotRef) -> Result<bool, Stop> {
+fn is_image(
+    store: &dyn SnapshotStore,
+    group: GroupId,
+    file: &SnapshotRef,
+) -> Result<bool, StopReason> {
     let header = SnapshotHeader::decode(store.open(group, file.last, &file.digest)?.header());
-    let header = header.map_err(|error| Stop::Host(error.to_string()))?;
+    let header = header.map_err(|error| StopReason::Host(error.to_string()))?;
     Ok(header.image.is_some())
 }
 
@@ -336,10 +350,10 @@ fn copy_for(
     store: &dyn SnapshotStore,
     group: GroupId,
     file: &SnapshotRef,
-) -> Result<SnapshotRef, Stop> {
+) -> Result<SnapshotRef, StopReason> {
     let mut reader = store.open(group, file.last, &file.digest)?;
     let header = SnapshotHeader::decode(reader.header());
-    let mut header = header.map_err(|error| Stop::Host(error.to_string()))?;
+    let mut header = header.map_err(|error| StopReason::Host(error.to_string()))?;
     header.spec.plugin = plugin;
     let mut writer =
         store.create_linked((group, file.last), &header.encode(), None, reader.files())?;

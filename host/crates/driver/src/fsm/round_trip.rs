@@ -1,16 +1,17 @@
 //! Checks a state by a round trip: a fork saves it, a new instance restores and saves it, and the two are compared.
 //!
-//! This verifies exports, dry-runs upgrades, and detects fsms that can no longer be exported (docs/concepts/images.md). It runs
-//! on one node alongside the worker, and writes no log. The thread's stack must be large enough for guest calls.
+//! This verifies exports, dry-runs upgrades, and detects fsms that can no longer be exported (docs/concepts/images.md).
+//! It runs on one node alongside the worker, and writes no log. The thread's stack must be large enough for guest
+//! calls.
 
 mod buffer;
 mod contrast;
 mod difference;
 mod fields;
 mod finding;
-mod gaps;
-mod handover;
 mod json;
+mod mismatches;
+mod state_changes;
 #[cfg(test)]
 mod tests;
 pub(super) mod trip;
@@ -20,5 +21,5 @@ pub use self::buffer::MemoryApproval;
 pub use self::contrast::{compare_rows, compare_states, is_same_answer};
 pub(super) use self::fields::Dropping;
 pub use self::finding::{FailedCall, RoundTripError, Unverified};
-pub use self::handover::{StateChanges, StateRelay};
+pub use self::state_changes::{StateChanges, StateRelay};
 pub use self::trip::{Finding, RoundTrip};

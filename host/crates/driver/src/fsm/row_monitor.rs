@@ -7,7 +7,8 @@ use coracle_contract::catalog::{CATALOG, Catalog};
 use coracle_contract::migration::MigrationStatus;
 use coracle_contract::rows::{Rows, RowsSummary, StoreError, TreeFile};
 
-/// An access to the files takes about as long as this much fuel. A guest pays less, for most of its accesses are cached.
+/// An access to the files takes about as long as this much fuel. A guest pays less, for most of its accesses are
+/// cached.
 const ACCESS_FUEL: u64 = 500_000;
 
 /// Monitors one fsm's rows across instances and sleep.
@@ -31,14 +32,14 @@ impl RowMonitor {
         if std::mem::replace(&mut self.sum, sum) != sum {
             self.summary = rows.and_then(Rows::summary).map(Arc::new);
         }
-        self.note_catalog(rows);
+        self.refresh_catalog(rows);
         self.migration = rows.and_then(MigrationStatus::of).map(Arc::new);
         let more = accesses.saturating_sub(std::mem::replace(&mut self.accesses, accesses));
         self.fuel = self.fuel.saturating_add(more.saturating_mul(ACCESS_FUEL));
     }
 
     /// Reloads the catalog if it has changed. A failed read is retried next time; the guest's reads report corruption.
-    fn note_catalog(&mut self, rows: Option<&Rows>) {
+    fn refresh_catalog(&mut self, rows: Option<&Rows>) {
         let mut tables = self.summary.iter().flat_map(|summary| &summary.tables);
         let sum = tables
             .find(|table| table.name == CATALOG)

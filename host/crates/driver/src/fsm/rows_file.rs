@@ -7,16 +7,16 @@ use coracle_contract::rows::{Rows, RowsError, Store, StoreError};
 
 use super::header::SnapshotHeader;
 use super::options::CHUNK_BYTES;
-use super::stop::Stop;
+use super::stop::StopReason;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore, SnapshotWriter};
 
 /// Creates a snapshot file and writes it up to the end of the rows. `sessions` writes the preceding section.
 pub(super) fn create(
     store: &dyn SnapshotStore,
     (header, below): (&SnapshotHeader, Option<&SnapshotRef>),
-    sessions: impl FnOnce(&mut dyn SnapshotWriter) -> Result<(), Stop>,
+    sessions: impl FnOnce(&mut dyn SnapshotWriter) -> Result<(), StopReason>,
     rows: Option<&Rows>,
-) -> Result<Box<dyn SnapshotWriter>, Stop> {
+) -> Result<Box<dyn SnapshotWriter>, StopReason> {
     debug_assert_eq!(header.rows, rows.and_then(Rows::summary));
     let (chunks, linked) = rows.map(Rows::linked).transpose()?.unzip();
     let files = linked
@@ -136,9 +136,9 @@ mod tests {
         const EIO: i32 = 5;
         let stop = |code| {
             let error = StoreError::Io(io::Error::from_raw_os_error(code));
-            Stop::from(SnapshotError::from(error))
+            StopReason::from(SnapshotError::from(error))
         };
-        assert!(matches!(stop(EMFILE), Stop::NoRoom(_)));
-        assert!(matches!(stop(EIO), Stop::Host(_)));
+        assert!(matches!(stop(EMFILE), StopReason::NoRoom(_)));
+        assert!(matches!(stop(EIO), StopReason::Host(_)));
     }
 }

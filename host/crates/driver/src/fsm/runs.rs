@@ -6,7 +6,7 @@ use coracle_contract::Explanation;
 use coracle_proto::LogId;
 
 use super::options::RUN_REPLY_BYTES;
-use super::verdict::{Explained, Verdict};
+use super::verdict::{Explanations, Verdict};
 use crate::payload::{Batch, RunHeader};
 use crate::task::Answer;
 
@@ -20,7 +20,7 @@ pub(super) struct Cutoff {
 }
 
 impl Cutoff {
-    pub(super) fn leaves_out(&self, ordinal: usize) -> bool {
+    pub(super) fn excludes(&self, ordinal: usize) -> bool {
         self.is_cut && ordinal < self.end
     }
 
@@ -30,20 +30,23 @@ impl Cutoff {
             (self.end, self.bytes) = (run.ordinals.end, 0);
         }
         self.bytes += verdict.len();
-        self.is_cut = self.bytes >= RUN_REPLY_BYTES || ends(run, verdict);
+        self.is_cut = self.bytes >= RUN_REPLY_BYTES || ends_run(run, verdict);
     }
 }
 
-fn ends(run: &RunHeader, verdict: &Verdict) -> bool {
-    !verdict.had_its_turn() || (run.sequence.strict && !verdict.is_success())
+fn ends_run(run: &RunHeader, verdict: &Verdict) -> bool {
+    !verdict.consumed_sequence_number() || (run.sequence.strict && !verdict.is_success())
 }
 
 /// Marks all commands after a run's end as out of order. They did not run, but may have a verdict from the plan.
-pub(super) fn take_back_the_rest(batch: &Batch, verdicts: &mut [Verdict]) {
+pub(super) fn reject_after_cutoff(batch: &Batch, verdicts: &mut [Verdict]) {
     for run in batch.runs() {
-        let its = &mut verdicts[run.ordinals.clone()];
-        if let Some(last) = its.iter().position(|verdict| ends(run, verdict)) {
-            its[last + 1..].fill(Verdict::OutOfOrder);
+        let run_verdicts = &mut verdicts[run.ordinals.clone()];
+        if let Some(last) = run_verdicts
+            .iter()
+            .position(|verdict| ends_run(run, verdict))
+        {
+            run_verdicts[last + 1..].fill(Verdict::OutOfOrder);
         }
     }
 }
@@ -52,7 +55,7 @@ pub(super) fn take_back_the_rest(batch: &Batch, verdicts: &mut [Verdict]) {
 #[derive(Debug, Default)]
 pub(super) struct EntryResult {
     pub(super) verdicts: Vec<Verdict>,
-    pub(super) explained: Explained,
+    pub(super) explanations: Explanations,
     pub(super) runs: Vec<Range<usize>>,
 }
 
@@ -61,7 +64,10 @@ impl EntryResult {
     pub(super) fn single(verdict: Verdict, explanation: Option<Explanation>) -> Self {
         Self {
             verdicts: vec![verdict],
-            explained: explanation.into_iter().map(|explanation| (0, explanation)).collect(),
+            explanations: explanation
+                .into_iter()
+                .map(|explanation| (0, explanation))
+                .collect(),
             runs: Vec::new(),
         }
     }
@@ -74,8 +80,8 @@ impl EntryResult {
             let run = runs.next_if(|run| run.start == ordinal);
             next = run.map_or(ordinal + 1, |run| run.end);
             Some(match run {
-                Some(run) if first.had_its_turn() => self.of_run(position, run.clone()),
-                _ => first.answer(position, self.explained.get(&ordinal)),
+                Some(run) if first.consumed_sequence_number() => self.of_run(position, run.clone()),
+                _ => first.answer(position, self.explanations.get(&ordinal)),
             })
         })
     }
@@ -87,15 +93,15 @@ impl EntryResult {
             bytes += verdict.len();
             // Only an fsm with raised limits reaches this size. The session keeps the rest for the retry.
             let is_full = bytes > 2 * RUN_REPLY_BYTES && !answers.is_empty();
-            if is_full || !verdict.had_its_turn() {
-                let withheld = verdict.had_its_turn();
+            if is_full || !verdict.consumed_sequence_number() {
+                let withheld = verdict.consumed_sequence_number();
                 return Answer::Run {
                     index: position.index,
                     answers,
                     withheld,
                 };
             }
-            answers.push(verdict.answer(position, self.explained.get(&ordinal)));
+            answers.push(verdict.answer(position, self.explanations.get(&ordinal)));
         }
         Answer::Run {
             index: position.index,

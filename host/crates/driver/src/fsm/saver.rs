@@ -11,16 +11,16 @@ use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, PAGE_BYTES};
 use coracle_proto::{GroupId, LogId};
 
-use super::ancestry::{Ancestry, Layer};
+use super::baseline::{ImageBaseline, Layer};
 use super::header::{ImageSummary, SnapshotHeader};
 use super::image_file::{Changes, PageTree, Pause, write_pages};
-use super::instance::{Frozen, Instance};
+use super::instance::{FrozenImage, Instance};
 use super::label::Label;
 use super::lock::locked;
 use super::options::WorkerContext;
-use super::replicated::Replicated;
+use super::replicated::ReplicatedState;
 use super::rows_file;
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use crate::task::Step;
 use crate::{MAX_LAYERS, SnapshotRef, SnapshotStore, SnapshotWriter};
 
@@ -32,31 +32,31 @@ pub struct Saver(Arc<Queue>);
 struct Queue {
     /// Held while a file is written: they are written one by one, in their order.
     turn: Mutex<()>,
-    waiting: Mutex<VecDeque<Save>>,
+    waiting: Mutex<VecDeque<SaveJob>>,
     /// Whether the oldest save has failed. The worker decides when to retry it.
     has_failed: AtomicBool,
     /// Whether the save in progress is cancelled. Modified only while `waiting` is locked.
     is_cancelled: AtomicBool,
     /// Whether the worker is waiting for the save in progress, or will be soon.
     is_urgent: AtomicBool,
-    done: Mutex<Vec<(LogId, Result<Saved, Stop>)>>,
+    done: Mutex<Vec<(LogId, Result<SavedSnapshot, StopReason>)>>,
 }
 
 /// The contents of one snapshot file that is to be written.
 #[derive(Debug)]
-pub(super) struct Save {
+pub(super) struct SaveJob {
     pub(super) context: WorkerContext,
     pub(super) header: SnapshotHeader,
-    pub(super) replicated: Replicated,
-    pub(super) frozen: Frozen,
+    pub(super) replicated: ReplicatedState,
+    pub(super) frozen: FrozenImage,
     /// Whether the file is an export, which has a full image and a portable snapshot.
     pub(super) is_export: bool,
-    pub(super) ancestry: Ancestry,
+    pub(super) baseline: ImageBaseline,
 }
 
 /// A file that is durable.
 #[derive(Debug)]
-pub(super) struct Saved {
+pub(super) struct SavedSnapshot {
     pub(super) snapshot: SnapshotRef,
     pub(super) header: SnapshotHeader,
     /// The error that prevented an export's portable snapshot, if any.
@@ -78,7 +78,7 @@ impl Saver {
     }
 
     /// Writes the oldest queued image, which may be slow. The caller must then send the worker
-    /// [`Task::Saved`](crate::task::Task::Saved). The thread's stack must be large enough for guest calls.
+    /// [`Task::Saved`](crate::task::Task::SavedSnapshot). The thread's stack must be large enough for guest calls.
     ///
     /// `pause` is called between small units of work and may sleep. It is skipped for urgent saves.
     pub fn run(&self, mut pause: impl FnMut()) {
@@ -98,14 +98,14 @@ impl Saver {
     }
 
     /// Marks the save in progress as urgent, waits for it, and takes the write lock.
-    fn await_turn(&self) -> MutexGuard<'_, ()> {
+    fn lock_writer(&self) -> MutexGuard<'_, ()> {
         self.set_urgent(true);
         locked(&self.0.turn)
     }
 
     /// Blocks until there is a result to [take](Self::take_done), unless the queue is empty.
     pub(super) fn finish_one(&self) {
-        let _turn = self.await_turn();
+        let _turn = self.lock_writer();
         if locked(&self.0.done).is_empty() {
             self.write_oldest(&mut || {});
         }
@@ -137,18 +137,18 @@ impl Saver {
         }
     }
 
-    pub(super) fn push(&self, save: Save) {
+    pub(super) fn push(&self, save: SaveJob) {
         locked(&self.0.waiting).push_back(save);
     }
 
     /// Takes the results of the saves finished since the previous call.
-    pub(super) fn take_done(&self) -> Vec<(LogId, Result<Saved, Stop>)> {
+    pub(super) fn take_done(&self) -> Vec<(LogId, Result<SavedSnapshot, StopReason>)> {
         std::mem::take(&mut locked(&self.0.done))
     }
 
     /// Cancels the queued saves. If `wait` is true, first waits for the save in progress.
     pub(super) fn cancel(&self, wait: bool) {
-        let _turn = wait.then(|| self.await_turn());
+        let _turn = wait.then(|| self.lock_writer());
         let mut waiting = locked(&self.0.waiting);
         self.0.has_failed.store(false, Ordering::Relaxed);
         self.0.is_cancelled.store(true, Ordering::Relaxed);
@@ -156,24 +156,25 @@ impl Saver {
     }
 }
 
-impl Save {
-    pub(super) fn write(&self, pause: Pause<'_>) -> Result<Saved, Stop> {
-        let (tree, layer) = &mut *self.ancestry.lock();
+impl SaveJob {
+    pub(super) fn write(&self, pause: Pause<'_>) -> Result<SavedSnapshot, StopReason> {
+        let (tree, layer) = &mut *self.baseline.lock();
         let changes = tree.follow(&*self.frozen.image, pause)?;
         let digest = tree.digest(&*self.frozen.image, pause);
         let (exported, lacks_state) = match self
             .is_export
-            .then(|| self.write_whole(digest, tree, true, pause))
+            .then(|| self.write_full(digest, tree, true, pause))
         {
             Some(Err(error)) => (None, Some(error)),
             exported => (exported, None),
         };
         let written = exported
-            .unwrap_or_else(|| self.write_least(digest, (tree, changes), layer.as_ref(), pause));
-        let (snapshot, header) = written.map_err(|error| error.unexpected(self.header.last.index))?;
+            .unwrap_or_else(|| self.write_smallest(digest, (tree, changes), layer.as_ref(), pause));
+        let (snapshot, header) =
+            written.map_err(|error| error.unexpected(self.header.last.index))?;
         let summary = header.image.as_ref();
         *layer = summary.and_then(|summary| Layer::of(&snapshot, summary, &*self.frozen.image));
-        Ok(Saved {
+        Ok(SavedSnapshot {
             snapshot,
             header,
             lacks_state,
@@ -181,7 +182,7 @@ impl Save {
     }
 
     /// Writes an incremental layer if possible, and otherwise the full image.
-    fn write_least(
+    fn write_smallest(
         &self,
         digest: Digest,
         (tree, changes): (&PageTree, Changes),
@@ -190,8 +191,8 @@ impl Save {
     ) -> Result<(SnapshotRef, SnapshotHeader), StepError> {
         let changed = below.and_then(|below| self.changed(below, tree, changes));
         match changed.map(|changed| self.write_file(digest, &changed, below, false, pause)) {
-            None | Some(Err(StepError::Stop(Stop::Gone(_)))) => {
-                self.write_whole(digest, tree, false, pause)
+            None | Some(Err(StepError::Stop(StopReason::Gone(_)))) => {
+                self.write_full(digest, tree, false, pause)
             }
             Some(written) => written,
         }
@@ -220,7 +221,7 @@ impl Save {
         is_worth.then_some(changed)
     }
 
-    fn write_whole(
+    fn write_full(
         &self,
         digest: Digest,
         tree: &PageTree,

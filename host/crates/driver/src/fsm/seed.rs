@@ -6,14 +6,14 @@ use coracle_proto::{Configuration, GroupId, LogId};
 use super::chain::Chain;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::image_file::{PageTree, load};
-use super::instance::Frozen;
+use super::instance::FrozenImage;
 use super::label::Label;
-use super::round_trip::{RoundTripError, RoundTrip, Unverified};
+use super::round_trip::{RoundTrip, RoundTripError, Unverified};
 use super::rows_file::read_rows;
 use super::sessions::Sessions;
 use super::solo::SoloError;
-use super::state_file::{Remembered, copy_sections, read_sessions, write_sessions};
-use super::stop::Stop;
+use super::state_file::{SessionSection, copy_sections, read_sessions, write_sessions};
+use super::stop::StopReason;
 use crate::directory::DirectoryState;
 use crate::links::Links;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore};
@@ -46,7 +46,8 @@ impl Seed {
         Ok(header.reference(file.finish()?))
     }
 
-    /// Writes the first snapshot of an fsm. State, keys and timers are those of `saved`; sessions and events end, and links are held.
+    /// Writes the first snapshot of an fsm. State, keys and timers are those of `saved`; sessions and events end, and
+    /// links are held.
     pub fn of_fsm(
         &self,
         saved: &mut dyn SnapshotReader,
@@ -70,7 +71,7 @@ impl Seed {
             }
             host_state.configure(&self.configuration, header.environment.time);
         }
-        let mut write = || -> Result<_, Stop> {
+        let mut write = || -> Result<_, StopReason> {
             let mut file = files.create_linked(
                 (self.group, header.last),
                 &header.encode(),
@@ -117,26 +118,31 @@ pub fn restore_and_compare(
     let Some(summary) = &header.image else {
         return match RoundTrip::new(machines, None, &mut |_| Ok(())).of_file(saved) {
             Ok(()) => Ok(None),
-            Err(RoundTripError::Unverified(Unverified::Host(reason))) => Err(SoloError::Host(reason)),
-            Err(RoundTripError::Unverified(why)) => Ok(Some(why)),
+            Err(RoundTripError::Unverified(Unverified::Host(reason))) => {
+                Err(SoloError::Host(reason))
+            }
+            Err(RoundTripError::Unverified(reason)) => Ok(Some(reason)),
             Err(objection) => Err(SoloError::Guest(objection.to_string())),
         };
     };
-    let rows = read_rows(machines.store(), saved).map_err(Stop::from)?;
-    let image =
-        load(machines, &header.spec, (&summary.outline, rows), saved).map_err(Stop::from)??;
+    let rows = read_rows(machines.store(), saved).map_err(StopReason::from)?;
+    let image = load(machines, &header.spec, (&summary.outline, rows), saved)
+        .map_err(StopReason::from)??;
     let mut tree = PageTree::default();
     tree.follow(&*image, &mut || {})?;
     let (found, wanted) = (tree.digest(&*image, &mut || {}), summary.digest);
     if found != wanted {
-        let words = format!("the snapshot's image has the digest {found}, but had {wanted} in the cluster");
-        return Err(SoloError::Guest(words));
+        let message =
+            format!("the snapshot's image has the digest {found}, but had {wanted} in the cluster");
+        return Err(SoloError::Guest(message));
     }
-    Frozen::behind(&header.environment, image).fork(machines, &header.spec, false)?;
+    FrozenImage::after_entry(&header.environment, image).fork(machines, &header.spec, false)?;
     Ok(None)
 }
 
-fn beginning(saved: &mut dyn SnapshotReader) -> Result<(SnapshotHeader, Remembered), SoloError> {
+fn beginning(
+    saved: &mut dyn SnapshotReader,
+) -> Result<(SnapshotHeader, SessionSection), SoloError> {
     let header = SnapshotHeader::decode(saved.header());
     let header = header.map_err(|error| SoloError::Host(error.to_string()))?;
     let remembered = read_sessions(saved)?.map_err(|error| SoloError::Host(error.to_string()))?;

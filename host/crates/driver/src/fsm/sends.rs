@@ -15,23 +15,23 @@ use crate::links::MESSAGE_OVERHEAD;
 const ANSWER_RESERVE: u64 = 2;
 
 /// Bytes by link.
-type Sent = BTreeMap<String, u64>;
+type BytesByLink = BTreeMap<String, u64>;
 
 /// Tracks the bytes that an entry has sent so far.
 #[derive(Debug)]
-pub(super) struct Sends<'a> {
+pub(super) struct SendTracker<'a> {
     host_state: &'a HostState,
-    kept: Sent,
+    kept: BytesByLink,
     /// The bytes sent by the call that is not yet kept or undone.
-    last: Sent,
+    last: BytesByLink,
 }
 
-impl<'a> Sends<'a> {
+impl<'a> SendTracker<'a> {
     pub(super) fn new(host_state: &'a HostState) -> Self {
         Self {
             host_state,
-            kept: Sent::new(),
-            last: Sent::new(),
+            kept: BytesByLink::new(),
+            last: BytesByLink::new(),
         }
     }
 
@@ -48,7 +48,7 @@ impl<'a> Sends<'a> {
         self.last.clear();
         for at in 0..returned.len() {
             for (link, bytes) in self.sent_by(&returned[at].effects, schema)? {
-                if !self.has_room(&link, bytes, is_answer)? {
+                if !self.has_capacity(&link, bytes, is_answer)? {
                     returned.truncate(at);
                     returned.push(Returned {
                         ending: Ending::NotYet(format!("{LINK_TOPIC_PREFIX}{link}").into()),
@@ -70,9 +70,13 @@ impl<'a> Sends<'a> {
         }
     }
 
-    fn sent_by(&self, effects: &[Effect], schema: Option<&Schema>) -> Result<Sent, SendError> {
+    fn sent_by(
+        &self,
+        effects: &[Effect],
+        schema: Option<&Schema>,
+    ) -> Result<BytesByLink, SendError> {
         let has_links = self.host_state.links().is_some();
-        let mut sent = Sent::new();
+        let mut sent = BytesByLink::new();
         for effect in effects {
             match effect {
                 Effect::Send(message) => {
@@ -90,7 +94,7 @@ impl<'a> Sends<'a> {
         Ok(sent)
     }
 
-    fn has_room(&self, link: &str, bytes: u64, is_answer: bool) -> Result<bool, SendError> {
+    fn has_capacity(&self, link: &str, bytes: u64, is_answer: bool) -> Result<bool, SendError> {
         let queue = self.host_state.queue(link);
         let queue = queue.ok_or_else(|| SendError::NoLink(link.to_owned()))?;
         let limit = queue.queue_bytes;

@@ -1,5 +1,5 @@
 //! Tracks each client session's sequence number and unacknowledged outcomes. Commands outside a session are
-//! deduplicated by their [`Keys`].
+//! deduplicated by their [`IdempotencyKeys`].
 //!
 //! A session starts implicitly with its first command. When the table is full, the least recently used session is
 //! evicted. A late retry of its first command must not restart it, so each session carries the index at which it was
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use coracle_proto::{Index, LogId};
 use serde::{Deserialize, Serialize};
 
-use super::keys::{Key, Keys};
+use super::keys::{IdempotencyKeys, Key};
 use super::options::{MAX_SESSIONS, SESSION_BYTES, SESSION_OVERHEAD};
 use super::plugin_stats::PluginStats;
 use super::verdict::Verdict;
@@ -21,7 +21,7 @@ use crate::operations::Mark;
 /// The session table. It is limited in count and bytes, and never depends on time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Sessions {
-    pub(super) keys: Keys,
+    pub(super) keys: IdempotencyKeys,
     /// Deduplicates the entries of operations. Like sessions, it belongs to the log and is never taken from an upload.
     pub(super) mark: Option<Mark>,
     /// The running plugin's statistics, which also belong to the log.
@@ -30,7 +30,7 @@ pub(super) struct Sessions {
     /// All sessions by their last use.
     by_use: BTreeSet<(Index, Key)>,
     /// The sessions that hold outcomes, by last use.
-    keeping: BTreeSet<(Index, Key)>,
+    with_outcomes: BTreeSet<(Index, Key)>,
     kept_bytes: usize,
     /// The index at which the most recently evicted session was last used.
     ended: Index,
@@ -85,7 +85,10 @@ impl Session {
     fn forget(&mut self, below: u64) -> usize {
         let count = below.min(self.next()).saturating_sub(self.kept_from);
         self.kept_from += count;
-        self.kept.drain(..count as usize).map(|outcome| size(&outcome)).sum()
+        self.kept
+            .drain(..count as usize)
+            .map(|outcome| size(&outcome))
+            .sum()
     }
 }
 
@@ -109,14 +112,19 @@ impl Sessions {
 
     /// Records the verdicts of a run in the entry at `position`.
     pub(super) fn advance(&mut self, sequence: Sequence, position: LogId, verdicts: &[Verdict]) {
-        if !verdicts.first().is_some_and(Verdict::had_its_turn) {
+        if !verdicts
+            .first()
+            .is_some_and(Verdict::consumed_sequence_number)
+        {
             return;
         }
         let mut session = self.take(&sequence.session).unwrap_or_default();
         session.used = position.index;
         self.kept_bytes -= session.forget(sequence.acknowledged);
         let repeated = usize::try_from(session.next().saturating_sub(sequence.first));
-        let answered = verdicts.iter().take_while(|verdict| verdict.had_its_turn());
+        let answered = verdicts
+            .iter()
+            .take_while(|verdict| verdict.consumed_sequence_number());
         for verdict in answered.skip(repeated.unwrap_or(usize::MAX)) {
             self.kept_bytes += size(verdict);
             session.kept.push_back(verdict.repeated(position));
@@ -126,7 +134,7 @@ impl Sessions {
     }
 
     /// Evicts sessions and outcomes to meet the limits. A session that loses outcomes keeps its sequence number.
-    pub(super) fn make_room(&mut self) {
+    pub(super) fn evict_over_limit(&mut self) {
         while self.by_id.len() > MAX_SESSIONS
             && let Some(&(used, id)) = self.by_use.first()
             && let Some(mut session) = self.take(&id)
@@ -135,7 +143,7 @@ impl Sessions {
             self.ended = used;
         }
         while self.kept_bytes > SESSION_BYTES
-            && let Some(&(_, id)) = self.keeping.first()
+            && let Some(&(_, id)) = self.with_outcomes.first()
             && let Some(mut session) = self.take(&id)
         {
             while self.kept_bytes > SESSION_BYTES && !session.kept.is_empty() {
@@ -193,20 +201,24 @@ impl Sessions {
                 );
             }
             Record::Kept(id, verdict) => {
-                if let Some(session) = self.by_id.get_mut(&id).filter(|session| session.next() < u64::MAX) {
+                if let Some(session) = self
+                    .by_id
+                    .get_mut(&id)
+                    .filter(|session| session.next() < u64::MAX)
+                {
                     self.kept_bytes += size(&verdict);
                     session.kept.push_back(verdict);
-                    self.keeping.insert((session.used, id));
+                    self.with_outcomes.insert((session.used, id));
                 }
             }
         }
-        self.make_room();
+        self.evict_over_limit();
     }
 
     fn take(&mut self, id: &Key) -> Option<Session> {
         let session = self.by_id.remove(id)?;
         self.by_use.remove(&(session.used, *id));
-        self.keeping.remove(&(session.used, *id));
+        self.with_outcomes.remove(&(session.used, *id));
         Some(session)
     }
 
@@ -216,7 +228,7 @@ impl Sessions {
         }
         self.by_use.insert((session.used, id));
         if !session.kept.is_empty() {
-            self.keeping.insert((session.used, id));
+            self.with_outcomes.insert((session.used, id));
         }
         self.by_id.insert(id, session);
     }

@@ -6,13 +6,13 @@ use coracle_proto::Index;
 
 use super::base::Base;
 use super::chain::ChainHead;
+use super::chain_history::{ChainHistory, UnpublishedHeads};
 use super::dormancy::Trap;
 use super::dropped::{DropLog, DroppedWork};
-use super::instance::{Frozen, Instance};
+use super::instance::{FrozenImage, Instance};
 use super::lock::locked;
 use super::options::KEPT_TIMER_FAILURES;
 use super::status::WorkerState;
-use super::trail::{Trail, Unpublished};
 use super::verdict::CallRecords;
 use crate::divergence::ChainReport;
 use crate::events::Feed;
@@ -25,7 +25,7 @@ pub struct Published(Arc<(Mutex<Shared>, Condvar)>, Feed);
 /// The published state, as of the worker's last `run` or freeze.
 #[derive(Debug, Default)]
 struct Shared {
-    trail: Trail,
+    chain_history: ChainHistory,
     /// The last entry that is known to be skipped.
     skipped: Index,
     committed: Index,
@@ -34,7 +34,7 @@ struct Shared {
     base: Option<Arc<Base>>,
     call_records: CallRecords,
     state: WorkerState,
-    frozen: Option<Frozen>,
+    frozen: Option<FrozenImage>,
     /// The next image is being taken.
     is_freezing: bool,
     /// The idle query instances, at most one per reader, with the most recently used last.
@@ -56,7 +56,7 @@ pub(super) struct QueryInstance {
 
 impl QueryInstance {
     /// Returns true if the instance can be fed the entries up to the target. An imaged one first undoes its queries.
-    pub(super) fn may_go_on_to(&mut self, target: &Target) -> bool {
+    pub(super) fn can_catch_up_to(&mut self, target: &Target) -> bool {
         let instance = &mut self.instance;
         // The worker flushes rows before each image. A query instance that replayed past one would flush those writes
         // again.
@@ -76,7 +76,7 @@ pub(super) struct Target {
     frozen_at: Index,
     /// An idle query instance, if any. Otherwise the reader starts from `frozen`, or else from `base`.
     pub(super) query_instance: Option<QueryInstance>,
-    pub(super) frozen: Option<Frozen>,
+    pub(super) frozen: Option<FrozenImage>,
     /// The call records of the entries after the starting point.
     pub(super) call_records: CallRecords,
     pub(super) state: WorkerState,
@@ -93,16 +93,21 @@ impl Published {
     }
 
     /// Publishes new chain heads. `skipped` is the last entry known to be skipped.
-    pub(super) fn publish_chain(&self, heads: &mut Unpublished, committed: Index, skipped: Index) {
+    pub(super) fn publish_chain(
+        &self,
+        heads: &mut UnpublishedHeads,
+        committed: Index,
+        skipped: Index,
+    ) {
         let mut shared = self.shared();
-        shared.trail.take(heads);
+        shared.chain_history.take(heads);
         (shared.committed, shared.skipped) = (committed, skipped);
     }
 
     pub(super) fn publish(
         &self,
         applied: Index,
-        (base, frozen): (Option<&Arc<Base>>, Option<&Frozen>),
+        (base, frozen): (Option<&Arc<Base>>, Option<&FrozenImage>),
         call_records: &CallRecords,
         state: WorkerState,
     ) {
@@ -247,10 +252,12 @@ impl Published {
                 .filter(|quarantine| quarantine.ruling.index == index)
                 .and_then(|quarantine| quarantine.ruling.own);
             Some(ChainReport {
-                head: kept.or_else(|| shared.trail.head_at(index)),
+                head: kept.or_else(|| shared.chain_history.head_at(index)),
                 applied: quarantine.map_or(shared.applied, |quarantine| quarantine.through),
                 // After a restart, there may be no leader that can establish the commit index.
-                committed: shared.committed.max(quarantine.map_or(0, |quarantine| quarantine.through)),
+                committed: shared
+                    .committed
+                    .max(quarantine.map_or(0, |quarantine| quarantine.through)),
                 skipped: quarantine.map_or(shared.skipped, |quarantine| quarantine.skipped),
                 quarantine,
             })
@@ -259,10 +266,10 @@ impl Published {
 
     /// Returns the recent chain heads in ascending order.
     pub fn trail(&self) -> Vec<ChainHead> {
-        self.with(|shared| shared.trail.all())
+        self.with(|shared| shared.chain_history.all())
     }
 
-    /// Returns a reader's target. The reader owns any query instance in it until `give_back`.
+    /// Returns a reader's target. The reader owns any query instance in it until `return_instance`.
     pub(super) fn target(&self) -> Target {
         self.target_with(true)
     }
@@ -273,8 +280,9 @@ impl Published {
     }
 
     fn target_with(&self, takes_free: bool) -> Target {
-        let has_nothing =
-            |shared: &mut Shared| shared.is_freezing && (!takes_free || shared.query_instances.is_empty());
+        let has_nothing = |shared: &mut Shared| {
+            shared.is_freezing && (!takes_free || shared.query_instances.is_empty())
+        };
         let waited = self.0.1.wait_while(self.shared(), has_nothing);
         let mut shared = waited.unwrap_or_else(PoisonError::into_inner);
         let query_instance = shared.query_instances.pop_if(|_| takes_free);
@@ -301,7 +309,10 @@ impl Published {
 
     /// Returns the target for a fork that no query has touched, with all call records since the base.
     pub(super) fn target_for_fork(&self) -> Target {
-        let waited = self.0.1.wait_while(self.shared(), |shared| shared.is_freezing);
+        let waited = self
+            .0
+            .1
+            .wait_while(self.shared(), |shared| shared.is_freezing);
         let shared = waited.unwrap_or_else(PoisonError::into_inner);
         Target {
             applied: shared.applied,
@@ -321,7 +332,7 @@ impl Published {
             .pop_if(|pooled| pooled.instance.at() >= index)
     }
 
-    pub(super) fn give_back(&self, query_instance: QueryInstance) {
+    pub(super) fn return_instance(&self, query_instance: QueryInstance) {
         let mut shared = self.shared();
         if shared.base.as_ref().map(Arc::as_ptr) == Some(Arc::as_ptr(&query_instance.base)) {
             shared.query_instances.push(query_instance);

@@ -16,12 +16,12 @@ use super::header::SnapshotHeader;
 use super::label::Label;
 use super::options::{Backlog, WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
-use super::replicated::Replicated;
+use super::replicated::ReplicatedState;
 use super::rows_file;
-use super::saver::{Save, Saved, Saver};
-use super::stop::{StepError, Stop};
+use super::saver::{SaveJob, SavedSnapshot, Saver};
+use super::stop::{StepError, StopReason};
 use super::verdict::Verdict;
-use crate::task::{Answer, UnknownReason, NotApplied, Progress, Report, Step, WaiterId};
+use crate::task::{Answer, NotApplied, Progress, Report, Step, UnknownReason, WaiterId};
 use crate::{SnapshotRef, SnapshotWriter};
 
 /// The snapshot files of one group, as far as its worker knows them.
@@ -36,13 +36,13 @@ pub(super) struct Snapshots {
     backlog: Backlog,
     saver: Saver,
     /// The checkpoints whose files are not durable yet, oldest first.
-    unsaved: VecDeque<Unsaved>,
+    unsaved: VecDeque<PendingSave>,
     /// The heads at checkpoints whose images were digested since the last publication.
     heads: Vec<ChainHead>,
 }
 
 #[derive(Debug)]
-struct Unsaved {
+struct PendingSave {
     position: LogId,
     waiters: Vec<WaiterId>,
 }
@@ -80,7 +80,11 @@ impl Snapshots {
 
     /// Returns the size of the linked table files, in whichever of the last two snapshots has more.
     pub(super) fn linked_bytes(&self) -> u64 {
-        let both = [self.newest().map(|snapshot| (snapshot.last, snapshot.digest)), self.previous];
+        let both = [
+            self.newest()
+                .map(|snapshot| (snapshot.last, snapshot.digest)),
+            self.previous,
+        ];
         let linked = both.into_iter().flatten().filter_map(|(last, digest)| {
             let file = self
                 .context
@@ -117,7 +121,7 @@ impl Snapshots {
     }
 
     /// Resets the backlog after a checkpoint attempt. Failed attempts count too, or every entry would trigger a retry.
-    pub(super) fn restart_count(&mut self) {
+    pub(super) fn reset_backlog(&mut self) {
         self.backlog = Backlog::default();
     }
 
@@ -144,20 +148,24 @@ impl Snapshots {
     ) {
         self.heads = header.head_with_image().into_iter().collect();
         self.newest = Some(snapshot);
-        self.give_up(UnknownReason::Covered, false, outbox);
-        self.restart_count();
+        self.cancel_saves(UnknownReason::Covered, false, outbox);
+        self.reset_backlog();
     }
 
     /// Reverts to `snapshot`, or to none, and deletes the pending files of the abandoned history.
     pub(super) fn return_to(&mut self, snapshot: Option<SnapshotRef>, outbox: &mut Outbox) {
         // Set this first, because a cancelled save may have produced the same file.
         self.newest = snapshot;
-        self.give_up(UnknownReason::Covered, true, outbox);
+        self.cancel_saves(UnknownReason::Covered, true, outbox);
     }
 
     /// Replaces a lost snapshot file with another replica's file for the same entry.
     pub(super) fn replace_file(&mut self, snapshot: SnapshotRef) {
-        if let Some(own) = self.newest.as_mut().filter(|newest| newest.last == snapshot.last) {
+        if let Some(own) = self
+            .newest
+            .as_mut()
+            .filter(|newest| newest.last == snapshot.last)
+        {
             *own = snapshot;
         }
     }
@@ -166,7 +174,7 @@ impl Snapshots {
     pub(super) fn write(
         &self,
         header: &SnapshotHeader,
-        (replicated, rows): (&Replicated, Option<Rows>),
+        (replicated, rows): (&ReplicatedState, Option<Rows>),
         state: impl FnOnce(&mut dyn SnapshotWriter) -> Result<(), StepError>,
     ) -> Result<SnapshotRef, StepError> {
         let header = &SnapshotHeader {
@@ -205,8 +213,8 @@ impl Snapshots {
     }
 
     /// Queues an image for the saver.
-    pub(super) fn save_later(&mut self, save: Save, outbox: &mut Outbox) {
-        self.unsaved.push_back(Unsaved {
+    pub(super) fn enqueue_save(&mut self, save: SaveJob, outbox: &mut Outbox) {
+        self.unsaved.push_back(PendingSave {
             position: save.header.last,
             waiters: Vec::new(),
         });
@@ -220,7 +228,7 @@ impl Snapshots {
         left: usize,
         guest: &mut Guest,
         outbox: &mut Outbox,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         self.take_saved(guest, outbox)?;
         while self.unsaved.len() > left {
             self.saver.finish_one();
@@ -234,11 +242,11 @@ impl Snapshots {
         &mut self,
         guest: &mut Guest,
         outbox: &mut Outbox,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         let mut last = Ok(());
         for (position, saved) in self.saver.take_done() {
             match self.unsaved.front() {
-                Some(it) if it.position == position => {
+                Some(oldest) if oldest.position == position => {
                     last = saved.map(|saved| self.finish(saved, guest, outbox));
                 }
                 _ => self.drop_unwanted(saved),
@@ -247,7 +255,7 @@ impl Snapshots {
         last
     }
 
-    fn finish(&mut self, saved: Saved, guest: &mut Guest, outbox: &mut Outbox) {
+    fn finish(&mut self, saved: SavedSnapshot, guest: &mut Guest, outbox: &mut Outbox) {
         let answer = answer(saved.snapshot.last, saved.lacks_state);
         self.hold_answers(outbox);
         let waiters = self.unsaved.pop_front().map(|save| save.waiters);
@@ -256,8 +264,8 @@ impl Snapshots {
         self.accept(&saved.header, saved.snapshot, outbox);
     }
 
-    fn drop_unwanted(&self, saved: Result<Saved, Stop>) {
-        if let Ok(Saved { snapshot, .. }) = saved
+    fn drop_unwanted(&self, saved: Result<SavedSnapshot, StopReason>) {
+        if let Ok(SavedSnapshot { snapshot, .. }) = saved
             && self.newest() != Some(&snapshot)
         {
             self.discard(&snapshot);
@@ -265,7 +273,7 @@ impl Snapshots {
     }
 
     /// Cancels the pending saves of an abandoned history. If `wait` is true, none of their files remains on return.
-    pub(super) fn give_up(&mut self, reason: UnknownReason, wait: bool, outbox: &mut Outbox) {
+    pub(super) fn cancel_saves(&mut self, reason: UnknownReason, wait: bool, outbox: &mut Outbox) {
         self.saver.cancel(wait);
         self.release_answers(&Answer::Unknown { reason }, outbox);
         self.unsaved.clear();
@@ -284,7 +292,10 @@ impl Snapshots {
     /// Sends `answer` to the requests that wait for a snapshot, instead of their held answers.
     pub(super) fn release_answers(&mut self, answer: &Answer, outbox: &mut Outbox) {
         self.hold_answers(outbox);
-        let waiters = self.unsaved.iter_mut().flat_map(|save| save.waiters.drain(..));
+        let waiters = self
+            .unsaved
+            .iter_mut()
+            .flat_map(|save| save.waiters.drain(..));
         outbox.answer_all(waiters, answer);
     }
 }
@@ -296,7 +307,7 @@ fn answer(position: LogId, lacks_state: Option<StepError>) -> Answer {
         Some(StepError::Guest(failure)) => {
             Verdict::Applied(failure.outcome()).answer(position, failure.explanation())
         }
-        Some(StepError::Stop(Stop::NoRoom(_))) => Answer::NotApplied(NotApplied::DiskFull),
+        Some(StepError::Stop(StopReason::NoRoom(_))) => Answer::NotApplied(NotApplied::DiskFull),
         Some(StepError::Stop(stop)) => Answer::NotApplied(NotApplied::Starved {
             reason: format!("{}: {stop}", Step::Snapshot),
         }),

@@ -17,7 +17,7 @@ use super::outbox::Outbox;
 use super::saver::Saver;
 use super::state_file::read_header;
 use super::status::WorkerStatus;
-use super::stop::{StepError, Stop};
+use super::stop::{StepError, StopReason};
 use crate::directory::DirectoryHandle;
 use crate::links::LinkView;
 use crate::payload::Body;
@@ -30,7 +30,7 @@ pub struct Solo {
     group: GroupId,
     applier: Applier,
     outbox: Outbox,
-    log: Arc<Given>,
+    log: Arc<SuppliedLog>,
     /// The last entry that was applied.
     last: LogId,
 }
@@ -57,7 +57,7 @@ pub enum SoloError {
 
 /// An in-memory log of the supplied entries.
 #[derive(Debug, Default)]
-struct Given(Mutex<Vec<Entry>>);
+struct SuppliedLog(Mutex<Vec<Entry>>);
 
 impl Solo {
     /// Begins with a snapshot that the store has, or with nothing.
@@ -70,8 +70,10 @@ impl Solo {
         snapshots: Arc<dyn SnapshotStore>,
         snapshot: Option<SnapshotRef>,
     ) -> Result<Self, SoloError> {
-        let log = Arc::new(Given::default());
-        let last = snapshot.as_ref().map_or(LogId::default(), |snapshot| snapshot.last);
+        let log = Arc::new(SuppliedLog::default());
+        let last = snapshot
+            .as_ref()
+            .map_or(LogId::default(), |snapshot| snapshot.last);
         let context = WorkerContext {
             log: Arc::clone(&log) as _,
             snapshots,
@@ -88,14 +90,14 @@ impl Solo {
         };
         if let Some(snapshot) = snapshot {
             solo.restore(&snapshot)?;
-            solo.applier.fit_host_state().map_err(StepError::Guest)?;
+            solo.applier.adapt_host_state().map_err(StepError::Guest)?;
         }
         Ok(solo)
     }
 
     fn restore(&mut self, snapshot: &SnapshotRef) -> Result<(), StepError> {
         self.applier.install(snapshot.clone(), &mut self.outbox)?;
-        let Err(error) = self.applier.revive() else {
+        let Err(error) = self.applier.rebuild_instance() else {
             return Ok(());
         };
         // The image belongs to another plugin. An export also has a portable snapshot, so try that.
@@ -107,7 +109,7 @@ impl Solo {
             is_image: false,
             ..Base::of(&header, snapshot)
         });
-        self.applier.revive()
+        self.applier.rebuild_instance()
     }
 
     /// Appends committed entries, which must follow the previous entries or the snapshot, if there are any.
@@ -218,7 +220,7 @@ impl Solo {
         Ok(())
     }
 
-    fn forget_before(&self, newest: SnapshotRef) -> Result<(), Stop> {
+    fn forget_before(&self, newest: SnapshotRef) -> Result<(), StopReason> {
         let snapshots = &self.applier.context().snapshots;
         Ok(snapshots.retain(self.group, &[newest], 0)?)
     }
@@ -231,7 +233,7 @@ fn above(base: Index, group: GroupId, context: WorkerContext) -> Applier {
 }
 
 /// How many commands each proposal in the entry has.
-fn proposals(entry: &Entry) -> Result<Vec<usize>, Stop> {
+fn proposals(entry: &Entry) -> Result<Vec<usize>, StopReason> {
     if entry.kind != EntryKind::Normal {
         return Ok(Vec::new());
     }
@@ -262,7 +264,7 @@ fn for_each_command(answer: Answer, commands: usize) -> Vec<Answer> {
     answers
 }
 
-impl Given {
+impl SuppliedLog {
     fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
         locked(&self.0)
     }
@@ -274,7 +276,7 @@ impl Given {
     }
 }
 
-impl LogReader for Given {
+impl LogReader for SuppliedLog {
     fn entries(
         &self,
         group: GroupId,
@@ -296,8 +298,8 @@ impl LogReader for Given {
     }
 }
 
-impl From<Stop> for SoloError {
-    fn from(stop: Stop) -> Self {
+impl From<StopReason> for SoloError {
+    fn from(stop: StopReason) -> Self {
         Self::Host(stop.to_string())
     }
 }

@@ -13,7 +13,7 @@ use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::plugin_stats::PluginStats;
 use super::rows_file::read_rows;
 use super::sessions::{Record, Sessions};
-use super::stop::{GuestFailure, StepError, Stop};
+use super::stop::{GuestFailure, StepError, StopReason};
 use crate::links::LinkView;
 use crate::operations::Mark;
 use crate::task::Step;
@@ -116,7 +116,7 @@ impl StateSource {
         context: &WorkerContext,
         group: GroupId,
         snapshot: &SnapshotRef,
-    ) -> Result<Self, Stop> {
+    ) -> Result<Self, StopReason> {
         let reader = context
             .snapshots
             .open(group, snapshot.last, &snapshot.digest)?;
@@ -129,17 +129,17 @@ impl StateSource {
     }
 
     /// Reads the rows of the file, so that the guest gets them too.
-    pub(super) fn with_rows(mut self, machines: &dyn Machines) -> Result<Self, Stop> {
+    pub(super) fn with_rows(mut self, machines: &dyn Machines) -> Result<Self, StopReason> {
         self.rows = read_rows(machines.store(), self.reader.as_mut())?;
         Ok(self)
     }
 
     /// Returns the digest of the whole state, including any part that the guest did not read.
-    pub(super) fn finish(mut self) -> Result<Digest, Stop> {
+    pub(super) fn finish(mut self) -> Result<Digest, StopReason> {
         loop {
             match (self.read(CHUNK_BYTES), self.failed.take()) {
                 (_, Some(error)) => return Err(error.into()),
-                (Err(reason), None) => return Err(Stop::Host(reason)),
+                (Err(reason), None) => return Err(StopReason::Host(reason)),
                 (Ok(bytes), None) if bytes.is_empty() => break,
                 (Ok(_), None) => {}
             }
@@ -172,14 +172,18 @@ pub(super) fn write_sessions(
     writer: &mut dyn SnapshotWriter,
     (sessions, host_state): (&Sessions, Option<&HostState>),
     label: Option<Label>,
-) -> Result<(), Stop> {
+) -> Result<(), StopReason> {
     let mut buffer = Vec::with_capacity(CHUNK_BYTES);
     let keys = sessions.keys.iter().map(postcard::to_stdvec);
     let label = label.iter().map(|label| Ok(label.encode()));
     let mark = sessions.mark.iter().map(|mark| Ok(encode_mark(mark)));
-    let records = sessions.records().map(|record| postcard::to_stdvec(&record));
+    let records = sessions
+        .records()
+        .map(|record| postcard::to_stdvec(&record));
     let host_state = host_state.into_iter().flat_map(|host_state| {
-        let records = host_state.records().map(|record| postcard::to_stdvec(&record));
+        let records = host_state
+            .records()
+            .map(|record| postcard::to_stdvec(&record));
         std::iter::once(Ok(Vec::new())).chain(records)
     });
     let mut records = label
@@ -205,22 +209,26 @@ pub(super) fn write_sessions(
 }
 
 /// What the session section holds: the sessions, and the host state of a machine with methods.
-pub(super) type Remembered = (Sessions, Option<HostState>);
+pub(super) type SessionSection = (Sessions, Option<HostState>);
 
 /// Reads the header and the session section of a snapshot.
 pub(super) fn read_header(
     context: &WorkerContext,
     group: GroupId,
     snapshot: &SnapshotRef,
-) -> Result<(SnapshotHeader, Remembered), Stop> {
+) -> Result<(SnapshotHeader, SessionSection), StopReason> {
     let mut reader = context
         .snapshots
         .open(group, snapshot.last, &snapshot.digest)?;
-    let damaged = |reason: String| Stop::Gone(format!("snapshot {}: {reason}", snapshot.last));
+    let damaged =
+        |reason: String| StopReason::Gone(format!("snapshot {}: {reason}", snapshot.last));
     let header = SnapshotHeader::decode(reader.header())
         .map_err(|error: HeaderError| damaged(error.to_string()))?;
     if header.group != group || header.last != snapshot.last {
-        let reason = format!("the file belongs to {} at {}, which does not match the expected snapshot of {group}", header.group, header.last);
+        let reason = format!(
+            "the file belongs to {} at {}, which does not match the expected snapshot of {group}",
+            header.group, header.last
+        );
         return Err(damaged(reason));
     }
     let read = read_sessions(reader.as_mut())?;
@@ -238,7 +246,7 @@ pub(super) fn read_header(
 
 pub(super) fn read_sessions(
     reader: &mut dyn SnapshotReader,
-) -> Result<Result<Remembered, SessionsError>, Stop> {
+) -> Result<Result<SessionSection, SessionsError>, StopReason> {
     let (mut sessions, mut behind_keys) = (Sessions::default(), false);
     let mut host_state: Option<HostState> = None;
     let read = read_records(reader, &mut |record| {
@@ -340,12 +348,12 @@ fn read_host_state(reader: &mut dyn SnapshotReader) -> Result<Option<HostState>,
     Ok(read.map_err(|error| error.to_string())?.1)
 }
 
-type Take<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;
+type RecordHandler<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;
 
 /// Gives each record of the session section to `take`.
 fn read_records(
     reader: &mut dyn SnapshotReader,
-    take: Take<'_>,
+    take: RecordHandler<'_>,
 ) -> Result<Result<(), SessionsError>, SnapshotError> {
     let mut buffer = Vec::new();
     loop {
@@ -368,7 +376,7 @@ fn read_records(
 }
 
 /// Consumes the complete records at the start of `buffer`, and returns their size.
-fn take_records(buffer: &[u8], take: Take<'_>) -> Result<usize, SessionsError> {
+fn take_records(buffer: &[u8], take: RecordHandler<'_>) -> Result<usize, SessionsError> {
     let mut rest = buffer;
     while let Some((len, after)) = rest.split_first_chunk() {
         let claimed = u32::from_le_bytes(*len) as usize;

@@ -17,7 +17,7 @@ pub(super) enum StepError {
     /// The guest has failed, which is the same on every replica.
     Guest(GuestFailure),
     /// This node cannot continue.
-    Stop(Stop),
+    Stop(StopReason),
 }
 
 /// A failed call to the guest.
@@ -34,7 +34,7 @@ pub(super) struct GuestFailure {
 
 /// The reason why this replica cannot continue.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Stop {
+pub(super) enum StopReason {
     /// The replica must wait for this plugin.
     #[error("plugin {0} is missing")]
     PluginMissing(Digest),
@@ -110,17 +110,17 @@ impl StepError {
                 message: Vec::new(),
                 detail,
             }),
-            Fault::Unsupported(reason) => Self::Stop(Stop::Unsupported(reason)),
-            Fault::NoRoom(reason) => Self::Stop(Stop::Starved(reason)),
-            Fault::Host(reason) => Self::Stop(Stop::Host(format!("{step}: {reason}"))),
+            Fault::Unsupported(reason) => Self::Stop(StopReason::Unsupported(reason)),
+            Fault::NoRoom(reason) => Self::Stop(StopReason::Starved(reason)),
+            Fault::Host(reason) => Self::Stop(StopReason::Host(format!("{step}: {reason}"))),
         }
     }
 
     /// Converts the error of a replayed call. The call succeeded before, so a guest failure is now a host fault.
-    pub(super) fn unexpected(self, at: Index) -> Stop {
+    pub(super) fn unexpected(self, at: Index) -> StopReason {
         match self {
             Self::Stop(stop) => stop,
-            Self::Guest(failure) => Stop::Host(format!(
+            Self::Guest(failure) => StopReason::Host(format!(
                 "rebuild at index {at} differs: {} failed: {} {:?}",
                 failure.step, failure.detail, failure.class
             )),
@@ -128,8 +128,8 @@ impl StepError {
     }
 }
 
-impl From<Stop> for StepError {
-    fn from(stop: Stop) -> Self {
+impl From<StopReason> for StepError {
+    fn from(stop: StopReason) -> Self {
         Self::Stop(stop)
     }
 }
@@ -157,7 +157,7 @@ impl From<SnapshotError> for StepError {
     }
 }
 
-impl From<StoreError> for Stop {
+impl From<StoreError> for StopReason {
     fn from(error: StoreError) -> Self {
         match error.is_lack() {
             true => Self::NoRoom(error.to_string()),
@@ -166,7 +166,7 @@ impl From<StoreError> for Stop {
     }
 }
 
-impl From<LogError> for Stop {
+impl From<LogError> for StopReason {
     fn from(error: LogError) -> Self {
         match error {
             LogError::Compacted { .. } => Self::Gone(error.to_string()),
@@ -175,7 +175,7 @@ impl From<LogError> for Stop {
     }
 }
 
-impl From<SnapshotError> for Stop {
+impl From<SnapshotError> for StopReason {
     fn from(error: SnapshotError) -> Self {
         match &error {
             SnapshotError::Missing { .. } | SnapshotError::Damaged { .. } => {

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::timers::{Place, Timers};
+use super::timers::{FiringOrder, Timers};
 
 /// A timer's position in the firing order. A page resumes after such a position, even if that timer is gone.
 pub type TimerPosition = [u64; 3];
@@ -26,7 +26,7 @@ pub(super) fn list(
     after: Option<TimerPosition>,
     limit: usize,
 ) -> Vec<ListedTimer> {
-    let after = after.map(|[ready, due, number]| Place::new(ready, due, number));
+    let after = after.map(|[ready, due, number]| FiringOrder::new(ready, due, number));
     let range = (
         after.map_or(Bound::Unbounded, Bound::Excluded),
         Bound::Unbounded,

@@ -15,14 +15,14 @@ use super::options::{KEPT_TIMER_FAILURES, TIMER_OVERHEAD, TIMER_TEXT_BYTES};
 use crate::links::PendingAnswers;
 use crate::task::Outcome;
 
-/// The timers of one fsm. [`Draft`] enforces their size limit.
+/// The timers of one fsm. [`TimerDraft`] enforces their size limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Timers {
-    by_command: BTreeMap<Bytes, Place>,
+    by_command: BTreeMap<Bytes, FiringOrder>,
     /// The timers that are not dormant, in firing order.
-    pending: BTreeMap<Place, Bytes>,
+    pending: BTreeMap<FiringOrder, Bytes>,
     /// The dormant timers in firing order, so that listing a page needs no full scan.
-    dormant: BTreeMap<Place, Bytes>,
+    dormant: BTreeMap<FiringOrder, Bytes>,
     bytes: u64,
     log: TimerLog,
     /// The counts of the timers that deliver answers to messages, by link.
@@ -34,7 +34,7 @@ pub(super) struct Timers {
 
 /// A timer's place in the order of firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct FiringOrder {
     /// The later of the due time and the time of setting, so that a timer set in the past cannot overtake others. An
     /// [overdue](super::overdue) timer counts as set when the timer that set it was ready.
     pub(super) ready: u64,
@@ -43,7 +43,7 @@ pub(super) struct Place {
     pub(super) number: u64,
 }
 
-impl Place {
+impl FiringOrder {
     pub(super) fn new(ready: u64, due: u64, number: u64) -> Self {
         Self { ready, due, number }
     }
@@ -92,11 +92,11 @@ pub(super) fn size(command: &[u8]) -> u64 {
 }
 
 /// The name of a timer's method, as a failure shows it.
-pub(super) fn shown_method(command: &[u8]) -> String {
-    String::from_utf8_lossy(shortened(method_of(command))).into_owned()
+pub(super) fn method_label(command: &[u8]) -> String {
+    String::from_utf8_lossy(truncate_text(method_of(command))).into_owned()
 }
 
-fn shortened(text: &[u8]) -> &[u8] {
+fn truncate_text(text: &[u8]) -> &[u8] {
     &text[..text.len().min(TIMER_TEXT_BYTES)]
 }
 
@@ -115,7 +115,7 @@ impl Timers {
     }
 
     /// Restores a timer from a snapshot.
-    pub(super) fn restore(&mut self, command: &[u8], place: Place, is_dormant: bool) {
+    pub(super) fn restore(&mut self, command: &[u8], place: FiringOrder, is_dormant: bool) {
         // An uploaded file may contain the same position twice.
         if is_dormant || !self.pending.contains_key(&place) {
             self.log.set = self.log.set.max(place.number.saturating_add(1));
@@ -128,13 +128,13 @@ impl Timers {
     }
 
     /// Iterates over all timers, with each timer's position and whether it is dormant.
-    pub(super) fn all(&self) -> impl Iterator<Item = (&Bytes, Place, bool)> {
+    pub(super) fn all(&self) -> impl Iterator<Item = (&Bytes, FiringOrder, bool)> {
         let all = self.by_command.iter();
         all.map(|(command, place)| (command, *place, self.pending.get(place) != Some(command)))
     }
 
     /// The commands of either the dormant or the pending timers, in firing order.
-    pub(super) fn by_place(&self, are_dormant: bool) -> &BTreeMap<Place, Bytes> {
+    pub(super) fn by_place(&self, are_dormant: bool) -> &BTreeMap<FiringOrder, Bytes> {
         match are_dormant {
             true => &self.dormant,
             false => &self.pending,
@@ -150,8 +150,11 @@ impl Timers {
     /// Returns true if a timer is dormant for a reason other than a full queue, which is temporary.
     pub(super) fn is_broken(&self, command: &[u8]) -> bool {
         let place = self.by_command.get(command);
-        place.is_some_and(|place| self.pending.get(place).is_none_or(|pending| pending != command))
-            && !self.blocked.contains_key(command)
+        place.is_some_and(|place| {
+            self.pending
+                .get(place)
+                .is_none_or(|pending| pending != command)
+        }) && !self.blocked.contains_key(command)
     }
 
     /// Returns the timers' memory use in bytes.
@@ -169,7 +172,7 @@ impl Timers {
     }
 
     /// Iterates over the timers that are due at `time`, in firing order.
-    pub(super) fn due_at(&self, time: u64) -> impl Iterator<Item = (&Bytes, Place)> {
+    pub(super) fn due_at(&self, time: u64) -> impl Iterator<Item = (&Bytes, FiringOrder)> {
         let due = self.pending.iter();
         let due = due.take_while(move |(place, _)| place.ready <= time);
         due.map(|(place, command)| (command, *place))
@@ -179,13 +182,13 @@ impl Timers {
     pub(super) fn set(&mut self, command: &[u8], due: u64, now: u64) {
         let (ready, number) = (due.max(now), self.log.set);
         self.log.set = number.wrapping_add(1);
-        self.insert(command, Place { ready, due, number }, false);
+        self.insert(command, FiringOrder { ready, due, number }, false);
     }
 
     /// Gives a timer that is pending an earlier place.
     pub(super) fn bring_forward(&mut self, command: &[u8], ready: u64) {
         if let Some(&place) = self.by_command.get(command) {
-            self.insert(command, Place { ready, ..place }, false);
+            self.insert(command, FiringOrder { ready, ..place }, false);
         }
     }
 
@@ -201,7 +204,7 @@ impl Timers {
                 true => now.max(1),
                 false => place.due,
             };
-            let new = Place::new(due.max(now), due, place.number);
+            let new = FiringOrder::new(due.max(now), due, place.number);
             (new != place).then(|| (command.clone(), new, is_dormant))
         });
         for (command, place, is_dormant) in moved.collect::<Vec<_>>() {
@@ -209,7 +212,7 @@ impl Timers {
         }
     }
 
-    fn insert(&mut self, command: &[u8], place: Place, is_dormant: bool) {
+    fn insert(&mut self, command: &[u8], place: FiringOrder, is_dormant: bool) {
         self.cancel(command);
         // Copy the bytes, because a slice would keep the guest's whole reply alive.
         let command = Bytes::copy_from_slice(command);
@@ -251,37 +254,37 @@ impl Timers {
 
     /// Cancels a method's timers, or only its dormant ones. Returns true if there were any.
     pub(super) fn cancel_method(&mut self, method: &str, only_dormant: bool) -> bool {
-        let its = self.all().filter(|(command, _, is_dormant)| {
+        let matching = self.all().filter(|(command, _, is_dormant)| {
             method_of(command) == method.as_bytes() && (*is_dormant || !only_dormant)
         });
-        let its: Vec<_> = its.map(|(command, ..)| command.clone()).collect();
-        for command in &its {
+        let matching: Vec<_> = matching.map(|(command, ..)| command.clone()).collect();
+        for command in &matching {
             self.cancel(command);
         }
-        !its.is_empty()
+        !matching.is_empty()
     }
 
     /// Records a firing. The timer becomes dormant if its call failed, was invalid or was skipped, or if `stays` is
     /// true. Otherwise it is removed, even after a refusal.
     pub(super) fn fired(&mut self, command: &[u8], due: u64, outcome: &Outcome, stays: bool) {
-        let is_unjudged = matches!(
+        let has_no_result = matches!(
             outcome,
             Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped
         );
         match self.by_command.get(command) {
-            Some(&place) if is_unjudged || stays => self.insert(command, place, true),
+            Some(&place) if has_no_result || stays => self.insert(command, place, true),
             _ => self.cancel(command),
         }
         let outcome = match outcome {
             Outcome::Ok(_) => return,
-            Outcome::Refused(words) => Outcome::Refused(shortened(words).to_vec()),
-            Outcome::BadCall(words) => Outcome::BadCall(shortened(words).to_vec()),
+            Outcome::Refused(reason) => Outcome::Refused(truncate_text(reason).to_vec()),
+            Outcome::BadCall(reason) => Outcome::BadCall(truncate_text(reason).to_vec()),
             other => other.clone(),
         };
         let log = &mut self.log;
         log.failed = log.failed.saturating_add(1);
         log.failures.push_back(TimerFailure {
-            method: shown_method(command),
+            method: method_label(command),
             due,
             outcome,
         });
@@ -301,10 +304,14 @@ impl Timers {
         self.blocked.iter()
     }
 
-    /// Makes the timers that wait for this link due again. Other dormant ones would only fail once more, or stop the host.
+    /// Makes the timers that wait for this link due again. Other dormant ones would only fail once more, or stop the
+    /// host.
     pub(super) fn unblock(&mut self, link: &str) {
-        let its: Vec<_> = self.blocked.extract_if(.., |_, awaited| awaited == link).collect();
-        for (command, _) in its {
+        let matching: Vec<_> = self
+            .blocked
+            .extract_if(.., |_, awaited| awaited == link)
+            .collect();
+        for (command, _) in matching {
             if let Some(&place) = self.by_command.get(&command) {
                 self.insert(&command, place, false);
             }
@@ -320,7 +327,9 @@ impl Timers {
                 .map(|(command, place)| (*place, command.clone()))
                 .collect();
         }
-        self.answers.values_mut().for_each(|pending| pending.dormant = 0);
+        self.answers
+            .values_mut()
+            .for_each(|pending| pending.dormant = 0);
         self.blocked.clear();
         self.log.failed = 0;
         self.log.failures.clear();
@@ -339,7 +348,7 @@ impl Timers {
 
 /// Tracks an entry's unrecorded changes to the timers, as far as its later calls depend on them.
 #[derive(Debug, Clone)]
-pub(super) struct Draft<'a> {
+pub(super) struct TimerDraft<'a> {
     table: &'a Timers,
     limit: u64,
     /// The changed timers: true if now set, and false if cancelled.
@@ -347,7 +356,7 @@ pub(super) struct Draft<'a> {
     bytes: u64,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> TimerDraft<'a> {
     /// Starts a draft. `limit` is the maximum total size of the timers in bytes.
     pub(super) fn new(table: &'a Timers, limit: u64) -> Self {
         Self {
@@ -364,10 +373,10 @@ impl<'a> Draft<'a> {
     }
 
     /// Records whether a timer exists.
-    pub(super) fn put(&mut self, command: &Bytes, is_there: bool) {
-        let was_there = self.changed.insert(command.clone(), is_there);
-        let was_there = was_there.unwrap_or_else(|| self.table.by_command.contains_key(command));
-        match (was_there, is_there) {
+    pub(super) fn put(&mut self, command: &Bytes, exists: bool) {
+        let existed = self.changed.insert(command.clone(), exists);
+        let existed = existed.unwrap_or_else(|| self.table.by_command.contains_key(command));
+        match (existed, exists) {
             (false, true) => self.bytes += size(command),
             (true, false) => self.bytes -= size(command),
             _ => {}
@@ -386,14 +395,14 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the first command that grows the timers beyond their limit, and the resulting size.
-    pub(super) fn first_beyond(&self, commands: &[Returned]) -> Option<(usize, u64)> {
+    pub(super) fn first_over_limit(&self, commands: &[Returned]) -> Option<(usize, u64)> {
         let effects = commands.iter().flat_map(|result| &result.effects);
-        let most = effects.map(|effect| match effect {
+        let max_growth = effects.map(|effect| match effect {
             Effect::Set { command, .. } => size(command),
             _ => 0,
         });
-        let most: u64 = most.sum();
-        if most == 0 || self.bytes + most <= self.limit {
+        let max_growth: u64 = max_growth.sum();
+        if max_growth == 0 || self.bytes + max_growth <= self.limit {
             return None;
         }
         let mut trial = self.clone();

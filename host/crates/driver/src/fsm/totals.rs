@@ -5,7 +5,7 @@ use coracle_proto::Index;
 
 use super::dropped::{Dropped, DroppedWork};
 use super::runs::EntryResult;
-use super::verdict::{Explained, Verdict};
+use super::verdict::{Explanations, Verdict};
 use crate::task::Outcome;
 
 /// A worker's counters since this process started.
@@ -82,13 +82,15 @@ impl LastCommands {
         self.limit
     }
 
-    pub(super) fn count(&mut self, verdicts: &[Verdict], explained: &Explained) {
+    pub(super) fn count(&mut self, verdicts: &[Verdict], explanations: &Explanations) {
         for (ordinal, verdict) in verdicts.iter().enumerate() {
             let Verdict::Applied(outcome) = verdict else {
                 continue;
             };
             self.at_limit <<= 1;
-            let hit = explained.get(&ordinal).and_then(|explanation| explanation.limit.as_ref());
+            let hit = explanations
+                .get(&ordinal)
+                .and_then(|explanation| explanation.limit.as_ref());
             if hit.is_some() || *outcome == Outcome::Failed(FailureClass::Stack) {
                 let mut names = Limits::default().by_name().map(|(name, _)| name);
                 self.limit = hit.and_then(|hit| names.find(|name| *name == hit.name));
@@ -107,7 +109,7 @@ impl Totals {
         (dropped.count, dropped.last_time) = (dropped.count + 1, time);
     }
 
-    pub(super) fn note_sleep(&mut self, memory_bytes: Option<u64>) {
+    pub(super) fn record_sleep(&mut self, memory_bytes: Option<u64>) {
         self.slept_bytes = memory_bytes.unwrap_or(self.slept_bytes);
     }
 
@@ -117,7 +119,7 @@ impl Totals {
     }
 
     /// Clears the recent commands if a change of plugin or limits has taken effect.
-    pub(super) fn note_change(&mut self, has_come: bool) {
+    pub(super) fn record_spec_change(&mut self, has_come: bool) {
         if has_come {
             self.last_commands = LastCommands::default();
         }
@@ -127,7 +129,7 @@ impl Totals {
     pub(super) fn count_batch(&mut self, result: &EntryResult, forgotten: usize) {
         self.forgotten += forgotten as u64;
         self.last_commands
-            .count(&result.verdicts, &result.explained);
+            .count(&result.verdicts, &result.explanations);
     }
 
     pub(super) fn count(&mut self, verdicts: &[Verdict]) {
@@ -159,7 +161,7 @@ mod tests {
     fn only_the_last_commands_count_and_a_trap_is_no_limit() {
         let failed = |class| Verdict::Applied(Outcome::Failed(class));
         let limit = Some(HitLimit::new(&Limits::default(), "command_fuel", None));
-        let explained = Explained::from([(
+        let explanations = Explanations::from([(
             1,
             Explanation {
                 limit,
@@ -169,12 +171,12 @@ mod tests {
         let mut last = LastCommands::default();
         last.count(
             &[FailureClass::Stack, FailureClass::Fuel, FailureClass::Trap].map(failed),
-            &explained,
+            &explanations,
         );
         assert_eq!((last.at_limit(), last.limit()), (2, Some("command_fuel")));
         last.count(
             &vec![Verdict::Applied(Outcome::Ok(Vec::new())); 14],
-            &Explained::new(),
+            &Explanations::new(),
         );
         assert_eq!(last.at_limit(), 1);
     }

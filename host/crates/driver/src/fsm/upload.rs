@@ -12,11 +12,11 @@ use coracle_contract::{
 use super::header::SnapshotHeader;
 use super::host_state::HostState;
 use super::image_file::load;
-use super::keys::Keys;
+use super::keys::IdempotencyKeys;
 use super::options::CHUNK_BYTES;
 use super::rows_file::read_within;
 use super::state_file::read_sessions;
-use super::stop::{GuestFailure, StepError, Stop};
+use super::stop::{GuestFailure, StepError, StopReason};
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 
@@ -55,10 +55,10 @@ impl Upload {
     }
 
     /// Reads the keys and the host state. `has_methods` describes the target fsm.
-    pub(super) fn remembered(
+    pub(super) fn read_session_section(
         &mut self,
         has_methods: bool,
-    ) -> Result<(Keys, Option<HostState>), StepError> {
+    ) -> Result<(IdempotencyKeys, Option<HostState>), StepError> {
         let read = read_sessions(self.reader.as_mut());
         let read = read.map_err(|_| missing(self.digest, "the file is damaged"))?;
         match read.map_err(unreadable)? {
@@ -83,11 +83,11 @@ impl Upload {
         );
         match read.map_err(|error| missing(self.digest, error))? {
             Ok(Some(mut rows)) if rows.is_flush_due() => {
-                rows.flush().map_err(Stop::from)?;
+                rows.flush().map_err(StopReason::from)?;
                 Ok(Some(rows))
             }
             Ok(rows) => Ok(rows),
-            Err(RowsError::Store(error)) => Err(Stop::from(error).into()),
+            Err(RowsError::Store(error)) => Err(StopReason::from(error).into()),
             Err(RowsError::Full { needed, .. }) => {
                 let detail = Explanation {
                     limit: Some(HitLimit::new(&spec.limits, "store_bytes", Some(needed))),
@@ -127,7 +127,9 @@ impl Upload {
             (&summary.outline, rows.cloned()),
             self.reader.as_mut(),
         );
-        loaded.map_err(|error| missing(self.digest, error))?.map(Some)
+        loaded
+            .map_err(|error| missing(self.digest, error))?
+            .map(Some)
     }
 
     /// Copies the portable snapshot, which must not exceed `limit` bytes.
@@ -211,8 +213,8 @@ impl Source for UploadSource<'_> {
 fn missing(digest: Digest, reason: impl Display) -> StepError {
     // Truncate the digest: all roles can see this reason, and earlier releases let anyone restore a known digest.
     let whole = digest.to_string();
-    let words = format!("upload {whole}: {reason}").replace(&whole, &whole[..SHOWN_DIGITS]);
-    Stop::ImageMissing(digest, words).into()
+    let message = format!("upload {whole}: {reason}").replace(&whole, &whole[..SHOWN_DIGITS]);
+    StopReason::ImageMissing(digest, message).into()
 }
 
 /// Returns the error for invalid content, which is the same on every replica.

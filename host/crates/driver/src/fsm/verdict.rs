@@ -50,7 +50,7 @@ impl Verdict {
     pub(super) const SKIPPED: Self = Self::Applied(Outcome::Skipped);
 
     /// Returns true if the command has consumed its sequence number, now or earlier.
-    pub(super) fn had_its_turn(&self) -> bool {
+    pub(super) fn consumed_sequence_number(&self) -> bool {
         !matches!(
             self,
             Self::OutOfOrder
@@ -143,7 +143,7 @@ impl Verdict {
 }
 
 /// Diagnostics for an entry's failed commands, by ordinal. They go to local waiters, and are never part of a verdict.
-pub(super) type Explained = BTreeMap<usize, Explanation>;
+pub(super) type Explanations = BTreeMap<usize, Explanation>;
 
 /// The calls that were kept for one entry, which a rebuild repeats. The default is one call with the whole frame.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -188,7 +188,10 @@ impl Call {
                 true => batch.frame().clone(),
                 false => batch.frame_of(ordinals).into(),
             },
-            origin: Origin::of_clients(stream, ordinals.iter().map(|ordinal| batch.caller(*ordinal))),
+            origin: Origin::of_clients(
+                stream,
+                ordinals.iter().map(|ordinal| batch.caller(*ordinal)),
+            ),
             draws: None,
         }
     }
@@ -210,7 +213,7 @@ impl Call {
     }
 
     /// Gives the call these random bytes.
-    pub(super) fn drawing(self, draws: Draws) -> Self {
+    pub(super) fn with_draws(self, draws: Draws) -> Self {
         let draws = Some(draws);
         Self { draws, ..self }
     }

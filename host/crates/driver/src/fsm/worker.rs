@@ -8,20 +8,20 @@ use coracle_proto::{GroupId, Index};
 
 use super::applier::Applier;
 use super::options::{WorkerContext, WorkerOptions};
-use super::outbox::{Outbox, halted_here};
+use super::outbox::{Outbox, halted_message};
 use super::quarantine::{self, Change};
-use super::reclaim::Reclaim;
+use super::reclaim::SpaceReclaimer;
 use super::replicated::Phase;
 use super::saver::Saver;
 use super::shared::Published;
 use super::status::{Mode, WorkerState, WorkerStatus};
-use super::stop::Stop;
+use super::stop::StopReason;
 use super::timer_list::{self, ListedTimer, TimerPosition};
-use crate::divergence::{Quarantine, ChainVerdict};
-use crate::task::{Answer, UnknownReason, Progress, Report, Task, WaiterId};
+use crate::divergence::{ChainVerdict, Quarantine};
+use crate::task::{Answer, Progress, Report, Task, UnknownReason, WaiterId};
 use crate::{Floor, SnapshotRef};
 
-/// Applies the log of one group. It is a polled object that owns its state and starts no thread.
+/// Applies the log of one group. The host polls the worker, which owns its state and starts no thread.
 ///
 /// [`push`](Self::push) only records a task. [`run`](Self::run) does the work and returns the reports.
 #[derive(Debug)]
@@ -29,17 +29,17 @@ pub struct Worker {
     applier: Applier,
     outbox: Outbox,
     /// The snapshot that the next run begins with.
-    arrived: Option<SnapshotRef>,
+    pending_snapshot: Option<SnapshotRef>,
     /// The task to run if the worker is idle.
     idle_task: Option<Task>,
-    reclaim: Reclaim,
+    reclaim: SpaceReclaimer,
     is_reclaim_due: bool,
     waiting: Option<Wait>,
     /// The entries that are about to be skipped, by requester.
     holds: BTreeMap<WaiterId, Index>,
     quarantine: Option<Quarantine>,
     /// Whether the worker was blocked after its last run. The group's consensus acts on this.
-    stood_still: bool,
+    was_blocked: bool,
     /// The last reported due time of the next timer, and the number of timer entries at that report.
     timer: (Option<u64>, u64),
 }
@@ -62,27 +62,30 @@ impl Worker {
         let mut worker = Self {
             applier: Applier::new(group, context, floor, Saver::new()),
             outbox: Outbox::default(),
-            arrived: floor.snapshot.clone(),
+            pending_snapshot: floor.snapshot.clone(),
             idle_task: None,
-            reclaim: Reclaim::default(),
+            reclaim: SpaceReclaimer::default(),
             is_reclaim_due: false,
             waiting: None,
             holds: BTreeMap::new(),
             quarantine: None,
-            stood_still: false,
+            was_blocked: false,
             timer: (None, 0),
         };
         if floor.snapshot.is_none() && floor.base().is_none() {
-            worker.halt(format!("the log is compacted up to {}, but references no snapshot", floor.last));
+            worker.halt(format!(
+                "the log is compacted up to {}, but references no snapshot",
+                floor.last
+            ));
         }
         worker
     }
 
     /// Resumes a quarantine from before a restart, unless the floor's snapshot ends it.
     pub fn resume_quarantine(&mut self, quarantine: Quarantine) {
-        let snapshot = self.arrived.as_ref();
+        let snapshot = self.pending_snapshot.as_ref();
         if snapshot.is_none_or(|snapshot| snapshot.last.index <= quarantine.through) {
-            self.enter(quarantine);
+            self.enter_quarantine(quarantine);
         }
     }
 
@@ -116,10 +119,11 @@ impl Worker {
         match (task, halted) {
             (Task::Apply { through }, _) => {
                 self.applier.commit_through(through);
-                self.waiting.take_if(|wait| matches!(wait, Wait::Snapshot(..)));
+                self.waiting
+                    .take_if(|wait| matches!(wait, Wait::Snapshot(..)));
             }
-            (Task::Install { snapshot }, _) => self.arrived = Some(snapshot),
-            (Task::Rule(ruling), _) => self.rule(ruling),
+            (Task::Install { snapshot }, _) => self.pending_snapshot = Some(snapshot),
+            (Task::Rule(ruling), _) => self.on_chain_verdict(ruling),
             (Task::Saved, _) => {}
             (Task::SnapshotDamaged, _) => self.applier.distrust_files(),
             (task @ (Task::Rest | Task::Sleep), _) => self.idle_task = Some(task),
@@ -146,9 +150,11 @@ impl Worker {
             (Task::PluginArrived { plugin }, _) => {
                 self.waiting.take_if(|wait| *wait == Wait::Plugin(plugin));
             }
-            (Task::Expect { waiters, .. }, Some(_)) => self.outbox.unknown(waiters, UnknownReason::Halted),
+            (Task::Expect { waiters, .. }, Some(_)) => {
+                self.outbox.answer_unknown(waiters, UnknownReason::Halted)
+            }
             (Task::Read { waiter, .. }, Some(reason)) => {
-                self.outbox.refuse_read(waiter, &halted_here(reason));
+                self.outbox.refuse_read(waiter, &halted_message(reason));
             }
             (Task::Expect { position, waiters }, None) => {
                 self.outbox
@@ -167,9 +173,9 @@ impl Worker {
         let before = place(&self.applier);
         let advanced = self.advance(budget.max(1));
         let is_free = self.quarantine.is_none();
-        let stands_still = advanced.is_err() || self.waiting.is_some() || !is_free;
+        let is_blocked = advanced.is_err() || self.waiting.is_some() || !is_free;
         // Report progress on resuming, even if the worker only rebuilt its instance and applied nothing.
-        let goes_on = self.stood_still && !stands_still;
+        let has_resumed = self.was_blocked && !is_blocked;
         let timer = self.applier.next_timer();
         if std::mem::replace(&mut self.timer, timer) != timer {
             self.outbox.progress(Progress::NextTimer(timer.0));
@@ -180,17 +186,17 @@ impl Worker {
         if let Some(index) = self.applier.take_ignored_callers() {
             self.outbox.progress(Progress::IgnoresCallers(index));
         }
-        if is_free && (place(&self.applier) != before || goes_on) {
+        if is_free && (place(&self.applier) != before || has_resumed) {
             self.report_progress();
         }
-        self.stood_still = stands_still;
+        self.was_blocked = is_blocked;
         let more = advanced.unwrap_or_else(|stop| {
             self.stop(stop);
             false
         });
         // Publish before answering reads, so that readers find the promised index.
         self.applier.publish(self.state());
-        self.outbox.reached(self.applier.applied());
+        self.outbox.complete_reads(self.applier.applied());
         self.applier.hold_answers(&mut self.outbox);
         (self.outbox.take(), more)
     }
@@ -203,11 +209,12 @@ impl Worker {
     /// Shuts down a replica that is removed from this node, and fails all waiters.
     pub fn end(&mut self) -> Vec<Report> {
         self.applier.guest_mut().unload();
-        self.applier.give_up_files(&mut self.outbox);
+        self.applier.cancel_pending_saves(&mut self.outbox);
         self.applier
             .guest()
             .publish(self.applier.applied(), self.state());
-        self.outbox.end(UnknownReason::Removed, &UnknownReason::Removed.to_string());
+        self.outbox
+            .end(UnknownReason::Removed, &UnknownReason::Removed.to_string());
         self.outbox.take()
     }
 
@@ -261,15 +268,15 @@ impl Worker {
     }
 
     /// Does one round of work, and returns true if more is ready.
-    fn advance(&mut self, budget: usize) -> Result<bool, Stop> {
-        if !self.is_free()? {
+    fn advance(&mut self, budget: usize) -> Result<bool, StopReason> {
+        if !self.try_leave_quarantine()? {
             return Ok(false);
         }
         let idle_task = self.idle_task.take();
-        self.take_snapshot_in()?;
+        self.install_pending_snapshot()?;
         self.look_ahead()?;
         self.applier.take_saved(&mut self.outbox)?;
-        if !self.may_go_on() && !self.applier.pass_to_end(&mut self.outbox)? {
+        if !self.can_resume() && !self.applier.skip_to_retirement(&mut self.outbox)? {
             return Ok(false);
         }
         self.waiting = None;
@@ -285,26 +292,27 @@ impl Worker {
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
         match applier.apply_up_to(applier.applied().saturating_add(budget).min(last), outbox) {
             // Nobody needs the lost state of an fsm that is to be removed.
-            Err(Stop::Gone(_)) if applier.pass_to_end(outbox)? => {}
+            Err(StopReason::Gone(_)) if applier.skip_to_retirement(outbox)? => {}
             applied => applied?,
         }
         // Stop throttling the saver halfway to the next checkpoint, or the worker might block at the one after it.
         let snapshots = applier.snapshots();
         snapshots.saver().set_urgent(snapshots.is_due(2));
         let (guest, more) = (applier.guest(), applier.applied() < last);
-        let may_tidy = guest.mode() == Mode::Imaged
+        let can_maintain = guest.mode() == Mode::Imaged
             && guest.live().is_some()
             && !applier.replicated().is_frozen();
-        let idle_task = idle_task.filter(|_| may_tidy && !more);
+        let idle_task = idle_task.filter(|_| can_maintain && !more);
         self.reclaim.observe(applier);
-        if may_tidy && (std::mem::take(&mut self.is_reclaim_due) || idle_task == Some(Task::Sleep))
+        if can_maintain
+            && (std::mem::take(&mut self.is_reclaim_due) || idle_task == Some(Task::Sleep))
         {
             self.reclaim.step(applier)?;
         }
         match idle_task {
             Some(Task::Sleep) if self.reclaim.delays_sleep(applier, outbox) => {}
             Some(Task::Sleep) => applier.sleep(outbox),
-            Some(_) => applier.guest_mut().rest()?,
+            Some(_) => applier.guest_mut().freeze_idle()?,
             None => {}
         }
         Ok(more)
@@ -318,8 +326,8 @@ impl Worker {
         undecided.fold(lookahead.commit(), |last, index| last.min(index - 1))
     }
 
-    fn take_snapshot_in(&mut self) -> Result<(), Stop> {
-        let Some(snapshot) = self.arrived.take() else {
+    fn install_pending_snapshot(&mut self) -> Result<(), StopReason> {
+        let Some(snapshot) = self.pending_snapshot.take() else {
             return Ok(());
         };
         self.waiting = None;
@@ -335,7 +343,7 @@ impl Worker {
         }
     }
 
-    fn look_ahead(&mut self) -> Result<(), Stop> {
+    fn look_ahead(&mut self) -> Result<(), StopReason> {
         if matches!(self.waiting, Some(Wait::Snapshot(..)))
             && self.applier.retire_without_log(&mut self.outbox)
         {
@@ -351,8 +359,8 @@ impl Worker {
     }
 
     /// Returns true if the awaited condition is met, or if the blocking entry is skipped.
-    fn may_go_on(&self) -> bool {
-        let is_there = match &self.waiting {
+    fn can_resume(&self) -> bool {
+        let is_ready = match &self.waiting {
             None => true,
             Some(Wait::Plugin(plugin)) => self.applier.context().machines.has(plugin),
             Some(Wait::Room(_)) => {
@@ -361,7 +369,7 @@ impl Worker {
             }
             Some(_) => false,
         };
-        is_there || self.applier.lookahead().skips(self.applier.applied() + 1)
+        is_ready || self.applier.lookahead().skips(self.applier.applied() + 1)
     }
 
     fn report_progress(&mut self) {
@@ -380,28 +388,28 @@ impl Worker {
         }
     }
 
-    fn stop(&mut self, stop: Stop) {
+    fn stop(&mut self, stop: StopReason) {
         match stop {
-            Stop::PluginMissing(plugin) => self.waiting = Some(Wait::Plugin(plugin)),
-            Stop::Gone(reason) => self.waiting = Some(Wait::Snapshot(reason, None)),
-            Stop::ImageMissing(image, reason) => {
+            StopReason::PluginMissing(plugin) => self.waiting = Some(Wait::Plugin(plugin)),
+            StopReason::Gone(reason) => self.waiting = Some(Wait::Snapshot(reason, None)),
+            StopReason::ImageMissing(image, reason) => {
                 self.waiting = Some(Wait::Snapshot(reason, Some(image)));
             }
-            Stop::NoRoom(reason) => {
+            StopReason::NoRoom(reason) => {
                 self.outbox.progress(Progress::NoRoom);
                 self.waiting = Some(Wait::Room(reason));
             }
-            Stop::Starved(reason) => {
+            StopReason::Starved(reason) => {
                 self.applier.guest_mut().unload();
                 self.outbox.progress(Progress::Starved(reason.clone()));
                 self.waiting = Some(Wait::Room(reason));
             }
-            Stop::Unsupported(reason) => {
-                self.dismiss(&reason, Progress::Halted(reason.clone()));
+            StopReason::Unsupported(reason) => {
+                self.stop_serving(&reason, Progress::Halted(reason.clone()));
                 self.waiting = Some(Wait::Upgrade(reason));
             }
-            Stop::Host(reason) => self.halt(reason),
-            Stop::Log(reason) => {
+            StopReason::Host(reason) => self.halt(reason),
+            StopReason::Log(reason) => {
                 self.outbox.report(Report::LogFailed(reason.clone()));
                 self.halt(reason);
             }
@@ -409,47 +417,50 @@ impl Worker {
     }
 
     fn halt(&mut self, reason: String) {
-        self.dismiss(&reason, Progress::Halted(reason.clone()));
+        self.stop_serving(&reason, Progress::Halted(reason.clone()));
         self.waiting = Some(Wait::Halted(reason));
     }
 
     /// Prepares for a long stop: unloads the instance, fails the waiters, and reports that another replica should lead.
-    fn dismiss(&mut self, reason: &str, progress: Progress) {
+    fn stop_serving(&mut self, reason: &str, progress: Progress) {
         self.applier.guest_mut().unload();
         let unknown = Answer::Unknown {
             reason: UnknownReason::Halted,
         };
         self.applier.release_answers(&unknown, &mut self.outbox);
-        self.outbox.end(UnknownReason::Halted, &halted_here(reason));
+        self.outbox
+            .end(UnknownReason::Halted, &halted_message(reason));
         self.outbox.progress(progress);
     }
 
-    fn rule(&mut self, ruling: ChainVerdict) {
-        let said = self.published().testimony(ruling.index);
-        match said.and_then(|said| quarantine::change(self.quarantine, ruling, &said)) {
-            Some(Change::Enter(quarantine)) => self.enter(quarantine),
+    fn on_chain_verdict(&mut self, ruling: ChainVerdict) {
+        let chain_report = self.published().testimony(ruling.index);
+        match chain_report
+            .and_then(|chain_report| quarantine::change(self.quarantine, ruling, &chain_report))
+        {
+            Some(Change::Enter(quarantine)) => self.enter_quarantine(quarantine),
             Some(Change::Lift) => self.quarantine = None,
             None => {}
         }
     }
 
-    fn enter(&mut self, quarantine: Quarantine) {
-        (self.quarantine, self.stood_still) = (Some(quarantine), true);
-        self.applier.forget_stuck();
-        self.dismiss(&quarantine.to_string(), Progress::Quarantined(quarantine));
+    fn enter_quarantine(&mut self, quarantine: Quarantine) {
+        (self.quarantine, self.was_blocked) = (Some(quarantine), true);
+        self.applier.clear_stuck();
+        self.stop_serving(&quarantine.to_string(), Progress::Quarantined(quarantine));
         self.applier.publish(self.state());
     }
 
     /// Returns false while the worker is quarantined. Another replica's snapshot or the fsm's removal ends a
     /// quarantine.
-    fn is_free(&mut self) -> Result<bool, Stop> {
+    fn try_leave_quarantine(&mut self) -> Result<bool, StopReason> {
         let Some(quarantine) = self.quarantine else {
             return Ok(true);
         };
-        self.take_snapshot_in()?;
+        self.install_pending_snapshot()?;
         if self.applier.applied() <= quarantine.through {
             self.applier.search_end();
-            if !self.applier.pass_to_end(&mut self.outbox)? {
+            if !self.applier.skip_to_retirement(&mut self.outbox)? {
                 return Ok(false);
             }
         }

@@ -14,13 +14,14 @@ pub enum LinkEntry {
     Open { link: String, route: Route },
     /// The receiver accepts a generation and answers `[is_exact]`, or refuses.
     Accept(Accept),
-    /// The sender learns that the receiver has accepted. `is_exact`: the receiver knows which of the queued messages it has applied.
+    /// The sender learns that the receiver has accepted. `is_exact`: the receiver knows which of the queued messages it
+    /// has applied.
     Accepted {
         link: String,
         generation: u64,
         is_exact: bool,
     },
-    /// The sender records the answers to messages. Valid only in the term of the courier that received them.
+    /// The sender records the answers to messages. Valid only in the term of the relay that received them.
     Receipts {
         link: String,
         generation: u64,

@@ -1,6 +1,7 @@
 //! The last generation of each link that an fsm has removed.
 //!
-//! Without these fences, a delayed entry would recreate the link, and its old parcels and receipts would apply twice.
+//! Without these fences, a delayed entry would recreate the link, and its old link requests and receipts would apply
+//! twice.
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
@@ -48,7 +49,9 @@ mod tests {
 
     #[test]
     fn the_oldest_fence_makes_room() {
-        let (mut fences, end) = (Fences::default(), |number: u64| End::Outgoing(number.to_string()));
+        let (mut fences, end) = (Fences::default(), |number: u64| {
+            End::Outgoing(number.to_string())
+        });
         (5..=MAX_FENCES as u64 + 5).for_each(|number| fences.raise(end(number), number));
         assert!(fences.admits(&end(5), 5) && !fences.admits(&end(6), 6));
     }

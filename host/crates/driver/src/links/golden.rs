@@ -1,4 +1,4 @@
-//! Golden bytes of links: their entries, their parcels, and their records in a snapshot.
+//! Golden bytes of links: their entries, their link requests, and their records in a snapshot.
 
 use bytes::Bytes;
 use coracle_contract::{Callback, Environment, Message, MessageAnswer, MessageOutcome};
@@ -215,7 +215,11 @@ fn entries_and_parcels_have_their_golden_bytes() {
     };
     check_all(
         "golden/parcels.v1.hex",
-        vec![LinkRequest::Accept(accept()), delivery(header(), 2), acknowledge],
+        vec![
+            LinkRequest::Accept(accept()),
+            delivery(header(), 2),
+            acknowledge,
+        ],
     );
     let replies = vec![
         LinkResponse::Accepted { is_exact: true },
@@ -271,7 +275,9 @@ fn records_that_no_node_writes_are_not_sound() {
         vec![LinkRecord::Kept(sender(), 0, Outcome::Done); DELIVERY_WINDOW],
     ] {
         let mut forged = links.clone();
-        records.into_iter().for_each(|record| forged.restore(record));
+        records
+            .into_iter()
+            .for_each(|record| forged.restore(record));
         assert!(!forged.is_sound());
     }
 }

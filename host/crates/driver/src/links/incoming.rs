@@ -90,7 +90,7 @@ impl Incoming {
         if accept.generation <= new.generation {
             let is_exact = new.was_exact;
             return new
-                .takes(accept.generation)
+                .accepts(accept.generation)
                 .then_some((new, is_exact))
                 .ok_or(Rejection);
         }
@@ -113,28 +113,36 @@ impl Incoming {
         Ok((new, is_exact))
     }
 
-    pub(super) fn takes(&self, generation: u64) -> bool {
+    pub(super) fn accepts(&self, generation: u64) -> bool {
         !self.is_held && self.generation == generation
     }
 
     /// Decides which messages of a delivery to apply.
     ///
-    /// `is_short` means that the fsm retains too many outcomes. A fully acknowledged link may then still deliver one
-    /// message.
+    /// `is_over_limit` means that the fsm retains too many outcomes. A fully acknowledged link may then still deliver
+    /// one message.
     pub(super) fn admit(
         &self,
         header: &DeliveryHeader,
-        is_short: bool,
+        is_over_limit: bool,
     ) -> Result<Admission, Rejection> {
         let common = self.common(&header.span).ok_or(Rejection)?;
         let differs = common.end < self.kept.len() && common.len() < header.span.digests.len();
-        if differs || !self.takes(header.generation) {
+        if differs || !self.accepts(header.generation) {
             return Err(Rejection);
         }
         let unsettled = self.applied().saturating_sub(header.acknowledged);
-        let window = if is_short { 1 } else { DELIVERY_WINDOW as u64 };
+        let window = if is_over_limit {
+            1
+        } else {
+            DELIVERY_WINDOW as u64
+        };
         Ok(Admission {
-            repeated: self.kept.range(common).map(|entry| (*entry.1).clone()).collect(),
+            repeated: self
+                .kept
+                .range(common)
+                .map(|entry| (*entry.1).clone())
+                .collect(),
             room: window.saturating_sub(unsettled) as usize,
         })
     }
@@ -150,7 +158,7 @@ impl Incoming {
     }
 
     /// Records that the next message has no effect, because its entry is skipped.
-    pub(super) fn note_skip(&mut self) {
+    pub(super) fn record_skip(&mut self) {
         self.skipped = self.skipped.or(Some(self.applied()));
     }
 
@@ -167,7 +175,9 @@ impl Incoming {
     }
 
     pub(super) fn kept(&self) -> impl ExactSizeIterator<Item = (u64, &Outcome)> {
-        self.kept.iter().map(|(digest, outcome)| (*digest, &**outcome))
+        self.kept
+            .iter()
+            .map(|(digest, outcome)| (*digest, &**outcome))
     }
 }
 

@@ -12,7 +12,7 @@ use super::entry::Span;
 use super::policy::{DeliveryPolicy, MAX_DOUBTFUL, PolicyChange, WindowChange};
 use super::route::{Resumption, Route};
 use crate::Hasher;
-use crate::events::mixed;
+use crate::events::mix_digest;
 
 /// The default capacity of a queue.
 pub const DEFAULT_QUEUE_BYTES: u64 = 16 << 20;
@@ -58,12 +58,18 @@ pub struct Queued {
 impl Queued {
     /// Returns the link's running digest after this message.
     pub fn digest(&self) -> u64 {
-        let callback = self.callback.as_ref().map_or(&[][..], |callback| &callback.command);
-        mixed(self.before, &[&self.id.0, &self.command, callback])
+        let callback = self
+            .callback
+            .as_ref()
+            .map_or(&[][..], |callback| &callback.command);
+        mix_digest(self.before, &[&self.id.0, &self.command, callback])
     }
 
     fn size(&self) -> u64 {
-        let callback = self.callback.as_ref().map_or(0, |callback| callback.command.len());
+        let callback = self
+            .callback
+            .as_ref()
+            .map_or(0, |callback| callback.command.len());
         MESSAGE_OVERHEAD + (self.command.len() + callback) as u64
     }
 }
@@ -124,7 +130,7 @@ pub struct Outgoing {
     /// The number of requested retries.
     pub(super) retries: u64,
     digest: u64,
-    /// The messages below this number may have arrived without the courier's knowledge.
+    /// The messages below this number may have arrived without the relay's knowledge.
     doubtful_below: u64,
     /// The first message that was queued while the link was held. It and later messages were never delivered.
     held_from: u64,
@@ -177,7 +183,9 @@ impl Outgoing {
 
     /// The unsettled messages from a number on, each with its number.
     pub fn messages(&self, from: u64) -> impl Iterator<Item = (u64, &Arc<Queued>)> {
-        self.queue.range(from..).map(|(number, message)| (*number, message))
+        self.queue
+            .range(from..)
+            .map(|(number, message)| (*number, message))
     }
 
     pub(super) fn message(&self, number: u64) -> Option<&Arc<Queued>> {
@@ -189,13 +197,13 @@ impl Outgoing {
         self.span(self.settled(), DELIVERY_WINDOW)
     }
 
-    pub(super) fn span(&self, first: u64, most: usize) -> Span {
+    pub(super) fn span(&self, first: u64, max_messages: usize) -> Span {
         let digests = self.messages(first).map(|(_, message)| message.before);
         let mut digests = digests.chain([self.digest]);
         Span {
             first,
             before: digests.next().unwrap_or(self.digest),
-            digests: digests.take(most).collect(),
+            digests: digests.take(max_messages).collect(),
         }
     }
 
@@ -203,7 +211,7 @@ impl Outgoing {
     pub(super) fn push(&mut self, entry: &Environment, message: &Message) -> u64 {
         let (index, number) = (
             entry.index.to_le_bytes(),
-            self.count_in(entry.index).to_le_bytes(),
+            self.next_ordinal(entry.index).to_le_bytes(),
         );
         let hash = Hasher::digest(&[&entry.seed, &index, &number, &message.link]);
         let id = MessageId(std::array::from_fn(|at| hash.0[at]));
@@ -221,7 +229,7 @@ impl Outgoing {
     }
 
     /// Returns a new message's position within its entry, which unlike its number is unaffected by earlier skips.
-    fn count_in(&mut self, index: Index) -> u64 {
+    fn next_ordinal(&mut self, index: Index) -> u64 {
         let (last, count) = self.last_entry;
         self.last_entry = (
             index,
@@ -331,7 +339,7 @@ impl Outgoing {
         (self.generation, self.queue_bytes) = (route.generation, route.queue_bytes);
         let is_forced = route.resumption != Resumption::Exact
             || self.state == LinkState::Opening { is_forced: true };
-        self.doubt_if_forced();
+        self.mark_in_doubt_if_forced();
         let is_held = matches!(self.state, LinkState::Held { .. });
         let is_hook = route.receiver.is_hook();
         // An fsm cannot accept a queue with gaps, and a hook cannot be asked what it has received.
@@ -340,7 +348,7 @@ impl Outgoing {
         }
         if self.state == LinkState::Open {
             self.held_from = self.sent;
-            self.doubt_window();
+            self.mark_window_in_doubt();
         }
         self.is_hook = is_hook;
         match is_hook {
@@ -357,7 +365,7 @@ impl Outgoing {
     }
 
     pub(super) fn hold(&mut self, since: Index, reason: HoldReason) {
-        self.doubt_if_forced();
+        self.mark_in_doubt_if_forced();
         match self.state {
             _ if reason == HoldReason::Restored => {
                 (self.generation, self.held_from) = (0, self.sent);
@@ -373,14 +381,14 @@ impl Outgoing {
 
     /// Marks messages as in doubt if a forced opening ends unanswered. The receiver may have dropped its history, and
     /// would report the next opening as exact.
-    fn doubt_if_forced(&mut self) {
+    fn mark_in_doubt_if_forced(&mut self) {
         if self.state == (LinkState::Opening { is_forced: true }) {
             self.doubtful_below = self.doubtful_below.max(self.held_from);
         }
     }
 
-    /// Marks a hook's window as in doubt, because the previous courier's record of its attempts is lost.
-    pub(super) fn doubt_window(&mut self) {
+    /// Marks a hook's window as in doubt, because the previous relay's record of its attempts is lost.
+    pub(super) fn mark_window_in_doubt(&mut self) {
         let was_tried = self.is_hook && self.state == LinkState::Open;
         if was_tried && let Some((last, _)) = self.messages(0).take(self.policy.window).last() {
             self.doubtful_below = self.doubtful_below.max(last.saturating_add(1));
@@ -390,7 +398,8 @@ impl Outgoing {
     /// Returns true if the queue's invariants hold. An uploaded file may violate them.
     pub(super) fn is_sound(&self) -> bool {
         let is_below = self.queue.last().is_none_or(|(last, _)| *last < self.sent);
-        let is_small = |message: &Queued| message.command.len() <= coracle_contract::MAX_MESSAGE_BYTES;
+        let is_small =
+            |message: &Queued| message.command.len() <= coracle_contract::MAX_MESSAGE_BYTES;
         is_below
             && self.policy.doubtful.len() <= MAX_DOUBTFUL
             && self.sent < u64::MAX / 2

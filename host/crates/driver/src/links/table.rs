@@ -182,7 +182,7 @@ impl Links {
     /// Records the next entry's term. A new term marks the hooks' windows as in doubt.
     pub(crate) fn enter_term(&mut self, term: Term) {
         if std::mem::replace(&mut self.term, term) != term {
-            self.change_outgoing(|_, queue| queue.doubt_window());
+            self.change_outgoing(|_, queue| queue.mark_window_in_doubt());
         }
     }
 
@@ -204,8 +204,8 @@ impl Links {
 
     /// Returns true, once, if `link` has drained enough for its waiters to retry.
     pub(crate) fn release(&mut self, link: &str) -> bool {
-        let has_room = |queue: &&mut Outgoing| queue.bytes() <= queue.queue_bytes / 4 * 3;
-        let queue = self.outgoing.get_mut(link).filter(has_room);
+        let has_capacity = |queue: &&mut Outgoing| queue.bytes() <= queue.queue_bytes / 4 * 3;
+        let queue = self.outgoing.get_mut(link).filter(has_capacity);
         queue.is_some_and(|queue| std::mem::take(&mut queue.is_full))
     }
 
@@ -227,7 +227,7 @@ impl Links {
         end.acknowledge(header.acknowledged);
         for (digest, outcome) in header.span.digests.iter().zip(outcomes).skip(repeated) {
             if outcome == Outcome::Skipped {
-                end.note_skip();
+                end.record_skip();
             }
             end.push(*digest, outcome);
         }
@@ -267,7 +267,7 @@ impl Links {
                 if let Some(end) = self
                     .incoming
                     .get_mut(sender)
-                    .filter(|end| end.takes(*generation))
+                    .filter(|end| end.accepts(*generation))
                 {
                     end.acknowledge(*below);
                 }
@@ -394,11 +394,11 @@ impl Links {
             .filter(|queue| queue.state == LinkState::Open)
         {
             for receipt in receipts {
-                let is_its = queue
+                let digest_matches = queue
                     .message(receipt.number)
                     .is_some_and(|message| message.digest() == receipt.digest);
                 // Messages to an fsm settle in order. A hook may answer in any order.
-                if is_its && (queue.is_hook || receipt.number == queue.settled()) {
+                if digest_matches && (queue.is_hook || receipt.number == queue.settled()) {
                     answers.extend(queue.settle(link, receipt.number, &receipt.answer));
                 }
             }
@@ -415,13 +415,15 @@ impl Links {
             let granted = live.outgoing(link).map(|live_queue| live_queue.queue_bytes);
             queue.queue_bytes = granted.unwrap_or(queue.queue_bytes.min(share));
         });
-        for (link, it) in live.all_outgoing() {
+        for (link, live_queue) in live.all_outgoing() {
             if self.outgoing(link).is_none() {
-                self.outgoing
-                    .insert_mut(link.clone(), Outgoing::new(it.is_hook, it.queue_bytes));
+                self.outgoing.insert_mut(
+                    link.clone(),
+                    Outgoing::new(live_queue.is_hook, live_queue.queue_bytes),
+                );
             }
             if let Some(queue) = self.outgoing.get_mut(link) {
-                queue.policy.retry_not_found_ms = it.policy.retry_not_found_ms;
+                queue.policy.retry_not_found_ms = live_queue.policy.retry_not_found_ms;
             }
         }
         for sender in live.incoming.keys() {
@@ -453,15 +455,17 @@ impl Links {
     /// `live` has the generations whose late entries must not end the hold. Those of a file may be of another cluster.
     fn hold_all(&mut self, index: Index, live: &Self) {
         self.fences = live.fences.clone();
-        for (link, it) in live.all_outgoing() {
+        for (link, live_queue) in live.all_outgoing() {
             self.fences
-                .raise(End::Outgoing(link.clone()), it.generation);
+                .raise(End::Outgoing(link.clone()), live_queue.generation);
         }
         self.change_outgoing(|_, queue| queue.hold(index, HoldReason::Restored));
         for sender in self.incoming.clone().keys() {
             if let Some(end) = self.incoming.get_mut(sender) {
                 end.is_held = true;
-                end.generation = live.incoming(sender).map_or(0, |live_end| live_end.generation);
+                end.generation = live
+                    .incoming(sender)
+                    .map_or(0, |live_end| live_end.generation);
             }
         }
     }
@@ -491,8 +495,9 @@ impl Links {
     pub(crate) fn records(&self) -> impl Iterator<Item = LinkRecord> {
         let outgoing = self.all_outgoing().flat_map(|(link, queue)| {
             let messages = queue.messages(0);
-            let messages = messages
-                .map(|(number, message)| LinkRecord::Message(link.clone(), number, (**message).clone()));
+            let messages = messages.map(|(number, message)| {
+                LinkRecord::Message(link.clone(), number, (**message).clone())
+            });
             let policy = (!queue.policy.is_default())
                 .then(|| LinkRecord::Policy(link.clone(), queue.policy.clone()));
             std::iter::once(LinkRecord::Outgoing(link.clone(), queue.clone()))

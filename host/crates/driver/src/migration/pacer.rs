@@ -1,7 +1,8 @@
 //! Chooses the size of each backfill step, the pause before it, and the time to switch.
 //!
 //! Each step has a fixed cost, because it saves the state and starts the new plugin. The pacer measures that cost with
-//! small probes, and sizes the other steps so that they take less than twice as long. Commands get the pauses in between.
+//! small probes, and sizes the other steps so that they take less than twice as long. Commands get the pauses in
+//! between.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -154,7 +155,8 @@ mod tests {
 
     const ROW: Duration = Duration::from_micros(50);
 
-    /// Runs a backfill in virtual time. Returns the longest step, the share of the pauses, and the rows left to the switch.
+    /// Runs a backfill in virtual time. Returns the longest step, the share of the pauses, and the rows left to the
+    /// switch.
     fn simulate(fixed: Duration, writes: impl Fn(Duration) -> u64) -> (Duration, f64, u64) {
         let (mut pacer, mut status, mut remaining) =
             (Pacer::default(), MigrationStatus::default(), 1_000_000);

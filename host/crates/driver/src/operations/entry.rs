@@ -40,7 +40,7 @@ pub enum Preparation {
         fills_indexes: bool,
         /// What the fsm will run, if it has no state yet.
         spec: Option<Box<MachineSpec>>,
-        /// The restored queues for which the tenant's quota has no room.
+        /// The restored queues that do not fit within the tenant's quota.
         unreserved_queues: BTreeSet<String>,
         /// The fsm's routes. If it has no state yet, they get held queues, so that none opens as a new link.
         routes: BTreeMap<String, Route>,

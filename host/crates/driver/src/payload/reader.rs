@@ -4,7 +4,7 @@ use coracle_contract::Digest;
 use coracle_proto::NodeId;
 
 use super::{
-    BEGINS_RUN, Body, CommandHeader, HAS_CALLER, HAS_KEY, IS_TENTATIVE, MIN_COMMAND,
+    BEGINS_RUN, Body, CommandHeader, HAS_CALLER, HAS_KEY, IS_TENTATIVE, MIN_COMMAND_BYTES,
     PAYLOAD_VERSION, PayloadError, RunHeader,
 };
 use crate::Sequence;
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
         let count = self.u32()? as usize;
         // A count that cannot be true must not reserve memory.
-        let mut headers = Vec::with_capacity(count.min(self.left() / MIN_COMMAND));
+        let mut headers = Vec::with_capacity(count.min(self.left() / MIN_COMMAND_BYTES));
         let (mut runs, mut run_end) = (Vec::new(), 0);
         for ordinal in 0..count {
             let (header, flags) = self.header()?;

@@ -277,7 +277,7 @@ fn a_run_has_its_golden_bytes_and_stays_inside_its_batch() {
         |run: &Run| encode_proposals(0x0102, [9; 32], &[Proposal::Run(run.clone())]).to_vec();
     for count in [0, 3] {
         let mut raw = encode(&run);
-        raw[HEAD + 5] = count;
+        raw[HEADER_BYTES + 5] = count;
         assert_eq!(decode(&raw.into()), Err(PayloadError::Run { ordinal: 0 }));
     }
     coracle_golden::check(
@@ -355,11 +355,11 @@ fn what_does_not_fit_is_named() {
         PayloadError::Version { version: 2 }
     ));
     assert!(matches!(
-        with(&|raw| raw[HEAD + 4] = 16),
+        with(&|raw| raw[HEADER_BYTES + 4] = 16),
         PayloadError::Flags { flags: 16, .. }
     ));
     assert!(matches!(
-        with(&|raw| raw[HEAD + 5] = 2),
+        with(&|raw| raw[HEADER_BYTES + 5] = 2),
         PayloadError::Frame(FrameError::Short { .. })
     ));
     assert!(matches!(

@@ -106,7 +106,7 @@ impl Capacities {
         }
     }
 
-    pub(super) fn note_move(&mut self, now: Instant, fsm: &Fsm) {
+    pub(super) fn record_move(&mut self, now: Instant, fsm: &Fsm) {
         let seen = |node| ((node, fsm.group), now);
         self.arrivals.extend(fsm.coming().into_iter().map(seen));
         self.departures.extend(fsm.going().into_iter().map(seen));
@@ -151,7 +151,7 @@ impl Capacities {
     }
 
     /// Whether a replica has been short for a while, and the replicas that are leaving its node will not end that.
-    pub(super) fn needs_relief(&self, node: NodeId, group: GroupId) -> bool {
+    pub(super) fn needs_eviction(&self, node: NodeId, group: GroupId) -> bool {
         let lasts = |since: &Instant| self.observed_at.since(*since) >= SHORTAGE_GRACE;
         let freed = self.total(&self.departures, node);
         let stays_full = |capacity: &Capacity| {

@@ -22,13 +22,13 @@ pub fn disk_time(bytes: u64) -> Duration {
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     observed_at: Instant,
-    pending: BTreeMap<GroupId, Pending>,
+    pending: BTreeMap<GroupId, MoveProgress>,
     failures: BTreeMap<(GroupId, NodeId), Instant>,
 }
 
 /// A move that is under way, or that is needed and cannot begin.
 #[derive(Debug, Default)]
-struct Pending {
+struct MoveProgress {
     voters: BTreeSet<NodeId>,
     /// The last value of [`NodeReport::progress`] from each node.
     counters: BTreeMap<NodeId, u64>,
@@ -80,7 +80,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn note_failure(&mut self, now: Instant, group: GroupId, node: NodeId) {
+    pub(super) fn record_failure(&mut self, now: Instant, group: GroupId, node: NodeId) {
         self.failures.insert((group, node), now);
     }
 
@@ -104,7 +104,7 @@ impl Progress {
 
     /// How long a move has not advanced toward its present destination.
     pub(super) fn attempt_idle_time(&self, group: GroupId) -> Duration {
-        let idle = |pending: &Pending| {
+        let idle = |pending: &MoveProgress| {
             self.observed_at
                 .since(pending.advanced_at.max(pending.directed_at))
         };

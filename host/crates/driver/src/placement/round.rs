@@ -12,7 +12,7 @@ use coracle_proto::{GroupId, Instant, NodeId};
 
 use super::Placer;
 use super::capacity::Capacities;
-use super::ledger::{ByWeight, Class, Ledger};
+use super::load_tracker::{ByWeight, LoadTracker, PlacementClass};
 use super::progress::Progress;
 use super::sites::{Observations, Sites};
 use crate::directory::{
@@ -43,7 +43,7 @@ pub(super) struct Decisions {
 
 pub(super) struct Round<'a> {
     directory: &'a DirectoryState,
-    ledger: &'a Ledger,
+    load_tracker: &'a LoadTracker,
     sites: Sites,
     observations: &'a Observations,
     capacities: &'a Capacities,
@@ -67,10 +67,10 @@ impl<'a> Round<'a> {
         placer: &'a Placer,
         sites: Sites,
     ) -> Self {
-        let ledger = &placer.ledger;
+        let load_tracker = &placer.load_tracker;
         let mut round = Self {
             directory,
-            ledger,
+            load_tracker,
             sites,
             observations: &placer.observations,
             capacities: &placer.capacities,
@@ -81,27 +81,27 @@ impl<'a> Round<'a> {
             commands: Vec::new(),
             is_repairing: false,
         };
-        for (group, since) in ledger.moving() {
+        for (group, since) in load_tracker.moving() {
             let (fsm, set) = round.fsm(*group);
-            let weight = u32::try_from(ledger.weight(*group)).unwrap_or(u32::MAX);
-            let goes_on = now.since(*since) < STALL_TIMEOUT.saturating_mul(weight)
+            let weight = u32::try_from(load_tracker.weight(*group)).unwrap_or(u32::MAX);
+            let is_advancing = now.since(*since) < STALL_TIMEOUT.saturating_mul(weight)
                 && round.has_majority(&fsm.voters())
                 && round.are_up(&fsm.coming());
-            if goes_on {
+            if is_advancing {
                 round.is_repairing |= set.reason != MoveReason::Balance;
-                round.occupy(fsm.going().into_iter().chain(fsm.coming()));
+                round.mark_busy(fsm.going().into_iter().chain(fsm.coming()));
             }
         }
         round
     }
 
     pub(super) fn decide(mut self) -> Decisions {
-        let ledger = self.ledger;
-        for group in ledger.moving().keys() {
+        let load_tracker = self.load_tracker;
+        for group in load_tracker.moving().keys() {
             self.redirect(*group);
         }
         // Start with the classes that can move to the emptiest node, so that little is left to balance.
-        let mut classes = Vec::from_iter(ledger.settled());
+        let mut classes = Vec::from_iter(load_tracker.settled());
         classes.sort_by_cached_key(|(class, groups)| {
             let to = self.repair(None, class)?.to?;
             Some((self.sites.get(to).load, Reverse(groups.len())))
@@ -110,7 +110,7 @@ impl<'a> Round<'a> {
             self.try_move(groups, |round, group| round.repair(group, class));
         }
         self.relieve_full_nodes();
-        for (class, groups) in ledger.settled() {
+        for (class, groups) in load_tracker.settled() {
             self.try_move(groups, |round, group| round.improve(group, class));
         }
         if !self.is_repairing && self.commands.is_empty() {
@@ -125,7 +125,10 @@ impl<'a> Round<'a> {
 
     /// Redirects a move that cannot reach its destination.
     fn redirect(&mut self, group: GroupId) {
-        if let Some(step) = self.surplus(group).or_else(|| self.rescue(group)) {
+        if let Some(step) = self
+            .cancel_surplus(group)
+            .or_else(|| self.abandon_stalled_replica(group))
+        {
             self.begin(group, step);
             return;
         }
@@ -135,7 +138,7 @@ impl<'a> Round<'a> {
             self.sites.get(**node).fails_newcomers || self.has_timed_out(group, **node)
         });
         let failed = failed.map(|node| (*node, MoveReason::Down));
-        let Some((node, reason)) = self.first_to_go(&set.nodes).or(failed) else {
+        let Some((node, reason)) = self.first_to_replace(&set.nodes).or(failed) else {
             let better = coming
                 .iter()
                 .find_map(|node| self.better_zone(group, *node));
@@ -145,8 +148,11 @@ impl<'a> Round<'a> {
             return;
         };
         // Prefer to keep the departing voter, which needs no state transfer.
-        let mut kept = voters.iter().copied().filter(|voter| !set.nodes.contains(voter));
-        let step = match kept.find(|voter| self.first_to_go(&[*voter]).is_none()) {
+        let mut kept = voters
+            .iter()
+            .copied()
+            .filter(|voter| !set.nodes.contains(voter));
+        let step = match kept.find(|voter| self.first_to_replace(&[*voter]).is_none()) {
             Some(to) => Some(Move {
                 from: Some(node),
                 to: Some(to),
@@ -161,16 +167,19 @@ impl<'a> Round<'a> {
     }
 
     /// Cancels the addition of a replica if the replica count has since been lowered, unless it adds a needed zone.
-    fn surplus(&self, group: GroupId) -> Option<Move> {
+    fn cancel_surplus(&self, group: GroupId) -> Option<Move> {
         let (fsm, ReplicaSet { count, nodes, .. }) = self.fsm(group);
         let voters = fsm.present().voters;
         let only_grows = !voters.is_empty() && voters.iter().all(|voter| nodes.contains(voter));
         if !only_grows || nodes.len() <= usize::from(*count) {
             return None;
         }
-        let crowd = |node: &NodeId| self.sites.crowd(*node, nodes);
-        let most = nodes.iter().map(crowd).max()?;
-        let from = fsm.coming().into_iter().find(|node| crowd(node) == most)?;
+        let crowd = |node: &NodeId| self.sites.zone_peers(*node, nodes);
+        let max_zone_peers = nodes.iter().map(crowd).max()?;
+        let from = fsm
+            .coming()
+            .into_iter()
+            .find(|node| crowd(node) == max_zone_peers)?;
         Some(Move {
             from: Some(from),
             to: None,
@@ -180,8 +189,8 @@ impl<'a> Round<'a> {
 
     /// Abandons an fsm's only desired replica if it votes but is stalled, while a departing replica is running.
     ///
-    /// The steward never completes such a move, because that would delete the intact copy.
-    fn rescue(&self, group: GroupId) -> Option<Move> {
+    /// The reconciler never completes such a move, because that would delete the intact copy.
+    fn abandon_stalled_replica(&self, group: GroupId) -> Option<Move> {
         let (fsm, set) = self.fsm(group);
         let [from] = set.nodes[..] else {
             return None;
@@ -191,8 +200,13 @@ impl<'a> Round<'a> {
             return None;
         }
         let mut sound = fsm.present().voters;
-        sound.retain(|node| self.sites.get(*node).is_up && !self.observations.is_stuck(group, *node));
-        let to = match sound.iter().find(|node| self.first_to_go(&[**node]).is_none()) {
+        sound.retain(|node| {
+            self.sites.get(*node).is_up && !self.observations.is_stuck(group, *node)
+        });
+        let to = match sound
+            .iter()
+            .find(|node| self.first_to_replace(&[**node]).is_none())
+        {
             Some(kept) => *kept,
             None if sound.is_empty() || !self.has_majority(&voters) => return None,
             None => self.target(Some(group), &voters, &[], MoveReason::Down)?,
@@ -233,9 +247,11 @@ impl<'a> Round<'a> {
         }
         let voters = fsm.present().voters;
         let adds_zone = |node: &NodeId| !nodes.contains(node) && self.sites.adds_zone(*node, nodes);
-        let can_stay = |node: &NodeId| self.are_up(&[*node]) && self.first_to_go(&[*node]).is_none();
-        let is_sound =
-            |node: &NodeId| self.sites.get(*node).accepts && !self.observations.is_stuck(group, *node);
+        let can_stay =
+            |node: &NodeId| self.are_up(&[*node]) && self.first_to_replace(&[*node]).is_none();
+        let is_sound = |node: &NodeId| {
+            self.sites.get(*node).accepts && !self.observations.is_stuck(group, *node)
+        };
         // A departing voter needs no transfer. A stalled one can still store the log, so it is the last resort.
         let mut kept = voters.iter().copied().filter(adds_zone).filter(can_stay);
         let to = match kept.clone().find(is_sound) {
@@ -264,19 +280,23 @@ impl<'a> Round<'a> {
     }
 
     /// The urgent move that the fsms of a class need.
-    fn repair(&self, group: Option<GroupId>, Class { nodes, count }: &Class) -> Option<Move> {
+    fn repair(
+        &self,
+        group: Option<GroupId>,
+        PlacementClass { nodes, count }: &PlacementClass,
+    ) -> Option<Move> {
         let (count, reason) = (usize::from(*count), MoveReason::Count);
         if !self.has_majority(nodes) {
             return None;
         }
         if nodes.len() > count {
             return Some(Move {
-                from: self.sites.worst(nodes, |_| false),
+                from: self.sites.most_dispensable(nodes, |_| false),
                 to: None,
                 reason,
             });
         }
-        if let Some((node, reason)) = self.first_to_go(nodes) {
+        if let Some((node, reason)) = self.first_to_replace(nodes) {
             return self.replace(group, nodes, node, reason);
         }
         let to = (nodes.len() < count).then(|| self.target(group, nodes, nodes, reason))??;
@@ -288,10 +308,10 @@ impl<'a> Round<'a> {
     }
 
     /// The move that takes the fsms of a class from a drained node, or from a crowded zone.
-    fn improve(&self, group: Option<GroupId>, class: &Class) -> Option<Move> {
+    fn improve(&self, group: Option<GroupId>, class: &PlacementClass) -> Option<Move> {
         let nodes = &class.nodes;
-        let worst = self.sites.worst(nodes, |_| false);
-        let worst = worst.filter(|_| self.is_sound(class))?;
+        let worst = self.sites.most_dispensable(nodes, |_| false);
+        let worst = worst.filter(|_| self.is_healthy(class))?;
         let mut all = std::iter::once(worst).chain(without(nodes, worst));
         all.find_map(|from| self.relieve(group, nodes, from, self.sites.get(from).exit))
     }
@@ -304,8 +324,8 @@ impl<'a> Round<'a> {
         from: NodeId,
         reason: Option<MoveReason>,
     ) -> Option<Move> {
-        let crowd = self.sites.crowd(from, nodes);
-        let most = match reason {
+        let crowd = self.sites.zone_peers(from, nodes);
+        let max_zone_peers = match reason {
             Some(_) => crowd,
             None => crowd
                 .checked_sub(1)
@@ -314,7 +334,7 @@ impl<'a> Round<'a> {
         let rest = without(nodes, from);
         let reason = reason.unwrap_or(MoveReason::Zone);
         let to = self.target(group, nodes, &rest, reason)?;
-        (self.sites.crowd(to, &rest) <= most).then_some(Move {
+        (self.sites.zone_peers(to, &rest) <= max_zone_peers).then_some(Move {
             from: Some(from),
             to: Some(to),
             reason,
@@ -328,7 +348,7 @@ impl<'a> Round<'a> {
             .clone()
             .flat_map(|from| accepting.clone().map(move |to| (from, to)));
         let pairs = pairs.filter(|(_, to)| {
-            !self.observations.lacks_room(*to) && self.fits(None, *to, MoveReason::Balance)
+            !self.observations.lacks_resources(*to) && self.fits(None, *to, MoveReason::Balance)
         });
         let pairs = pairs.filter_map(|(from, to)| {
             let load = self.sites.get(from).load;
@@ -340,12 +360,16 @@ impl<'a> Round<'a> {
         if pairs.is_empty() {
             return;
         }
-        let classes = self.ledger.settled().iter().filter(|(class, groups)| {
-            self.is_sound(class)
-                && groups
-                    .iter()
-                    .any(|entry| self.may_move(entry.1, MoveReason::Balance))
-        });
+        let classes = self
+            .load_tracker
+            .settled()
+            .iter()
+            .filter(|(class, groups)| {
+                self.is_healthy(class)
+                    && groups
+                        .iter()
+                        .any(|entry| self.may_move(entry.1, MoveReason::Balance))
+            });
         let (classes, mut widest) = (Vec::from_iter(classes), None);
         for (Reverse(gap), from, to) in pairs {
             let step = Move {
@@ -357,10 +381,11 @@ impl<'a> Round<'a> {
             if widest.is_some_and(|widest| gap * 2 <= widest || !self.is_free(step)) {
                 continue;
             }
-            let fitting = classes.iter().filter(|(Class { nodes, .. }, _)| {
+            let fitting = classes.iter().filter(|(PlacementClass { nodes, .. }, _)| {
                 nodes.contains(&from)
                     && !nodes.contains(&to)
-                    && self.sites.crowd(to, &without(nodes, from)) <= self.sites.crowd(from, nodes)
+                    && self.sites.zone_peers(to, &without(nodes, from))
+                        <= self.sites.zone_peers(from, nodes)
             });
             // Moving more than half of the gap would only reverse the imbalance.
             let heaviest = fitting.filter_map(|(_, groups)| {
@@ -381,7 +406,7 @@ impl<'a> Round<'a> {
     }
 
     /// Returns the node to replace first, and the reason. A node that is down has priority, since it blocks the others.
-    fn first_to_go(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
+    fn first_to_replace(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
         let exits = nodes
             .iter()
             .filter_map(|node| Some((*node, self.sites.get(*node).exit?)));
@@ -422,8 +447,8 @@ impl<'a> Round<'a> {
         let rank = |node: &NodeId| {
             (
                 self.has_failed(group, *node),
-                self.sites.crowd(*node, staying),
-                self.observations.lacks_room(*node),
+                self.sites.zone_peers(*node, staying),
+                self.observations.lacks_resources(*node),
                 self.busy.contains(node),
                 !self.fits(group, *node, MoveReason::Balance),
                 self.sites.get(*node).load,
@@ -433,7 +458,9 @@ impl<'a> Round<'a> {
             .sites
             .accepting()
             .filter(|node| !nodes.contains(node) && self.admits(group, *node, reason));
-        others.min_by_key(rank).filter(|node| !self.busy.contains(node))
+        others
+            .min_by_key(rank)
+            .filter(|node| !self.busy.contains(node))
     }
 
     /// Begins a move for one of these groups, if its nodes are free.
@@ -458,19 +485,21 @@ impl<'a> Round<'a> {
         let Some((group, step)) = running.or_else(|| able.next()) else {
             return;
         };
-        let step = self.keep_sound(group, step);
+        let step = self.prefer_removing_stalled(group, step);
         if self.is_free(step) {
             self.begin(group, step);
         }
     }
 
     /// Adapts a class's move to `group`: when removing a surplus replica, prefers a stalled one.
-    fn keep_sound(&self, group: GroupId, step: Move) -> Move {
+    fn prefer_removing_stalled(&self, group: GroupId, step: Move) -> Move {
         if step.reason != MoveReason::Count || step.to.is_some() {
             return step;
         }
         let is_stuck = |node| self.observations.is_stuck(group, node);
-        let from = self.sites.worst(&self.fsm(group).1.nodes, is_stuck);
+        let from = self
+            .sites
+            .most_dispensable(&self.fsm(group).1.nodes, is_stuck);
         Move { from, ..step }
     }
 
@@ -479,8 +508,9 @@ impl<'a> Round<'a> {
         let staying = before.iter().copied().filter(|node| Some(*node) != from);
         let after = Vec::from_iter(BTreeSet::from_iter(staying.chain(to)));
         debug_assert!(!after.is_empty(), "{group} must keep at least one replica");
-        self.sites.shift(from, to, self.ledger.weight(group));
-        self.occupy(from.into_iter().chain(to));
+        self.sites
+            .move_load(from, to, self.load_tracker.weight(group));
+        self.mark_busy(from.into_iter().chain(to));
         self.moved.insert(group);
         if let Some(node) = from.filter(|_| reason == MoveReason::Down)
             && self.capacities.is_known(node)
@@ -498,7 +528,7 @@ impl<'a> Round<'a> {
     }
 
     /// Marks `nodes` as busy. A node that is down does no work, so many of its replicas may be replaced at once.
-    fn occupy(&mut self, nodes: impl Iterator<Item = NodeId>) {
+    fn mark_busy(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.busy
             .extend(nodes.filter(|node| self.sites.get(*node).is_up));
     }
@@ -515,10 +545,10 @@ impl<'a> Round<'a> {
     }
 
     /// Whether the fsms of a class need nothing urgent, and have all their replicas.
-    fn is_sound(&self, Class { nodes, count }: &Class) -> bool {
+    fn is_healthy(&self, PlacementClass { nodes, count }: &PlacementClass) -> bool {
         nodes.len() == usize::from(*count)
             && self.are_up(nodes)
-            && self.first_to_go(nodes).is_none()
+            && self.first_to_replace(nodes).is_none()
     }
 
     fn are_up(&self, nodes: &[NodeId]) -> bool {
@@ -538,5 +568,9 @@ impl<'a> Round<'a> {
 }
 
 fn without(nodes: &[NodeId], node: NodeId) -> Vec<NodeId> {
-    nodes.iter().copied().filter(|other| *other != node).collect()
+    nodes
+        .iter()
+        .copied()
+        .filter(|other| *other != node)
+        .collect()
 }

@@ -10,7 +10,7 @@ use super::capacity::{Capacities, Margin, Space};
 use crate::directory::{DirectoryState, MoveReason};
 
 /// How long a new replica may be stalled, or its node unusable, before the replica is placed elsewhere.
-pub(super) const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const NEW_REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number of resource shortages after which balancing avoids a node.
 const MAX_SHORTAGES: u8 = 3;
@@ -23,13 +23,13 @@ const SHORTAGE_PAUSE: Duration = Duration::from_hours(24);
 pub(super) struct Observations {
     /// The time of the last reports. Durations are measured up to this time, since nothing later is known.
     at: Instant,
-    nodes: BTreeMap<NodeId, Observed>,
+    nodes: BTreeMap<NodeId, NodeObservation>,
     /// The stalled replicas, each with the time at which it stalled.
     stuck: BTreeMap<GroupId, BTreeMap<NodeId, Instant>>,
 }
 
 #[derive(Debug, Default)]
-struct Observed {
+struct NodeObservation {
     /// The node's last reported zone.
     zone: Option<String>,
     /// The node's last reported `raft.commit_zones` setting.
@@ -47,16 +47,16 @@ struct Observed {
 struct Shortages {
     count: u8,
     last: Instant,
-    goes_on: bool,
+    is_ongoing: bool,
 }
 
 impl Shortages {
     fn note(&mut self, now: Instant, is_short: bool) {
         if is_short {
-            self.count = self.count.saturating_add(u8::from(!self.goes_on));
+            self.count = self.count.saturating_add(u8::from(!self.is_ongoing));
             self.last = now;
         }
-        self.goes_on = is_short;
+        self.is_ongoing = is_short;
     }
 }
 
@@ -90,7 +90,7 @@ impl Observations {
                 let waited = now.since(seen.unusable_since.unwrap_or(now));
                 let waits = report.is_unfit && !report.stuck.is_empty();
                 seen.shortages
-                    .note(now, waits && waited >= NEWCOMER_TIMEOUT);
+                    .note(now, waits && waited >= NEW_REPLICA_TIMEOUT);
             } else {
                 // The node may restart with more memory.
                 seen.shortages = Shortages::default();
@@ -105,10 +105,11 @@ impl Observations {
     }
 
     /// Returns true if a node has recently and repeatedly lacked the resources for its replicas.
-    pub(super) fn lacks_room(&self, node: NodeId) -> bool {
+    pub(super) fn lacks_resources(&self, node: NodeId) -> bool {
         let shortages = self.nodes.get(&node).map(|observed| &observed.shortages);
-        shortages
-            .is_some_and(|shortages| shortages.count >= MAX_SHORTAGES && self.at.since(shortages.last) < SHORTAGE_PAUSE)
+        shortages.is_some_and(|shortages| {
+            shortages.count >= MAX_SHORTAGES && self.at.since(shortages.last) < SHORTAGE_PAUSE
+        })
     }
 
     /// Returns true if any replica of `group` is stalled.
@@ -131,7 +132,7 @@ impl Observations {
     /// Returns true if a replica has been stalled for so long that moves no longer wait for it.
     pub(super) fn stays_stuck(&self, group: GroupId, node: NodeId) -> bool {
         self.stuck_since(group, node)
-            .is_some_and(|start| self.at.since(start) >= NEWCOMER_TIMEOUT)
+            .is_some_and(|start| self.at.since(start) >= NEW_REPLICA_TIMEOUT)
     }
 
     fn stuck_since(&self, group: GroupId, node: NodeId) -> Option<Instant> {
@@ -149,18 +150,22 @@ impl Observations {
             let seen = self.nodes.get(&node);
             let exit = match seen {
                 _ if !directory.members.runs_fsms(node) => Some(MoveReason::Leaving),
-                Some(it) if replace_after.is_some_and(|time| lasts(it.down_since, time)) => {
+                Some(observation)
+                    if replace_after.is_some_and(|time| lasts(observation.down_since, time)) =>
+                {
                     Some(MoveReason::Down)
                 }
-                Some(it) if it.is_drained => Some(MoveReason::Drained),
+                Some(observation) if observation.is_drained => Some(MoveReason::Drained),
                 _ => None,
             };
             Site {
                 zone: seen.and_then(|observed| observed.zone.clone()),
                 load: load(node),
                 is_up: seen.is_some_and(|observed| observed.down_since.is_none()),
-                accepts: exit.is_none() && seen.is_some_and(|observed| observed.unusable_since.is_none()),
-                fails_newcomers: seen.is_some_and(|observed| lasts(observed.unusable_since, NEWCOMER_TIMEOUT)),
+                accepts: exit.is_none()
+                    && seen.is_some_and(|observed| observed.unusable_since.is_none()),
+                fails_newcomers: seen
+                    .is_some_and(|observed| lasts(observed.unusable_since, NEW_REPLICA_TIMEOUT)),
                 exit,
             }
         };
@@ -233,7 +238,7 @@ impl Sites {
 
     /// Returns how many of `others` share a node's zone. A node without a zone scores one more, because it adds no zone
     /// to commits.
-    pub(super) fn crowd(&self, node: NodeId, others: &[NodeId]) -> usize {
+    pub(super) fn zone_peers(&self, node: NodeId, others: &[NodeId]) -> usize {
         let zone = &self.get(node).zone;
         let shares = |other: &&NodeId| **other != node && self.get(**other).zone == *zone;
         others.iter().filter(shares).count() + usize::from(zone.is_none())
@@ -241,22 +246,31 @@ impl Sites {
 
     /// Whether a node has a zone, and none of `others` shares it.
     pub(super) fn adds_zone(&self, node: NodeId, others: &[NodeId]) -> bool {
-        self.crowd(node, others) == 0
+        self.zone_peers(node, others) == 0
     }
 
     /// Returns the number of distinct zones among `nodes`.
     pub(super) fn zones(&self, nodes: &[NodeId]) -> usize {
-        BTreeSet::from_iter(nodes.iter().filter_map(|node| self.get(*node).zone.as_ref())).len()
+        BTreeSet::from_iter(
+            nodes
+                .iter()
+                .filter_map(|node| self.get(*node).zone.as_ref()),
+        )
+        .len()
     }
 
     /// Returns the best additional node for a new fsm that already has `nodes`.
-    pub(super) fn best_founder(&self, nodes: &[NodeId], capacities: &Capacities) -> Option<NodeId> {
+    pub(super) fn best_initial_node(
+        &self,
+        nodes: &[NodeId],
+        capacities: &Capacities,
+    ) -> Option<NodeId> {
         self.others(nodes).min_by_key(|node| {
             let site = self.get(*node);
             (
                 !site.is_up,
                 !site.accepts,
-                self.crowd(*node, nodes),
+                self.zone_peers(*node, nodes),
                 [Margin::Narrow, Margin::Wide]
                     .map(|margin| !capacities.fits(*node, Space::SMALL_REPLICA, margin)),
                 site.load,
@@ -268,7 +282,7 @@ impl Sites {
     ///
     /// Zones outrank replica health: if commits require several zones, a leader never makes a change that would leave
     /// it too few.
-    pub(super) fn worst(
+    pub(super) fn most_dispensable(
         &self,
         nodes: &[NodeId],
         is_stuck: impl Fn(NodeId) -> bool,
@@ -278,7 +292,7 @@ impl Sites {
             (
                 !site.is_up,
                 site.exit.is_some(),
-                self.crowd(*node, nodes),
+                self.zone_peers(*node, nodes),
                 is_stuck(*node),
                 !site.accepts,
                 site.load,
@@ -287,7 +301,7 @@ impl Sites {
     }
 
     /// Moves a replica's load from one node to another.
-    pub(super) fn shift(&mut self, from: Option<NodeId>, to: Option<NodeId>, weight: u64) {
+    pub(super) fn move_load(&mut self, from: Option<NodeId>, to: Option<NodeId>, weight: u64) {
         if let Some(site) = from.and_then(|node| self.0.get_mut(&node)) {
             site.load = site.load.saturating_sub(weight);
         }

@@ -162,8 +162,11 @@ impl Rig {
                 open.retain(|pending: &(GroupId, MoveReason)| pending.0 != begun.0);
                 open.push(begun);
             }
-            let fsms = open.iter().map(|pending| self.state.fsm_of(pending.0).unwrap().1);
-            let mut busy = Vec::from_iter(fsms.flat_map(|fsm| [fsm.going(), fsm.coming()].concat()));
+            let fsms = open
+                .iter()
+                .map(|pending| self.state.fsm_of(pending.0).unwrap().1);
+            let mut busy =
+                Vec::from_iter(fsms.flat_map(|fsm| [fsm.going(), fsm.coming()].concat()));
             busy.retain(|node| self.reports.contains_key(node));
             assert_eq!(
                 BTreeSet::from_iter(&busy).len(),

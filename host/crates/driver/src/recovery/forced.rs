@@ -24,7 +24,8 @@ impl ForcedEntries {
     /// Encodes the entries from position `first` on.
     ///
     /// The source is the only voter because it replaces its log without consensus. The index is raised directly after
-    /// the configuration, so the steward knows that a replica which is past the configuration has applied everything.
+    /// the configuration, so the reconciler knows that a replica which is past the configuration has applied
+    /// everything.
     pub fn encode(&self, first: LogId, seed: [u8; 32]) -> Vec<Entry> {
         let configuration = Configuration {
             index: first.index + self.settlement.len() as Index,

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use coracle_proto::{GroupId, Index};
 
-use super::replica::{Now, Replica, later};
+use super::replica::{Now, Replica, add_millis};
 use crate::directory::{Author, DirectoryState, History, Probation, ProbationEnd, Revision};
 
 /// The maximum number of concurrent tasks.
-pub(super) const MAX_ERRANDS: usize = 16;
+pub(super) const MAX_TASKS: usize = 16;
 
 /// The maximum number of attempts at a rollback that fails with transient errors.
-pub(super) const MAX_TRIES: u32 = 10;
+pub(super) const MAX_ATTEMPTS: u32 = 10;
 
 /// The initial retry delay of a rollback. It doubles, because a lack of memory or disk space may last many minutes.
-const FIRST_PAUSE: Duration = Duration::from_secs(3);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(3);
 
 /// A task for an upgrade's probation. The node reports the result to [`Probations::done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +65,10 @@ impl AutomaticRollback {
     /// Returns an fsm's result, until the fsm is changed again or its rollback options expire.
     pub fn of(history: &History) -> Option<Self> {
         let last = history.kept.and(history.revisions.last())?;
-        let end = last.probation.as_ref().and_then(|probation| probation.end.as_ref());
+        let end = last
+            .probation
+            .as_ref()
+            .and_then(|probation| probation.end.as_ref());
         match (&last.by, end) {
             (Author::Probation, _) => Some(Self::Done),
             (_, Some(ProbationEnd::Failed(_))) => Some(Self::Failed),
@@ -77,16 +80,16 @@ impl AutomaticRollback {
 /// The probations that this node monitors.
 #[derive(Debug, Default)]
 pub struct Probations {
-    cases: BTreeMap<GroupId, Case>,
+    monitors: BTreeMap<GroupId, ProbationMonitor>,
 }
 
 #[derive(Debug)]
-struct Case {
+struct ProbationMonitor {
     upgrade: Index,
     /// The uptime at which this node began to monitor the probation.
     since: Duration,
     stage: Stage,
-    has_errand: bool,
+    has_task: bool,
 }
 
 #[derive(Debug)]
@@ -96,7 +99,7 @@ enum Stage {
     Confirmed,
     /// The probation has failed, regardless of later successful calls.
     Broken {
-        breach: ProbationFailure,
+        failure: ProbationFailure,
         tries: u32,
         next_try: Duration,
     },
@@ -113,57 +116,62 @@ impl Probations {
         directory: &DirectoryState,
         replica: impl Fn(GroupId) -> Option<Replica>,
     ) -> Vec<ProbationTask> {
-        self.cases.retain(|group, case| {
+        self.monitors.retain(|group, monitor| {
             let running = directory.histories.get(*group).and_then(running);
-            case.has_errand || running.is_some_and(|(upgrade, _)| upgrade.index == case.upgrade)
+            monitor.has_task || running.is_some_and(|(upgrade, _)| upgrade.index == monitor.upgrade)
         });
-        let under_way = self.cases.values().filter(|case| case.has_errand).count();
-        let errands = directory.histories.iter().filter_map(|(group, history)| {
+        let in_progress = self
+            .monitors
+            .values()
+            .filter(|monitor| monitor.has_task)
+            .count();
+        let tasks = directory.histories.iter().filter_map(|(group, history)| {
             let (upgrade, terms) = running(history).filter(|_| history.pending.is_none())?;
-            let replica = replica(*group)
-                .filter(|replica| replica.leads && replica.applied >= upgrade.index && replica.plugin == upgrade.to)?;
-            let case = self.cases.entry(*group).or_insert(Case {
+            let replica = replica(*group).filter(|replica| {
+                replica.leads && replica.applied >= upgrade.index && replica.plugin == upgrade.to
+            })?;
+            let monitor = self.monitors.entry(*group).or_insert(ProbationMonitor {
                 upgrade: upgrade.index,
                 since: now.uptime,
                 stage: Stage::Watching,
-                has_errand: false,
+                has_task: false,
             });
             // A locked fsm would refuse the rollback, which must not use up the tries.
-            if case.has_errand || directory.lock_of(*group).is_some() {
+            if monitor.has_task || directory.lock_of(*group).is_some() {
                 return None;
             }
-            let end = later(case.began(now, upgrade), terms.duration_ms);
-            let duty = case.stage.poll(now, end, (upgrade, terms), &replica)?;
-            case.has_errand = true;
+            let end = add_millis(monitor.start_time(now, upgrade), terms.duration_ms);
+            let duty = monitor.stage.poll(now, end, (upgrade, terms), &replica)?;
+            monitor.has_task = true;
             Some(ProbationTask {
                 group: *group,
                 upgrade: upgrade.index,
                 duty,
             })
         });
-        errands.take(MAX_ERRANDS - under_way).collect()
+        tasks.take(MAX_TASKS - in_progress).collect()
     }
 
     /// Records the result of a task.
-    pub fn done(&mut self, now: Now, errand: &ProbationTask, result: Result<(), ProbationTaskError>) {
-        let Some(case) = self.cases.get_mut(&errand.group) else {
+    pub fn done(&mut self, now: Now, task: &ProbationTask, result: Result<(), ProbationTaskError>) {
+        let Some(monitor) = self.monitors.get_mut(&task.group) else {
             return;
         };
-        case.has_errand = false;
-        match (&errand.duty, result, &mut case.stage) {
-            (ProbationTaskKind::Confirm, Ok(()), _) => case.stage = Stage::Confirmed,
-            (ProbationTaskKind::RollBack(_), Ok(()), _) => case.stage = Stage::RolledBack,
+        monitor.has_task = false;
+        match (&task.duty, result, &mut monitor.stage) {
+            (ProbationTaskKind::Confirm, Ok(()), _) => monitor.stage = Stage::Confirmed,
+            (ProbationTaskKind::RollBack(_), Ok(()), _) => monitor.stage = Stage::RolledBack,
             (
                 ProbationTaskKind::RollBack(_),
-                Err(setback),
+                Err(error),
                 Stage::Broken {
                     tries, next_try, ..
                 },
             ) => {
-                *next_try = now.uptime + FIRST_PAUSE * (1 << *tries);
+                *next_try = now.uptime + INITIAL_BACKOFF * (1 << *tries);
                 *tries += 1;
-                if setback.is_final || *tries >= MAX_TRIES {
-                    case.stage = Stage::Stuck(setback.reason);
+                if error.is_final || *tries >= MAX_ATTEMPTS {
+                    monitor.stage = Stage::Stuck(error.reason);
                 }
             }
             // The next poll retries the task, unless the history has the result by then.
@@ -172,13 +180,13 @@ impl Probations {
     }
 }
 
-impl Case {
+impl ProbationMonitor {
     /// Returns the time of the upgrade, capped at the time when this node began to monitor it. Without the feature
     /// `operations`, a rewind leaves a revision dated in the future.
-    fn began(&self, now: Now, upgrade: &Revision) -> u64 {
-        let judged = now.uptime.saturating_sub(self.since).as_nanos();
-        let judged = u64::try_from(judged).unwrap_or(u64::MAX);
-        upgrade.time.min(now.time.saturating_sub(judged))
+    fn start_time(&self, now: Now, upgrade: &Revision) -> u64 {
+        let monitored = now.uptime.saturating_sub(self.since).as_nanos();
+        let monitored = u64::try_from(monitored).unwrap_or(u64::MAX);
+        upgrade.time.min(now.time.saturating_sub(monitored))
     }
 }
 
@@ -192,24 +200,26 @@ impl Stage {
         replica: &Replica,
     ) -> Option<ProbationTaskKind> {
         if matches!(self, Self::Watching | Self::Confirmed)
-            && let Some(breach) = breach(upgrade, terms, replica)
+            && let Some(failure) = find_failure(upgrade, terms, replica)
         {
             *self = Self::Broken {
-                breach,
+                failure,
                 tries: 0,
                 next_try: now.uptime,
             };
         }
         // After an outage, timers that were due during the probation must fire before it can pass.
-        let is_owed = replica.next_timer.is_some_and(|due| due <= end);
+        let has_due_timer = replica.next_timer.is_some_and(|due| due <= end);
         match self {
-            Self::Watching | Self::Confirmed if now.time < end || is_owed => None,
+            Self::Watching | Self::Confirmed if now.time < end || has_due_timer => None,
             Self::Watching => Some(ProbationTaskKind::Confirm),
             Self::Confirmed => Some(ProbationTaskKind::End(ProbationEnd::Passed)),
             Self::Broken {
-                breach, next_try, ..
-            } => (now.uptime >= *next_try).then_some(ProbationTaskKind::RollBack(*breach)),
-            Self::Stuck(reason) => Some(ProbationTaskKind::End(ProbationEnd::Failed(reason.clone()))),
+                failure, next_try, ..
+            } => (now.uptime >= *next_try).then_some(ProbationTaskKind::RollBack(*failure)),
+            Self::Stuck(reason) => {
+                Some(ProbationTaskKind::End(ProbationEnd::Failed(reason.clone())))
+            }
             Self::RolledBack => None,
         }
     }
@@ -219,7 +229,11 @@ fn running(history: &History) -> Option<(&Revision, &Probation)> {
     history.upgrade().zip(history.probation())
 }
 
-fn breach(upgrade: &Revision, terms: &Probation, replica: &Replica) -> Option<ProbationFailure> {
+fn find_failure(
+    upgrade: &Revision,
+    terms: &Probation,
+    replica: &Replica,
+) -> Option<ProbationFailure> {
     // A timer due at or after the upgrade's entry, such as `on_start`, cannot have been dormant before it. The history
     // records only the time at which the upgrade finished.
     let upgraded = replica.upgraded.unwrap_or(upgrade.time).max(1);

@@ -55,6 +55,6 @@ impl Replica {
 }
 
 /// Adds `ms` milliseconds to a time in nanoseconds.
-pub(super) fn later(time: u64, ms: u64) -> u64 {
+pub(super) fn add_millis(time: u64, ms: u64) -> u64 {
     time.saturating_add(ms.saturating_mul(1_000_000))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_proto::{GroupId, Index};
 
-use super::replica::{Replica, later};
+use super::replica::{Replica, add_millis};
 use crate::directory::{DirectoryState, History, HistoryStep, Release};
 
 /// A size is reported to the directory once it has grown by more than one part in this many.
@@ -48,7 +48,7 @@ pub struct Retention {
     /// toward `max_bytes`, or the first merge of large tables would always prevent a replay.
     unshared: BTreeMap<(GroupId, Index), u64>,
     /// The snapshots that the last poll found unneeded.
-    doubted: BTreeSet<(GroupId, Index)>,
+    unneeded: BTreeSet<(GroupId, Index)>,
     has_caught_up: bool,
 }
 
@@ -68,31 +68,36 @@ impl Retention {
         time: u64,
         directory: &DirectoryState,
         replica: impl Fn(GroupId) -> Option<Replica>,
-        here: &LocalRevisions,
+        local: &LocalRevisions,
     ) -> Vec<RetentionTask> {
-        self.sizes.retain(|place, _| here.get(place) == Some(&true));
-        self.unshared.retain(|place, _| here.contains_key(place));
-        let mut chores = Vec::new();
+        self.sizes
+            .retain(|place, _| local.get(place) == Some(&true));
+        self.unshared.retain(|place, _| local.contains_key(place));
+        let mut tasks = Vec::new();
         for (group, history) in directory.histories.iter() {
             if (history.pending.is_some() || history.kept.is_some())
                 && let Some(replica) = replica(*group)
             {
-                let due = replica.leads.then(|| self.at_leader(time, *group, history));
+                let due = replica
+                    .leads
+                    .then(|| self.leader_tasks(time, *group, history));
                 match due.flatten() {
-                    Some(chore) => chores.push(chore),
+                    Some(chore) => tasks.push(chore),
                     // Every replica measures, because the leader may have no rollback data.
-                    None => chores.extend(self.weigh((*group, history), replica.applied, here)),
+                    None => {
+                        tasks.extend(self.check_size((*group, history), replica.applied, local))
+                    }
                 }
             }
         }
-        chores.extend(self.sweep(directory, here));
-        chores
+        tasks.extend(self.sweep(directory, local));
+        tasks
     }
 
-    pub fn measured(&mut self, stretch: RetainedRange, bytes: u64) {
-        let size = self.sizes.entry((stretch.group, stretch.upgrade));
+    pub fn measured(&mut self, range: RetainedRange, bytes: u64) {
+        let size = self.sizes.entry((range.group, range.upgrade));
         let size = size.or_default();
-        *size = (stretch.through, size.1.saturating_add(bytes));
+        *size = (range.through, size.1.saturating_add(bytes));
     }
 
     /// Records the bytes of the table files that the state kept for this upgrade no longer shares with its fsm.
@@ -104,23 +109,28 @@ impl Retention {
         self.has_caught_up = true;
     }
 
-    fn at_leader(&self, time: u64, group: GroupId, history: &History) -> Option<RetentionTask> {
+    fn leader_tasks(&self, time: u64, group: GroupId, history: &History) -> Option<RetentionTask> {
         if history.pending.is_some() {
             return Some(RetentionTask::Settle(group));
         }
         let upgrade = history.upgrade()?;
-        let is_over = time >= later(upgrade.time, self.max_ms) && history.probation().is_none();
-        is_over.then_some(RetentionTask::Note(group, HistoryStep::Expire(upgrade.index)))
+        let is_over =
+            time >= add_millis(upgrade.time, self.max_ms) && history.probation().is_none();
+        is_over.then_some(RetentionTask::Note(
+            group,
+            HistoryStep::Expire(upgrade.index),
+        ))
     }
 
-    fn weigh(
+    fn check_size(
         &self,
         (group, history): (GroupId, &History),
         applied: Index,
-        here: &LocalRevisions,
+        local: &LocalRevisions,
     ) -> Vec<RetentionTask> {
         let kept = history.kept.filter(|kept| kept.released.is_none());
-        let Some(kept) = kept.filter(|kept| here.get(&(group, kept.upgrade)) == Some(&true)) else {
+        let Some(kept) = kept.filter(|kept| local.get(&(group, kept.upgrade)) == Some(&true))
+        else {
             return Vec::new();
         };
         let (upgrade, through) = (kept.upgrade, applied.max(kept.upgrade));
@@ -136,33 +146,35 @@ impl Retention {
             }
             _ => None,
         };
-        let stretch = RetainedRange {
+        let range = RetainedRange {
             group,
             upgrade,
             after,
             through,
         };
-        let measure = (after < Some(through)).then_some(RetentionTask::Measure(stretch));
+        let measure = (after < Some(through)).then_some(RetentionTask::Measure(range));
         let note = step.map(|step| RetentionTask::Note(group, step));
         note.into_iter().chain(measure).collect()
     }
 
     /// Removes the snapshots that are unneeded both before and after catching up with the directory. The directory
     /// records a revision before its entry is logged, but this node's copy may lag.
-    fn sweep(&mut self, directory: &DirectoryState, here: &LocalRevisions) -> Vec<RetentionTask> {
+    fn sweep(&mut self, directory: &DirectoryState, local: &LocalRevisions) -> Vec<RetentionTask> {
         let is_wanted = |(group, index): (GroupId, Index)| {
             let history = directory.histories.get(group);
             history.is_some_and(|history| history.wants(index))
         };
-        let useless = here
+        let useless = local
             .iter()
             .filter(|(place, has_log)| !(**has_log && is_wanted(**place)));
-        let (sure, doubted): (BTreeSet<_>, BTreeSet<_>) = useless
+        let (sure, unneeded): (BTreeSet<_>, BTreeSet<_>) = useless
             .map(|(place, _)| *place)
-            .partition(|place| self.has_caught_up && self.doubted.contains(place));
-        let catch_up = (!doubted.is_empty()).then_some(RetentionTask::CatchUp);
-        (self.doubted, self.has_caught_up) = (doubted, false);
-        let removals = sure.into_iter().map(|snapshot| RetentionTask::Remove(snapshot.0, snapshot.1));
+            .partition(|place| self.has_caught_up && self.unneeded.contains(place));
+        let catch_up = (!unneeded.is_empty()).then_some(RetentionTask::CatchUp);
+        (self.unneeded, self.has_caught_up) = (unneeded, false);
+        let removals = sure
+            .into_iter()
+            .map(|snapshot| RetentionTask::Remove(snapshot.0, snapshot.1));
         removals.chain(catch_up).collect()
     }
 }

@@ -36,8 +36,8 @@ impl PendingRevision {
 
     /// Returns the step that records the result. Without one, the revision stays pending until it is
     /// [resolved](settle).
-    pub fn end(self, fate: ProposalOutcome, time: u64) -> Option<HistoryStep> {
-        match fate {
+    pub fn end(self, outcome: ProposalOutcome, time: u64) -> Option<HistoryStep> {
+        match outcome {
             ProposalOutcome::Succeeded(index) => Some(HistoryStep::End(Revision {
                 index,
                 time,

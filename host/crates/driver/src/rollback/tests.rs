@@ -6,11 +6,12 @@ use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
 
 use super::probations::{
-    AutomaticRollback, ProbationFailure, ProbationTaskKind, ProbationTask, MAX_ERRANDS, MAX_TRIES, Probations, ProbationTaskError,
+    AutomaticRollback, MAX_ATTEMPTS, MAX_TASKS, ProbationFailure, ProbationTask,
+    ProbationTaskError, ProbationTaskKind, Probations,
 };
-use super::retention::{RetentionTask, LocalRevisions, Retention, RetainedRange};
-use super::revising::{ProposalOutcome, PendingRevision, settle};
-use super::trials::{Trial, Trials, TrialResult};
+use super::retention::{LocalRevisions, RetainedRange, Retention, RetentionTask};
+use super::revising::{PendingRevision, ProposalOutcome, settle};
+use super::trials::{Trial, TrialResult, Trials};
 use super::*;
 use crate::directory::tests::create;
 use crate::directory::{
@@ -150,7 +151,10 @@ fn a_probation_fails_by_its_share_of_calls_or_by_one_dormant_timer() {
         failed: 3,
         calls: 20,
     };
-    assert_eq!(first_duty(101, with(3, 20)), Some(ProbationTaskKind::RollBack(breach)));
+    assert_eq!(
+        first_duty(101, with(3, 20)),
+        Some(ProbationTaskKind::RollBack(breach))
+    );
 
     let dormant = Some(ProbationTaskKind::RollBack(ProbationFailure::DormantTimer));
     assert_eq!(first_duty(101, BROKEN), dormant);
@@ -205,7 +209,10 @@ fn a_probation_passes_only_when_all_that_was_due_within_it_is_applied() {
     );
     for (caught_up, duty) in [
         (LEADER, ProbationTaskKind::End(ProbationEnd::Passed)),
-        (BROKEN, ProbationTaskKind::RollBack(ProbationFailure::DormantTimer)),
+        (
+            BROKEN,
+            ProbationTaskKind::RollBack(ProbationFailure::DormantTimer),
+        ),
     ] {
         let mut probations = Probations::default();
         for result in [setback(false), Ok(())] {
@@ -227,7 +234,8 @@ fn a_probation_that_began_before_a_rewind_lasts_its_time_and_no_longer() {
         next_timer: Some(80 * SECOND),
         ..LEADER
     };
-    let duties = [10, 69, 70].map(|seconds| errand(&mut probations, seconds, replica).map(|task| task.duty));
+    let duties =
+        [10, 69, 70].map(|seconds| errand(&mut probations, seconds, replica).map(|task| task.duty));
     assert_eq!(duties, [None, None, Some(ProbationTaskKind::Confirm)]);
 }
 
@@ -246,7 +254,7 @@ fn a_rollback_is_tried_again_ever_later_even_if_the_calls_get_better() {
     });
     assert_eq!(end, Some(ProbationEnd::Failed("no".into())));
     assert_eq!(tries[..4], [101, 104, 110, 122]);
-    assert_eq!(tries.len(), MAX_TRIES as usize);
+    assert_eq!(tries.len(), MAX_ATTEMPTS as usize);
 }
 
 #[test]
@@ -256,15 +264,18 @@ fn a_rollback_that_is_done_or_refused_is_not_tried_again() {
         let mut probations = Probations::default();
         let first = errand(&mut probations, 101, BROKEN).unwrap();
         probations.done(at(101), &first, result);
-        assert_eq!(errand(&mut probations, 999, BROKEN).map(|task| task.duty), next);
+        assert_eq!(
+            errand(&mut probations, 999, BROKEN).map(|task| task.duty),
+            next
+        );
     }
 }
 
 #[test]
 fn rollbacks_that_pause_hold_no_others_up() {
-    let (directory, mut probations) = (upgraded(MAX_ERRANDS as u64 + 2), Probations::default());
+    let (directory, mut probations) = (upgraded(MAX_TASKS as u64 + 2), Probations::default());
     let first = probations.poll(at(101), &directory, |_| Some(BROKEN));
-    assert_eq!(first.len(), MAX_ERRANDS);
+    assert_eq!(first.len(), MAX_TASKS);
     assert_eq!(probations.poll(at(101), &directory, |_| Some(BROKEN)), []);
     for errand in &first {
         probations.done(at(101), errand, setback(false));
@@ -300,7 +311,8 @@ fn an_automatic_rollback_shows_until_the_next_change_or_the_expiry() {
 fn each_way_is_closed_by_what_takes_its_means_away() {
     let closed = |step: HistoryStep| {
         let directory = after([step]);
-        [RollbackOption::Code, RollbackOption::Replay].map(|way| undoable(&directory, GROUP, way, Some(UPGRADE)).err())
+        [RollbackOption::Code, RollbackOption::Replay]
+            .map(|way| undoable(&directory, GROUP, way, Some(UPGRADE)).err())
     };
     let ended = |kind, plugins| closed(HistoryStep::End(revision(15, kind, plugins)));
     assert_eq!(closed(HistoryStep::Begin(restore())), [None, None]);
@@ -335,8 +347,14 @@ fn a_revision_is_proposed_in_its_own_term_and_stays_pending_while_in_doubt() {
         time: 7,
         ..restore()
     };
-    assert_eq!(end(ProposalOutcome::Succeeded(17)), Some(HistoryStep::End(done)));
-    assert_eq!(end(ProposalOutcome::Refused), Some(HistoryStep::Abandon(15)));
+    assert_eq!(
+        end(ProposalOutcome::Succeeded(17)),
+        Some(HistoryStep::End(done))
+    );
+    assert_eq!(
+        end(ProposalOutcome::Refused),
+        Some(HistoryStep::Abandon(15))
+    );
     assert_eq!(end(ProposalOutcome::Unknown), None);
 }
 
@@ -373,7 +391,12 @@ fn a_restore_that_was_left_pending_closes_the_replay_only_if_it_may_have_happene
 fn the_leader_settles_first_and_lets_nothing_expire_early_or_on_probation() {
     let chores = |directory: &DirectoryState, seconds, replica| {
         let time = at(seconds).time;
-        Retention::new(60_000, 1000).poll(time, directory, |_| Some(replica), &LocalRevisions::new())
+        Retention::new(60_000, 1000).poll(
+            time,
+            directory,
+            |_| Some(replica),
+            &LocalRevisions::new(),
+        )
     };
     let passed = HistoryStep::EndProbation(UPGRADE, ProbationEnd::Passed);
     let (over, changing) = (
@@ -387,7 +410,10 @@ fn the_leader_settles_first_and_lets_nothing_expire_early_or_on_probation() {
         chores(&over, 160, LEADER),
         [RetentionTask::Note(GROUP, HistoryStep::Expire(UPGRADE))]
     );
-    assert_eq!(chores(&changing, 160, LEADER), [RetentionTask::Settle(GROUP)]);
+    assert_eq!(
+        chores(&changing, 160, LEADER),
+        [RetentionTask::Settle(GROUP)]
+    );
 }
 
 #[test]
@@ -445,13 +471,19 @@ fn a_snapshot_goes_only_if_it_is_useless_before_and_after_catching_up() {
     let (mut retention, stale) = (Retention::new(60_000, 1000), upgraded(1));
     let mut here = LocalRevisions::from([((GROUP, 5), true), ((GROUP, 15), true)]);
     for _failed in 0..2 {
-        assert_eq!(retention.poll(0, &stale, |_| None, &here), [RetentionTask::CatchUp]);
+        assert_eq!(
+            retention.poll(0, &stale, |_| None, &here),
+            [RetentionTask::CatchUp]
+        );
     }
     retention.caught_up();
     here.insert((GROUP, UPGRADE), false);
     let current = after([HistoryStep::Begin(restore())]);
     let chores = retention.poll(0, &current, |_| None, &here);
-    assert_eq!(chores, [RetentionTask::Remove(GROUP, 5), RetentionTask::CatchUp]);
+    assert_eq!(
+        chores,
+        [RetentionTask::Remove(GROUP, 5), RetentionTask::CatchUp]
+    );
 }
 
 #[test]

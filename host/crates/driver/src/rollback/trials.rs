@@ -6,14 +6,14 @@ use std::time::Duration;
 use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
-use super::ways::RollbackOption;
+use super::options::RollbackOption;
 use crate::directory::DirectoryState;
 
 /// The trial duration above which a cooldown follows.
-const QUICK: Duration = Duration::from_secs(1);
+const COOLDOWN_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The cooldown, as a multiple of the trial's duration.
-const REST_FACTOR: u32 = 5;
+const COOLDOWN_FACTOR: u32 = 5;
 
 /// The result of testing a rollback option.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,14 +41,14 @@ pub struct Trial {
 /// The last trial of each rollback option on this node.
 #[derive(Debug, Default)]
 pub struct Trials {
-    last: BTreeMap<(GroupId, RollbackOption), Last>,
+    last: BTreeMap<(GroupId, RollbackOption), LastTrial>,
 }
 
 #[derive(Debug)]
-struct Last {
+struct LastTrial {
     trial: Trial,
     tried: TrialResult,
-    rests_until: Duration,
+    cooldown_until: Duration,
 }
 
 impl Trials {
@@ -60,7 +60,10 @@ impl Trials {
         trial: Trial,
     ) -> Option<TrialResult> {
         self.last.retain(|(group, _), last| {
-            let kept = directory.histories.get(*group).and_then(|history| history.kept);
+            let kept = directory
+                .histories
+                .get(*group)
+                .and_then(|history| history.kept);
             kept.is_some_and(|kept| kept.upgrade == last.trial.upgrade)
         });
         let last = self.last.get(&(trial.group, trial.way))?;
@@ -68,19 +71,19 @@ impl Trials {
         if last.trial == trial && last.tried != TrialResult::Untried {
             return Some(last.tried.clone());
         }
-        (uptime < last.rests_until).then_some(TrialResult::Untried)
+        (uptime < last.cooldown_until).then_some(TrialResult::Untried)
     }
 
     /// Records the result of a trial that has just ended.
     pub fn ended(&mut self, uptime: Duration, took: Duration, trial: Trial, tried: TrialResult) {
-        let rests_until = match took > QUICK {
-            true => uptime + took * REST_FACTOR,
+        let cooldown_until = match took > COOLDOWN_THRESHOLD {
+            true => uptime + took * COOLDOWN_FACTOR,
             false => uptime,
         };
-        let last = Last {
+        let last = LastTrial {
             trial,
             tried,
-            rests_until,
+            cooldown_until,
         };
         self.last.insert((trial.group, trial.way), last);
     }

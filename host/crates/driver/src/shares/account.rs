@@ -55,7 +55,7 @@ impl Account {
     pub(super) fn charge(&mut self, commands: u64, fuel: u64) {
         self.commands.take(commands);
         self.fuel.take(fuel);
-        self.note_use(Resource::Processors, fuel);
+        self.record_use(Resource::Processors, fuel);
         if commands > 0 {
             self.last_active = Some(self.updated);
         }
@@ -68,7 +68,7 @@ impl Account {
             .is_some_and(|last| now.since(last) < ACTIVITY_PERIOD)
     }
 
-    pub(super) fn note_use(&mut self, resource: Resource, amount: u64) {
+    pub(super) fn record_use(&mut self, resource: Resource, amount: u64) {
         self.recent[resource as usize] += amount as f64 / SHARE_WINDOW_SECONDS;
     }
 
@@ -113,7 +113,8 @@ impl Account {
     }
 
     pub(super) fn averages(&self) -> [(Quota, u64); 2] {
-        self.buckets().map(|(quota, bucket)| (quota, bucket.average()))
+        self.buckets()
+            .map(|(quota, bucket)| (quota, bucket.average()))
     }
 
     pub(super) fn totals(&self) -> Totals {
@@ -121,8 +122,8 @@ impl Account {
     }
 
     /// Returns true if the buckets are idle, so that the account can be dropped.
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.commands.is_at_rest() && self.fuel.is_at_rest()
+    pub(super) fn is_idle(&self) -> bool {
+        self.commands.is_idle() && self.fuel.is_idle()
     }
 
     fn buckets(&self) -> [(Quota, &TokenBucket); 2] {

@@ -46,7 +46,7 @@ impl TokenBucket {
     }
 
     /// Returns true if the bucket is practically equal to a new one.
-    pub(super) fn is_at_rest(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.spent < 1.0 && self.average < 0.1
     }
 }

@@ -178,9 +178,9 @@ impl Shares {
         // Write windows keep the backlog short, so competing bulk writers also make the log count as busy.
         let is_large = log_bytes >= Some(LARGE_WRITE_BYTES);
         let log_busy = log_busy || (is_large && self.in_flight.has_others(now, &tenant));
-        let mut is_ahead = |resource| self.is_ahead(now, directory, &tenant, resource);
-        let must_yield = (load.processors_busy && is_ahead(Resource::Processors))
-            || (log_busy && is_ahead(Resource::Log));
+        let mut exceeds_share = |resource| self.exceeds_share(now, directory, &tenant, resource);
+        let must_yield = (load.processors_busy && exceeds_share(Resource::Processors))
+            || (log_busy && exceeds_share(Resource::Log));
         let account = self.account(now, directory, &tenant);
         if must_yield && !account.take_turn(now) {
             return match now + POLL_INTERVAL >= claim.deadline {
@@ -188,7 +188,7 @@ impl Shares {
                 false => Verdict::Wait(POLL_INTERVAL),
             };
         }
-        account.note_use(Resource::Log, log_bytes.unwrap_or(0) as u64);
+        account.record_use(Resource::Log, log_bytes.unwrap_or(0) as u64);
         Verdict::Begin
     }
 
@@ -278,7 +278,7 @@ impl Shares {
         self.owners.remove(&group);
         let has_fsm = |tenant: &Arc<str>| self.owners.values().any(|owner| owner == tenant);
         self.accounts
-            .retain(|tenant, account| !account.is_at_rest() || has_fsm(tenant));
+            .retain(|tenant, account| !account.is_idle() || has_fsm(tenant));
     }
 
     /// Forgets a removed tenant, so that a later tenant of the same name starts afresh.
@@ -305,7 +305,7 @@ impl Shares {
     }
 
     /// Returns true if a tenant's recent usage of `resource` exceeds its weighted share.
-    fn is_ahead(
+    fn exceeds_share(
         &mut self,
         now: Instant,
         directory: &DirectoryState,

@@ -37,7 +37,9 @@ fn what_is_used_at_once_is_paid_back_however_much_it_is() {
     let retry_after = |seconds| {
         let mut later = account;
         later.advance(START + Duration::from_secs(seconds), Some(&quotas));
-        later.excess("shop", &quotas).map(|error| error.retry_seconds)
+        later
+            .excess("shop", &quotas)
+            .map(|error| error.retry_seconds)
     };
     assert_eq!(retry_after(0), Some(60));
     assert_eq!(retry_after(1780), Some(10));
@@ -53,8 +55,8 @@ fn a_busy_node_is_shared_by_weight() {
     }
     let mut shares = Shares::default();
     for tenant in ["large", "small"] {
-        let is_ahead = shares.is_ahead(START, &directory, tenant, Resource::Log);
-        assert!(!is_ahead, "{tenant}");
+        let exceeds_share = shares.exceeds_share(START, &directory, tenant, Resource::Log);
+        assert!(!exceeds_share, "{tenant}");
     }
     // Both tenants have unlimited demand. Each millisecond goes to a tenant that is within its share.
     for tick in 0..100_000 {
@@ -63,7 +65,7 @@ fn a_busy_node_is_shared_by_weight() {
         wants.rotate_left(tick as usize % 2);
         let next = wants
             .into_iter()
-            .find(|tenant| !shares.is_ahead(now, &directory, tenant, Resource::Processors));
+            .find(|tenant| !shares.exceeds_share(now, &directory, tenant, Resource::Processors));
         let next = next.expect("not both are ahead");
         shares.account(now, &directory, next).charge(1, 1_000_000);
     }

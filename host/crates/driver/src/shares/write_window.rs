@@ -1,8 +1,9 @@
 //! Limits the bytes of large commands that a tenant has in flight at this leader.
 //!
-//! A command passes through several first-in, first-out queues: the transport's lanes, socket buffers and the followers'
-//! logs. A bulk writer that fills these queues gains no throughput, but delays everyone else. While another tenant is
-//! active, its excess commands therefore wait before they are proposed, where they delay only their own tenant.
+//! A command passes through several first-in, first-out queues: the transport's lanes, socket buffers and the
+//! followers' logs. A bulk writer that fills these queues gains no throughput, but delays everyone else. While another
+//! tenant is active, its excess commands therefore wait before they are proposed, where they delay only their own
+//! tenant.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -159,7 +160,7 @@ mod tests {
     fn the_window_grows_with_throughput_and_ends_when_the_neighbours_are_idle() {
         let mut shares = with_active_neighbour();
         let account = shares.account(START, &DirectoryState::default(), "bulk");
-        account.note_use(Resource::Log, 190_000_000);
+        account.record_use(Resource::Log, 190_000_000);
         assert_eq!(offer(&mut shares, START, BULK).len(), 4);
         assert_eq!(
             offer(&mut shares, START + Duration::from_secs(60), BULK).len(),

@@ -15,14 +15,14 @@ use coracle_proto::Instant;
 
 use crate::payload::Attachment;
 
-use super::{View, ReconcileAction};
+use super::{ReconcileAction, View};
 
 /// How long an unused upload is kept. Even the slowest restore logs its entry within this time, including a second
 /// restore from the same image while slow nodes still fetch it.
-const UPLOAD_REST: Duration = Duration::from_secs(20 * 60);
+const UNUSED_UPLOAD_TTL: Duration = Duration::from_secs(20 * 60);
 
 /// Returns the actions that discard unneeded plugins and images.
-pub(super) fn unneeded(now: Instant, view: &View) -> Vec<ReconcileAction> {
+pub(super) fn discard_unneeded(now: Instant, view: &View) -> Vec<ReconcileAction> {
     // Only a view of all groups shows which files the logs reference.
     if view.only.is_some() {
         return Vec::new();
@@ -32,7 +32,7 @@ pub(super) fn unneeded(now: Instant, view: &View) -> Vec<ReconcileAction> {
         _ if view.named.get(what) == Some(&true) => false,
         Attachment::Plugin(plugin) => !directory.wants_plugin(plugin),
         Attachment::Image(image) => {
-            !directory.wants_upload(image) && now.since(since) >= UPLOAD_REST
+            !directory.wants_upload(image) && now.since(since) >= UNUSED_UPLOAD_TTL
         }
     };
     let stored = view.stored.iter();

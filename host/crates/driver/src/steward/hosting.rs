@@ -8,11 +8,11 @@ use crate::fsm::WorkerState;
 use crate::{Event, GroupStatus, Stranger};
 
 use super::members::first_epoch;
-use super::{Reconciler, ReconcilerConfig, View, ReconcileAction};
+use super::{ReconcileAction, Reconciler, ReconcilerConfig, View};
 
 impl Reconciler {
     /// Returns the actions that host new fsms, or resupply a first entry that a leader lost in a restart.
-    pub(super) fn begun(&self, view: &View) -> Vec<ReconcileAction> {
+    pub(super) fn host_new_fsms(&self, view: &View) -> Vec<ReconcileAction> {
         let epoch = first_epoch(view, self.config.epoch);
         let fsms = view.fsms().into_iter();
         let wanted = fsms.filter(|fsm| match view.groups.get(&fsm.group) {
@@ -27,13 +27,17 @@ impl Reconciler {
 
     /// Returns the actions that host replicas which a leader has added and contacted. An unhosted replica is reported
     /// again while its leader keeps sending messages.
-    pub(super) fn welcomed(&self, view: &View) -> Vec<ReconcileAction> {
+    pub(super) fn host_added_replicas(&self, view: &View) -> Vec<ReconcileAction> {
         let strangers = view.strangers.iter();
-        let welcome = |stranger| self.welcome(&view.directory.1, stranger);
+        let welcome = |stranger| self.host_added_replica(&view.directory.1, stranger);
         strangers.filter_map(welcome).collect()
     }
 
-    fn welcome(&self, directory: &DirectoryState, stranger: &Stranger) -> Option<ReconcileAction> {
+    fn host_added_replica(
+        &self,
+        directory: &DirectoryState,
+        stranger: &Stranger,
+    ) -> Option<ReconcileAction> {
         let Stranger { group, replica, .. } = *stranger;
         if replica.node != self.config.node {
             return None;
@@ -49,7 +53,13 @@ impl Reconciler {
             .then(|| self.host(directory, fsm, replica.born, self.config.epoch))
     }
 
-    fn host(&self, directory: &DirectoryState, fsm: &Fsm, born: Index, epoch: u32) -> ReconcileAction {
+    fn host(
+        &self,
+        directory: &DirectoryState,
+        fsm: &Fsm,
+        born: Index,
+        epoch: u32,
+    ) -> ReconcileAction {
         let founders = if born == 0 { &fsm.nodes[..] } else { &[] };
         host(
             fsm.group,
@@ -63,7 +73,7 @@ impl Reconciler {
 }
 
 /// Returns the actions that permanently remove replicas.
-pub(super) fn ended(view: &View) -> Vec<ReconcileAction> {
+pub(super) fn remove_replicas(view: &View) -> Vec<ReconcileAction> {
     let (index, directory) = &view.directory;
     let groups = view.groups.values();
     let gone = groups.filter(|status| match directory.fsm_of(status.group) {
@@ -102,7 +112,10 @@ fn inquiry(directory: &DirectoryState, status: &GroupStatus) -> Option<Reconcile
         None => Vec::from_iter(fsm.nodes.iter().map(|&node| ReplicaId { node, born: 0 })),
     };
     voters.retain(|voter| voter.node != own.node);
-    Some(ReconcileAction::Tell(Event::InquireMembership { group, voters }))
+    Some(ReconcileAction::Tell(Event::InquireMembership {
+        group,
+        voters,
+    }))
 }
 
 fn remove(status: &GroupStatus) -> ReconcileAction {
@@ -130,7 +143,12 @@ fn host(
 }
 
 /// Returns the machine for the first entry of the fsm's log.
-fn spec(config: &ReconcilerConfig, directory: &DirectoryState, fsm: &Fsm, epoch: u32) -> MachineSpec {
+fn spec(
+    config: &ReconcilerConfig,
+    directory: &DirectoryState,
+    fsm: &Fsm,
+    epoch: u32,
+) -> MachineSpec {
     MachineSpec {
         plugin: fsm.plugin,
         config: fsm.config.clone(),

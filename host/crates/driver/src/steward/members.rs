@@ -7,14 +7,14 @@ use crate::directory::{DirectoryCommand, Fsm, GroupMembers, Wanted};
 use crate::fsm::WorkerState;
 
 use super::plan::{Step, next_step};
-use super::{ReconcileTask, Peer, View, ReconcileAction, command, moves};
+use super::{Peer, ReconcileAction, ReconcileTask, View, command, moves};
 
 /// The number of full voters that can repair each other, so that a removal needs no prior verification.
-const AMPLE_COPIES: usize = 3;
+const SAFE_REPLICA_COUNT: usize = 3;
 
 /// Returns the actions for the fsms that this node leads. Of competing actions for a group, only the first runs.
-pub(super) fn led(view: &View) -> Vec<ReconcileAction> {
-    let mut wishes = Vec::new();
+pub(super) fn reconcile_led_fsms(view: &View) -> Vec<ReconcileAction> {
+    let mut actions = Vec::new();
     let epoch = common_epoch(view);
     for fsm in view.fsms() {
         let status = view.groups.get(&fsm.group);
@@ -26,40 +26,43 @@ pub(super) fn led(view: &View) -> Vec<ReconcileAction> {
             continue;
         }
         if fsm.retiring {
-            wishes.push(retire(view, fsm.group));
+            actions.push(retire(view, fsm.group));
         } else if view
             .workers
             .get(&fsm.group)
             .is_none_or(|worker| worker.quarantine().is_none())
         {
             // A quarantined leader cannot send a new member a snapshot, and might remove the only correct replica.
-            let report = reported(status, fsm);
+            let report = report_members(status, fsm);
             // The directory drops a leaving node unless it lists the node as a member of some group. A learner is
             // therefore promoted only after it is reported: a voter that has left the cluster could cost the group its
             // majority permanently.
             let wanted = view.directory.1.wanted(fsm);
             let next = |wanted: &Wanted| match fsm.replica_set() {
                 Some(_) => moves::next(view, status, wanted),
-                None => changed(status, wanted),
+                None => next_member_change(status, wanted),
             };
-            let change = if is_sound(view, status) {
+            let change = if has_intact_state(view, status) {
                 next(&wanted)
             } else {
                 // A successor may be the only replica that runs. It needs its vote to lead, and to end the change.
-                let addition = grown(status, &wanted).and_then(|members| next(&members));
-                addition.or_else(|| next(&wanted).filter(|action| !deletes(view, status, action)))
+                let addition =
+                    with_departing_replicas(status, &wanted).and_then(|members| next(&members));
+                addition.or_else(|| {
+                    next(&wanted).filter(|action| !may_delete_last_copy(view, status, action))
+                })
             };
-            wishes.extend(change.filter(|change| report.is_none() || !promotes(change)));
-            wishes.extend(report);
-            wishes.extend(upgraded(view, fsm));
-            wishes.extend(aged(view, fsm.group, epoch));
+            actions.extend(change.filter(|change| report.is_none() || !promotes(change)));
+            actions.extend(report);
+            actions.extend(report_plugin(view, fsm));
+            actions.extend(advance_epoch(view, fsm.group, epoch));
         }
     }
-    wishes
+    actions
 }
 
 /// Returns the next step towards the `wanted` members, if this node leads the group.
-pub(super) fn changed(status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
+pub(super) fn next_member_change(status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
     let group = status.group;
     if status.raft.role != Role::Leader || status.raft.commit == 0 {
         return None;
@@ -67,14 +70,20 @@ pub(super) fn changed(status: &GroupStatus, wanted: &Wanted) -> Option<Reconcile
     match next_step(&status.raft, wanted) {
         // This replica may be new, and the others the only ones that have the state and the plugin.
         Step::Change(change) if removes(&change) && !has_applied_configuration(status) => None,
-        Step::Change(change) => Some(ReconcileAction::Begin(ReconcileTask::ChangeMembers { group, change })),
-        Step::HandOver(to) => Some(ReconcileAction::Begin(ReconcileTask::HandOver { group, to })),
+        Step::Change(change) => Some(ReconcileAction::Begin(ReconcileTask::ChangeMembers {
+            group,
+            change,
+        })),
+        Step::HandOver(to) => Some(ReconcileAction::Begin(ReconcileTask::HandOver {
+            group,
+            to,
+        })),
         Step::Done | Step::Wait => None,
     }
 }
 
-fn promotes(wish: &ReconcileAction) -> bool {
-    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = wish else {
+fn promotes(action: &ReconcileAction) -> bool {
+    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = action else {
         return false;
     };
     let mut changes = change.changes.iter();
@@ -86,8 +95,9 @@ fn removes(change: &ConfigurationChange) -> bool {
     changes.any(|change| matches!(change, Change::Remove(_)))
 }
 
-/// Whether this node's replica is known to have the state. A leader never removes itself, so its copy is one that stays.
-fn is_sound(view: &View, status: &GroupStatus) -> bool {
+/// Whether this node's replica is known to have the state. A leader never removes itself, so its copy is one that
+/// stays.
+fn has_intact_state(view: &View, status: &GroupStatus) -> bool {
     let worker = view.workers.get(&status.group);
     worker.is_some_and(|worker| match worker.state {
         WorkerState::Running | WorkerState::Failed { .. } | WorkerState::Retired => true,
@@ -98,7 +108,7 @@ fn is_sound(view: &View, status: &GroupStatus) -> bool {
 }
 
 /// Returns the wanted members plus the departing full replicas, or `None` if all wanted voters already vote.
-fn grown(status: &GroupStatus, wanted: &Wanted) -> Option<Wanted> {
+fn with_departing_replicas(status: &GroupStatus, wanted: &Wanted) -> Option<Wanted> {
     let present = GroupMembers::of(&status.raft.configuration).nodes();
     let voters = &wanted.voters | &present.voters;
     (voters != present.voters).then(|| Wanted {
@@ -111,8 +121,8 @@ fn grown(status: &GroupStatus, wanted: &Wanted) -> Option<Wanted> {
 /// Returns true if an action removes a replica that may be the only intact one.
 ///
 /// A witness has no state, and an operator who removes an unreachable node has given up that node's state.
-fn deletes(view: &View, status: &GroupStatus, wish: &ReconcileAction) -> bool {
-    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = wish else {
+fn may_delete_last_copy(view: &View, status: &GroupStatus, action: &ReconcileAction) -> bool {
+    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = action else {
         return false;
     };
     let witnesses = &status.raft.configuration.witnesses;
@@ -145,7 +155,7 @@ pub fn leaves_few_copies(
             }
         };
     }
-    deletes_copy && members.voters.len() < AMPLE_COPIES
+    deletes_copy && members.voters.len() < SAFE_REPLICA_COUNT
 }
 
 fn has_applied_configuration(status: &GroupStatus) -> bool {
@@ -163,7 +173,7 @@ fn retire(view: &View, group: GroupId) -> ReconcileAction {
 
 /// Returns the command that updates the directory's copy of the members, which listings and node removals use. The
 /// directory already knows the initial members.
-fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<ReconcileAction> {
+fn report_members(status: &GroupStatus, fsm: &Fsm) -> Option<ReconcileAction> {
     let raft = &status.raft;
     let configuration = &raft.configuration;
     let known = fsm.members.as_ref().map_or(0, |members| members.index);
@@ -178,7 +188,7 @@ fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<ReconcileAction> {
 }
 
 /// Returns the command that updates the directory if the group's log has changed the plugin.
-fn upgraded(view: &View, fsm: &Fsm) -> Option<ReconcileAction> {
+fn report_plugin(view: &View, fsm: &Fsm) -> Option<ReconcileAction> {
     let spec = view.workers.get(&fsm.group)?.spec.as_ref()?;
     let report = DirectoryCommand::SetFsmPlugin {
         group: fsm.group,
@@ -204,20 +214,25 @@ pub(super) fn first_epoch(view: &View, assumed: u32) -> u32 {
 /// Returns the newest common epoch, assuming that nodes without a report support those up to `assumed`.
 fn common_epoch_with(view: &View, assumed: u32) -> u32 {
     let nodes = view.directory.1.members.nodes.keys();
-    let said = |node| view.epochs.get(node).filter(|epochs| !epochs.is_empty());
+    let reported_epochs = |node| view.epochs.get(node).filter(|epochs| !epochs.is_empty());
     let runs = nodes.map(|node| {
-        said(node)
+        reported_epochs(node)
             .cloned()
             .unwrap_or_else(|| (1..=assumed).collect())
     });
     let common = runs.reduce(|common, others| &common & &others);
-    common.and_then(|epochs| epochs.last().copied()).unwrap_or(0)
+    common
+        .and_then(|epochs| epochs.last().copied())
+        .unwrap_or(0)
 }
 
 /// Returns the action that moves a running fsm to `epoch`, if it uses an older one.
-fn aged(view: &View, group: GroupId, epoch: u32) -> Option<ReconcileAction> {
+fn advance_epoch(view: &View, group: GroupId, epoch: u32) -> Option<ReconcileAction> {
     let worker = view.workers.get(&group)?;
     let older = worker.spec.as_ref()?.epoch < epoch;
     let runs = worker.state == WorkerState::Running;
-    (older && runs).then_some(ReconcileAction::Begin(ReconcileTask::Epoch { group, epoch }))
+    (older && runs).then_some(ReconcileAction::Begin(ReconcileTask::Epoch {
+        group,
+        epoch,
+    }))
 }

@@ -1,14 +1,15 @@
 //! The reconciler of a node: decides which groups the node hosts, their members, and what to fetch from peers.
 //!
-//! The directory (group 0) holds the desired state. The steward on each node compares that with the observed state, and
-//! returns the next actions as [`ReconcileAction`]es. It has no thread, clock or randomness, so the host and the simulator make
-//! the same decisions.
+//! The directory (group 0) holds the desired state. The reconciler on each node compares that with the observed state,
+//! and returns a list of [`ReconcileAction`]s. It has no thread, clock or randomness, so the host and the
+//! simulator make the same decisions.
 //!
 //! The caller runs this loop:
 //!
 //! 1. Capture a [`View`], in the order of its fields, and call [`Reconciler::turn`]. The view may be limited to the
 //!    groups that [`Reconciler::focus`] returns.
-//! 2. Perform the actions in order. Run each [`ReconcileTask`] in the background, and report its result in [`View::ended`].
+//! 2. Perform the actions in order. Run each [`ReconcileTask`] in the background, and report its result in
+//!    [`View::ended`].
 //! 3. Wait until [`Reconciler::deadline`], or until a task finishes, a leader contacts an unhosted replica, group 0
 //!    applies an entry, or a group changes its leader or configuration.
 //!
@@ -16,16 +17,15 @@
 //!
 //! ```text
 //! n1  directory: n4 is a learner   groups: g9 has n1 n2 n3      -> ChangeMembers g9: add learner n4
-//! n4  strangers: n1 speaks to the replica of g9 that it added   -> Tell: Host g9
+//! n4  strangers: n1 contacts the replica of g9 that it added    -> Tell: Host g9
 //! n1  ended: ChangeMembers g9, done   groups: g9 has n1 n2 n3 and the learner n4
 //!                                                               -> Command: ReportMembers g9
 //! n1  directory: n4 votes   groups: g9, n4 has caught up        -> ChangeMembers g9: n4 votes
 //! ```
 
+mod action;
+mod condition_timer;
 mod discards;
-mod errands;
-mod focus;
-mod healing;
 mod hosting;
 mod members;
 mod moves;
@@ -34,12 +34,13 @@ mod operations;
 mod orphans;
 mod plan;
 mod recoveries;
-mod since;
+mod repair;
+mod scan_scheduler;
 mod spread;
+mod task_limiter;
 #[cfg(test)]
 mod tests;
 mod view;
-mod wish;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,20 +51,20 @@ use coracle_proto::{GroupId, Index, Instant, NodeId};
 use crate::directory::{DirectoryCommand, DirectoryState, Founder};
 use crate::fsm::WorkerState;
 
-use errands::Errands;
-use focus::Focus;
-use healing::Healing;
-use nodes::Nodes;
+use nodes::NodeReconciler;
 use operations::Coordinator;
+use repair::WorkerRepair;
+use scan_scheduler::ScanScheduler;
+use task_limiter::TaskLimiter;
 
+pub use action::{Fetch, ReconcileAction, ReconcileTask, Stop};
 pub use members::leaves_few_copies;
 pub use nodes::has_left;
 pub use plan::is_active;
 pub use spread::{LedGroup, Move, spread};
-pub use view::{TaskOutcome, Peer, View};
-pub use wish::{ReconcileTask, Fetch, Stop, ReconcileAction};
+pub use view::{Peer, TaskOutcome, View};
 
-/// The settings of a steward, fixed at startup.
+/// The settings of a reconciler, fixed at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReconcilerConfig {
     pub node: NodeId,
@@ -95,23 +96,23 @@ pub struct Address {
 #[derive(Debug)]
 pub struct Reconciler {
     config: ReconcilerConfig,
-    errands: Errands,
-    focus: Focus,
-    healing: Healing,
-    nodes: Nodes,
+    task_limiter: TaskLimiter,
+    scan_scheduler: ScanScheduler,
+    repair: WorkerRepair,
+    nodes: NodeReconciler,
     coordinator: Coordinator,
     deadline: Instant,
 }
 
 impl Reconciler {
-    /// Creates the steward of a starting node.
+    /// Creates the reconciler of a starting node.
     pub fn new(config: ReconcilerConfig) -> Self {
         Self {
-            nodes: Nodes::new(config.moved.clone()),
+            nodes: NodeReconciler::new(config.moved.clone()),
             config,
-            errands: Errands::default(),
-            focus: Focus::default(),
-            healing: Healing::default(),
+            task_limiter: TaskLimiter::default(),
+            scan_scheduler: ScanScheduler::default(),
+            repair: WorkerRepair::default(),
             coordinator: Coordinator::default(),
             deadline: Instant::default(),
         }
@@ -128,40 +129,47 @@ impl Reconciler {
         changed: impl IntoIterator<Item = GroupId>,
         ended: &[TaskOutcome],
     ) -> Option<BTreeSet<GroupId>> {
-        let ended = ended.iter().filter_map(|outcome| errands::group_of(&outcome.errand));
-        self.focus
+        let ended = ended
+            .iter()
+            .filter_map(|outcome| task_limiter::group_of(&outcome.errand));
+        self.scan_scheduler
             .next(now, directory, changed.into_iter().chain(ended))
     }
 
     /// Returns the actions that `view` calls for, in the order in which to perform them.
     pub fn turn(&mut self, now: Instant, view: &View) -> Vec<ReconcileAction> {
-        self.errands.note(now, &view.ended);
-        let mut wishes = Vec::new();
-        wishes.extend(nodes::refused(view));
-        wishes.extend(self.nodes.tell_address(view));
-        wishes.extend(self.healing.turn(now, view));
-        wishes.extend(self.welcomed(view));
+        self.task_limiter.record_outcomes(now, &view.ended);
+        let mut actions = Vec::new();
+        actions.extend(nodes::stop_if_refused(view));
+        actions.extend(self.nodes.announce_address(view));
+        actions.extend(self.repair.turn(now, view));
+        actions.extend(self.host_added_replicas(view));
         if self.trusts(view) {
-            wishes.extend(self.begun(view));
-            wishes.extend(hosting::ended(view));
-            wishes.extend(hosting::inquiries(view));
-            wishes.extend(self.nodes.turn(now, &self.config, view));
-            wishes.extend(recoveries::next_steps(view));
-            wishes.extend(members::led(view));
-            wishes.extend(self.coordinator.turn(now, view));
-            wishes.extend(operations::led(view));
-            wishes.extend(discards::unneeded(now, view));
+            actions.extend(self.host_new_fsms(view));
+            actions.extend(hosting::remove_replicas(view));
+            actions.extend(hosting::inquiries(view));
+            actions.extend(self.nodes.turn(now, &self.config, view));
+            actions.extend(recoveries::next_steps(view));
+            actions.extend(members::reconcile_led_fsms(view));
+            actions.extend(self.coordinator.turn(now, view));
+            actions.extend(operations::member_steps(view));
+            actions.extend(discards::discard_unneeded(now, view));
         }
-        self.focus.wanted(&wishes);
-        wishes.retain(|wish| self.errands.admit(now, wish));
-        self.focus.trusts(now, self.trusts(view));
-        let look = self.focus.looked(now, view, self.is_idle(view));
-        let look = self
-            .focus
-            .follow(now, moves::under_way(view))
-            .map_or(look, |soon| soon.min(look));
-        self.deadline = self.errands.deadline().map_or(look, |due| due.min(look));
-        wishes
+        self.scan_scheduler.record_actions(&actions);
+        actions.retain(|action| self.task_limiter.admit(now, action));
+        self.scan_scheduler.set_trusted(now, self.trusts(view));
+        let next_scan = self
+            .scan_scheduler
+            .finish_scan(now, view, self.is_idle(view));
+        let next_scan = self
+            .scan_scheduler
+            .follow(now, moves::moving_groups(view))
+            .map_or(next_scan, |soon| soon.min(next_scan));
+        self.deadline = self
+            .task_limiter
+            .deadline()
+            .map_or(next_scan, |due| due.min(next_scan));
+        actions
     }
 
     /// Returns the latest time for the next call of `turn`, even without events.
@@ -185,7 +193,10 @@ impl Reconciler {
             GroupId::SYSTEM => status.raft.leader.is_some(),
             _ => status.raft.quiet,
         });
-        silent && self.errands.is_empty() && self.nodes.are_settled() && self.coordinator.is_idle()
+        silent
+            && self.task_limiter.is_empty()
+            && self.nodes.are_settled()
+            && self.coordinator.is_idle()
     }
 }
 

@@ -7,25 +7,26 @@ use std::collections::BTreeSet;
 
 use coracle_proto::{Change, GroupId, NodeId, Role, Status};
 
-use super::members::changed;
+use super::members::next_member_change;
 use super::plan::has_caught_up;
-use super::{ReconcileTask, Peer, View, ReconcileAction};
+use super::{Peer, ReconcileAction, ReconcileTask, View};
 use crate::GroupStatus;
 use crate::directory::{GroupMembers, Wanted};
 
-/// Like [`changed`], for an fsm with a number of replicas.
+/// Like [`next_member_change`], for an fsm with a number of replicas.
 pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
-    let wish = hand_over(status, wanted).or_else(|| changed(status, wanted))?;
-    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = &wish else {
-        return Some(wish);
+    let action = hand_over(status, wanted).or_else(|| next_member_change(status, wanted))?;
+    let ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) = &action else {
+        return Some(action);
     };
     let is_safe = is_reported(view, status.group, &status.raft)
         && keeps_copies(view, &status.raft, wanted, &change.changes);
     // An empty change only leaves a joint configuration, which is never reported.
-    (is_safe || change.changes.is_empty()).then_some(wish)
+    (is_safe || change.changes.is_empty()).then_some(action)
 }
 
-/// Whether this node's directory has the group's present members. An older one may want fewer, from before the group grew.
+/// Whether this node's directory has the group's present members. An older one may want fewer, from before the group
+/// grew.
 fn is_reported(view: &View, group: GroupId, raft: &Status) -> bool {
     let members = view
         .directory
@@ -38,7 +39,7 @@ fn is_reported(view: &View, group: GroupId, raft: &Status) -> bool {
 
 /// Returns the moving groups that this node leads. They are polled, because no event reports that a learner has caught
 /// up.
-pub(super) fn under_way(view: &View) -> Vec<GroupId> {
+pub(super) fn moving_groups(view: &View) -> Vec<GroupId> {
     let led = view
         .groups
         .values()
@@ -59,7 +60,12 @@ fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<ReconcileAction> {
     }
     let mut staying = GroupMembers::of(&status.raft.configuration).nodes();
     staying.voters.retain(|voter| wanted.voters.contains(voter));
-    changed(status, &staying).filter(|action| matches!(action, ReconcileAction::Begin(ReconcileTask::HandOver { .. })))
+    next_member_change(status, &staying).filter(|action| {
+        matches!(
+            action,
+            ReconcileAction::Begin(ReconcileTask::HandOver { .. })
+        )
+    })
 }
 
 /// Returns true if `changes` promote only up-to-date replicas, and remove no vote before its successor has one.
@@ -91,7 +97,8 @@ fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change])
 fn is_current(view: &View, raft: &Status, node: NodeId) -> bool {
     // In a short log, a replica that still waits for its snapshot is not many entries behind.
     let mut peers = raft.peers.iter();
-    let has_state = peers.any(|peer| peer.id.node == node && peer.matched >= raft.configuration.index);
+    let has_state =
+        peers.any(|peer| peer.id.node == node && peer.matched >= raft.configuration.index);
     // A quiescent group does not detect unreachable peers itself.
     let is_there = view.peers.get(&node) == Some(&Peer::Connected);
     node == raft.id.node || has_state && is_there && has_caught_up(raft, node)

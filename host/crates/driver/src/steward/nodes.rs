@@ -11,24 +11,27 @@ use crate::directory::{DirectoryCommand, DirectoryState, Wanted};
 use crate::fsm::WorkerStatus;
 use crate::{Event, GroupStatus};
 
+use super::condition_timer::ConditionTimer;
 use super::orphans::Orphans;
 use super::plan::has_caught_up;
-use super::since::Since;
-use super::{Address, ReconcileTask, Fetch, Peer, ReconcilerConfig, Stop, View, ReconcileAction, command, members};
+use super::{
+    Address, Fetch, Peer, ReconcileAction, ReconcileTask, ReconcilerConfig, Stop, View, command,
+    members,
+};
 
 /// How long a learner must keep up before it is promoted.
-const STABLE_FOR: Duration = Duration::from_secs(2);
+const PROMOTION_DELAY: Duration = Duration::from_secs(2);
 
 /// How long a removed node stays in group 0, so that it learns of its removal.
-const FAREWELL: Duration = Duration::from_secs(1);
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
 /// The state about cluster nodes that persists between turns.
 #[derive(Debug)]
-pub(super) struct Nodes {
+pub(super) struct NodeReconciler {
     /// Learners that keep up.
-    caught_up: Since,
+    caught_up: ConditionTimer,
     /// Members of group 0 that the directory has dropped.
-    dropped: Since,
+    dropped: ConditionTimer,
     orphans: Orphans,
     /// The election priority last given to the node.
     priority: u8,
@@ -36,11 +39,11 @@ pub(super) struct Nodes {
     moved: Option<Address>,
 }
 
-impl Nodes {
+impl NodeReconciler {
     pub(super) fn new(moved: Option<Address>) -> Self {
         Self {
-            caught_up: Since::default(),
-            dropped: Since::default(),
+            caught_up: ConditionTimer::default(),
+            dropped: ConditionTimer::default(),
             orphans: Orphans::default(),
             priority: DEFAULT_PRIORITY,
             moved,
@@ -55,33 +58,41 @@ impl Nodes {
 
     /// Returns the task that announces this node's new address. It must not depend on the directory, which peers cannot
     /// replicate to this node until they know the address.
-    pub(super) fn tell_address(&self, view: &View) -> Option<ReconcileAction> {
+    pub(super) fn announce_address(&self, view: &View) -> Option<ReconcileAction> {
         let to = view.peers.keys().copied().collect();
         let quic = self.moved.as_ref()?.quic.clone();
-        Some(ReconcileAction::Begin(ReconcileTask::TellAddress { to, quic }))
+        Some(ReconcileAction::Begin(ReconcileTask::TellAddress {
+            to,
+            quic,
+        }))
     }
 
     /// Returns the actions of a member of group 0. The directory must be trusted.
-    pub(super) fn turn(&mut self, now: Instant, config: &ReconcilerConfig, view: &View) -> Vec<ReconcileAction> {
+    pub(super) fn turn(
+        &mut self,
+        now: Instant,
+        config: &ReconcilerConfig,
+        view: &View,
+    ) -> Vec<ReconcileAction> {
         let directory = &*view.directory.1;
         let Some(system) = view.groups.get(&GroupId::SYSTEM) else {
             return Vec::new();
         };
-        let mut wishes = Vec::new();
-        wishes.extend(parted(config.node, view));
-        wishes.extend(self.own_priority(config.node, directory));
-        wishes.extend(lacks_authority(config.node, view));
-        let duty = self.duty(now, config, view, system);
+        let mut actions = Vec::new();
+        actions.extend(stop_if_removed(config.node, view));
+        actions.extend(self.own_priority(config.node, directory));
+        actions.extend(fetch_authority_key(config.node, view));
+        let duty = self.next_command(now, config, view, system);
         let duties = duty.into_iter().chain(self.orphans.turn(now, view));
-        wishes.extend(duties.filter(|_| system.raft.role == Role::Leader));
-        wishes.extend(self.own_address(config.node, directory, system));
+        actions.extend(duties.filter(|_| system.raft.role == Role::Leader));
+        actions.extend(self.own_address(config.node, directory, system));
         let wanted = self.wanted_system(now, directory, system);
-        wishes.extend(members::changed(system, &wanted));
-        wishes
+        actions.extend(members::next_member_change(system, &wanted));
+        actions
     }
 
     /// The next command about the nodes, from the leader of group 0.
-    fn duty(
+    fn next_command(
         &mut self,
         now: Instant,
         config: &ReconcilerConfig,
@@ -103,21 +114,21 @@ impl Nodes {
             return Some(command(DirectoryCommand::FoundAccess { token }));
         }
         let expected = Some(directory.members.index);
-        let staged = self.staged(now, directory, system);
+        let staged = self.promotable_learner(now, directory, system);
         let staged = staged.map(|node| DirectoryCommand::CompleteStaging { node, expected });
         let departed = || {
             // Only the leader checks, because this may scan all fsms in every turn.
             if system.raft.role != Role::Leader {
                 return None;
             }
-            let node = departed(directory)?;
+            let node = removable_node(directory)?;
             Some(DirectoryCommand::DropNode { node, expected })
         };
         staged.or_else(departed).map(command)
     }
 
     /// Returns a learner that awaits another role and has kept up for long enough.
-    fn staged(
+    fn promotable_learner(
         &mut self,
         now: Instant,
         directory: &DirectoryState,
@@ -129,7 +140,7 @@ impl Nodes {
             known.is_some_and(|node| node.staged.is_some() && !node.leaving)
                 && has_caught_up(&system.raft, *node)
         });
-        let lasting = self.caught_up.lasting(now, ready, STABLE_FOR);
+        let lasting = self.caught_up.update(now, ready, PROMOTION_DELAY);
         lasting.first().copied()
     }
 
@@ -147,8 +158,10 @@ impl Nodes {
             .map(|id| id.node)
             .filter(|node| directory.members.is_removed(*node))
             .collect();
-        let told = self.dropped.lasting(now, dropped.iter().copied(), FAREWELL);
-        let stays = |node: &NodeId| dropped.contains(node) && !told.contains(node);
+        let notified = self
+            .dropped
+            .update(now, dropped.iter().copied(), REMOVAL_GRACE);
+        let stays = |node: &NodeId| dropped.contains(node) && !notified.contains(node);
         let mut wanted = directory.wanted_system();
         if !wanted.voters.is_empty() {
             let voters = configuration.voters.iter().map(|id| id.node);
@@ -160,7 +173,11 @@ impl Nodes {
     }
 
     /// Returns the action that applies this node's election priority, if the directory has changed it.
-    fn own_priority(&mut self, node: NodeId, directory: &DirectoryState) -> Option<ReconcileAction> {
+    fn own_priority(
+        &mut self,
+        node: NodeId,
+        directory: &DirectoryState,
+    ) -> Option<ReconcileAction> {
         let priority = directory.members.nodes.get(&node)?.priority;
         let changed = priority != self.priority;
         self.priority = priority;
@@ -177,7 +194,10 @@ impl Nodes {
         let nodes = &directory.members.nodes;
         let known = nodes.get(&node)?;
         let Address { mut quic, http } = self.moved.clone()?;
-        if nodes.iter().any(|(id, member)| *id != node && member.quic == quic) {
+        if nodes
+            .iter()
+            .any(|(id, member)| *id != node && member.quic == quic)
+        {
             // Nodes that have swapped addresses would deadlock, so each releases its old address first.
             let nowhere = format!("moving-{node}");
             if known.quic != nowhere {
@@ -220,15 +240,19 @@ pub fn has_left(
 
 /// Stops this node if a peer refuses it as removed. A node that was removed while down cannot learn this from the
 /// directory, which it no longer receives.
-pub(super) fn refused(view: &View) -> Option<ReconcileAction> {
+pub(super) fn stop_if_refused(view: &View) -> Option<ReconcileAction> {
     let mut peers = view.peers.iter();
     let refusing = peers.find(|(_, peer)| **peer == Peer::RefusesRemoved);
     refusing.map(|(by, _)| ReconcileAction::Stop(Stop::RefusedBy(*by)))
 }
 
 /// Returns a leaving node on which no fsm's group depends any more.
-fn departed(directory: &DirectoryState) -> Option<NodeId> {
-    let mut leaving = directory.members.nodes.iter().filter(|(_, member)| member.leaving);
+fn removable_node(directory: &DirectoryState) -> Option<NodeId> {
+    let mut leaving = directory
+        .members
+        .nodes
+        .iter()
+        .filter(|(_, member)| member.leaving);
     let free = |node: &NodeId| {
         directory.fsms.values().all(|fsm| match &fsm.members {
             _ if fsm.is_placed_on(*node) => false,
@@ -242,7 +266,7 @@ fn departed(directory: &DirectoryState) -> Option<NodeId> {
 /// Returns the task that fetches the certificate authority's key, which any potential leader of group 0 needs to admit
 /// nodes. This includes witnesses, which run group 0 in full. Voters are asked first, but a former voter may have the
 /// only copy.
-fn lacks_authority(node: NodeId, view: &View) -> Option<ReconcileAction> {
+fn fetch_authority_key(node: NodeId, view: &View) -> Option<ReconcileAction> {
     let nodes = &view.directory.1.members.nodes;
     let votes = |node: &NodeId| {
         nodes
@@ -257,7 +281,7 @@ fn lacks_authority(node: NodeId, view: &View) -> Option<ReconcileAction> {
 }
 
 /// Stops this node if it has left. Otherwise disconnects the peers that have left, which notifies them.
-fn parted(own: NodeId, view: &View) -> Vec<ReconcileAction> {
+fn stop_if_removed(own: NodeId, view: &View) -> Vec<ReconcileAction> {
     let Some(system) = view.workers.get(&GroupId::SYSTEM) else {
         return Vec::new();
     };

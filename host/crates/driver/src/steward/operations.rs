@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle_proto::{GroupId, Instant, Role};
 
-use super::{View, ReconcileAction, command};
+use super::{ReconcileAction, View, command};
 use crate::directory::DirectoryCommand;
 use crate::features::Feature;
 use crate::fsm::WorkerState;
@@ -22,7 +22,7 @@ pub(super) struct Coordinator {
 
 impl Coordinator {
     pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<ReconcileAction> {
-        let (before, mut wishes) = (std::mem::take(&mut self.since), Vec::new());
+        let (before, mut actions) = (std::mem::take(&mut self.since), Vec::new());
         let active = view.directory.1.active_operations();
         for operation in active.filter(|operation| operation.phase == OperationPhase::Preparing) {
             let (id, progress) = (operation.id, operation.progress());
@@ -33,9 +33,9 @@ impl Coordinator {
                     true => Some(OperationStep::Expire { id, progress }),
                     false => coordinator_step(operation),
                 };
-            wishes.extend(step.filter(|_| leads(view, GroupId::SYSTEM)).map(submit));
+            actions.extend(step.filter(|_| leads(view, GroupId::SYSTEM)).map(submit));
         }
-        wishes
+        actions
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -44,7 +44,7 @@ impl Coordinator {
 }
 
 /// The next step of each fsm that this node leads.
-pub(super) fn led(view: &View) -> impl Iterator<Item = ReconcileAction> {
+pub(super) fn member_steps(view: &View) -> impl Iterator<Item = ReconcileAction> {
     let directory = &view.directory.1;
     let workers = view
         .workers

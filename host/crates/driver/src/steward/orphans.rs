@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use coracle_proto::Instant;
 
-use super::since::Since;
-use super::{Peer, View, ReconcileAction, command};
+use super::condition_timer::ConditionTimer;
+use super::{Peer, ReconcileAction, View, command};
 use crate::directory::DirectoryCommand;
 
 /// How long a leaving node must be unreachable before it counts as lost.
@@ -17,7 +17,7 @@ const LOST_AFTER: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct Orphans {
     /// The leaving nodes that do not answer.
-    silent: Since,
+    silent: ConditionTimer,
 }
 
 impl Orphans {
@@ -33,7 +33,7 @@ impl Orphans {
         let silent = leaving
             .map(|(node, _)| *node)
             .filter(|node| view.peers.get(node) == Some(&Peer::Away));
-        let lost = self.silent.lasting(now, silent, LOST_AFTER);
+        let lost = self.silent.update(now, silent, LOST_AFTER);
         let retiring = view.fsms().into_iter().filter(|fsm| fsm.retiring);
         let orphans = retiring.filter(|fsm| {
             view.directory

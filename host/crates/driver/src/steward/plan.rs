@@ -55,11 +55,11 @@ pub(super) fn next_step(status: &Status, wanted: &Wanted) -> Step {
         return change(configuration, Vec::new());
     }
     let members = LedMembers::of(status);
-    let newcomers = members.newcomers(wanted);
+    let newcomers = members.additions(wanted);
     if !newcomers.is_empty() {
         return change(configuration, newcomers);
     }
-    let returning = members.returning(wanted);
+    let returning = members.rejoining_witnesses(wanted);
     if !returning.is_empty() {
         return match members.keep_quorum(&returning) {
             true => change(configuration, returning),
@@ -70,7 +70,7 @@ pub(super) fn next_step(status: &Status, wanted: &Wanted) -> Step {
     let departures = members.departures(wanted);
     let own = status.id.node;
     let departs = departures.iter().any(|change| change.node() == own);
-    let late = members.late(wanted);
+    let late = members.has_lagging_learner(wanted);
     let changes: Vec<Change> = match (promotions.is_empty(), departures.is_empty()) {
         (true, true) if late => return Step::Wait,
         (true, true) => return Step::Done,
@@ -128,7 +128,7 @@ impl<'a> LedMembers<'a> {
     }
 
     /// Returns the changes that add members. Future voters join as learners, and witnesses join directly.
-    fn newcomers(&self, wanted: &Wanted) -> Vec<Change> {
+    fn additions(&self, wanted: &Wanted) -> Vec<Change> {
         let full = wanted.voters.iter().chain(&wanted.learners);
         let learners = full
             .filter(|node| !self.is_member(**node))
@@ -158,13 +158,13 @@ impl<'a> LedMembers<'a> {
 
     /// Returns the removals of witnesses that are to rejoin as full voters. They are removed first and separately: if
     /// the current voters left with them, no replica with the data would remain.
-    fn returning(&self, wanted: &Wanted) -> Vec<Change> {
+    fn rejoining_witnesses(&self, wanted: &Wanted) -> Vec<Change> {
         let returning = self.witnesses.intersection(&wanted.voters);
         returning.map(|node| Change::Remove(*node)).collect()
     }
 
     /// Whether a learner that is to vote is alive and has not caught up.
-    fn late(&self, wanted: &Wanted) -> bool {
+    fn has_lagging_learner(&self, wanted: &Wanted) -> bool {
         let mut learners = self.learners.intersection(&wanted.voters);
         learners.any(|node| is_active(self.status, *node) && !has_caught_up(self.status, *node))
     }

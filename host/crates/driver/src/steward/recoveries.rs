@@ -2,7 +2,7 @@
 
 use coracle_proto::{GroupId, Role};
 
-use super::{View, ReconcileAction, command};
+use super::{ReconcileAction, View, command};
 use crate::directory::{DirectoryCommand, GroupMembers};
 use crate::recovery::{ForcedEntries, OperationEvidence, Recovery, RecoveryStep, link_holds};
 use crate::{Event, GroupStatus};

@@ -27,7 +27,7 @@ pub struct Move {
 
 /// A group to balance.
 #[derive(Debug, Clone)]
-struct Placed {
+struct GroupLeadership {
     fsm: String,
     group: GroupId,
     leader: NodeId,
@@ -37,14 +37,18 @@ struct Placed {
 
 /// Returns the transfers after which no node leads two more groups than another that could lead one of them. Nodes in
 /// `drained` should lead nothing.
-pub fn spread(directory: &DirectoryState, drained: &BTreeSet<NodeId>, led: &[LedGroup]) -> Vec<Move> {
+pub fn spread(
+    directory: &DirectoryState,
+    drained: &BTreeSet<NodeId>,
+    led: &[LedGroup],
+) -> Vec<Move> {
     let placed = led.iter().map(|led| {
         let voters = led
             .configuration
             .voters
             .difference(&led.configuration.witnesses);
         let voters = voters.map(|replica| replica.node).collect();
-        Placed {
+        GroupLeadership {
             fsm: led.fsm.clone(),
             group: led.group,
             leader: led.leader,
@@ -75,7 +79,7 @@ fn preferred(
 }
 
 /// Balances the leaders greedily: each transfer moves a group to a node that leads at least two groups fewer.
-fn plan(groups: &mut [Placed]) -> Vec<Move> {
+fn plan(groups: &mut [GroupLeadership]) -> Vec<Move> {
     let before: Vec<_> = groups.iter().map(|group| group.leader).collect();
     let mut loads = Loads::default();
     for (at, group) in groups.iter().enumerate() {
@@ -116,7 +120,7 @@ impl Loads {
         self.led.get(&node).copied().unwrap_or(0)
     }
 
-    fn add(&mut self, at: usize, group: &Placed) {
+    fn add(&mut self, at: usize, group: &GroupLeadership) {
         *self.led.entry(group.leader).or_default() += 1;
         for node in &group.candidates {
             self.movable
@@ -126,7 +130,7 @@ impl Loads {
         }
     }
 
-    fn hand_over(&mut self, at: usize, group: &mut Placed, to: NodeId) {
+    fn hand_over(&mut self, at: usize, group: &mut GroupLeadership, to: NodeId) {
         let from = std::mem::replace(&mut group.leader, to);
         *self.led.entry(from).or_default() -= 1;
         for node in &group.candidates {
@@ -149,8 +153,8 @@ impl Loads {
 mod tests {
     use super::*;
 
-    fn group(id: u64, leader: u64, candidates: &[u64]) -> Placed {
-        Placed {
+    fn group(id: u64, leader: u64, candidates: &[u64]) -> GroupLeadership {
+        GroupLeadership {
             fsm: format!("f{id}"),
             group: GroupId(id),
             leader: NodeId(leader),
@@ -158,7 +162,7 @@ mod tests {
         }
     }
 
-    fn loads(groups: &[Placed]) -> Vec<usize> {
+    fn loads(groups: &[GroupLeadership]) -> Vec<usize> {
         let led = |node: u64| groups.iter().filter(move |g| g.leader.0 == node).count();
         (1..=3).map(led).collect()
     }

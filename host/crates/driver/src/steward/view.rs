@@ -1,4 +1,4 @@
-//! The input of the steward.
+//! The input of the reconciler.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use crate::{GroupStatus, Stranger};
 
 use super::ReconcileTask;
 
-/// The input of one steward turn. The fields are not captured atomically: capture them in declaration order, so that no
-/// group appears unwanted merely because the directory is older than the group.
+/// The input of one reconciler turn. The fields are not captured atomically: capture them in declaration order, so that
+/// no group appears unwanted merely because the directory is older than the group.
 #[derive(Debug, Clone, Default)]
 pub struct View {
-    /// The groups that `workers` and `groups` cover ([`Reconciler::focus`](super::Reconciler::focus)), or `None` for all. If
-    /// set, `stored` and `named` are ignored.
+    /// The groups that `workers` and `groups` cover ([`Reconciler::focus`](super::Reconciler::focus)), or `None` for
+    /// all. If set, `stored` and `named` are ignored.
     pub only: Option<BTreeSet<GroupId>>,
     /// The local plugins and images, each with the time when it was last stored or requested, by the clock of
     /// [`Reconciler::turn`](super::Reconciler::turn).
@@ -72,7 +72,7 @@ pub enum Peer {
     RefusesRemoved,
 }
 
-/// The result of a steward's task.
+/// The result of a reconciler's task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskOutcome {
     pub errand: ReconcileTask,

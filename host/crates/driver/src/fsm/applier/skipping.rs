@@ -8,26 +8,26 @@ use crate::fsm::entries::{configuration, decode, read};
 use crate::fsm::lookahead::{Lookahead, skipped_by};
 use crate::fsm::outbox::Outbox;
 use crate::fsm::replicated::Phase;
-use crate::fsm::stop::Stop;
+use crate::fsm::stop::StopReason;
 use crate::payload::{Body, retires};
 
 impl Applier {
     /// Scans the committed entries for `Skip` entries. Returns true if one forced a rebuild.
-    pub(in crate::fsm) fn look_ahead(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
+    pub(in crate::fsm) fn look_ahead(&mut self, outbox: &mut Outbox) -> Result<bool, StopReason> {
         let mut has_begun_again = false;
-        while let Some(from) = self.lookahead.unseen() {
+        while let Some(from) = self.lookahead.next_unscanned() {
             for entry in &read(&self.context, self.group, from, self.lookahead.commit())? {
                 if let Some(index) = skipped_by(entry) {
                     has_begun_again |= self.skip(index, outbox)?;
                 }
-                self.lookahead.see(entry);
+                self.lookahead.mark_scanned(entry);
             }
         }
         Ok(has_begun_again)
     }
 
     /// Skips an entry. Returns true if it was already applied and the state was rebuilt without it.
-    fn skip(&mut self, index: Index, outbox: &mut Outbox) -> Result<bool, Stop> {
+    fn skip(&mut self, index: Index, outbox: &mut Outbox) -> Result<bool, StopReason> {
         // A retired fsm has no state to rebuild.
         if !self.lookahead.may_skip(index) || *self.replicated.phase() == Phase::Retired {
             return Ok(false);
@@ -39,7 +39,7 @@ impl Applier {
         }
         self.stuck = None;
         if snapshot >= index {
-            return Err(Stop::Host(format!(
+            return Err(StopReason::Host(format!(
                 "cannot skip entry {index}: this replica's newest snapshot, at entry {snapshot}, already includes \
                  its effects"
             )));
@@ -53,36 +53,36 @@ impl Applier {
         &mut self,
         snapshot: Option<SnapshotRef>,
         outbox: &mut Outbox,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StopReason> {
         self.snapshots.return_to(snapshot.clone(), outbox);
         // Two instances at once would need twice the memory.
         self.guest.unload();
         let saver = self.snapshots.saver();
-        let mut again = Self::new(self.group, self.context.clone(), &self.first, saver.clone());
+        let mut rebuilt = Self::new(self.group, self.context.clone(), &self.first, saver.clone());
         // Nobody waits for these entries any more.
-        let mut its_outbox = Outbox::default();
-        again.commit_through(self.lookahead.commit());
-        again.guest.repeat_through(self.applied());
+        let mut replay_outbox = Outbox::default();
+        rebuilt.commit_through(self.lookahead.commit());
+        rebuilt.guest.repeat_through(self.applied());
         if let Some(snapshot) = snapshot {
-            again.install(snapshot, &mut its_outbox)?;
+            rebuilt.install(snapshot, &mut replay_outbox)?;
         }
-        again.look_ahead(&mut its_outbox)?;
-        while again.applied() < self.applied() {
+        rebuilt.look_ahead(&mut replay_outbox)?;
+        while rebuilt.applied() < self.applied() {
             // Save snapshots immediately, so that none remains queued after an error.
-            let applied = again.apply_up_to(self.applied(), &mut its_outbox);
-            let saved = again.save_all(&mut its_outbox);
+            let applied = rebuilt.apply_up_to(self.applied(), &mut replay_outbox);
+            let saved = rebuilt.save_all(&mut replay_outbox);
             saver.cancel(true);
             applied.and(saved)?;
         }
-        let before = std::mem::replace(self, again);
+        let before = std::mem::replace(self, rebuilt);
         self.guest.take_over_from(before.guest);
         self.totals = before.totals;
-        its_outbox
+        replay_outbox
             .take()
             .into_iter()
             .for_each(|report| outbox.report(report));
         // The results cached for late waiters are now stale.
-        outbox.covered(self.applied());
+        outbox.on_snapshot_installed(self.applied());
         Ok(())
     }
 
@@ -112,8 +112,8 @@ impl Applier {
 
     /// Jumps to the last committed entry if it retires the fsm and the log before it is gone. Returns true if so.
     ///
-    /// Without this, an fsm that has lost its snapshot on all replicas could never be removed. The last entry is enough,
-    /// because the steward repeats its proposal until the worker has retired.
+    /// Without this, an fsm that has lost its snapshot on all replicas could never be removed. The last entry is
+    /// enough, because the reconciler repeats its proposal until the worker has retired.
     pub(in crate::fsm) fn retire_without_log(&mut self, outbox: &mut Outbox) -> bool {
         let (next, last) = (self.applied() + 1, self.lookahead.commit());
         let entry_at = |index| read(&self.context, self.group, index, index).ok()?.pop();
@@ -124,16 +124,19 @@ impl Applier {
         if is_due {
             self.retire(outbox);
             self.stuck = None;
-            self.replicated.pass_over(last - 1);
+            self.replicated.skip_to(last - 1);
             self.lookahead = Lookahead::after(last - 1, 0);
             self.lookahead.commit_through(last);
-            outbox.covered(self.applied());
+            outbox.on_snapshot_installed(self.applied());
         }
         is_due
     }
 
     /// Drops the state and jumps to the entry that retires the fsm. Returns false if no such entry is known.
-    pub(in crate::fsm) fn pass_to_end(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
+    pub(in crate::fsm) fn skip_to_retirement(
+        &mut self,
+        outbox: &mut Outbox,
+    ) -> Result<bool, StopReason> {
         let Some(end) = self.lookahead.end().filter(|end| *end > self.applied()) else {
             return Ok(false);
         };
@@ -144,10 +147,10 @@ impl Applier {
                 if entry.kind == EntryKind::Configuration {
                     self.replicated.configure(configuration(entry)?);
                 }
-                self.replicated.pass_over(entry.index);
+                self.replicated.skip_to(entry.index);
             }
         }
-        outbox.covered(self.applied());
+        outbox.on_snapshot_installed(self.applied());
         Ok(true)
     }
 }

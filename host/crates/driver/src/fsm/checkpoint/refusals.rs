@@ -2,8 +2,8 @@
 
 use coracle_contract::{Explanation, FailureClass, HitLimit, MachineSpec, Schema};
 
-use crate::fsm::attempts;
-use crate::fsm::replicated::Replicated;
+use crate::fsm::executor;
+use crate::fsm::replicated::ReplicatedState;
 use crate::fsm::stop::GuestFailure;
 use crate::task::Step;
 
@@ -16,7 +16,7 @@ pub(in crate::fsm) fn has_timers(count: usize) -> GuestFailure {
 
 /// Refuses a plugin with which a link or an answer would be lost.
 pub(super) fn check_links(
-    replicated: &Replicated,
+    replicated: &ReplicatedState,
     schema: Option<&Schema>,
 ) -> Result<(), GuestFailure> {
     let Some(host_state) = replicated.host_state() else {
@@ -35,17 +35,17 @@ pub(super) fn check_links(
     }
 }
 
-pub(super) fn refusal(words: String) -> GuestFailure {
+pub(super) fn refusal(reason: String) -> GuestFailure {
     GuestFailure {
         step: Step::Restore,
         class: None,
-        detail: (&*words).into(),
-        message: words.into_bytes(),
+        detail: (&*reason).into(),
+        message: reason.into_bytes(),
     }
 }
 
 pub(super) fn too_many_timers(spec: &MachineSpec, needed: u64) -> GuestFailure {
-    let failure = attempts::too_many_timers(&spec.limits, needed);
+    let failure = executor::too_many_timers(&spec.limits, needed);
     GuestFailure {
         step: Step::Restore,
         class: Some(failure.class),
@@ -55,7 +55,7 @@ pub(super) fn too_many_timers(spec: &MachineSpec, needed: u64) -> GuestFailure {
 }
 
 pub(super) fn too_many_rows(spec: &MachineSpec, needed: u64) -> GuestFailure {
-    let words =
+    let reason =
         format!("the fsm's tables have {needed} bytes: delete rows before you lower `store_bytes`");
     GuestFailure {
         step: Step::Restore,
@@ -63,7 +63,7 @@ pub(super) fn too_many_rows(spec: &MachineSpec, needed: u64) -> GuestFailure {
         message: Vec::new(),
         detail: Explanation {
             limit: Some(HitLimit::new(&spec.limits, "store_bytes", Some(needed))),
-            ..(&*words).into()
+            ..(&*reason).into()
         },
     }
 }

@@ -1,4 +1,5 @@
-//! Restores an upload in two steps. Staging does everything that the guest can refuse, and installing writes the snapshot.
+//! Restores an upload in two steps. Staging does everything that the guest can refuse, and installing writes the
+//! snapshot.
 //!
 //! The state, timers, links and idempotency keys are replaced. The plugin, config and limits stay.
 
@@ -10,15 +11,15 @@ use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Environment, Image, MachineSpec, Schema};
 
 use super::refusals::{refusal, too_many_timers};
-use super::saving::Cause;
+use super::saving::RestartCause;
 use super::types::Checkpoint;
-use crate::fsm::ancestry::Ancestry;
 use crate::fsm::base::Base;
+use crate::fsm::baseline::ImageBaseline;
 use crate::fsm::chain::ChainLink;
 use crate::fsm::host_state::HostState;
-use crate::fsm::instance::{Frozen, Instance};
-use crate::fsm::keys::Keys;
-use crate::fsm::replicated::Replicated;
+use crate::fsm::instance::{FrozenImage, Instance};
+use crate::fsm::keys::IdempotencyKeys;
+use crate::fsm::replicated::ReplicatedState;
 use crate::fsm::status::Mode;
 use crate::fsm::stop::{GuestFailure, StepError};
 use crate::fsm::timers;
@@ -55,7 +56,7 @@ impl Staged {
 struct HostPart {
     spec: MachineSpec,
     schema: Option<Arc<Schema>>,
-    keys: Keys,
+    keys: IdempotencyKeys,
     routes: BTreeMap<String, Route>,
     host_state: Option<HostState>,
 }
@@ -63,11 +64,11 @@ struct HostPart {
 #[derive(Debug)]
 enum GuestPart {
     Image(Arc<dyn Image>),
-    Portable(Box<Portable>),
+    Portable(Box<PortableState>),
 }
 
 #[derive(Debug)]
-struct Portable {
+struct PortableState {
     /// `None` once it is installed.
     instance: Option<Instance>,
     /// The rows from which the instance started.
@@ -120,7 +121,8 @@ impl Checkpoint<'_> {
     ) -> Result<Staged, StepError> {
         let mut upload = Upload::open(&*self.context.snapshots, digest, spec)?;
         self.save_until(0)?;
-        let (keys, host_state) = upload.remembered(self.replicated.host_state().is_some())?;
+        let (keys, host_state) =
+            upload.read_session_section(self.replicated.host_state().is_some())?;
         let host = HostPart {
             spec: spec.clone(),
             schema: self.guest.schema(),
@@ -136,7 +138,8 @@ impl Checkpoint<'_> {
             if let Some(image) = upload.only_image(machines, spec, is_imaged, rows.as_ref())? {
                 self.guest.discard();
                 // An image that exceeds the limits must fail now, and not after the decision.
-                Frozen::behind(self.environment, Arc::clone(&image)).fork(machines, spec, false)?;
+                FrozenImage::after_entry(self.environment, Arc::clone(&image))
+                    .fork(machines, spec, false)?;
                 GuestPart::Image(image)
             } else {
                 if let Some(rows) = rows.as_mut().filter(|_| fills_indexes) {
@@ -163,9 +166,9 @@ impl Checkpoint<'_> {
         spec: &MachineSpec,
         (digest, mut upload): (Digest, Upload),
         mut rows: Option<Rows>,
-    ) -> Result<Portable, StepError> {
+    ) -> Result<PortableState, StepError> {
         let limit = spec.limits.snapshot_bytes;
-        let buffer = self.convert_rows(spec, rows.as_mut(), Cause::Restore, |_, file| {
+        let buffer = self.convert_rows(spec, rows.as_mut(), RestartCause::Restore, |_, file| {
             upload.copy_state(limit, file)
         })?;
         if let Some(buffer) = buffer {
@@ -177,7 +180,7 @@ impl Checkpoint<'_> {
         let (instance, state_digest) = upload.read_state(limit, rows.as_ref(), |source| {
             self.guest.start_successor(spec, self.environment, source)
         })?;
-        Ok(Portable {
+        Ok(PortableState {
             instance: Some(instance),
             rows,
             state_digest,
@@ -208,7 +211,7 @@ impl Checkpoint<'_> {
         }
     }
 
-    fn replicated_after(&self, host: &HostPart) -> Replicated {
+    fn replicated_after(&self, host: &HostPart) -> ReplicatedState {
         let (mut next, schema) = (self.replicated.clone(), host.schema.as_deref());
         if next.spec().is_none() {
             next.begin(self.environment, schema);
@@ -254,8 +257,8 @@ impl Checkpoint<'_> {
         let portable = match &mut staged.guest {
             GuestPart::Portable(portable) => portable,
             GuestPart::Image(image) => {
-                let frozen = Frozen::behind(self.environment, Arc::clone(image));
-                let save = self.save_of(spec, frozen, next, Ancestry::default());
+                let frozen = FrozenImage::after_entry(self.environment, Arc::clone(image));
+                let save = self.new_save_job(spec, frozen, next, ImageBaseline::default());
                 return self.begin_from_image(save);
             }
         };
@@ -272,8 +275,11 @@ impl Checkpoint<'_> {
             .instance
             .take()
             .expect("invariant: a staged state is installed once");
-        self.guest
-            .begin_with(instance, Base::of(&header, &snapshot), Ancestry::default());
+        self.guest.begin_with(
+            instance,
+            Base::of(&header, &snapshot),
+            ImageBaseline::default(),
+        );
         *self.replicated = next;
         self.snapshots.accept(&header, snapshot, self.outbox);
         Ok(ChainLink::State(portable.state_digest))

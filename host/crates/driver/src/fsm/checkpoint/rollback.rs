@@ -3,11 +3,11 @@
 use coracle_contract::MachineSpec;
 
 use super::refusals::{check_links, in_use, refusal};
-use super::saving::Cause;
+use super::saving::RestartCause;
 use super::types::Checkpoint;
 use crate::fsm::chain::ChainLink;
 use crate::fsm::round_trip::Dropping;
-use crate::fsm::stop::{StepError, Stop};
+use crate::fsm::stop::{StepError, StopReason};
 use crate::fsm::upload::Upload;
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::Step;
@@ -24,7 +24,7 @@ impl Checkpoint<'_> {
             return Err(in_use().into());
         }
         if !self.context.machines.has(&plugin) {
-            return Err(Stop::PluginMissing(plugin).into());
+            return Err(StopReason::PluginMissing(plugin).into());
         }
         let (spec, entry) = (MachineSpec { plugin, ..present }, self.environment);
         let schema = self.context.machines.schema(&spec);
@@ -55,7 +55,7 @@ impl Checkpoint<'_> {
                 self.write_logical(
                     &header,
                     (&back, rows),
-                    Cause::CodeRollback {
+                    RestartCause::CodeRollback {
                         accepts_losses: *drops_timers,
                     },
                     |guest, file| {
@@ -67,14 +67,14 @@ impl Checkpoint<'_> {
             }
             StateAfter::Replayed { image, .. } => {
                 let mut upload = Upload::open(&*self.context.snapshots, *image, &spec)?;
-                back.replace_host_state(index, upload.remembered(schema.is_some())?.1);
+                back.replace_host_state(index, upload.read_session_section(schema.is_some())?.1);
                 check_links(&back, schema)?;
                 // Replacing the timers also removed the host's timers, so set them again.
                 back.begin(entry, schema);
                 let rows = upload.rows(&*self.context.machines, &spec)?;
-                let most = spec.limits.snapshot_bytes;
-                self.write_logical(&header, (&back, rows), Cause::Restore, |_, file| {
-                    upload.copy_state(most, file)
+                let max_bytes = spec.limits.snapshot_bytes;
+                self.write_logical(&header, (&back, rows), RestartCause::Restore, |_, file| {
+                    upload.copy_state(max_bytes, file)
                 })?
             }
         };

@@ -6,23 +6,23 @@ use coracle_contract::rows::Rows;
 
 use super::refusals::refusal;
 use super::types::Checkpoint;
-use crate::fsm::ancestry::Ancestry;
-use crate::fsm::base::{Base, Made};
+use crate::fsm::base::{Base, StartKind};
+use crate::fsm::baseline::ImageBaseline;
 use crate::fsm::chain::ChainLink;
 use crate::fsm::guest::Guest;
 use crate::fsm::header::SnapshotHeader;
-use crate::fsm::instance::Frozen;
+use crate::fsm::instance::FrozenImage;
 use crate::fsm::migrating::StateBuffer;
 use crate::fsm::options::MAX_SAVES;
-use crate::fsm::replicated::Replicated;
-use crate::fsm::saver::Save;
+use crate::fsm::replicated::ReplicatedState;
+use crate::fsm::saver::SaveJob;
 use crate::fsm::status::Mode;
-use crate::fsm::stop::{StepError, Stop};
+use crate::fsm::stop::{StepError, StopReason};
 use crate::{SnapshotRef, SnapshotWriter};
 
 /// Why a plugin starts from a portable snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum RestartCause {
     Upgrade,
     CodeRollback { accepts_losses: bool },
     Restore,
@@ -32,14 +32,14 @@ impl Checkpoint<'_> {
     /// Saves the guest's state with `next` as the replicated state, and returns once the file is durable.
     pub(in crate::fsm) fn save_durably(
         &mut self,
-        next: Replicated,
+        next: ReplicatedState,
     ) -> Result<ChainLink, StepError> {
         let spec = next.spec().expect("invariant: the fsm is running").clone();
         if self.guest.mode() == Mode::Logical {
             return self.save_logical_with(&spec, next);
         }
-        let frozen = Frozen::behind(self.environment, self.guest.freeze()?);
-        let save = self.save_of(&spec, frozen, next, Ancestry::default());
+        let frozen = FrozenImage::after_entry(self.environment, self.guest.freeze()?);
+        let save = self.new_save_job(&spec, frozen, next, ImageBaseline::default());
         self.begin_from_image(save)
     }
 
@@ -55,16 +55,18 @@ impl Checkpoint<'_> {
     pub(super) fn save_logical_with(
         &mut self,
         spec: &MachineSpec,
-        next: Replicated,
+        next: ReplicatedState,
     ) -> Result<ChainLink, StepError> {
         // Pending saves differ between replicas, so finish them before they can affect the outcome.
         self.save_until(0)?;
         let header = self.header(&next, spec);
         let rows = self.guest.rows().cloned();
-        let snapshot =
-            self.write_logical(&header, (&next, rows), Cause::Upgrade, |guest, file| {
-                guest.write_state(&header.environment, spec, file)
-            })?;
+        let snapshot = self.write_logical(
+            &header,
+            (&next, rows),
+            RestartCause::Upgrade,
+            |guest, file| guest.write_state(&header.environment, spec, file),
+        )?;
         self.begin_from_logical(&header, snapshot, next)
     }
 
@@ -73,8 +75,8 @@ impl Checkpoint<'_> {
     pub(super) fn write_logical(
         &mut self,
         header: &SnapshotHeader,
-        (next, mut rows): (&Replicated, Option<Rows>),
-        cause: Cause,
+        (next, mut rows): (&ReplicatedState, Option<Rows>),
+        cause: RestartCause,
         mut state: impl FnMut(&mut Guest, &mut dyn SnapshotWriter) -> Result<(), StepError>,
     ) -> Result<SnapshotRef, StepError> {
         let buffer = self.convert_rows(&header.spec, rows.as_mut(), cause, &mut state)?;
@@ -90,7 +92,7 @@ impl Checkpoint<'_> {
         &mut self,
         spec: &MachineSpec,
         rows: Option<&mut Rows>,
-        cause: Cause,
+        cause: RestartCause,
         state: impl FnOnce(&mut Guest, &mut dyn SnapshotWriter) -> Result<(), StepError>,
     ) -> Result<Option<StateBuffer>, StepError> {
         let Some(rows) = rows else {
@@ -102,7 +104,7 @@ impl Checkpoint<'_> {
             spec,
             schema: schema.as_deref(),
             environment: self.environment,
-            is_rollback: matches!(cause, Cause::CodeRollback { .. }),
+            is_rollback: matches!(cause, RestartCause::CodeRollback { .. }),
         };
         let bytes_before = rows.bytes();
         let is_same = |old: &MachineSpec| old.plugin == spec.plugin && old.config == spec.config;
@@ -113,7 +115,7 @@ impl Checkpoint<'_> {
         let plan = target.plan(rows)?;
         // The first write to a table can come after the operator has seen a plan without losses.
         if cause
-            == (Cause::CodeRollback {
+            == (RestartCause::CodeRollback {
                 accepts_losses: false,
             })
             && let Some(job) = plan.jobs.iter().find(|job| !job.dropped_fields.is_empty())
@@ -137,7 +139,7 @@ impl Checkpoint<'_> {
             machines,
             &target,
             rows,
-            running.filter(|_| cause == Cause::Upgrade),
+            running.filter(|_| cause == RestartCause::Upgrade),
         )?;
         self.guest.add_conversion_fuel(fuel);
         Ok(Some(buffer))
@@ -147,10 +149,11 @@ impl Checkpoint<'_> {
         &mut self,
         header: &SnapshotHeader,
         snapshot: SnapshotRef,
-        next: Replicated,
+        next: ReplicatedState,
     ) -> Result<ChainLink, StepError> {
         let begun = self.guest.begin(Base::of(header, &snapshot));
-        let Made::Restored(digest) = begun.inspect_err(|_| self.snapshots.discard(&snapshot))?
+        let StartKind::Restored(digest) =
+            begun.inspect_err(|_| self.snapshots.discard(&snapshot))?
         else {
             unreachable!("invariant: the instance was restored from a portable snapshot");
         };
@@ -165,18 +168,18 @@ impl Checkpoint<'_> {
         &mut self,
         spec: &MachineSpec,
         is_export: bool,
-    ) -> Result<ChainLink, Stop> {
+    ) -> Result<ChainLink, StopReason> {
         self.save_until(MAX_SAVES - 1)?;
-        let frozen = self.guest.freeze_behind(self.environment)?;
-        let save = self.save_of(spec, frozen, self.replicated.clone(), self.guest.ancestry());
+        let frozen = self.guest.freeze_for_checkpoint(self.environment)?;
+        let save = self.new_save_job(spec, frozen, self.replicated.clone(), self.guest.baseline());
         self.snapshots
-            .save_later(Save { is_export, ..save }, self.outbox);
+            .enqueue_save(SaveJob { is_export, ..save }, self.outbox);
         Ok(ChainLink::Image)
     }
 
     /// Continues from an image that replaying the log would not produce, such as an upload or one with new limits. The
     /// image is therefore saved first.
-    pub(super) fn begin_from_image(&mut self, save: Save) -> Result<ChainLink, StepError> {
+    pub(super) fn begin_from_image(&mut self, save: SaveJob) -> Result<ChainLink, StepError> {
         self.save_until(0)?;
         // Two instances at once would need twice the memory.
         self.guest.discard();
@@ -184,7 +187,7 @@ impl Checkpoint<'_> {
         let instance = save.frozen.fork(&*self.context.machines, spec, false)?;
         let saved = save.write(&mut || {})?;
         let base = Base::of(&saved.header, &saved.snapshot);
-        self.guest.begin_with(instance, base, save.ancestry);
+        self.guest.begin_with(instance, base, save.baseline);
         *self.replicated = save.replicated;
         self.replicated.run(spec);
         self.snapshots
@@ -192,29 +195,33 @@ impl Checkpoint<'_> {
         Ok(ChainLink::Image)
     }
 
-    pub(super) fn save_until(&mut self, left: usize) -> Result<(), Stop> {
+    pub(super) fn save_until(&mut self, left: usize) -> Result<(), StopReason> {
         self.snapshots.save_until(left, self.guest, self.outbox)
     }
 
-    pub(super) fn header(&self, replicated: &Replicated, spec: &MachineSpec) -> SnapshotHeader {
+    pub(super) fn header(
+        &self,
+        replicated: &ReplicatedState,
+        spec: &MachineSpec,
+    ) -> SnapshotHeader {
         let skipped = self.lookahead.last_skipped(self.position.index);
         replicated.header((self.group, self.position), self.environment, spec, skipped)
     }
 
-    pub(super) fn save_of(
+    pub(super) fn new_save_job(
         &self,
         spec: &MachineSpec,
-        frozen: Frozen,
-        replicated: Replicated,
-        ancestry: Ancestry,
-    ) -> Save {
-        Save {
+        frozen: FrozenImage,
+        replicated: ReplicatedState,
+        baseline: ImageBaseline,
+    ) -> SaveJob {
+        SaveJob {
             context: self.context.clone(),
             header: self.header(&replicated, spec),
             replicated,
             frozen,
             is_export: false,
-            ancestry,
+            baseline,
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::fsm::guest::Guest;
 use crate::fsm::lookahead::Lookahead;
 use crate::fsm::options::WorkerContext;
 use crate::fsm::outbox::Outbox;
-use crate::fsm::replicated::Replicated;
+use crate::fsm::replicated::ReplicatedState;
 use crate::fsm::snapshots::Snapshots;
 use crate::fsm::stop::GuestFailure;
 use crate::fsm::verdict::Verdict;
@@ -21,7 +21,7 @@ pub(in crate::fsm) struct Checkpoint<'a> {
     pub(in crate::fsm) position: LogId,
     pub(in crate::fsm) environment: &'a Environment,
     pub(in crate::fsm) lookahead: &'a Lookahead,
-    pub(in crate::fsm) replicated: &'a mut Replicated,
+    pub(in crate::fsm) replicated: &'a mut ReplicatedState,
     pub(in crate::fsm) guest: &'a mut Guest,
     pub(in crate::fsm) snapshots: &'a mut Snapshots,
     pub(in crate::fsm) outbox: &'a mut Outbox,

@@ -5,9 +5,9 @@ use coracle_contract::{MachineSpec, Schema};
 
 use super::refusals::{check_links, has_timers, refusal, too_many_rows};
 use super::types::{Checkpoint, Conclusion};
-use crate::fsm::instance::Frozen;
-use crate::fsm::replicated::Replicated;
-use crate::fsm::stop::{GuestFailure, StepError, Stop};
+use crate::fsm::instance::FrozenImage;
+use crate::fsm::replicated::ReplicatedState;
+use crate::fsm::stop::{GuestFailure, StepError, StopReason};
 use crate::fsm::verdict::Verdict;
 use crate::task::Step;
 
@@ -19,7 +19,7 @@ impl Checkpoint<'_> {
         new: &MachineSpec,
     ) -> Result<Conclusion, StepError> {
         if !self.context.machines.has(&new.plugin) {
-            return Err(Stop::PluginMissing(new.plugin).into());
+            return Err(StopReason::PluginMissing(new.plugin).into());
         }
         // With rows above the limit, the fsm's snapshots could not be restored, and quotas would undercount.
         let needed = self.guest.rows().map_or(0, Rows::bytes);
@@ -29,15 +29,17 @@ impl Checkpoint<'_> {
         let mut next = self.replicated.clone();
         if self.changes_only_limits(old, new) {
             next.activate(self.environment, new);
-            let frozen = Frozen::behind(self.environment, self.guest.freeze()?);
-            let save = self.save_of(new, frozen, next, self.guest.ancestry());
+            let frozen = FrozenImage::after_entry(self.environment, self.guest.freeze()?);
+            let save = self.new_save_job(new, frozen, next, self.guest.baseline());
             return self.begin_from_image(save).map(Into::into);
         }
         let schema = self.context.machines.schema(new);
         let schema = schema.map_err(|fault| StepError::of(Step::Restore, fault))?;
         check_links(&next, schema.as_deref())?;
         self.check_durations(&next, new, schema.as_deref())?;
-        let timers = next.host_state().map_or(0, |state| state.own_timers().count());
+        let timers = next
+            .host_state()
+            .map_or(0, |state| state.own_timers().count());
         if schema.is_none() && timers > 0 {
             return Err(has_timers(timers).into());
         }
@@ -47,10 +49,12 @@ impl Checkpoint<'_> {
         next.activate(self.environment, new);
         match self.save_logical_with(new, next) {
             // Fall back to log replay, unless the limits change: new limits are useful only if a checkpoint succeeds.
-            Err(StepError::Guest(it))
-                if it.step == Step::Snapshot && old.limits == new.limits && may_replay =>
+            Err(StepError::Guest(save_failure))
+                if save_failure.step == Step::Snapshot
+                    && old.limits == new.limits
+                    && may_replay =>
             {
-                self.activate_by_tail(new, it)
+                self.activate_by_replay(new, save_failure)
             }
             saved => saved.map(Into::into),
         }
@@ -59,7 +63,7 @@ impl Checkpoint<'_> {
     /// Refuses a plugin that would read the duration in a pending timer or callback in another unit.
     pub(super) fn check_durations(
         &self,
-        next: &Replicated,
+        next: &ReplicatedState,
         spec: &MachineSpec,
         schema: Option<&Schema>,
     ) -> Result<(), GuestFailure> {
@@ -84,7 +88,7 @@ impl Checkpoint<'_> {
 
     /// Upgrades a plugin that cannot save its state, by replaying the log from the old base with the new plugin.
     /// Commands that failed are left out. If another command fails now, the old plugin keeps running.
-    fn activate_by_tail(
+    fn activate_by_replay(
         &mut self,
         new: &MachineSpec,
         failure: GuestFailure,
@@ -96,7 +100,7 @@ impl Checkpoint<'_> {
         self.guest
             .begin_and_replay(base, self.replicated.applied())?;
         self.replicated.run(new);
-        self.snapshots.restart_count();
+        self.snapshots.reset_backlog();
         self.snapshots.make_urgent();
         Ok(Conclusion {
             // Warn the caller: the new plugin may have interpreted old commands differently.

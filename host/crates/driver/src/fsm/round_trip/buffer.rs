@@ -33,13 +33,13 @@ impl Sink for Buffer<'_> {
 }
 
 /// A source that yields the concatenation of several slices, together with the state's rows.
-pub(super) struct Pieces<'a>(
+pub(super) struct SliceSource<'a>(
     pub(super) Vec<&'a [u8]>,
     pub(super) Option<&'a Rows>,
     pub(super) Conversion,
 );
 
-impl Source for Pieces<'_> {
+impl Source for SliceSource<'_> {
     fn rows(&self) -> Option<&Rows> {
         self.1
     }

@@ -5,24 +5,28 @@ mod rows;
 use coracle_contract::migration::Conversion;
 use coracle_contract::rows::{Rows, StoreError};
 
+use super::super::difference_summary::{DifferenceSummary, ValueDifference};
 use super::super::header::SnapshotHeader;
-use super::super::stop::Stop;
-use super::super::tally::{ValueDifference, DifferenceSummary};
+use super::super::stop::StopReason;
 use super::finding::{RoundTripError, Unverified};
-use super::gaps::{self, Kind};
 use super::json::Json;
+use super::mismatches::{self, Kind};
 use super::trip::RoundTrip;
 use crate::SnapshotReader;
 
 /// Calls `take` with the path and truncated values of each difference between two states, as an upgrade plan reports
 /// it. Ignores the order of items, and states that are not JSON.
-pub fn compare_states(first: &[u8], second: &[u8], take: &mut dyn FnMut(ValueDifference<String, String>)) {
+pub fn compare_states(
+    first: &[u8],
+    second: &[u8],
+    take: &mut dyn FnMut(ValueDifference<String, String>),
+) {
     let Some((first, second)) = Json::read(first).zip(Json::read(second)) else {
         return;
     };
-    gaps::walk(&first, &second, &mut |gap| {
+    mismatches::walk(&first, &second, &mut |gap| {
         if gap.kind != Kind::Order {
-            let (at, [was, would_be]) = gap.described();
+            let (at, [was, would_be]) = gap.describe();
             take(ValueDifference { at, was, would_be });
         }
     });
@@ -39,7 +43,8 @@ pub fn is_same_answer(first: &[u8], second: &[u8]) -> bool {
     // Compare lengths too: fingerprints ignore whitespace and number formats, but clients of a plugin without methods
     // may not.
     first == second
-        || first.len() == second.len() && print(first).is_some_and(|fingerprint| print(second) == Some(fingerprint))
+        || first.len() == second.len()
+            && print(first).is_some_and(|fingerprint| print(second) == Some(fingerprint))
 }
 
 /// Returns the rows that differ between two plugins, by table and key. Ignores indexes and JSON formatting.
@@ -87,7 +92,7 @@ impl RoundTrip<'_> {
         let mut found = DifferenceSummary::default();
         match Json::read(&states[0]).zip(Json::read(&states[1])) {
             Some((first, second)) => {
-                gaps::walk(&first, &second, &mut |gap| gap.count_in(&mut found));
+                mismatches::walk(&first, &second, &mut |gap| gap.count_in(&mut found));
             }
             None if states[0] == states[1] => {}
             None => found.add(|| {
@@ -97,7 +102,7 @@ impl RoundTrip<'_> {
             }),
         }
         let rows = rows.map(Option::unwrap_or_default);
-        rows::compare(rows, rows::MAX_COMPARED_BYTES, &mut found).map_err(Stop::from)?;
+        rows::compare(rows, rows::MAX_COMPARED_BYTES, &mut found).map_err(StopReason::from)?;
         Ok(found)
     }
 }

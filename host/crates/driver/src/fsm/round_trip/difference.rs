@@ -78,7 +78,11 @@ impl<T> Search<'_, T> {
                     self.values(&one.value, &other.value, &below(first, &one), steps + 1)?;
                 }
                 (Some(lost), None) if !is_cut => {
-                    self.report(&below(first, &lost), steps + 1, lost.key.map(|key| key.span))?;
+                    self.report(
+                        &below(first, &lost),
+                        steps + 1,
+                        lost.key.map(|key| key.span),
+                    )?;
                 }
                 (None, Some(new)) if !is_cut => {
                     self.report(&below(second, &new), steps + 1, None)?
@@ -128,7 +132,9 @@ fn pairs(
     for one in without(&ones, &others).take(MAX_FOLLOWED) {
         let key = identity(one).0;
         let place = left.range((key, 0)..=(key, usize::MAX)).next();
-        let other = place.map(|entry| *entry.0).and_then(|place| left.remove(&place));
+        let other = place
+            .map(|entry| *entry.0)
+            .and_then(|place| left.remove(&place));
         pairs.push((Some(one.clone()), other.cloned()));
     }
     let new = left.into_values().min_by_key(|part| part.position);

@@ -21,11 +21,11 @@ type Steps = [Option<Vec<u8>>];
 
 /// Returns the state without `fields`. A state that is not JSON is returned unchanged.
 pub(super) fn without(state: &[u8], fields: &[Field]) -> Vec<u8> {
-    edited(state, fields, None)
+    replace_fields(state, fields, None)
 }
 
 /// Returns the state with `fields` set to `with`, or removed if that is `None`.
-pub(super) fn edited(state: &[u8], fields: &[Field], with: Option<&[u8]>) -> Vec<u8> {
+pub(super) fn replace_fields(state: &[u8], fields: &[Field], with: Option<&[u8]>) -> Vec<u8> {
     let Some(json) = Json::read(state) else {
         return state.to_vec();
     };
@@ -88,7 +88,7 @@ fn has_parts(json: &Json<'_>, value: &Value) -> bool {
 
 /// Returns the fields whose names are `wanted`, deepest first. Members with the same name, depth and top-level field
 /// count as one field, because they belong to the items of one collection.
-pub(super) fn named(state: &[u8], wanted: &dyn Fn(&[u8]) -> bool) -> Vec<Field> {
+pub(super) fn find_by_name(state: &[u8], wanted: &dyn Fn(&[u8]) -> bool) -> Vec<Field> {
     let mut found = Found::new();
     if let Some(json) = Json::read(state) {
         search(&json, &json.state, &mut Vec::new(), wanted, &mut found);
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     fn drop_age(state: &str) -> (Vec<String>, String) {
-        let fields = named(state.as_bytes(), &|name| name == b"age");
+        let fields = find_by_name(state.as_bytes(), &|name| name == b"age");
         let rest = String::from_utf8(without(state.as_bytes(), &fields)).unwrap();
         (fields.iter().map(Field::to_string).collect(), rest)
     }

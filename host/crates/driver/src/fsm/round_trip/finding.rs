@@ -2,7 +2,7 @@
 
 use coracle_contract::{Explanation, FailureClass, HitLimit};
 
-use super::super::stop::{GuestFailure, StepError, Stop};
+use super::super::stop::{GuestFailure, StepError, StopReason};
 use crate::task::Step;
 
 /// The refusal of a plugin that leaves `snapshot` out, from the sandbox or from the Rust SDK.
@@ -27,7 +27,7 @@ pub enum RoundTripError {
 
 /// A call of a guest that has refused or failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{step}` {}: {}", how(*.class), .detail.lines.first().map_or("", String::as_str))]
+#[error("`{step}` {}: {}", describe_failure(*.class), .detail.lines.first().map_or("", String::as_str))]
 pub struct FailedCall {
     /// The call that failed.
     pub step: Step,
@@ -121,12 +121,12 @@ impl From<StepError> for RoundTripError {
     }
 }
 
-impl From<Stop> for RoundTripError {
-    fn from(stop: Stop) -> Self {
+impl From<StopReason> for RoundTripError {
+    fn from(stop: StopReason) -> Self {
         Unverified::Host(stop.to_string()).into()
     }
 }
 
-fn how(class: Option<FailureClass>) -> String {
+fn describe_failure(class: Option<FailureClass>) -> String {
     class.map_or_else(|| "refuses".to_owned(), |class| format!("fails ({class})"))
 }

@@ -1,5 +1,5 @@
-//! Scans a JSON state (docs/reference/state-form.md) without building a tree. Each value gets a fingerprint that is independent
-//! of its formatting.
+//! Scans a JSON state (docs/reference/state-form.md) without building a tree. Each value gets a fingerprint that is
+//! independent of its formatting.
 
 use std::ops::Range;
 
@@ -123,7 +123,7 @@ impl<'a> Json<'a> {
                 false => None,
             };
             let value = scanner.value()?;
-            scanner.takes(b',');
+            scanner.consume(b',');
             Some(Part {
                 position,
                 key,
@@ -142,7 +142,7 @@ struct Scanner<'a> {
 
 /// A list or object that is not yet closed.
 #[derive(Debug)]
-struct Open {
+struct OpenContainer {
     closing: u8,
     is_ordered: bool,
     /// The key hash of the current member.
@@ -152,7 +152,7 @@ struct Open {
     sum: Fingerprint,
 }
 
-impl Open {
+impl OpenContainer {
     fn add(&mut self, part: Fingerprint) {
         let place = match self.is_ordered {
             true => self.count,
@@ -183,12 +183,15 @@ impl<'a> Scanner<'a> {
     /// Scans one value. This is iterative because the guest controls the nesting depth.
     fn value(&mut self) -> Option<Value> {
         self.peek()?;
-        let (start, mut open) = (self.at, Vec::<Open>::new());
+        let (start, mut open) = (self.at, Vec::<OpenContainer>::new());
         loop {
-            let under = open.last().filter(|_| self.is_marked).map(|container| container.key);
+            let under = open
+                .last()
+                .filter(|_| self.is_marked)
+                .map(|container| container.key);
             let mut print = match self.begin(under) {
                 None => self.scalar(under == Some(REF))?,
-                Some(empty) if self.takes(empty.closing) => empty.print(),
+                Some(empty) if self.consume(empty.closing) => empty.print(),
                 Some(_) if open.len() == MAX_DEPTH => return None,
                 Some(mut inner) => {
                     self.next_key(&mut inner)?;
@@ -202,25 +205,25 @@ impl<'a> Scanner<'a> {
                     return Some(Value { span, print });
                 };
                 inner.add(print);
-                if self.takes(b',') {
+                if self.consume(b',') {
                     self.next_key(inner)?;
                     break;
                 }
-                self.takes(inner.closing).then_some(())?;
+                self.consume(inner.closing).then_some(())?;
                 print = open.pop()?.print();
             }
         }
     }
 
     /// Opens the list or object that starts here, if any. In a marked state, `under` is its key.
-    fn begin(&mut self, under: Option<u64>) -> Option<Open> {
+    fn begin(&mut self, under: Option<u64>) -> Option<OpenContainer> {
         let closing = match self.peek()? {
             b'[' => b']',
             b'{' => b'}',
             _ => return None,
         };
         self.at += 1;
-        Some(Open {
+        Some(OpenContainer {
             closing,
             is_ordered: closing == b']' && !under.is_some_and(|key| UNORDERED.contains(&key)),
             key: 0,
@@ -229,7 +232,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    fn next_key(&mut self, within: &mut Open) -> Option<()> {
+    fn next_key(&mut self, within: &mut OpenContainer) -> Option<()> {
         if within.closing == b'}' {
             within.key = self.key()?.hash;
         }
@@ -237,11 +240,11 @@ impl<'a> Scanner<'a> {
     }
 
     fn key(&mut self) -> Option<Key> {
-        self.takes(b'"').then_some(())?;
+        self.consume(b'"').then_some(())?;
         let start = self.at;
         let hash = self.text(self.is_marked && self.rest().starts_with(b"~#:"))?;
         let span = start..self.at - 1;
-        self.takes(b':').then_some(Key { span, hash })
+        self.consume(b':').then_some(Key { span, hash })
     }
 
     fn scalar(&mut self, is_ref: bool) -> Option<Fingerprint> {
@@ -254,7 +257,9 @@ impl<'a> Scanner<'a> {
             b'-' | b'0'..=b'9' => pair(b'0'.into(), self.number()?),
             _ => {
                 let words: [&[u8]; 3] = [b"true", b"false", b"null"];
-                let word = words.into_iter().find(|word| self.rest().starts_with(word))?;
+                let word = words
+                    .into_iter()
+                    .find(|word| self.rest().starts_with(word))?;
                 self.at += word.len();
                 pair(b'w'.into(), Hash::of(word))
             }
@@ -316,16 +321,16 @@ impl<'a> Scanner<'a> {
     /// Hashes a number by its exact value, so that `10`, `10.0` and `1e1` are equal.
     fn number(&mut self) -> Option<u64> {
         let mut hash = Hash::NEW;
-        hash.add(&[self.skips(b"-").into()]);
+        hash.add(&[self.consume_any(b"-").into()]);
         let whole = self.digits()?;
-        let fraction = match self.skips(b".") {
+        let fraction = match self.consume_any(b".") {
             true => self.digits()?,
             false => &[],
         };
         let mut exponent = 0;
-        if self.skips(b"eE") {
+        if self.consume_any(b"eE") {
             let start = self.at;
-            self.skips(b"+-");
+            self.consume_any(b"+-");
             self.digits()?;
             let text = str::from_utf8(&self.bytes[start..self.at]).ok()?;
             exponent = i64::from(text.parse::<i32>().ok()?);
@@ -361,20 +366,23 @@ impl<'a> Scanner<'a> {
     }
 
     /// Consumes the next byte if it is in `one_of`.
-    fn skips(&mut self, one_of: &[u8]) -> bool {
-        let is_there = self.rest().first().is_some_and(|byte| one_of.contains(byte));
+    fn consume_any(&mut self, one_of: &[u8]) -> bool {
+        let is_there = self
+            .rest()
+            .first()
+            .is_some_and(|byte| one_of.contains(byte));
         self.at += usize::from(is_there);
         is_there
     }
 
     /// Skips whitespace and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
-        while self.skips(b" \t\r\n") {}
+        while self.consume_any(b" \t\r\n") {}
         self.rest().first().copied()
     }
 
-    fn takes(&mut self, byte: u8) -> bool {
-        self.peek().is_some() && self.skips(&[byte])
+    fn consume(&mut self, byte: u8) -> bool {
+        self.peek().is_some() && self.consume_any(&[byte])
     }
 }
 

@@ -11,13 +11,13 @@ use coracle_proto::GroupId;
 use super::super::base::Base;
 use super::super::header::SnapshotHeader;
 use super::super::instance::Instance;
-use super::super::needs::RequiredLimits;
 use super::super::options::{CHUNK_BYTES, WorkerContext};
+use super::super::required_limits::RequiredLimits;
 use super::super::rows_file::read_rows;
 use super::super::shared::{Published, Target};
 use super::super::status::WorkerState;
-use super::super::stop::{StepError, Stop};
-use super::buffer::{MemoryApproval, Buffer, Pieces};
+use super::super::stop::{StepError, StopReason};
+use super::buffer::{Buffer, MemoryApproval, SliceSource};
 use super::difference;
 use super::finding::{RoundTripError, Unverified};
 use super::json::Json;
@@ -29,7 +29,7 @@ const UNKNOWN_FIELD: &[u8] = b"coracle_unknown_field";
 /// The maximum number of fields tested for being ignored by another plugin. Each test needs a restore.
 const MAX_PROBES: usize = 8;
 
-/// The fuel with which a rehearsal converts a sample of the rows. The upgrade itself checks them all.
+/// The fuel with which a dry run converts a sample of the rows. The upgrade itself checks them all.
 const SAMPLE_FUEL: u64 = 200_000_000;
 
 /// The result of a round trip, which is `Ok` if the state is verified.
@@ -54,7 +54,7 @@ pub struct RoundTrip<'a> {
 
 /// The spec and environment with which a state is restored.
 #[derive(Debug)]
-pub(super) struct Setting {
+pub(super) struct RestoreContext {
     pub(super) spec: MachineSpec,
     pub(super) environment: Environment,
     /// The plugin that restores the state has also written it.
@@ -121,16 +121,19 @@ impl<'a> RoundTrip<'a> {
             let own = self.write_again(restored, &setting)?;
             return self.verify(&own, &setting);
         }
-        self.judge(&state, restored, &setting)
+        self.check_restored(&state, restored, &setting)
     }
 
     /// Reads a file's portable snapshot, and loads its rows into `self.rows`.
-    pub(super) fn read(&mut self, reader: &mut dyn SnapshotReader) -> Result<Vec<u8>, RoundTripError> {
-        self.rows = read_rows(self.machines.store(), reader).map_err(Stop::from)?;
+    pub(super) fn read(
+        &mut self,
+        reader: &mut dyn SnapshotReader,
+    ) -> Result<Vec<u8>, RoundTripError> {
+        self.rows = read_rows(self.machines.store(), reader).map_err(StopReason::from)?;
         self.keep(|buffer| {
             loop {
                 let chunk = reader.read(Section::State, CHUNK_BYTES);
-                match chunk.map_err(Stop::from)? {
+                match chunk.map_err(StopReason::from)? {
                     chunk if chunk.is_empty() => return Ok(()),
                     chunk => buffer.write(&chunk).map_err(Unverified::Host)?,
                 }
@@ -197,9 +200,9 @@ impl<'a> RoundTrip<'a> {
         }
     }
 
-    pub(super) fn setting(&self, writer: &MachineSpec, environment: Environment) -> Setting {
+    pub(super) fn setting(&self, writer: &MachineSpec, environment: Environment) -> RestoreContext {
         let plugin = self.successor.unwrap_or(writer.plugin);
-        Setting {
+        RestoreContext {
             spec: MachineSpec {
                 plugin,
                 limits: self.limits.unwrap_or(writer.limits),
@@ -210,12 +213,16 @@ impl<'a> RoundTrip<'a> {
         }
     }
 
-    fn verify(&mut self, state: &[u8], setting: &Setting) -> Finding {
+    fn verify(&mut self, state: &[u8], setting: &RestoreContext) -> Finding {
         let restored = self.restore(vec![state], setting)?;
-        self.judge(state, restored, setting)
+        self.check_restored(state, restored, setting)
     }
 
-    fn write_again(&mut self, restored: Instance, setting: &Setting) -> Result<Vec<u8>, RoundTripError> {
+    fn write_again(
+        &mut self,
+        restored: Instance,
+        setting: &RestoreContext,
+    ) -> Result<Vec<u8>, RoundTripError> {
         let again = self.write(restored, &setting.environment);
         again.map_err(|objection| match objection {
             RoundTripError::Failed(call) => Unverified::NotWrittenAgain(call).into(),
@@ -224,7 +231,12 @@ impl<'a> RoundTrip<'a> {
     }
 
     /// Compares `state` with the snapshot of an instance that has restored it.
-    fn judge(&mut self, state: &[u8], restored: Instance, setting: &Setting) -> Finding {
+    fn check_restored(
+        &mut self,
+        state: &[u8],
+        restored: Instance,
+        setting: &RestoreContext,
+    ) -> Finding {
         let again = self.write_again(restored, setting)?;
         if state == again {
             return Ok(());
@@ -236,30 +248,30 @@ impl<'a> RoundTrip<'a> {
         let Some((first, second)) = Json::read(state).zip(Json::read(&again)) else {
             return Ok(());
         };
-        let ignored = self.ignored(&first, &second, setting)?;
+        let ignored = self.find_ignored_field(&first, &second, setting)?;
         ignored.map_or(Ok(()), |path| Err(Unverified::Ignored { path }.into()))
     }
 
     /// Returns the first field that the plugin silently ignores. Converted or deliberately dropped fields also vanish,
     /// so each candidate is given an unknown name. If the result is unchanged, the plugin did not know the real name
     /// either.
-    fn ignored(
+    fn find_ignored_field(
         &mut self,
         first: &Json<'_>,
         second: &Json<'_>,
-        setting: &Setting,
+        setting: &RestoreContext,
     ) -> Result<Option<String>, RoundTripError> {
         let is_unchanged = |probed: &[u8]| {
             Json::read(probed).is_some_and(|json| difference::find(second, &json, Some).is_none())
         };
-        for (path, key) in lost(first, second, usize::MAX) {
+        for (path, key) in missing_members(first, second, usize::MAX) {
             if self.probe(first.bytes, key, setting, is_unchanged)? {
                 return Ok(Some(path));
             }
         }
         // Some plugins keep unknown fields. A renamed field then appears empty next to the old field, which a newly
         // initialised state lacks.
-        if lost(second, first, 1).is_empty() {
+        if missing_members(second, first, 1).is_empty() {
             return Ok(None);
         }
         let (spec, environment) = (&setting.spec, &setting.environment);
@@ -267,7 +279,7 @@ impl<'a> RoundTrip<'a> {
         let new = new.map_err(RoundTripError::from);
         let new = unless_failed(new.and_then(|new| self.write(new, environment)))?;
         let strange = new.as_deref().and_then(Json::read);
-        let strange = strange.map(|new| lost(first, &new, 1));
+        let strange = strange.map(|new| missing_members(first, &new, 1));
         drop(new);
         let is_kept = |probed: &[u8]| {
             let mut windows = probed.windows(UNKNOWN_FIELD.len());
@@ -286,7 +298,7 @@ impl<'a> RoundTrip<'a> {
         &mut self,
         state: &[u8],
         key: Range<usize>,
-        setting: &Setting,
+        setting: &RestoreContext,
         test: impl Fn(&[u8]) -> bool,
     ) -> Result<bool, RoundTripError> {
         let held = self.held;
@@ -300,11 +312,11 @@ impl<'a> RoundTrip<'a> {
     pub(super) fn restore(
         &mut self,
         pieces: Vec<&[u8]>,
-        setting: &Setting,
+        setting: &RestoreContext,
     ) -> Result<Instance, RoundTripError> {
         (self.allowance)(self.held).map_err(Unverified::Host)?;
         let (spec, environment) = (&setting.spec, &setting.environment);
-        let mut source = Pieces(pieces, self.rows.as_ref(), self.conversion);
+        let mut source = SliceSource(pieces, self.rows.as_ref(), self.conversion);
         let restored = Instance::start(self.machines, spec, environment, Some(&mut source), false)?;
         self.needs.include(restored.needs());
         Ok(restored)
@@ -379,7 +391,11 @@ pub(in super::super) fn compare(first: &[u8], second: &[u8]) -> Finding {
 }
 
 /// Returns the path and key span of the first members that `second` lacks, one per name, at most `steps` deep.
-fn lost(first: &Json<'_>, second: &Json<'_>, steps: usize) -> Vec<(String, Range<usize>)> {
+fn missing_members(
+    first: &Json<'_>,
+    second: &Json<'_>,
+    steps: usize,
+) -> Vec<(String, Range<usize>)> {
     let (mut lost, mut names) = (Vec::new(), BTreeSet::new());
     difference::find(first, second, |change| {
         let key = change.lost.filter(|_| change.steps <= steps)?;

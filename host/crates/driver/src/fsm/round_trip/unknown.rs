@@ -1,4 +1,5 @@
-//! The path of a field that a plugin does not know, as its SDK reports it (docs/reference/state-form.md, "Unknown fields").
+//! The path of a field that a plugin does not know, as its SDK reports it (docs/reference/state-form.md, "Unknown
+//! fields").
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use crate::rollback::Field;
 pub(super) const SETTING: &str = "coracle.unknown_field";
 
 /// The number of distinct keys at which a path step is treated as a map. Fewer could be the members of a struct.
-pub(super) const KEYS_OF_A_MAP: usize = 8;
+pub(super) const MIN_MAP_KEYS: usize = 8;
 
 /// An SDK's structured report on a state that it refuses.
 #[derive(Debug)]
@@ -53,16 +54,16 @@ impl<'a> Report<'a> {
 
 type Steps = Vec<Option<Vec<u8>>>;
 
-/// Translates a reported path into at most `room` JSON steps, in reverse order.
-fn locate(json: &Json<'_>, value: &Value, path: &[Option<u64>], room: usize) -> Option<Steps> {
+/// Translates a reported path into at most `max_steps` JSON steps, in reverse order.
+fn locate(json: &Json<'_>, value: &Value, path: &[Option<u64>], max_steps: usize) -> Option<Steps> {
     let Some((step, rest)) = path.split_first() else {
         return Some(Steps::new());
     };
-    let room = room.checked_sub(1)?;
+    let max_steps = max_steps.checked_sub(1)?;
     if let Some((word, member)) = json.tag(value)
         && let Some(key) = member.key.as_ref().filter(|key| Some(key.hash) != *step)
     {
-        let mut steps = locate_in_tag(json, (word, &member.value), path, room)?;
+        let mut steps = locate_in_tag(json, (word, &member.value), path, max_steps)?;
         steps.push(Some(json.bytes[key.span.clone()].to_vec()));
         return Some(steps);
     }
@@ -72,7 +73,7 @@ fn locate(json: &Json<'_>, value: &Value, path: &[Option<u64>], room: usize) -> 
             Some(hash) => Some(part.key.filter(|key| key.hash == *hash)?),
             None => None,
         };
-        let mut steps = locate(json, &part.value, rest, room)?;
+        let mut steps = locate(json, &part.value, rest, max_steps)?;
         steps.push(key.map(|key| json.bytes[key.span].to_vec()));
         Some(steps)
     })
@@ -83,12 +84,14 @@ fn locate_in_tag(
     json: &Json<'_>,
     (word, content): (&[u8], &Value),
     path: &[Option<u64>],
-    room: usize,
+    max_steps: usize,
 ) -> Option<Steps> {
     // Class names and map pairs add a list level to the JSON that the value does not have.
     match word {
-        b"class" | b"as" | b"map" => locate(json, content, &[&[None][..], path].concat(), room),
-        _ => locate(json, content, path, room),
+        b"class" | b"as" | b"map" => {
+            locate(json, content, &[&[None][..], path].concat(), max_steps)
+        }
+        _ => locate(json, content, path, max_steps),
     }
 }
 
@@ -101,7 +104,7 @@ pub(super) fn add(dropped: &mut Vec<Field>, new: Field, state: &[u8]) {
         let keys = BTreeSet::from_iter(alike.iter().map(|field| field.0[step].clone()));
         // A report with such a long key would be truncated.
         let is_long = |json: &Json<'_>| has_long_key(json, &json.state, &new.0[..step]);
-        if keys.contains(&None) || json.as_ref().is_some_and(is_long) || keys.len() >= KEYS_OF_A_MAP
+        if keys.contains(&None) || json.as_ref().is_some_and(is_long) || keys.len() >= MIN_MAP_KEYS
         {
             alike.iter_mut().for_each(|field| field.0[step] = None);
         }
@@ -116,8 +119,8 @@ pub(super) fn merged(dropped: &[Field], left: &[u8]) -> Vec<Field> {
     for field in dropped {
         let mut all = field.clone();
         for other in dropped.iter().filter(|other| is_alike(other, field)) {
-            for (step, its) in all.0.iter_mut().zip(&other.0) {
-                step.take_if(|step| Some(&*step) != its.as_ref());
+            for (step, other_step) in all.0.iter_mut().zip(&other.0) {
+                step.take_if(|step| Some(&*step) != other_step.as_ref());
             }
         }
         let is_known = merged.contains(&all);

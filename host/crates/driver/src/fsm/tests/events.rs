@@ -4,7 +4,7 @@ use coracle_contract::Limits;
 
 use super::methods::{in_each_mode, limited, with_methods};
 use super::rig::{Rig, spec};
-use crate::events::{Start, FeedError};
+use crate::events::{FeedError, Start};
 use crate::fsm::Mode;
 use crate::payload::Body;
 use crate::task::{Outcome, Progress, Report, Task};

@@ -19,7 +19,8 @@ fn header(rig: &Rig, snapshot: &SnapshotRef) -> SnapshotHeader {
 }
 
 fn wants_checkpoint(rig: &mut Rig) -> bool {
-    let is_due = |report: &Report| matches!(report, Report::Progress(Progress::CheckpointDue { .. }));
+    let is_due =
+        |report: &Report| matches!(report, Report::Progress(Progress::CheckpointDue { .. }));
     rig.take_reports().iter().any(is_due)
 }
 
@@ -270,7 +271,9 @@ fn a_snapshot_is_a_layer_on_the_last_one_unless_that_is_damaged_or_gone() {
 fn a_layer_does_not_have_a_page_that_was_changed_and_changed_back() {
     let mut rig = Rig::imaged(1, &[]);
     let mut pages = |commands: &[&str]| {
-        commands.iter().for_each(|command| drop(rig.commands(&[command])));
+        commands
+            .iter()
+            .for_each(|command| drop(rig.commands(&[command])));
         let snapshot = rig.checkpoint();
         header(&rig, &snapshot).image.unwrap().pages
     };

@@ -20,9 +20,9 @@ use coracle_proto::{EntryKind, Instant};
 use super::methods::{in_each_mode, with_methods};
 use super::rig::{GROUP, Rig, outcome};
 use crate::links::{
-    Action, OutboxRelay, DEFAULT_QUEUE_BYTES, HoldReason, Incoming, LinkEntry, LinkState, LinkView,
-    MIN_QUEUE_BYTES, Outgoing, LinkRequest, LinkResponse, Receipt, Receiver, Resumption, Route, Routes,
-    Sender,
+    Action, DEFAULT_QUEUE_BYTES, HoldReason, Incoming, LinkEntry, LinkRequest, LinkResponse,
+    LinkState, LinkView, MIN_QUEUE_BYTES, OutboxRelay, Outgoing, Receipt, Receiver, Resumption,
+    Route, Routes, Sender,
 };
 use crate::payload::Body;
 use crate::task::Outcome;
@@ -159,11 +159,11 @@ impl Rig {
     }
 }
 
-/// A sender, its courier and a receiver.
+/// A sender, its relay and a receiver.
 struct Pair {
     from: Rig,
     to: Rig,
-    courier: OutboxRelay,
+    relay: OutboxRelay,
     routes: Routes,
     now: Instant,
     /// All requests that were delivered to the receiver.
@@ -183,7 +183,7 @@ impl Pair {
         let mut pair = Self {
             from: Rig::running(&sending(), Some(3)),
             to: Rig::running(&sending(), Some(3)),
-            courier: OutboxRelay::new(1),
+            relay: OutboxRelay::new(1),
             routes: Routes {
                 fsm: sender().fsm,
                 generation: 1,
@@ -201,7 +201,7 @@ impl Pair {
     }
 
     fn poll(&mut self) -> Vec<Action> {
-        self.courier
+        self.relay
             .poll(self.now, self.now.0, &self.from.view(), &self.routes)
     }
 
@@ -212,11 +212,11 @@ impl Pair {
             match action {
                 Action::Propose { ticket, entry } => {
                     self.from.change(entry.clone());
-                    self.courier.proposed(self.now, ticket, Ok(()));
+                    self.relay.proposed(self.now, ticket, Ok(()));
                 }
                 Action::Deliver { ticket, parcel, .. } => {
                     self.parcels.push(parcel.clone());
-                    self.courier
+                    self.relay
                         .delivered(self.now, ticket, Ok(self.to.deliver(parcel)));
                 }
                 Action::Request { .. } => {}
@@ -242,13 +242,12 @@ impl Pair {
         let Some(Action::Deliver { ticket, parcel, .. }) = self.poll().pop() else {
             panic!("no parcel leaves");
         };
-        self.courier
-            .delivered(self.now, &ticket, Err("lost".into()));
+        self.relay.delivered(self.now, &ticket, Err("lost".into()));
         self.wait(2);
         parcel
     }
 
-    /// The receiver applies the next parcel, and its reply is lost.
+    /// The receiver applies the next link request, and its reply is lost.
     fn lose_reply(&mut self) -> LinkRequest {
         let parcel = self.intercept();
         self.to.deliver(&parcel);
@@ -266,7 +265,7 @@ impl Pair {
 
     fn elect(&mut self) {
         self.from.next_term();
-        self.courier = OutboxRelay::new(self.from.term);
+        self.relay = OutboxRelay::new(self.from.term);
     }
 
     /// Advances the route to its next generation.

@@ -4,7 +4,7 @@ use coracle_contract::{Limits, MachineSpec};
 use coracle_proto::EntryKind;
 
 use super::rig::{Rig, outcome, spec};
-use crate::events::{Page, Start, FeedError};
+use crate::events::{FeedError, Page, Start};
 use crate::fsm::{TimerStatus, WorkerOptions};
 use crate::payload::{Body, encode_host, encode_proposals};
 use crate::task::{Answer, Outcome};
@@ -118,8 +118,11 @@ impl Rig {
     /// Returns the topic and data of each event from `start` on.
     pub(super) fn heard(&self, start: Start) -> Result<Vec<String>, FeedError> {
         let events = self.page(start)?.events.into_iter();
-        let texts = events.map(|(_, event)| format!("{} {}", event.topic, event.data.escape_ascii()));
-        Ok(texts.map(|text| text.trim_end().replace("\\\"", "")).collect())
+        let texts =
+            events.map(|(_, event)| format!("{} {}", event.topic, event.data.escape_ascii()));
+        Ok(texts
+            .map(|text| text.trim_end().replace("\\\"", ""))
+            .collect())
     }
 
     pub(super) fn timers(&self) -> TimerStatus {

@@ -84,7 +84,9 @@ fn no_choice_of_a_replica_shows_in_any_short_history() {
     for entries in 0..all {
         let plain = play(Rig::imaged(u64::MAX, &[]), entries, 0);
         // The selection covers every pair of actions after any two entries.
-        for choices in (0..all).filter(|choices| (choices + choices / 6 + choices / 36 + entries) % 6 == 0) {
+        for choices in
+            (0..all).filter(|choices| (choices + choices / 6 + choices / 36 + entries) % 6 == 0)
+        {
             let rig = Rig::imaged(choices as u64 % 2 * 9, &[]);
             assert_eq!(play(rig, entries, choices), plain, "{entries}, {choices}");
         }

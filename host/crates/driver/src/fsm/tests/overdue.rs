@@ -4,7 +4,7 @@ use coracle_proto::EntryKind;
 
 use super::methods::{LATER, in_each_mode, with_methods};
 use super::rig::Rig;
-use crate::fsm::options::FIRED_AT_ONCE;
+use crate::fsm::options::MAX_FIRED_TIMERS;
 use crate::payload::{Body, encode_host};
 
 const MS: u64 = 1_000_000;
@@ -43,7 +43,7 @@ fn the_entries_of_older_logs_fire_as_they_did() {
 #[test]
 fn the_order_holds_over_several_entries_and_a_restart() {
     let rig = &mut Rig::running(&with_methods(&[]), Some(0));
-    let charges = FIRED_AT_ONCE as u64 + 3;
+    let charges = MAX_FIRED_TIMERS as u64 + 3;
     set(rig, SECOND, &format!("add n 1,every {SECOND}"));
     set(rig, charges * SECOND + MS, "trap");
     rig.fire_in_order(LATER + 9000 * SECOND, 0);

@@ -6,7 +6,7 @@ use coracle_contract::Digest;
 use coracle_proto::{Index, Instant, NodeId};
 
 use super::rig::*;
-use crate::divergence::{Comparisons, Finding, ChainVerdict};
+use crate::divergence::{ChainVerdict, Comparisons, Finding};
 use crate::fsm::WorkerState;
 use crate::payload::Body;
 use crate::task::{Answer, Progress, Report, Task};

@@ -11,7 +11,7 @@ use coracle_doubles::kv::NativeKvs;
 use super::memory::MemorySnapshots;
 use super::methods::{LATER, in_each_mode, with_methods};
 use super::rig::{GROUP, Rig};
-use crate::fsm::{Comparison, FinalDifferences, CandidatePlugin, Rerun, TimerState};
+use crate::fsm::{CandidatePlugin, Comparison, FinalDifferences, Rerun, TimerState};
 use crate::payload::Body;
 use crate::task::Outcome;
 use crate::{LogReader as _, SnapshotStore};
@@ -23,7 +23,7 @@ pub(super) const OTHER: Digest = Digest([2; 32]);
 struct Frail(Arc<NativeKvs>, &'static str);
 
 impl Frail {
-    fn its(&self, spec: &MachineSpec) -> MachineSpec {
+    fn candidate_spec(&self, spec: &MachineSpec) -> MachineSpec {
         let mut spec = spec.clone();
         let setting = (spec.plugin == OTHER).then(|| ("frail".into(), self.1.into()));
         spec.config.extend(setting);
@@ -47,7 +47,8 @@ impl Machines for Frail {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
-        self.0.start(&self.its(spec), environment, source, slack)
+        self.0
+            .start(&self.candidate_spec(spec), environment, source, slack)
     }
 
     fn fork(
@@ -56,7 +57,7 @@ impl Machines for Frail {
         image: &dyn Image,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
-        self.0.fork(&self.its(spec), image, slack)
+        self.0.fork(&self.candidate_spec(spec), image, slack)
     }
 }
 
@@ -64,7 +65,14 @@ impl Machines for Frail {
 pub(super) fn rerun_in(rig: &Rig, frail: &'static str, store: &Arc<MemorySnapshots>) -> Rerun {
     let machines: Arc<dyn Machines> = Arc::new(Frail(Arc::clone(&rig.machines), frail));
     let stores = [Arc::default(), Arc::clone(store)].map(|store| store as Arc<dyn SnapshotStore>);
-    let mut rerun = Rerun::begin(GROUP, &machines, stores, None, CandidatePlugin::Successor(OTHER)).unwrap();
+    let mut rerun = Rerun::begin(
+        GROUP,
+        &machines,
+        stores,
+        None,
+        CandidatePlugin::Successor(OTHER),
+    )
+    .unwrap();
     for entry in rig
         .log
         .entries(GROUP, 1, rig.log.last(), usize::MAX)
@@ -122,7 +130,11 @@ fn a_command_that_goes_otherwise_changes_no_random_number_of_its_neighbours() {
         }
         for frail in ["trap", "gone"] {
             let (found, ends) = rerun(rig, frail);
-            let differing: Vec<_> = found.examples.iter().map(|example| &example.command[..5]).collect();
+            let differing: Vec<_> = found
+                .examples
+                .iter()
+                .map(|example| &example.command[..5])
+                .collect();
             assert_eq!(differing, [b"frail"; 2], "{frail}");
             assert_eq!(ends.state.unwrap().count, 1);
         }

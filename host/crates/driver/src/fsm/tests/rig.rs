@@ -319,7 +319,7 @@ impl Rig {
     pub(super) fn history(&mut self) -> String {
         let applier = self.worker.applier();
         applier.guest_mut().wake();
-        applier.revive().expect("can be rebuilt");
+        applier.rebuild_instance().expect("can be rebuilt");
         let environment = coracle_contract::Environment {
             index: 0,
             time: 0,

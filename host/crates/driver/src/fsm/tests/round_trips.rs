@@ -7,7 +7,7 @@ use coracle_contract::{
 };
 
 use super::rig::{GROUP, Rig, spec};
-use crate::fsm::{Finding, Mode, RoundTripError, RoundTrip, SnapshotHeader, Unverified};
+use crate::fsm::{Finding, Mode, RoundTrip, RoundTripError, SnapshotHeader, Unverified};
 use crate::payload::Body;
 use crate::task::{Step, Task};
 use crate::{Section, SnapshotStore as _};
@@ -109,7 +109,10 @@ impl Machines for Rewrites {
     ) -> Result<Box<dyn Machine>, Fault> {
         let state = source.map_or(b"{}".to_vec(), |source| {
             let chunks = std::iter::repeat_with(|| source.read(5).unwrap());
-            chunks.take_while(|chunk| !chunk.is_empty()).flatten().collect()
+            chunks
+                .take_while(|chunk| !chunk.is_empty())
+                .flatten()
+                .collect()
         });
         let state = self.0(str::from_utf8(&state).unwrap());
         Ok(Box::new(Holds(state.ok_or(Fault::Refused(Vec::new()))?)))

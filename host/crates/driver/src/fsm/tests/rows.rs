@@ -346,7 +346,11 @@ fn a_flush_without_room_fails_no_command_and_waits() {
             );
 
             store.set_full(false);
-            answers.extend(rig.tell(Task::Retry).iter().map(|(_, answer)| shown(answer)));
+            answers.extend(
+                rig.tell(Task::Retry)
+                    .iter()
+                    .map(|(_, answer)| shown(answer)),
+            );
 
             assert_eq!(answers, [""]);
             assert_rows(&mut rig, "t", "a=1");

@@ -10,7 +10,7 @@ use crate::task::{Answer, Outcome, Progress, Report, Task, WaiterId};
 
 const SKIP: Body = Body::Skip { index: 3 };
 
-/// Returns a replica that has set `a`, followed by the entries under test.
+/// Returns a replica whose only command has set `a`.
 fn begun() -> Rig {
     let mut rig = Rig::created(&[]);
     rig.keyed(&[("put a 1", Some("first"))]);

@@ -5,7 +5,7 @@ use coracle_proto::EntryKind;
 
 use super::methods::{LATER, in_each_mode, limited, with_methods};
 use super::rig::{Rig, command, outcome, spec};
-use crate::fsm::options::{FIRED_AT_ONCE, FIRED_UNDONE, TIMER_OVERHEAD};
+use crate::fsm::options::{MAX_FIRED_TIMERS, MAX_UNDONE_TIMERS, TIMER_OVERHEAD};
 use crate::payload::{Body, encode_commands};
 use crate::task::{Outcome, Progress, Report, Task};
 
@@ -206,8 +206,8 @@ fn a_command_fails_if_its_timers_have_no_room_and_new_limits_revive_a_timer_that
 fn one_entry_fires_only_so_many() {
     let fuel = format!("burn {}", Limits::default().command_fuel / 2);
     for (step, most) in [
-        ("due", FIRED_AT_ONCE),
-        ("refuse", FIRED_UNDONE as usize),
+        ("due", MAX_FIRED_TIMERS),
+        ("refuse", MAX_UNDONE_TIMERS as usize),
         (&fuel, 2),
     ] {
         let rig = &mut Rig::running(&with_methods(&[]), Some(0));

@@ -64,7 +64,7 @@ impl Round<'_> {
     /// The moves that are under way, and those that are needed for another reason than zones or balance.
     pub(in crate::placement) fn pending(&self) -> Vec<PendingMove> {
         let mut all = Vec::new();
-        for &group in self.ledger.moving().keys() {
+        for &group in self.load_tracker.moving().keys() {
             let obstacle = self.obstacle_under_way(group);
             all.push(PendingMove {
                 group,
@@ -72,7 +72,7 @@ impl Round<'_> {
                 obstacle,
             });
         }
-        for (class, groups) in self.ledger.settled() {
+        for (class, groups) in self.load_tracker.settled() {
             let groups = || groups.iter().map(|(_, group)| *group);
             let pending = |group, from, reason| PendingMove {
                 group,
@@ -149,8 +149,10 @@ impl Round<'_> {
             return obstacle;
         }
         let keeps_zones = |to| {
-            let is_as_good =
-                |from| self.sites.crowd(to, &without(nodes, from)) <= self.sites.crowd(from, nodes);
+            let is_as_good = |from| {
+                self.sites.zone_peers(to, &without(nodes, from))
+                    <= self.sites.zone_peers(from, nodes)
+            };
             reason.is_urgent() || from.is_none_or(is_as_good)
         };
         let is_usable = |to| self.sites.get(to).accepts || self.capacities.has_shortage(to);

@@ -9,7 +9,7 @@ use crate::directory::MoveReason;
 use crate::features::Feature;
 use crate::placement::capacity::{Margin, Space};
 use crate::placement::disk_time;
-use crate::placement::sites::NEWCOMER_TIMEOUT;
+use crate::placement::sites::NEW_REPLICA_TIMEOUT;
 
 impl Round<'_> {
     /// Whether a node has space for a replica of `group`, or for a small replica if no group is given.
@@ -41,7 +41,7 @@ impl Round<'_> {
     pub(super) fn has_timed_out(&self, group: GroupId, node: NodeId) -> bool {
         let timeout = match self.capacities.fits(node, Space::default(), Margin::Narrow) {
             true => STALL_TIMEOUT,
-            false => NEWCOMER_TIMEOUT,
+            false => NEW_REPLICA_TIMEOUT,
         };
         self.capacities.is_known(node)
             && self.progress.attempt_idle_time(group)
@@ -60,7 +60,7 @@ impl Round<'_> {
             }
             let mut groups = self.movable_from(from);
             groups.retain(|group| {
-                self.capacities.needs_relief(from, *group)
+                self.capacities.needs_eviction(from, *group)
                     && self.may_move(*group, MoveReason::Full)
             });
             groups.sort_by_key(|group| Reverse(self.capacities.need(*group).disk));
@@ -79,11 +79,11 @@ impl Round<'_> {
     }
 
     fn movable_from(&self, node: NodeId) -> Vec<GroupId> {
-        let classes = self.ledger.settled().iter();
+        let classes = self.load_tracker.settled().iter();
         let classes =
-            classes.filter(|(class, _)| class.nodes.contains(&node) && self.is_sound(class));
+            classes.filter(|(class, _)| class.nodes.contains(&node) && self.is_healthy(class));
         // A leader that waits for space cannot remove the learner of a cancelled move, so its fsm would never settle.
-        let cancelled = self.ledger.moving().keys().copied().filter(|group| {
+        let cancelled = self.load_tracker.moving().keys().copied().filter(|group| {
             let (fsm, set) = self.fsm(*group);
             set.nodes.contains(&node) && fsm.voters() == set.nodes && self.are_up(&set.nodes)
         });

@@ -56,7 +56,10 @@ fn a_probation_waits_for_a_lock_and_then_rolls_back() {
         )
         .unwrap();
     let errands = probations.poll(at(100_001), &directory, |_| Some(BROKEN));
-    assert_eq!(errands[0].duty, ProbationTaskKind::RollBack(ProbationFailure::DormantTimer));
+    assert_eq!(
+        errands[0].duty,
+        ProbationTaskKind::RollBack(ProbationFailure::DormantTimer)
+    );
 }
 
 #[test]

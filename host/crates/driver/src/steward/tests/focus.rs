@@ -84,9 +84,9 @@ fn a_wish_that_had_to_wait_is_made_when_there_is_room() {
     groups
         .iter()
         .for_each(|group| lead_changed(&mut rig, *group));
-    let wishes = rig.look(1, &groups);
-    assert_eq!(wishes.len(), 16);
-    rig.end(&wishes[0], true);
+    let actions = rig.look(1, &groups);
+    assert_eq!(actions.len(), 16);
+    rig.end(&actions[0], true);
     assert_eq!(rig.look(1, &[]).len(), 1);
     assert!(seen(&rig).is_some());
 }
@@ -121,16 +121,16 @@ fn what_was_tried_for_a_group_is_remembered_while_it_is_not_seen() {
     let reason = "a trap".into();
     rig.worker(100, WorkerState::Halted { reason });
     let (group, at_least) = (GroupId(100), LAST + 1);
-    let wish = fetch(Fetch::Snapshot { group, at_least }, &[3, 2]);
+    let action = fetch(Fetch::Snapshot { group, at_least }, &[3, 2]);
     for pause in [1, 1000] {
-        assert_eq!(rig.look(pause, &[100]), std::slice::from_ref(&wish));
-        rig.end(&wish, false);
+        assert_eq!(rig.look(pause, &[100]), std::slice::from_ref(&action));
+        rig.end(&action, false);
         assert_eq!(rig.look(0, &[]), []);
         assert_eq!(rig.look(0, &[]), []);
         assert_eq!(seen(&rig), Some(vec![0]));
     }
     assert_eq!(rig.look(1999, &[100]), [], "the second pause is longer");
-    assert_eq!(rig.look(1, &[100]), [wish]);
+    assert_eq!(rig.look(1, &[100]), [action]);
 }
 
 #[test]

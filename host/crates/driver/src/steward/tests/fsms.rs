@@ -7,7 +7,7 @@ use super::rig::*;
 use crate::directory::{DirectoryCommand, GroupMembers};
 use crate::fsm::WorkerState;
 use crate::steward::members::first_epoch;
-use crate::steward::{ReconcileTask, ReconcileAction};
+use crate::steward::{ReconcileAction, ReconcileTask};
 use crate::{Event, Stranger};
 
 /// The group's own log has these members since entry `index`.
@@ -112,7 +112,9 @@ fn a_directory_whose_state_could_not_be_restored_says_nothing_about_what_is_want
         rig.create(10);
         rig.group(9, &[1, 2, 3]);
         rig.worker(0, state);
-        let heals = |wish: &ReconcileAction| matches!(wish, ReconcileAction::Begin(ReconcileTask::Fetch { .. }));
+        let heals = |action: &ReconcileAction| {
+            matches!(action, ReconcileAction::Begin(ReconcileTask::Fetch { .. }))
+        };
         assert!(rig.turn().iter().all(heals));
     }
 }
@@ -189,9 +191,10 @@ fn a_learner_gets_its_vote_only_when_the_directory_names_it() {
 
     rig.end(&command(report.clone()), true);
     rig.apply(11, report);
-    let wishes = rig.after(1_000);
-    let [ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. })] = wishes.as_slice() else {
-        panic!("want one change of members, got {wishes:?}");
+    let actions = rig.after(1_000);
+    let [ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. })] = actions.as_slice()
+    else {
+        panic!("want one change of members, got {actions:?}");
     };
     assert_eq!(change.changes, [Change::Voter(NodeId(3))]);
 }
@@ -226,7 +229,10 @@ fn an_fsm_that_is_to_go_is_retired_in_its_own_log_before_the_directory_forgets_i
     rig.lead(9);
     let name = "kv9".to_owned();
     rig.apply(10, DirectoryCommand::RetireFsm { name });
-    let (group, retire) = (GroupId(9), ReconcileAction::Begin(ReconcileTask::Retire(GroupId(9))));
+    let (group, retire) = (
+        GroupId(9),
+        ReconcileAction::Begin(ReconcileTask::Retire(GroupId(9))),
+    );
     assert_eq!(rig.turn(), std::slice::from_ref(&retire));
     rig.end(&retire, true);
     rig.worker(9, WorkerState::Retired);
@@ -293,10 +299,10 @@ fn an_fsm_goes_on_under_a_newer_engine_epoch_once_every_node_runs_it() {
 
     rig.view.epochs.insert(NodeId(3), [1, 2].into());
     let (group, epoch) = (GroupId(9), 2);
-    let wish = ReconcileAction::Begin(ReconcileTask::Epoch { group, epoch });
-    assert_eq!(rig.turn(), std::slice::from_ref(&wish));
+    let action = ReconcileAction::Begin(ReconcileTask::Epoch { group, epoch });
+    assert_eq!(rig.turn(), std::slice::from_ref(&action));
     rig.worker(9, WorkerState::Running).spec = spec(2);
-    rig.end(&wish, true);
+    rig.end(&action, true);
     assert_eq!(rig.after(1000), []);
 }
 
@@ -306,7 +312,10 @@ fn a_stray_replica_inquires_until_a_configuration_covers_its_addition() {
     rig.create(9);
     rig.group(9, &[1, 2, 3]).id.born = 40;
     let voters = [1, 2, 3].map(|node| replica(node, 0)).into();
-    let inquiry = [ReconcileAction::Tell(Event::InquireMembership { group, voters })];
+    let inquiry = [ReconcileAction::Tell(Event::InquireMembership {
+        group,
+        voters,
+    })];
     assert_eq!(rig.turn(), inquiry);
     assert_eq!(rig.after(500), []);
     rig.apply(10, report(9, 39, &[1, 2, 3]));

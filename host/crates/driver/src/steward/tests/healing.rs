@@ -9,7 +9,7 @@ use super::rig::*;
 use crate::SnapshotRef;
 use crate::directory::DirectoryCommand;
 use crate::fsm::WorkerState;
-use crate::steward::{ReconcileTask, Fetch, Peer, ReconcileAction};
+use crate::steward::{Fetch, Peer, ReconcileAction, ReconcileTask};
 
 const GROUP: GroupId = GroupId(9);
 
@@ -114,8 +114,8 @@ fn a_missing_plugin_is_fetched_until_it_is_here() {
 fn a_snapshot_behind_the_entry_takes_the_place_of_a_plugin_that_no_node_has() {
     let mut rig = damaged();
     rig.worker(9, WorkerState::WaitingForPlugin { plugin: PLUGIN });
-    let wishes = rig.turn();
-    rig.end(&wishes[0], false);
+    let actions = rig.turn();
+    rig.end(&actions[0], false);
     let behind = fetch(snapshot(LAST + 1), &[3, 2]);
     assert_eq!(rig.turn(), [behind]);
 }
@@ -167,16 +167,16 @@ fn groups_that_nobody_can_help_do_not_keep_the_others_waiting() {
     }
     let mut asked = BTreeSet::new();
     for _ in 0..3 {
-        let wishes = rig.after(2000);
-        asked.extend(wishes.iter().filter_map(|wish| match wish {
+        let actions = rig.after(2000);
+        asked.extend(actions.iter().filter_map(|action| match action {
             ReconcileAction::Begin(ReconcileTask::Fetch {
                 what: Fetch::Snapshot { group, .. },
                 ..
             }) => Some(*group),
             _ => None,
         }));
-        for wish in &wishes {
-            rig.end(wish, false);
+        for action in &actions {
+            rig.end(action, false);
         }
     }
     assert_eq!(asked.len(), 40);

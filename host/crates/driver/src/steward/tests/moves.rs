@@ -9,7 +9,7 @@ use crate::directory::{
     PlacementStep,
 };
 use crate::fsm::WorkerState;
-use crate::steward::{ReconcileTask, Peer, ReconcileAction, leaves_few_copies};
+use crate::steward::{Peer, ReconcileAction, ReconcileTask, leaves_few_copies};
 
 const GROUP: u64 = 9;
 
@@ -25,7 +25,10 @@ fn moving(voters: &[u64], learners: &[u64], goal: &[u64]) -> Rig {
     rig.view.peers.insert(NEW, Peer::Connected);
     let configuration = &mut rig.group(GROUP, voters).configuration;
     configuration.index = CONFIGURED;
-    configuration.learners = learners.iter().map(|node| replica(*node, CONFIGURED)).collect();
+    configuration.learners = learners
+        .iter()
+        .map(|node| replica(*node, CONFIGURED))
+        .collect();
     let members = GroupMembers::of(configuration);
     rig.lead(GROUP);
     rig.worker(GROUP, WorkerState::Running);
@@ -65,7 +68,7 @@ fn moving(voters: &[u64], learners: &[u64], goal: &[u64]) -> Rig {
 }
 
 fn changes(rig: &mut Rig) -> Vec<Change> {
-    let changes = rig.turn().into_iter().find_map(|wish| match wish {
+    let changes = rig.turn().into_iter().find_map(|action| match action {
         ReconcileAction::Begin(ReconcileTask::ChangeMembers { change, .. }) => Some(change.changes),
         _ => None,
     });
@@ -160,7 +163,7 @@ fn a_leader_removes_no_replica_until_its_own_runs() {
     }
 }
 
-/// Whether the leader has to verify its copy before the steward's next change.
+/// Whether the leader has to verify its copy before the reconciler's next change.
 fn verifies(mut rig: Rig, is_given_up: bool) -> bool {
     let wanted = changes(&mut rig);
     assert_ne!(wanted, []);

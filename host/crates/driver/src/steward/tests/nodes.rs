@@ -9,7 +9,10 @@ use super::rig::*;
 use crate::Event;
 use crate::directory::{DirectoryCommand, JoinToken, NewNode, NodeRole};
 use crate::fsm::WorkerState;
-use crate::steward::{Address, ReconcileTask, Fetch, Peer, Reconciler, ReconcilerConfig, Stop, ReconcileAction, has_left};
+use crate::steward::{
+    Address, Fetch, Peer, ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, Stop,
+    has_left,
+};
 
 /// Node 4 joins with a ticket for this role, and is a learner of group 0 already.
 pub(super) fn join(rig: &mut Rig, role: NodeRole) {
@@ -182,7 +185,10 @@ fn a_node_that_was_removed_while_it_was_away_learns_it_from_those_who_refuse_it(
     let mut rig = Rig::new(3);
     rig.view.workers.clear();
     rig.view.peers.insert(NodeId(2), Peer::RefusesRemoved);
-    assert_eq!(rig.turn(), [ReconcileAction::Stop(Stop::RefusedBy(NodeId(2)))]);
+    assert_eq!(
+        rig.turn(),
+        [ReconcileAction::Stop(Stop::RefusedBy(NodeId(2)))]
+    );
 }
 
 #[test]

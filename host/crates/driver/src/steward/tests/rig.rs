@@ -10,7 +10,9 @@ use coracle_proto::{
 
 use crate::directory::{DirectoryCommand, Founder, NewFsm, Plugin};
 use crate::fsm::{Totals, WorkerState, WorkerStatus};
-use crate::steward::{TaskOutcome, ReconcileTask, Fetch, Peer, Reconciler, ReconcilerConfig, View, ReconcileAction};
+use crate::steward::{
+    Fetch, Peer, ReconcileAction, ReconcileTask, Reconciler, ReconcilerConfig, TaskOutcome, View,
+};
 use crate::{Event, GroupStatus};
 
 pub(super) const PLUGIN: Digest = Digest([3; 32]);
@@ -158,10 +160,10 @@ impl Rig {
 
     /// Runs one turn and returns its actions. Unknown groups and task outcomes are reported only once.
     pub(super) fn turn(&mut self) -> Vec<ReconcileAction> {
-        let wishes = self.steward.turn(Instant(self.now), &self.view);
+        let actions = self.steward.turn(Instant(self.now), &self.view);
         self.view.strangers.clear();
         self.view.ended.clear();
-        wishes
+        actions
     }
 
     /// Advances the clock by the given milliseconds, and runs one turn.
@@ -186,9 +188,9 @@ impl Rig {
     }
 
     /// Reports that the task of an action has finished.
-    pub(super) fn end(&mut self, wish: &ReconcileAction, done: bool) {
-        let ReconcileAction::Begin(errand) = wish.clone() else {
-            panic!("{wish:?} takes no time");
+    pub(super) fn end(&mut self, action: &ReconcileAction, done: bool) {
+        let ReconcileAction::Begin(errand) = action.clone() else {
+            panic!("{action:?} takes no time");
         };
         self.view.ended.push(TaskOutcome { errand, done });
     }

@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, VecDeque};
 use coracle_contract::catalog::{CATALOG, Catalog, key};
 use coracle_contract::rows::{ROW_OVERHEAD, Range, Row, Rows, StoreError};
 
-use super::super::gaps::{self, UNCOMPARED, shown};
 use super::super::json::Json;
-use crate::fsm::tally::DifferenceSummary;
+use super::super::mismatches::{self, UNCOMPARED, shown};
+use crate::fsm::difference_summary::DifferenceSummary;
 
 /// The maximum size of the rows that one comparison reads from both sides.
 pub(super) const MAX_COMPARED_BYTES: u64 = 256 << 20;
@@ -25,12 +25,19 @@ pub(super) fn compare(
     mut budget: u64,
     found: &mut Found,
 ) -> Result<(), StoreError> {
-    let sums = both.each_ref().map(|rows| rows.summary().unwrap_or_default());
+    let sums = both
+        .each_ref()
+        .map(|rows| rows.summary().unwrap_or_default());
     let catalogs = [Catalog::read(&mut both[0])?, Catalog::read(&mut both[1])?];
-    let names = sums.iter().flat_map(|summary| summary.visible()).map(|table| &*table.name);
+    let names = sums
+        .iter()
+        .flat_map(|summary| summary.visible())
+        .map(|table| &*table.name);
     for name in BTreeSet::from_iter(names) {
         let owner = name.split_once('.').map_or(name, |parts| parts.0);
-        let [first, second] = both.each_mut().map(|rows| rows.get(CATALOG, owner.as_bytes()));
+        let [first, second] = both
+            .each_mut()
+            .map(|rows| rows.get(CATALOG, owner.as_bytes()));
         match (first?, second?) {
             (Some(_), _) | (_, Some(_)) if owner != name => continue,
             (Some(first), Some(second)) => compare_layouts(name, [&first, &second], found),
@@ -58,12 +65,12 @@ pub(super) fn compare(
 /// Compares a table's layout versions. Each side numbers its own layouts, so equal bytes may differ in meaning.
 fn compare_layouts(name: &str, [first, second]: [&Row; 2], found: &mut Found) {
     if let Some((first, second)) = Json::read(first.value()).zip(Json::read(second.value())) {
-        gaps::walk(&first, &second, &mut |gap| {
+        mismatches::walk(&first, &second, &mut |gap| {
             if let ["", "layouts", _, "version"] = Vec::from_iter(gap.path.split('/'))[..] {
                 found.add(|| {
                     (
                         format!("the version of {}", shown(name.as_bytes())),
-                        gap.described().1,
+                        gap.describe().1,
                     )
                 });
             }
@@ -86,7 +93,9 @@ fn compare_table(
     });
     loop {
         sides.iter_mut().try_for_each(|cursor| cursor.fill(name))?;
-        let keys = sides.iter().filter_map(|cursor| Some(&cursor.page.front()?.0));
+        let keys = sides
+            .iter()
+            .filter_map(|cursor| Some(&cursor.page.front()?.0));
         let Some(key) = keys.min().cloned() else {
             return Ok(true);
         };
@@ -126,8 +135,8 @@ fn difference(
         else {
             return whole(|row| shown(row.value()));
         };
-        gaps::walk(&first, &second, &mut |gap| {
-            place.get_or_insert_with(|| (gap.path.to_owned(), gap.described().1));
+        mismatches::walk(&first, &second, &mut |gap| {
+            place.get_or_insert_with(|| (gap.path.to_owned(), gap.describe().1));
         });
     }
     match place {
@@ -205,7 +214,11 @@ mod tests {
         });
         let mut found = Found::default();
         compare(both, budget, &mut found).unwrap();
-        found.examples.into_iter().map(|example| example.at).collect()
+        found
+            .examples
+            .into_iter()
+            .map(|example| example.at)
+            .collect()
     }
 
     #[test]

@@ -13,9 +13,9 @@ fn an_idle_link_is_acknowledged_once_also_by_the_next_leader() {
             pair.elect();
         }
         assert!(pair.carry().is_empty() && pair.to.end().bytes() > 0);
-        pair.now = pair.courier.deadline().expect("it has more to do");
+        pair.now = pair.relay.deadline().expect("it has more to do");
         assert_eq!(pair.carry().len(), 1);
-        assert_eq!((pair.to.end().bytes(), pair.courier.deadline()), (0, None));
+        assert_eq!((pair.to.end().bytes(), pair.relay.deadline()), (0, None));
     }
 }
 
@@ -25,7 +25,7 @@ fn it_acts_only_on_the_queues_of_its_own_term() {
     pair.from.call(&[PAY]);
     pair.from.next_term();
     for (term, actions) in [(1, 0), (3, 0), (2, 1)] {
-        pair.courier = OutboxRelay::new(term);
+        pair.relay = OutboxRelay::new(term);
         assert_eq!(pair.poll().len(), actions);
     }
 }
@@ -33,11 +33,11 @@ fn it_acts_only_on_the_queues_of_its_own_term() {
 #[test]
 fn a_pause_ends_by_itself_and_a_parcel_under_way_is_not_quiet() {
     let mut pair = Pair::new();
-    pair.courier.pause(pair.now + Duration::from_secs(5));
+    pair.relay.pause(pair.now + Duration::from_secs(5));
     pair.pay(&[PAY]);
-    assert!(pair.courier.is_quiet() && pair.paid() == (0, 0));
-    pair.now = pair.courier.deadline().unwrap();
-    assert!(pair.poll().len() == 1 && !pair.courier.is_quiet());
+    assert!(pair.relay.is_quiet() && pair.paid() == (0, 0));
+    pair.now = pair.relay.deadline().unwrap();
+    assert!(pair.poll().len() == 1 && !pair.relay.is_quiet());
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_link_that_hangs_holds_up_no_other() {
     pair.carry();
     pair.from.call(&["send hangs (note)"]);
     pair.intercept();
-    assert_eq!(pair.courier.last_error("hangs"), Some("lost"));
+    assert_eq!(pair.relay.last_error("hangs"), Some("lost"));
     pair.poll();
     pair.pay(&[PAY]);
     assert_eq!(pair.paid(), (1, 1));
@@ -62,12 +62,12 @@ fn the_error_of_a_step_ends_once_the_step_is_not_needed() {
     let Some(Action::Propose { ticket, entry }) = pair.poll().pop() else {
         panic!("no step is proposed");
     };
-    pair.courier.proposed(pair.now, &ticket, Err("lost".into()));
+    pair.relay.proposed(pair.now, &ticket, Err("lost".into()));
     pair.poll();
-    assert_eq!(pair.courier.last_error(LINK), Some("lost"));
+    assert_eq!(pair.relay.last_error(LINK), Some("lost"));
     pair.from.change(entry);
     pair.carry();
-    assert_eq!(pair.courier.last_error(LINK), None);
+    assert_eq!(pair.relay.last_error(LINK), None);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn answers_that_wait_for_queue_space_do_not_stall_their_link() {
     pair.from.fire(LATER);
     pair.carry();
     assert_eq!(
-        (pair.from.queue().outcomes[0], pair.courier.last_error(LINK)),
+        (pair.from.queue().outcomes[0], pair.relay.last_error(LINK)),
         (12, None)
     );
 }
@@ -89,12 +89,12 @@ fn too_many_answers_stop_a_link_which_says_so_until_it_has_more_room() {
         let mut view = LinkView::clone(&pair.from.view());
         view.answers.entry(LINK.into()).or_default().bytes =
             MIN_QUEUE_BYTES + ANSWER_OVERFLOW_BYTES + 1;
-        pair.courier.poll(pair.now, 0, &view, &pair.routes).len()
+        pair.relay.poll(pair.now, 0, &view, &pair.routes).len()
     };
     pair.from.call(&[PAY]);
     assert_eq!(poll_with_many_answers(&mut pair), 0);
     assert!(
-        pair.courier
+        pair.relay
             .last_error(LINK)
             .unwrap()
             .contains("--queue-bytes")
@@ -105,7 +105,7 @@ fn too_many_answers_stop_a_link_which_says_so_until_it_has_more_room() {
     assert_eq!(
         (
             poll_with_many_answers(&mut pair),
-            pair.courier.last_error(LINK)
+            pair.relay.last_error(LINK)
         ),
         (1, None)
     );

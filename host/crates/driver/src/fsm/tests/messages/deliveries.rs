@@ -134,7 +134,9 @@ fn all_parcels_may_come_again_whatever_has_become_of_the_link() {
         pair.to.checkpoint();
         pair.to.restart();
         let links = pair.to.view().links.clone();
-        pair.parcels.iter().for_each(|request| drop(pair.to.deliver(request)));
+        pair.parcels
+            .iter()
+            .for_each(|request| drop(pair.to.deliver(request)));
         assert_eq!(
             (pair.paid(), &pair.to.view().links),
             ((2, 2), &links),
@@ -231,7 +233,7 @@ fn a_removal_spares_a_backlog_and_linking_mends_one_that_was_cut_short() {
     for _ in 0..2 {
         pair.from.change(close(2));
         assert!(pair.carry().is_empty());
-        assert!(pair.courier.last_error(LINK).unwrap().contains("unlink"));
+        assert!(pair.relay.last_error(LINK).unwrap().contains("unlink"));
     }
     pair.relink(Resumption::Exact);
     assert_eq!(outcome(pair.from.host(Body::Link(close(2)))), refused);
@@ -289,7 +291,7 @@ fn no_more_than_a_window_is_unsettled() {
     pair.step();
     // The receipts are never committed.
     while let Some(Action::Deliver { ticket, parcel, .. }) = pair.poll().first() {
-        pair.courier
+        pair.relay
             .delivered(pair.now, ticket, Result::Ok(pair.to.deliver(parcel)));
     }
     assert_eq!(pair.to.end().applied(), DELIVERY_WINDOW as u64);
@@ -325,7 +327,7 @@ fn two_fsms_that_flood_each_other_refuse_and_do_not_block() {
     let mut back = OutboxRelay::new(1);
     let mut turn = |pair: &mut Pair| {
         std::mem::swap(&mut pair.from, &mut pair.to);
-        std::mem::swap(&mut pair.courier, &mut back);
+        std::mem::swap(&mut pair.relay, &mut back);
     };
     turn(&mut pair);
     pair.carry();

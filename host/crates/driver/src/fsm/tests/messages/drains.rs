@@ -18,12 +18,12 @@ fn decline_after_election(pair: &mut Pair) -> [u64; 2] {
 fn a_drain_waits_for_responses_and_doubts_no_unsent_message() {
     let mut pair = new_hook(100);
     let running = pair.requests();
-    pair.courier.drain(Some(Drain::Graceful));
+    pair.relay.drain(Some(Drain::Graceful));
     for ((ticket, _), code) in running.iter().zip([401, 500, 402, 402].into_iter().cycle()) {
-        assert!(pair.requests().is_empty() && !pair.courier.is_drained());
-        pair.courier.tried(pair.now, ticket, status(code));
+        assert!(pair.requests().is_empty() && !pair.relay.is_drained());
+        pair.relay.tried(pair.now, ticket, status(code));
     }
-    assert!(pair.requests().is_empty() && pair.courier.is_drained());
+    assert!(pair.requests().is_empty() && pair.relay.is_drained());
     pair.from.call(&[PAY]);
     assert_eq!(decline_after_election(&mut pair), [4, 97]);
 }
@@ -32,8 +32,8 @@ fn a_drain_waits_for_responses_and_doubts_no_unsent_message() {
 fn a_drain_that_cannot_wait_doubts_the_requests_in_flight() {
     let mut pair = new_hook(100);
     assert_eq!(pair.requests().len(), 16);
-    pair.courier.drain(Some(Drain::Immediate));
-    assert!(pair.requests().is_empty() && pair.courier.is_drained());
+    pair.relay.drain(Some(Drain::Immediate));
+    assert!(pair.requests().is_empty() && pair.relay.is_drained());
     assert_eq!(decline_after_election(&mut pair), [16, 84]);
 }
 
@@ -41,7 +41,7 @@ fn a_drain_that_cannot_wait_doubts_the_requests_in_flight() {
 fn a_drain_doubts_more_messages_than_its_entry_can_list() {
     let mut pair = new_hook(600);
     assert_eq!(pair.respond_to_all(500), 512);
-    pair.courier.drain(Some(Drain::Graceful));
+    pair.relay.drain(Some(Drain::Graceful));
     pair.carry();
     assert_eq!(decline_after_election(&mut pair), [512, 88]);
 }
@@ -49,13 +49,13 @@ fn a_drain_doubts_more_messages_than_its_entry_can_list() {
 #[test]
 fn the_late_entry_of_a_cancelled_drain_hides_no_request() {
     let mut pair = new_hook(3);
-    pair.courier.drain(Some(Drain::Graceful));
+    pair.relay.drain(Some(Drain::Graceful));
     let Some(Action::Propose { ticket, entry }) = pair.poll().pop() else {
         panic!("the window is not closed");
     };
-    pair.courier
+    pair.relay
         .proposed(pair.now, &ticket, Err("timed out".into()));
-    pair.courier.drain(None);
+    pair.relay.drain(None);
     assert!(pair.poll().is_empty(), "the entry may still be applied");
     pair.wait(1);
     assert_eq!(pair.requests().len(), 3);
@@ -68,8 +68,8 @@ fn without_the_feature_a_drain_logs_only_receipts() {
     let mut pair = Pair::of(HOOK, DEFAULT_QUEUE_BYTES);
     pair.from.call(&[PAY; 20]);
     pair.respond(&status(402));
-    pair.courier.drain(Some(Drain::Graceful));
-    assert!(pair.carry().len() == 1 && pair.courier.is_drained());
+    pair.relay.drain(Some(Drain::Graceful));
+    assert!(pair.carry().len() == 1 && pair.relay.is_drained());
     assert!(!pair.from.view().links.needs_progress());
     assert_eq!(decline_after_election(&mut pair), [4, 16]);
 }

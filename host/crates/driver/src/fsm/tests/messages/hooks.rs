@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::links::{
-    Attempt, DEFAULT_RETRY_NOT_FOUND, HOOK_CONCURRENCY, HOOK_EXPIRY, HOOK_WINDOW, MAX_RETRY_DELAY,
-    MessageId, ActionId,
+    ActionId, Attempt, DEFAULT_RETRY_NOT_FOUND, HOOK_CONCURRENCY, HOOK_EXPIRY, HOOK_WINDOW,
+    MAX_RETRY_DELAY, MessageId,
 };
 
 pub(super) fn status(status: u16) -> Attempt {
@@ -49,14 +49,14 @@ impl Pair {
         let (tickets, ids): (Vec<_>, _) = self.requests().into_iter().unzip();
         tickets
             .iter()
-            .for_each(|id| self.courier.tried(self.now, id, attempt.clone()));
+            .for_each(|id| self.relay.tried(self.now, id, attempt.clone()));
         ids
     }
 
     /// Advances the time to the next attempt, and returns the delay.
     fn wait_for_retry(&mut self) -> Duration {
         assert!(self.requests().is_empty());
-        let then = std::mem::replace(&mut self.now, self.courier.deadline().unwrap());
+        let then = std::mem::replace(&mut self.now, self.relay.deadline().unwrap());
         self.now.since(then)
     }
 }
@@ -98,14 +98,14 @@ fn tries_keep_their_id_and_their_delays_grow_to_a_limit() {
         last = delay;
     }
     assert_eq!(
-        pair.courier.last_error(LINK),
+        pair.relay.last_error(LINK),
         Some("the server has answered 503")
     );
     pair.from.change(LinkEntry::Retry { link: LINK.into() });
     assert_eq!(pair.respond(&status(200)), ids);
     pair.carry();
     assert_eq!(
-        (pair.from.counts(["ok"]), pair.courier.last_error(LINK)),
+        (pair.from.counts(["ok"]), pair.relay.last_error(LINK)),
         ([1], None)
     );
 }
@@ -190,7 +190,7 @@ fn a_silent_server_gets_two_requests_at_a_time_and_the_messages_take_turns() {
 fn the_last_error_says_when_failing_messages_stop_the_rest() {
     let mut pair = hook(HOOK_WINDOW);
     while !pair.respond(&status(500)).is_empty() {}
-    assert!(pair.courier.last_error(LINK).unwrap().contains("no later"));
+    assert!(pair.relay.last_error(LINK).unwrap().contains("no later"));
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn requests_run_side_by_side_and_are_settled_in_any_order() {
     let mut pair = hook(40);
     let running = pair.requests();
     assert_eq!(running.len(), HOOK_CONCURRENCY);
-    pair.courier.tried(pair.now, &running[5].0, status(200));
+    pair.relay.tried(pair.now, &running[5].0, status(200));
     assert_eq!(pair.requests().len(), 1);
     assert_eq!(
         (pair.from.queue().settled(), pair.from.counts(["ok"])),
@@ -225,7 +225,10 @@ fn a_new_term_or_generation_doubts_just_the_messages_that_could_be_tried() {
         let mut pair = hook(HOOK_WINDOW);
         pair.from.call(&[PAY; 4]);
         let rounds = std::iter::repeat_with(|| pair.respond(&status(500)).len());
-        assert_eq!(rounds.take_while(|count| *count > 0).sum::<usize>(), HOOK_WINDOW);
+        assert_eq!(
+            rounds.take_while(|count| *count > 0).sum::<usize>(),
+            HOOK_WINDOW
+        );
         change(&mut pair);
         while !pair.respond(&status(402)).is_empty() {}
         assert_eq!(
@@ -311,7 +314,7 @@ fn failing_messages_do_not_block_later_messages_and_stay_in_doubt_after_a_crash(
         {
             for (ticket, id) in requests {
                 let code = if good.contains(&id) { 200 } else { 500 };
-                pair.courier.tried(pair.now, &ticket, status(code));
+                pair.relay.tried(pair.now, &ticket, status(code));
             }
         }
         pair.wait(1);

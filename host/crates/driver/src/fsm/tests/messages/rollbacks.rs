@@ -129,12 +129,7 @@ fn a_message_waits_for_the_full_queue_of_its_receiver_and_a_replay_applies_it_on
     let relay = "ask out (add got 1;send out (note))(add $ 1)";
     pair.pay(&[relay, relay, relay, relay, relay, PAY]);
     assert_eq!((pair.paid(), pair.from.queue().backlog()), ((3, 3), 3));
-    assert!(
-        pair.courier
-            .last_error(LINK)
-            .unwrap()
-            .contains("full queue")
-    );
+    assert!(pair.relay.last_error(LINK).unwrap().contains("full queue"));
 
     pair.to.settle(&[0, 1, 2], MessageOutcome::Ok);
     pair.wait(2);

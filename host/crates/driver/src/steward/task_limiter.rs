@@ -1,4 +1,4 @@
-//! Limits the steward's concurrent tasks, and delays their retries.
+//! Limits the reconciler's concurrent tasks, and delays their retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
@@ -11,19 +11,19 @@ use crate::directory::DirectoryCommand;
 use crate::operations::{MAX_MEMBERS, OperationId, OperationStep};
 use crate::recovery::RecoveryStep;
 
-use super::{TaskOutcome, ReconcileTask, Fetch, ReconcileAction};
+use super::{Fetch, ReconcileAction, ReconcileTask, TaskOutcome};
 
 /// The maximum number of concurrent membership changes. Each new member needs a full state transfer.
 const MAX_CHANGES: usize = 4;
 
 /// The default maximum number of concurrent tasks of one kind.
-const MAX_ERRANDS: usize = 16;
+const MAX_TASKS: usize = 16;
 
 /// The delay before retrying a task that was refused or timed out.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// The delay after a directory command, which lets this node's copy catch up.
-const ECHO_PAUSE: Duration = Duration::from_millis(100);
+const PROPAGATION_PAUSE: Duration = Duration::from_millis(100);
 
 /// The delay between an operation's steps. Short, since its members are frozen and a repeated step is harmless.
 const OPERATION_PAUSE: Duration = Duration::from_millis(20);
@@ -32,7 +32,7 @@ const OPERATION_PAUSE: Duration = Duration::from_millis(20);
 const FETCH_PAUSE: Duration = Duration::from_millis(500);
 
 /// The delay between attempts to resume a worker that lacks a snapshot, an image or disk space.
-const HEAL_PAUSE: Duration = Duration::from_secs(1);
+const REPAIR_PAUSE: Duration = Duration::from_secs(1);
 
 /// The delay before retrying an engine epoch change. Each failed attempt costs the fsm a checkpoint.
 const EPOCH_PAUSE: Duration = Duration::from_secs(60);
@@ -45,7 +45,7 @@ const INQUIRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The target of an action. At most one action per subject is in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Subject {
+enum TaskKey {
     /// The members of a group.
     Members(GroupId),
     /// The removal of an fsm.
@@ -69,14 +69,15 @@ enum Subject {
     Address,
 }
 
-impl Subject {
+impl TaskKey {
     fn of(errand: &ReconcileTask) -> Self {
         match errand {
             ReconcileTask::ChangeMembers { group, .. } | ReconcileTask::HandOver { group, .. } => {
                 Self::Members(*group)
             }
             ReconcileTask::Epoch { group, .. } => Self::Epoch(*group),
-            ReconcileTask::Retire(group) | ReconcileTask::Command(DirectoryCommand::DropFsm { group }) => {
+            ReconcileTask::Retire(group)
+            | ReconcileTask::Command(DirectoryCommand::DropFsm { group }) => {
                 Self::Retirement(*group)
             }
             ReconcileTask::Command(
@@ -108,7 +109,7 @@ impl Subject {
             Self::Members(_) => MAX_CHANGES,
             // Slow preparations must not keep the frozen members of other operations waiting.
             Self::Participant(_) => MAX_MEMBERS,
-            _ => MAX_ERRANDS,
+            _ => MAX_TASKS,
         }
     }
 
@@ -117,13 +118,13 @@ impl Subject {
         match self {
             Self::Members(_) if done => Duration::ZERO,
             Self::Report(_) | Self::Retirement(_) | Self::Epoch(_) | Self::Nodes if done => {
-                ECHO_PAUSE
+                PROPAGATION_PAUSE
             }
             Self::Members(_) | Self::Report(_) | Self::Retirement(_) | Self::Nodes => RETRY_PAUSE,
             Self::Participant(_) | Self::Coordinator(_) if done => OPERATION_PAUSE,
             Self::Participant(_) | Self::Coordinator(_) => RETRY_PAUSE,
             Self::Plugin(_) | Self::Address => FETCH_PAUSE,
-            Self::Image(_) | Self::Snapshot(_) | Self::Room(_) => HEAL_PAUSE,
+            Self::Image(_) | Self::Snapshot(_) | Self::Room(_) => REPAIR_PAUSE,
             Self::AuthorityKey => KEY_PAUSE,
             Self::Inquiry(_) => INQUIRY_PAUSE,
             Self::Epoch(_) => EPOCH_PAUSE,
@@ -133,75 +134,78 @@ impl Subject {
 
 /// Returns the group that a task concerns, if any.
 pub(super) fn group_of(errand: &ReconcileTask) -> Option<GroupId> {
-    match Subject::of(errand) {
-        Subject::Members(group)
-        | Subject::Retirement(group)
-        | Subject::Participant(group)
-        | Subject::Epoch(group)
-        | Subject::Report(group)
-        | Subject::Plugin(group)
-        | Subject::Image(group)
-        | Subject::Snapshot(group)
-        | Subject::Inquiry(group)
-        | Subject::Room(group) => Some(group),
-        Subject::Coordinator(_) | Subject::Nodes | Subject::AuthorityKey | Subject::Address => None,
+    match TaskKey::of(errand) {
+        TaskKey::Members(group)
+        | TaskKey::Retirement(group)
+        | TaskKey::Participant(group)
+        | TaskKey::Epoch(group)
+        | TaskKey::Report(group)
+        | TaskKey::Plugin(group)
+        | TaskKey::Image(group)
+        | TaskKey::Snapshot(group)
+        | TaskKey::Inquiry(group)
+        | TaskKey::Room(group) => Some(group),
+        TaskKey::Coordinator(_) | TaskKey::Nodes | TaskKey::AuthorityKey | TaskKey::Address => None,
     }
 }
 
 /// The subjects with a task in progress, and those waiting for a retry.
 #[derive(Debug, Default)]
-pub(super) struct Errands {
-    under_way: BTreeSet<Subject>,
-    resting: BTreeMap<Subject, Instant>,
+pub(super) struct TaskLimiter {
+    in_progress: BTreeSet<TaskKey>,
+    delayed_until: BTreeMap<TaskKey, Instant>,
 }
 
-impl Errands {
+impl TaskLimiter {
     /// Records finished tasks, and clears expired delays.
-    pub(super) fn note(&mut self, now: Instant, ended: &[TaskOutcome]) {
+    pub(super) fn record_outcomes(&mut self, now: Instant, ended: &[TaskOutcome]) {
         for TaskOutcome { errand, done } in ended {
-            let subject = Subject::of(errand);
-            if self.under_way.remove(&subject) {
-                self.resting.insert(subject, now + subject.pause(*done));
+            let key = TaskKey::of(errand);
+            if self.in_progress.remove(&key) {
+                self.delayed_until.insert(key, now + key.pause(*done));
             }
         }
-        self.resting.retain(|_, until| *until > now);
+        self.delayed_until.retain(|_, until| *until > now);
     }
 
     /// Returns true if the action may start now, and if so records it as started.
-    pub(super) fn admit(&mut self, now: Instant, wish: &ReconcileAction) -> bool {
-        match wish {
+    pub(super) fn admit(&mut self, now: Instant, action: &ReconcileAction) -> bool {
+        match action {
             ReconcileAction::Begin(errand) => {
-                let subject = Subject::of(errand);
-                !self.resting.contains_key(&subject)
-                    && self.has_room(subject)
-                    && self.under_way.insert(subject)
+                let key = TaskKey::of(errand);
+                !self.delayed_until.contains_key(&key)
+                    && self.has_capacity(key)
+                    && self.in_progress.insert(key)
             }
-            ReconcileAction::Retry(group) => self.admit_after_pause(now, Subject::Room(*group)),
+            ReconcileAction::Retry(group) => self.admit_after_pause(now, TaskKey::Room(*group)),
             ReconcileAction::Tell(Event::InquireMembership { group, .. }) => {
-                self.admit_after_pause(now, Subject::Inquiry(*group))
+                self.admit_after_pause(now, TaskKey::Inquiry(*group))
             }
-            ReconcileAction::Tell(_) | ReconcileAction::Disconnect(_) | ReconcileAction::Stop(_) | ReconcileAction::Discard { .. } => true,
+            ReconcileAction::Tell(_)
+            | ReconcileAction::Disconnect(_)
+            | ReconcileAction::Stop(_)
+            | ReconcileAction::Discard { .. } => true,
         }
     }
 
-    fn admit_after_pause(&mut self, now: Instant, subject: Subject) -> bool {
-        let rests = self.resting.contains_key(&subject);
-        let until = now + subject.pause(true);
-        self.resting.entry(subject).or_insert(until);
-        !rests
+    fn admit_after_pause(&mut self, now: Instant, key: TaskKey) -> bool {
+        let is_delayed = self.delayed_until.contains_key(&key);
+        let until = now + key.pause(true);
+        self.delayed_until.entry(key).or_insert(until);
+        !is_delayed
     }
 
-    fn has_room(&self, subject: Subject) -> bool {
-        let same = |other: &&Subject| discriminant(*other) == discriminant(&subject);
-        self.under_way.iter().filter(same).count() < subject.limit()
+    fn has_capacity(&self, key: TaskKey) -> bool {
+        let same = |other: &&TaskKey| discriminant(*other) == discriminant(&key);
+        self.in_progress.iter().filter(same).count() < key.limit()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.under_way.is_empty() && self.resting.is_empty()
+        self.in_progress.is_empty() && self.delayed_until.is_empty()
     }
 
     /// Returns the time at which the first retry delay expires.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.resting.values().min().copied()
+        self.delayed_until.values().min().copied()
     }
 }

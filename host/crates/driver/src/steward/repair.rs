@@ -11,23 +11,23 @@ use coracle_proto::{GroupId, Index, Instant, NodeId};
 use crate::directory::NodeRole;
 use crate::fsm::{WorkerState, WorkerStatus};
 
-use super::{TaskOutcome, ReconcileTask, Fetch, Peer, View, ReconcileAction};
+use super::{Fetch, Peer, ReconcileAction, ReconcileTask, TaskOutcome, View};
 
 /// The initial backoff between attempts to repair a halted worker. It doubles with each attempt.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The backoff stops doubling once it reaches this duration.
-const LONG_PAUSE: Duration = Duration::from_secs(60);
+const BACKOFF_LIMIT: Duration = Duration::from_secs(60);
 
 /// The state of each group's repair attempts.
 #[derive(Debug, Default)]
-pub(super) struct Healing {
+pub(super) struct WorkerRepair {
     /// The groups whose worker is still stalled after a snapshot was fetched.
-    unhelped: BTreeSet<GroupId>,
+    stalled_after_fetch: BTreeSet<GroupId>,
     /// The groups that wait for a plugin that no node could supply.
-    unplugged: BTreeSet<GroupId>,
+    plugin_unavailable: BTreeSet<GroupId>,
     /// The backoff of each group whose worker is still halted after a repair attempt.
-    hopeless: BTreeMap<GroupId, Hopeless>,
+    repair_backoff: BTreeMap<GroupId, RepairBackoff>,
     /// The group whose fetch finished last. Concurrent fetches are limited, so groups take turns from here. Otherwise,
     /// unrepairable groups would starve the others.
     last: Option<GroupId>,
@@ -35,27 +35,27 @@ pub(super) struct Healing {
 
 /// The backoff of a halted worker for which no peer had a newer snapshot. Such a snapshot may never exist.
 #[derive(Debug, Clone, Copy)]
-struct Hopeless {
+struct RepairBackoff {
     /// The commit index at the last attempt. No new snapshot can exist until it rises.
     commit: Index,
     pause: Duration,
     until: Instant,
 }
 
-impl Healing {
+impl WorkerRepair {
     /// Returns the actions that repair stalled workers.
     pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<ReconcileAction> {
-        self.note(now, view);
+        self.record_outcomes(now, view);
         let workers = view.workers.values();
         let (before, behind): (Vec<_>, Vec<_>) =
             workers.partition(|worker| Some(worker.group) <= self.last);
         let workers = behind.into_iter().chain(before);
-        let heal = |worker| self.heal(now, view, worker);
-        workers.flat_map(heal).collect()
+        let repair_actions = |worker| self.repair_actions(now, view, worker);
+        workers.flat_map(repair_actions).collect()
     }
 
     /// Records finished fetches, and forgets the groups that have recovered.
-    fn note(&mut self, now: Instant, view: &View) {
+    fn record_outcomes(&mut self, now: Instant, view: &View) {
         for TaskOutcome { errand, done } in &view.ended {
             let ReconcileTask::Fetch { what, .. } = errand else {
                 continue;
@@ -63,17 +63,17 @@ impl Healing {
             match what {
                 Fetch::Snapshot { group, .. } => {
                     self.last = Some(*group);
-                    self.rest(now, view, *group);
+                    self.back_off(now, view, *group);
                     match done {
-                        true => self.unhelped.insert(*group),
-                        false => self.unhelped.remove(group),
+                        true => self.stalled_after_fetch.insert(*group),
+                        false => self.stalled_after_fetch.remove(group),
                     };
                 }
                 Fetch::Plugin { group, .. } => {
                     self.last = Some(*group);
                     match done {
-                        true => self.unplugged.remove(group),
-                        false => self.unplugged.insert(*group),
+                        true => self.plugin_unavailable.remove(group),
+                        false => self.plugin_unavailable.insert(*group),
                     };
                 }
                 Fetch::Image { group, .. } => self.last = Some(*group),
@@ -81,49 +81,64 @@ impl Healing {
             }
         }
         let may_be = |group: &GroupId, is: fn(&WorkerState) -> bool| {
-            !view.shows(*group) || view.workers.get(group).is_some_and(|worker| is(&worker.state))
+            !view.shows(*group)
+                || view
+                    .workers
+                    .get(group)
+                    .is_some_and(|worker| is(&worker.state))
         };
-        self.unhelped.retain(|group| {
+        self.stalled_after_fetch.retain(|group| {
             may_be(group, |state| {
                 matches!(state, WorkerState::WaitingForSnapshot { .. })
             })
         });
-        self.unplugged.retain(|group| {
+        self.plugin_unavailable.retain(|group| {
             may_be(group, |state| {
                 matches!(state, WorkerState::WaitingForPlugin { .. })
             })
         });
-        self.hopeless.retain(|group, _| {
+        self.repair_backoff.retain(|group, _| {
             may_be(group, |state| {
-                matches!(state, WorkerState::Halted { .. } | WorkerState::Quarantined(_))
+                matches!(
+                    state,
+                    WorkerState::Halted { .. } | WorkerState::Quarantined(_)
+                )
             })
         });
     }
 
     /// Starts or extends a group's backoff after a snapshot fetch.
-    fn rest(&mut self, now: Instant, view: &View, group: GroupId) {
+    fn back_off(&mut self, now: Instant, view: &View, group: GroupId) {
         let commit = commit(view, group);
-        let before = self.hopeless.get(&group);
+        let before = self.repair_backoff.get(&group);
         let before = before.filter(|before| before.commit == commit);
-        let pause = before.map_or(FIRST_PAUSE, |before| match before.pause < LONG_PAUSE {
-            true => before.pause * 2,
-            false => before.pause,
+        let pause = before.map_or(INITIAL_BACKOFF, |before| {
+            match before.pause < BACKOFF_LIMIT {
+                true => before.pause * 2,
+                false => before.pause,
+            }
         });
         let until = now + pause;
-        let hopeless = Hopeless {
+        let repair_backoff = RepairBackoff {
             commit,
             pause,
             until,
         };
-        self.hopeless.insert(group, hopeless);
+        self.repair_backoff.insert(group, repair_backoff);
     }
 
-    fn rests(&self, now: Instant, view: &View, group: GroupId) -> bool {
-        let hopeless = self.hopeless.get(&group);
-        hopeless.is_some_and(|backoff| backoff.until > now && backoff.commit == commit(view, group))
+    fn is_backing_off(&self, now: Instant, view: &View, group: GroupId) -> bool {
+        let repair_backoff = self.repair_backoff.get(&group);
+        repair_backoff
+            .is_some_and(|backoff| backoff.until > now && backoff.commit == commit(view, group))
     }
 
-    fn heal(&self, now: Instant, view: &View, worker: &WorkerStatus) -> Vec<ReconcileAction> {
+    fn repair_actions(
+        &self,
+        now: Instant,
+        view: &View,
+        worker: &WorkerStatus,
+    ) -> Vec<ReconcileAction> {
         let group = worker.group;
         let needed: Vec<_> = match &worker.state {
             WorkerState::WaitingForRoom { .. } => return vec![ReconcileAction::Retry(group)],
@@ -131,7 +146,7 @@ impl Healing {
             WorkerState::WaitingForPlugin { plugin } => {
                 let (plugin, at_least) = (*plugin, worker.applied + 1);
                 let behind = Fetch::Snapshot { group, at_least };
-                let behind = self.unplugged.contains(&group).then_some(behind);
+                let behind = self.plugin_unavailable.contains(&group).then_some(behind);
                 let plugin = Fetch::Plugin { group, plugin };
                 std::iter::once(plugin).chain(behind).collect()
             }
@@ -143,14 +158,16 @@ impl Healing {
                 images.chain([self.snapshot(view, group)]).collect()
             }
             WorkerState::Halted { .. } | WorkerState::Quarantined(_)
-                if self.rests(now, view, group) =>
+                if self.is_backing_off(now, view, group) =>
             {
                 return Vec::new();
             }
-            WorkerState::Quarantined(it) if it.is_outvoted() => vec![Fetch::Snapshot {
-                group,
-                at_least: it.through + 1,
-            }],
+            WorkerState::Quarantined(quarantine) if quarantine.is_outvoted() => {
+                vec![Fetch::Snapshot {
+                    group,
+                    at_least: quarantine.through + 1,
+                }]
+            }
             WorkerState::Halted { .. } => vec![Fetch::Snapshot {
                 group,
                 at_least: worker.applied + 1,
@@ -171,19 +188,24 @@ impl Healing {
         let status = view.groups.get(&group);
         let lost = status.and_then(|status| status.snapshot.as_ref());
         let lost = lost.map_or(0, |snapshot| snapshot.last.index);
-        let at_least = lost + u64::from(self.unhelped.contains(&group));
+        let at_least = lost + u64::from(self.stalled_after_fetch.contains(&group));
         Fetch::Snapshot { group, at_least }
     }
 }
 
 fn commit(view: &View, group: GroupId) -> Index {
-    view.groups.get(&group).map_or(0, |status| status.raft.commit)
+    view.groups
+        .get(&group)
+        .map_or(0, |status| status.raft.commit)
 }
 
 /// Returns the peers to fetch from: connected ones first, and the busy leader late. Nodes that are leaving or no longer
 /// run fsms come last, but may have the only copy.
 fn sources(view: &View, group: GroupId) -> Vec<NodeId> {
-    let leader = view.groups.get(&group).and_then(|status| status.raft.leader);
+    let leader = view
+        .groups
+        .get(&group)
+        .and_then(|status| status.raft.leader);
     let leads = |node: NodeId| leader.is_some_and(|leader| leader.node == node);
     let nodes = &view.directory.1.members.nodes;
     let runs_fsms = |node: NodeId| {

@@ -1,14 +1,14 @@
 //! Resizes a hook's window: the oldest messages of its queue, which alone may be attempted.
 //!
-//! A new term marks the window's messages as in doubt. The window therefore grows in the log before the courier uses
-//! the added space, and the courier gives space up before the window shrinks in the log.
+//! A new term marks the window's messages as in doubt. The window therefore grows in the log before the relay uses
+//! the added space, and the relay gives space up before the window shrinks in the log.
 
 use std::time::Duration;
 
 use coracle_proto::Instant;
 
-use super::action::Round;
-use super::requests::Requests;
+use super::action::PollContext;
+use super::requests::HookRequests;
 use super::slot::backoff;
 use crate::links::outgoing::Outgoing;
 use crate::links::policy::{HOOK_WINDOW, MAX_DOUBTFUL, WindowChange};
@@ -26,7 +26,7 @@ pub(super) struct Window {
     /// The newest version in the log, and its size.
     version: u64,
     size: usize,
-    /// [`Requests::decided`] as last seen, and the enlargements since that count changed.
+    /// [`HookRequests::decided`] as last seen, and the enlargements since that count changed.
     decided: u64,
     growths: u32,
     grow_at: Instant,
@@ -52,7 +52,7 @@ impl Window {
     }
 
     /// Empties the window, so that the next term doubts only the messages that may have arrived.
-    pub(super) fn close(&mut self, round: &Round<'_>, requests: &Requests) {
+    pub(super) fn close(&mut self, round: &PollContext<'_>, requests: &HookRequests) {
         if self.pending.is_none() && self.size > 0 {
             // One message beyond the limit makes the queue doubt all older messages too.
             let newest = requests.doubtful().into_iter().rev().take(MAX_DOUBTFUL + 1);
@@ -61,7 +61,12 @@ impl Window {
     }
 
     /// Reopens the window, extends it past failing messages, or shrinks it once they are gone.
-    pub(super) fn adjust(&mut self, round: &mut Round<'_>, backlog: usize, requests: &Requests) {
+    pub(super) fn adjust(
+        &mut self,
+        round: &mut PollContext<'_>,
+        backlog: usize,
+        requests: &HookRequests,
+    ) {
         if std::mem::replace(&mut self.decided, requests.decided) != requests.decided {
             (self.growths, self.grow_at) = (0, round.now);
         }
@@ -79,7 +84,7 @@ impl Window {
         }
     }
 
-    fn resize(&mut self, round: &Round<'_>, size: usize, doubtful: Vec<u64>) {
+    fn resize(&mut self, round: &PollContext<'_>, size: usize, doubtful: Vec<u64>) {
         self.pending = Some(WindowChange {
             term: round.term,
             version: self.version,

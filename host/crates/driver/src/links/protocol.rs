@@ -1,4 +1,4 @@
-//! The requests from a courier to the receiver's leader, and their replies.
+//! The requests from an outbox relay to the receiver's leader, and their replies.
 
 use coracle_contract::{FailureClass, MessageAnswer, MessageOutcome};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ pub enum LinkRequest {
     },
 }
 
-/// The receiver's reply to a parcel. New variants go to the end.
+/// The receiver's reply to a link request. New variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkResponse {
     Accepted {
@@ -36,7 +36,7 @@ pub enum LinkResponse {
 }
 
 impl LinkRequest {
-    /// Converts the parcel to the host entry that the receiver's leader proposes.
+    /// Converts the link request to the host entry that the receiver's leader proposes.
     ///
     /// # Errors
     /// Fails if a delivery has no commands, or lacks exactly one digest per command.
@@ -61,7 +61,7 @@ impl LinkRequest {
 }
 
 impl LinkResponse {
-    /// Converts the answer to a parcel's proposal. Returns `None` if the proposal failed and may be retried.
+    /// Converts the answer to a link request's proposal. Returns `None` if the proposal failed and may be retried.
     pub fn of(answer: &Answer) -> Option<Self> {
         Some(match answer {
             Answer::Run { answers, .. } => {
@@ -85,8 +85,8 @@ fn message_answer(answer: &Answer) -> Option<MessageAnswer> {
     let Answer::Applied { outcome, .. } = answer else {
         return None;
     };
-    let refused = |mark: &str, words: &[u8]| {
-        MessageAnswer::because(MessageOutcome::Refused, [mark.as_bytes(), words].concat())
+    let refused = |mark: &str, text: &[u8]| {
+        MessageAnswer::because(MessageOutcome::Refused, [mark.as_bytes(), text].concat())
     };
     let failed = |reason: &str| MessageAnswer::because(MessageOutcome::Failed, reason);
     Some(match outcome {

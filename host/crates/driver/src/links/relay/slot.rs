@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coracle_proto::Instant;
 
-use super::action::{Action, Round, ActionId};
+use super::action::{Action, ActionId, PollContext};
 use crate::links::entry::LinkEntry;
 
 /// The maximum retry delay of a request to a hook.
@@ -21,27 +21,27 @@ pub(super) fn backoff(failures: u32, [first, longest]: [Duration; 2]) -> Duratio
 
 /// Tracks at most one log entry in flight, and its retry backoff.
 #[derive(Debug, Default)]
-pub(super) struct Slot {
+pub(super) struct ActionSlot {
     running: Option<u64>,
     failures: u32,
     retry_at: Instant,
     pub(super) error: Option<String>,
 }
 
-impl Slot {
+impl ActionSlot {
     pub(super) fn is_running(&self) -> bool {
         self.running.is_some()
     }
 
     /// Occupies the slot, if it is free and the backoff has expired.
-    pub(super) fn begin(&mut self, round: &mut Round<'_>, link: &str) -> Option<ActionId> {
+    pub(super) fn begin(&mut self, round: &mut PollContext<'_>, link: &str) -> Option<ActionId> {
         let is_free = !self.is_running() && round.has_reached(self.retry_at);
         is_free
             .then(|| round.ticket(link))
             .inspect(|id| self.running = Some(id.serial))
     }
 
-    /// Frees the slot, and returns the value of a success. Ignores a ticket from an earlier generation.
+    /// Frees the slot, and returns the value of a success. Ignores an action from an earlier generation.
     pub(super) fn end<T>(
         &mut self,
         now: Instant,
@@ -64,10 +64,10 @@ impl Slot {
     }
 }
 
-/// Proposes entries in the courier's own group.
+/// Proposes entries in the relay's own group.
 #[derive(Debug, Default)]
 pub(super) struct Proposer {
-    pub(super) slot: Slot,
+    pub(super) slot: ActionSlot,
     /// The last step that has not failed, and when it may be repeated.
     last_step: Option<(LinkEntry, Instant)>,
 }
@@ -75,7 +75,12 @@ pub(super) struct Proposer {
 impl Proposer {
     /// Proposes a lifecycle entry of a link. Repeats of an ineffective entry are rate-limited, or they would flood the
     /// log.
-    pub(super) fn propose_step(&mut self, round: &mut Round<'_>, link: &str, entry: LinkEntry) {
+    pub(super) fn propose_step(
+        &mut self,
+        round: &mut PollContext<'_>,
+        link: &str,
+        entry: LinkEntry,
+    ) {
         let same = self.last_step.as_ref().filter(|(last, _)| *last == entry);
         if same.is_none_or(|(_, at)| round.has_reached(*at))
             && let Some(ticket) = self.slot.begin(round, link)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle_contract::{MessageAnswer, MessageOutcome};
 use coracle_proto::Instant;
 
-use super::action::{Action, Attempt, Round, ActionId};
+use super::action::{Action, ActionId, Attempt, PollContext};
 use super::slot::{MAX_RETRY_DELAY, backoff};
 use super::statuses::TOO_MANY_REQUESTS;
 use super::throttle::Throttle;
@@ -17,21 +17,21 @@ use crate::links::policy::HOOK_WINDOW;
 /// The age at which a message that keeps failing is answered `unknown`.
 pub const HOOK_EXPIRY: Duration = Duration::from_secs(3 * 24 * 3600);
 
-/// The failures under this courier before an old message expires. The message may have aged without any attempt.
+/// The failures under this relay before an old message expires. The message may have aged without any attempt.
 const EXPIRY_FAILURES: u32 = 12;
 
-/// The time for which all tries must fail before old messages expire with fewer failures. Otherwise the backlog of a dead
-/// server would hardly shrink.
+/// The time for which all tries must fail before old messages expire with fewer failures. Otherwise the backlog of a
+/// dead server would hardly shrink.
 const EXPIRY_OUTAGE: Duration = Duration::from_secs(15 * 60);
 
 /// The minimum and maximum retry delay.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), MAX_RETRY_DELAY];
 
 #[derive(Debug, Default)]
-pub(super) struct Requests {
+pub(super) struct HookRequests {
     /// The attempts of each message, by its number. First attempts are in order, so this is a prefix of the queue.
-    tries: BTreeMap<u64, Tries>,
-    /// The message number of each request in flight, by ticket.
+    tries: BTreeMap<u64, RetryState>,
+    /// The message number of each request in flight, by action id.
     running: BTreeMap<u64, u64>,
     /// The messages that wait for a retry, by due time.
     waiting: BTreeSet<(Instant, u64)>,
@@ -58,7 +58,7 @@ pub(super) struct Requests {
 }
 
 #[derive(Debug, Default)]
-struct Tries {
+struct RetryState {
     failures: u32,
     /// The time of the next attempt, or `None` while one is in flight or after the answer.
     retry_at: Option<Instant>,
@@ -68,9 +68,9 @@ struct Tries {
     is_old: bool,
 }
 
-impl Requests {
+impl HookRequests {
     /// Catches up with the queue. The cost does not grow with the number of failing messages.
-    pub(super) fn refresh(&mut self, round: &Round<'_>, queue: &Outgoing) {
+    pub(super) fn refresh(&mut self, round: &PollContext<'_>, queue: &Outgoing) {
         let settled = self
             .answered
             .extract_if(.., |number| queue.message(*number).is_none());
@@ -113,7 +113,7 @@ impl Requests {
     /// Starts the requests that are due among the oldest `window` messages.
     pub(super) fn send(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut PollContext<'_>,
         (link, queue): (&str, &Outgoing),
         window: usize,
         is_ordered: bool,
@@ -143,15 +143,15 @@ impl Requests {
 
     /// Returns the oldest message if it is due. An ordered hook waits for each receipt, or the next leader would resend
     /// an earlier message.
-    fn next_in_order(&self, round: &mut Round<'_>, queue: &Outgoing) -> Option<u64> {
+    fn next_in_order(&self, round: &mut PollContext<'_>, queue: &Outgoing) -> Option<u64> {
         let (number, _) = queue.messages(0).next()?;
-        let is_due = |tries: &Tries| tries.retry_at.is_some_and(|at| round.has_reached(at));
+        let is_due = |tries: &RetryState| tries.retry_at.is_some_and(|at| round.has_reached(at));
         self.tries.get(&number).is_none_or(is_due).then_some(number)
     }
 
     fn next_unordered(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut PollContext<'_>,
         queue: &Outgoing,
         window: usize,
     ) -> Option<u64> {
@@ -256,7 +256,7 @@ impl Requests {
         None
     }
 
-    /// The number of unsettled messages that this courier has attempted.
+    /// The number of unsettled messages that this relay has attempted.
     pub(super) fn attempted(&self) -> usize {
         self.tries.len()
     }

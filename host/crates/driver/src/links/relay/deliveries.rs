@@ -1,6 +1,6 @@
-//! Delivers the parcels of one generation of a link to an fsm.
+//! Delivers the link requests of one generation of a link to an fsm.
 //!
-//! One parcel is in flight at a time, concurrently with the receipts of the previous one.
+//! One link request is in flight at a time, concurrently with the receipts of the previous one.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use coracle_contract::MessageAnswer;
 use coracle_proto::{GroupId, Instant};
 use serde_bytes::ByteBuf;
 
-use super::action::{Action, Round, ActionId};
-use super::slot::Slot;
+use super::action::{Action, ActionId, PollContext};
+use super::slot::ActionSlot;
 use crate::links::entry::{Accept, DeliveryHeader, LinkEntry, Sender};
 use crate::links::outgoing::{DELIVERY_WINDOW, LinkState, Outgoing};
-use crate::links::parcel::{LinkRequest, LinkResponse};
+use crate::links::protocol::{LinkRequest, LinkResponse};
 use crate::payload::{MAX_GROUP_BYTES, MAX_GROUP_COMMANDS};
 
 /// The idle time after which a link acknowledges its last outcomes, so that the receiver can discard them.
@@ -30,25 +30,26 @@ pub(super) struct NamedQueue<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct Deliveries {
-    pub(super) slot: Slot,
+    pub(super) slot: ActionSlot,
     /// The first message without an answer.
     next: u64,
-    /// The number of messages in the parcel in flight.
+    /// The number of messages in the link request in flight.
     count: usize,
     /// The receiver's `is_exact`, once it has accepted this generation.
     accepted: Option<bool>,
-    /// The first message of a parcel that the receiver has rejected.
+    /// The first message of a link request that the receiver has rejected.
     rejected: Option<u64>,
     acknowledge_at: Option<Instant>,
-    /// The receiver took no message of the last parcel. Each retry enters its log, so a retry has a single message.
+    /// The receiver took no message of the last link request. Each retry enters its log, so a retry has a single
+    /// message.
     is_deferred: bool,
 }
 
 impl Deliveries {
-    /// Sends the next parcel, or returns the entry that the last reply requires.
+    /// Sends the next link request, or returns the entry that the last reply requires.
     pub(super) fn poll(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut PollContext<'_>,
         named: NamedQueue<'_>,
         to: GroupId,
         has_room: bool,
@@ -59,7 +60,7 @@ impl Deliveries {
         let (link, queue) = (named.link.to_owned(), named.queue);
         let (generation, settled) = (queue.generation, queue.settled());
         if self.next < settled {
-            // An earlier courier settled these messages, but may have stopped before acknowledging them.
+            // An earlier relay settled these messages, but may have stopped before acknowledging them.
             self.next = settled;
             self.acknowledge_at = Some(round.now + ACKNOWLEDGE_DELAY);
         }
@@ -82,7 +83,9 @@ impl Deliveries {
             }
             (LinkState::Opening { .. }, ..) => true,
             _ if queue.backlog() > 0 => has_room && self.next < end,
-            _ => self.acknowledge_at.is_some_and(|deadline| round.has_reached(deadline)),
+            _ => self
+                .acknowledge_at
+                .is_some_and(|deadline| round.has_reached(deadline)),
         };
         if is_due && let Some(ticket) = self.slot.begin(round, &link) {
             let sender = Sender {
@@ -116,12 +119,12 @@ impl Deliveries {
             };
         }
         let (mut commands, mut bytes) = (Vec::new(), 0);
-        let most = if self.is_deferred {
+        let max_messages = if self.is_deferred {
             1
         } else {
             MAX_GROUP_COMMANDS
         };
-        for (number, message) in queue.messages(self.next).take(most) {
+        for (number, message) in queue.messages(self.next).take(max_messages) {
             bytes += message.command.len();
             if !commands.is_empty() && (number >= end || bytes > MAX_GROUP_BYTES) {
                 break;
@@ -139,7 +142,7 @@ impl Deliveries {
         LinkRequest::Delivery { header, commands }
     }
 
-    /// Handles the reply to a parcel, and returns the answers by message number.
+    /// Handles the reply to a link request, and returns the answers by message number.
     pub(super) fn delivered(
         &mut self,
         now: Instant,

@@ -8,28 +8,28 @@ use std::collections::BTreeMap;
 
 use coracle_contract::{Draws, Ending, Environment, Limits, Returned};
 
-use super::attempts::{Attempts, too_many_timers};
 use super::effects::Effects;
+use super::executor::{EntryExecutor, too_many_timers};
 use super::guest::Guest;
 use super::host_state::HostState;
 use super::instance::Instance;
-use super::lockstep::{Guide, Step};
+use super::lockstep::{RecordedBatch, RecordedCall};
 use super::options::MAX_FAILURES;
-use super::replicated::Replicated;
+use super::replicated::ReplicatedState;
 use super::round_trip::trip::fork;
-use super::stop::{StepError, Stop};
-use super::timers::Draft;
+use super::stop::{StepError, StopReason};
+use super::timers::TimerDraft;
 use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
 use crate::task::Outcome;
 
 /// The progress of a batch that the other plugin is replaying.
 #[derive(Debug)]
-struct Pass<'a> {
-    attempts: Attempts<'a>,
+struct BatchReplay<'a> {
+    executor: EntryExecutor<'a>,
     batch: &'a Batch,
     limits: &'a Limits,
-    draft: Draft<'a>,
+    draft: TimerDraft<'a>,
     effects: Effects,
     /// The number of failed commands.
     failures: u32,
@@ -40,17 +40,17 @@ pub(super) fn call(
     guest: &mut Guest,
     environment: &Environment,
     (batch, ordinals): (&Batch, &[usize]),
-    replicated: &Replicated,
-    guide: &mut Guide,
-) -> Result<Effects, Stop> {
+    replicated: &ReplicatedState,
+    guide: &mut RecordedBatch,
+) -> Result<Effects, StopReason> {
     let (effects, empty) = (Effects::new(batch.len()), HostState::default());
     let Some(spec) = replicated.spec() else {
         return Ok(effects);
     };
     let takes_one = guest.live().is_some_and(Instance::takes_one);
     let host_state = replicated.host_state().unwrap_or(&empty);
-    let mut pass = Pass {
-        attempts: Attempts::new(guest, environment, host_state),
+    let mut pass = BatchReplay {
+        executor: EntryExecutor::new(guest, environment, host_state),
         batch,
         limits: &spec.limits,
         draft: host_state.draft(&spec.limits),
@@ -60,15 +60,17 @@ pub(super) fn call(
     let is_wanted = |ordinal: &usize| ordinals.binary_search(ordinal).is_ok();
     for step in &guide.steps {
         let is_alone = step.ordinals.len() == 1;
-        let may_come = |ordinal: &usize| is_wanted(ordinal) || guide.verdicts[*ordinal].acknowledged().is_none();
+        let may_come = |ordinal: &usize| {
+            is_wanted(ordinal) || guide.verdicts[*ordinal].acknowledged().is_none()
+        };
         let is_whole = (is_alone || !takes_one) && step.ordinals.iter().all(may_come);
         let needs_no_trial = is_alone && is_wanted(&step.ordinals[0]);
-        if is_whole && !needs_no_trial && pass.together(step, &guide.verdicts)? {
+        if is_whole && !needs_no_trial && pass.replay_together(step, &guide.verdicts)? {
             continue;
         }
         let is_shared = !is_alone && !step.draws.is_empty();
         if is_shared && guide.shares.is_none() {
-            let measured = shares(guide, environment, batch);
+            let measured = measure_draws(guide, environment, batch);
             guide.shares = Some(measured.map_err(|error| error.unexpected(environment.index - 1))?);
         }
         for ordinal in step.ordinals.iter().copied().filter(is_wanted) {
@@ -76,21 +78,25 @@ pub(super) fn call(
                 Some(shares) => shares.get(&ordinal).copied().unwrap_or_default(),
                 None => step.draws,
             };
-            pass.alone(ordinal, draws)?;
+            pass.replay_alone(ordinal, draws)?;
         }
     }
-    pass.effects.spent = Some(pass.attempts.finish()?);
+    pass.effects.spent = Some(pass.executor.finish()?);
     Ok(pass.effects)
 }
 
-impl Pass<'_> {
+impl BatchReplay<'_> {
     /// Repeats the original call, including the commands that had to wait. Returns true if the call was kept.
-    fn together(&mut self, step: &Step, before: &[Verdict]) -> Result<bool, Stop> {
+    fn replay_together(
+        &mut self,
+        step: &RecordedCall,
+        before: &[Verdict],
+    ) -> Result<bool, StopReason> {
         if self.failures >= MAX_FAILURES {
             return Ok(false);
         }
-        let call = Call::of_clients(self.batch, &step.ordinals).drawing(step.draws);
-        let Ok(returned) = self.attempts.call(&call)? else {
+        let call = Call::of_clients(self.batch, &step.ordinals).with_draws(step.draws);
+        let Ok(returned) = self.executor.call(&call)? else {
             return Ok(false);
         };
         let has_drawn = !step.draws.is_empty();
@@ -104,29 +110,29 @@ impl Pass<'_> {
             is_alike && !result.needs_undo
         };
         let is_sound = step.ordinals.iter().zip(&returned).all(fits)
-            && (!has_drawn || self.attempts.drawn() == step.draws)
-            && self.draft.first_beyond(&returned).is_none();
+            && (!has_drawn || self.executor.drawn() == step.draws)
+            && self.draft.first_over_limit(&returned).is_none();
         match is_sound {
             true => self.keep(&step.ordinals, call, returned),
-            false => self.attempts.undo(),
+            false => self.executor.undo(),
         }
         Ok(is_sound)
     }
 
-    fn alone(&mut self, ordinal: usize, draws: Draws) -> Result<(), Stop> {
+    fn replay_alone(&mut self, ordinal: usize, draws: Draws) -> Result<(), StopReason> {
         if self.failures >= MAX_FAILURES {
             self.effects.verdicts[ordinal] = Some(Verdict::Suspended);
             return Ok(());
         }
-        let call = Call::of_clients(self.batch, &[ordinal]).drawing(draws);
-        let failure = match self.attempts.call(&call)? {
+        let call = Call::of_clients(self.batch, &[ordinal]).with_draws(draws);
+        let failure = match self.executor.call(&call)? {
             Err(failure) => failure,
             Ok(returned) => {
-                if let Some((_, bytes)) = self.draft.first_beyond(&returned) {
-                    self.attempts.undo();
+                if let Some((_, bytes)) = self.draft.first_over_limit(&returned) {
+                    self.executor.undo();
                     too_many_timers(self.limits, bytes)
                 } else if let Some(undone) = returned.iter().find(|result| result.needs_undo) {
-                    self.attempts.undo();
+                    self.executor.undo();
                     self.effects.add_undone(ordinal, &undone.ending);
                     return Ok(());
                 } else {
@@ -142,15 +148,15 @@ impl Pass<'_> {
 
     fn keep(&mut self, ordinals: &[usize], call: Call, returned: Vec<Returned>) {
         self.effects.fired.push(call.clone());
-        self.attempts.keep(call);
+        self.executor.keep(call);
         self.draft.take(&returned);
         self.effects.add_returned(ordinals, returned);
     }
 }
 
 /// Measures the random bytes drawn by each command of a shared call. Stops at a command that fails when run alone.
-fn shares(
-    guide: &Guide,
+fn measure_draws(
+    guide: &RecordedBatch,
     environment: &Environment,
     batch: &Batch,
 ) -> Result<BTreeMap<usize, Draws>, StepError> {
@@ -170,7 +176,7 @@ fn shares(
             1
         };
         for ordinals in step.ordinals.chunks(width) {
-            let call = Call::of_clients(batch, ordinals).drawing(rest);
+            let call = Call::of_clients(batch, ordinals).with_draws(rest);
             match instance.call_methods(environment, &call) {
                 Ok(_) => {}
                 Err(StepError::Guest(_)) => return Ok(shares),

@@ -12,7 +12,7 @@ const MAX_WEIGHT: u64 = 1 << 24;
 
 /// The nodes and replica count shared by fsms that need the same move.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Class {
+pub(super) struct PlacementClass {
     pub(super) nodes: Vec<NodeId>,
     pub(super) count: u8,
 }
@@ -21,7 +21,7 @@ pub(super) struct Class {
 pub(super) type ByWeight = BTreeSet<(u64, GroupId)>;
 
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct LoadTracker {
     /// The fsms that are counted here.
     fsms: Fsms,
     /// The load of one replica, for the groups in which that is more than 1.
@@ -29,12 +29,12 @@ pub(super) struct Ledger {
     /// The load of each node, excluding fsms that run on all nodes. A moving replica counts at its destination.
     loads: BTreeMap<NodeId, u64>,
     /// The fsms that have their desired members.
-    settled: BTreeMap<Class, ByWeight>,
+    settled: BTreeMap<PlacementClass, ByWeight>,
     /// The moving fsms, each with the time at which its directory record last changed.
     moving: BTreeMap<GroupId, Instant>,
 }
 
-impl Ledger {
+impl LoadTracker {
     pub(super) fn follow(&mut self, now: Instant, directory: &DirectoryState) {
         let changed = BTreeSet::from_iter(directory.fsms.changed(&self.fsms));
         changed.iter().for_each(|group| self.count(*group, false));
@@ -49,15 +49,16 @@ impl Ledger {
     }
 
     /// Replaces the replica sizes, in bytes. A group's largest replica determines its weight.
-    pub(super) fn weigh(&mut self, sizes: impl Iterator<Item = (GroupId, u64)>) {
+    pub(super) fn set_sizes(&mut self, sizes: impl Iterator<Item = (GroupId, u64)>) {
         let mut weights = BTreeMap::new();
         for (group, bytes) in sizes.filter(|(_, bytes)| *bytes >= LOAD_BYTES) {
             let weight = weights.entry(group).or_insert(1);
             *weight = (1 + bytes / LOAD_BYTES).clamp(*weight, MAX_WEIGHT);
         }
         let groups = weights.keys().chain(self.weights.keys()).copied();
-        let changed =
-            BTreeSet::from_iter(groups.filter(|group| weights.get(group) != self.weights.get(group)));
+        let changed = BTreeSet::from_iter(
+            groups.filter(|group| weights.get(group) != self.weights.get(group)),
+        );
         changed.iter().for_each(|group| self.count(*group, false));
         self.weights = weights;
         changed.iter().for_each(|group| self.count(*group, true));
@@ -76,7 +77,10 @@ impl Ledger {
         };
         for node in nodes {
             let load = self.loads.entry(*node).or_default();
-            debug_assert!(adds || *load >= weight, "the load of {node} must include {group}");
+            debug_assert!(
+                adds || *load >= weight,
+                "the load of {node} must include {group}"
+            );
             *load = match adds {
                 true => *load + weight,
                 false => load.saturating_sub(weight),
@@ -85,7 +89,7 @@ impl Ledger {
         let Some(set) = fsm.replica_set().filter(|_| !fsm.is_moving()) else {
             return;
         };
-        let class = Class {
+        let class = PlacementClass {
             nodes: nodes.clone(),
             count: set.count,
         };
@@ -106,7 +110,7 @@ impl Ledger {
         self.loads.get(&node).copied().unwrap_or(0)
     }
 
-    pub(super) fn settled(&self) -> &BTreeMap<Class, ByWeight> {
+    pub(super) fn settled(&self) -> &BTreeMap<PlacementClass, ByWeight> {
         &self.settled
     }
 

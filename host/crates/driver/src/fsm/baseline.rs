@@ -11,7 +11,7 @@ use crate::SnapshotRef;
 
 /// The page digests and file of the last saved image. An unrelated instance starts a new ancestry.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Ancestry(Arc<Mutex<(PageTree, Option<Layer>)>>);
+pub(super) struct ImageBaseline(Arc<Mutex<(PageTree, Option<Layer>)>>);
 
 /// A snapshot file on which an incremental snapshot can build.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct Layer {
     pub(super) pages: u64,
 }
 
-impl Ancestry {
+impl ImageBaseline {
     /// The ancestry of an image that was just loaded from this file.
     pub(super) fn loaded(
         snapshot: &SnapshotRef,

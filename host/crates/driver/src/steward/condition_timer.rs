@@ -7,11 +7,11 @@ use coracle_proto::{Instant, NodeId};
 
 /// The time since which each node has continuously met a condition.
 #[derive(Debug, Default)]
-pub(super) struct Since(BTreeMap<NodeId, Instant>);
+pub(super) struct ConditionTimer(BTreeMap<NodeId, Instant>);
 
-impl Since {
+impl ConditionTimer {
     /// Records that exactly `nodes` meet the condition now. Returns those that have met it for at least `time`.
-    pub(super) fn lasting(
+    pub(super) fn update(
         &mut self,
         now: Instant,
         nodes: impl IntoIterator<Item = NodeId>,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coracle_proto::Instant;
 
-use super::action::{Attempt, Round};
+use super::action::{Attempt, PollContext};
 use super::slot::{MAX_RETRY_DELAY, backoff};
 use super::statuses::TOO_MANY_REQUESTS;
 
@@ -29,7 +29,7 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    pub(super) fn limit(&self, round: &mut Round<'_>) -> usize {
+    pub(super) fn limit(&self, round: &mut PollContext<'_>) -> usize {
         let limit = HOOK_CONCURRENCY - self.reduction;
         match round.has_reached(self.paused_until) {
             false => 0,

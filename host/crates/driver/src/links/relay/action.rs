@@ -1,4 +1,4 @@
-//! The actions that a courier requests from its host, and their results.
+//! The actions that a relay requests from its host, and their results.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use coracle_proto::{GroupId, Instant, Term};
 
 use crate::links::entry::LinkEntry;
 use crate::links::outgoing::Queued;
-use crate::links::parcel::LinkRequest;
+use crate::links::protocol::LinkRequest;
 
 /// Identifies an action. The host reports each action's result exactly once, even after a timeout.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,13 +28,13 @@ impl ActionId {
 pub enum Action {
     /// Propose an entry in the fsm's own group, without forwarding it to another node.
     Propose { ticket: ActionId, entry: LinkEntry },
-    /// Send a parcel to the leader of another group.
+    /// Send a link request to the leader of another group.
     Deliver {
         ticket: ActionId,
         to: GroupId,
         parcel: LinkRequest,
     },
-    /// Send one request to the hook of the ticket's link, and never repeat it.
+    /// Send one request to the hook of the link that `ticket` names, and never repeat it.
     Request {
         ticket: ActionId,
         message: Arc<Queued>,
@@ -58,7 +58,7 @@ pub enum Attempt {
     Malformed(String),
 }
 
-/// How a courier prepares its hooks for a planned leader change. No new request starts in either mode.
+/// How a relay prepares its hooks for a planned leader change. No new request starts in either mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Drain {
     /// Waits for the requests in flight.
@@ -67,9 +67,9 @@ pub enum Drain {
     Immediate,
 }
 
-/// One poll of a courier.
+/// One poll of a relay.
 #[derive(Debug)]
-pub(super) struct Round<'a> {
+pub(super) struct PollContext<'a> {
     pub(super) now: Instant,
     /// Nanoseconds since the Unix epoch.
     pub(super) time: u64,
@@ -79,11 +79,11 @@ pub(super) struct Round<'a> {
     pub(super) drain: Option<Drain>,
     /// The bytes by which the pending answers of all links exceed the sizes of their queues.
     pub(super) answer_overflow: u64,
-    tickets: &'a mut u64,
+    action_count: &'a mut u64,
 }
 
-impl<'a> Round<'a> {
-    pub(super) fn new(now: Instant, time: u64, term: Term, tickets: &'a mut u64) -> Self {
+impl<'a> PollContext<'a> {
+    pub(super) fn new(now: Instant, time: u64, term: Term, action_count: &'a mut u64) -> Self {
         Self {
             now,
             time,
@@ -92,14 +92,14 @@ impl<'a> Round<'a> {
             deadline: None,
             drain: None,
             answer_overflow: 0,
-            tickets,
+            action_count,
         }
     }
 
     pub(super) fn ticket(&mut self, link: &str) -> ActionId {
-        *self.tickets += 1;
+        *self.action_count += 1;
         ActionId {
-            serial: *self.tickets,
+            serial: *self.action_count,
             link: link.to_owned(),
         }
     }
@@ -107,7 +107,10 @@ impl<'a> Round<'a> {
     /// Returns true if `moment` has been reached. Otherwise schedules a poll for that time.
     pub(super) fn has_reached(&mut self, moment: Instant) -> bool {
         if moment > self.now {
-            self.deadline = Some(self.deadline.map_or(moment, |deadline| deadline.min(moment)));
+            self.deadline = Some(
+                self.deadline
+                    .map_or(moment, |deadline| deadline.min(moment)),
+            );
         }
         moment <= self.now
     }

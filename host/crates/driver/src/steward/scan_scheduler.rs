@@ -1,4 +1,4 @@
-//! Selects the groups that the steward examines: usually the changed ones, and periodically all.
+//! Selects the groups that the reconciler examines: usually the changed ones, and periodically all.
 //!
 //! The actions for one fsm's group do not depend on other fsms' groups. A partial scan therefore yields the same
 //! actions for its groups as a full scan, and an unreported change is merely handled later.
@@ -13,7 +13,7 @@ use crate::Event;
 use crate::directory::DirectoryState;
 use crate::operations::Operation;
 
-use super::{View, ReconcileAction, errands};
+use super::{ReconcileAction, View, task_limiter};
 
 /// The interval between scans when nothing changes.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 const IDLE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(16);
 
 #[derive(Debug, Default)]
-pub(super) struct Focus {
+pub(super) struct ScanScheduler {
     /// The groups that have changed since the last turn, or that needed an action in it.
     groups: BTreeSet<GroupId>,
     /// The last directory state whose changes were added to `groups`.
@@ -42,7 +42,7 @@ pub(super) struct Focus {
     trusted: bool,
 }
 
-impl Focus {
+impl ScanScheduler {
     /// See [`Reconciler::focus`](super::Reconciler::focus).
     pub(super) fn next(
         &mut self,
@@ -69,8 +69,8 @@ impl Focus {
     }
 
     /// Records the groups of all of a turn's actions, including deferred ones.
-    pub(super) fn wanted(&mut self, wishes: &[ReconcileAction]) {
-        self.groups = wishes.iter().filter_map(group_of).collect();
+    pub(super) fn record_actions(&mut self, actions: &[ReconcileAction]) {
+        self.groups = actions.iter().filter_map(group_of).collect();
     }
 
     /// Includes the `moving` groups in the next turn. Returns that turn's deadline, if there are any.
@@ -81,7 +81,7 @@ impl Focus {
     }
 
     /// Ends a turn, and returns the time of the next scan.
-    pub(super) fn looked(&mut self, now: Instant, view: &View, is_idle: bool) -> Instant {
+    pub(super) fn finish_scan(&mut self, now: Instant, view: &View, is_idle: bool) -> Instant {
         if view.only.is_some() {
             // The node is not idle, and recent activity may have had unreported effects.
             self.all_due = self.all_due.min(now + self.interval);
@@ -98,7 +98,7 @@ impl Focus {
     }
 
     /// Schedules a full scan when the directory becomes trusted, because earlier changes were ignored.
-    pub(super) fn trusts(&mut self, now: Instant, trusted: bool) {
+    pub(super) fn set_trusted(&mut self, now: Instant, trusted: bool) {
         if trusted && !self.trusted {
             self.all_due = now;
         }
@@ -106,13 +106,16 @@ impl Focus {
     }
 }
 
-fn group_of(wish: &ReconcileAction) -> Option<GroupId> {
-    match wish {
+fn group_of(action: &ReconcileAction) -> Option<GroupId> {
+    match action {
         ReconcileAction::Tell(
             Event::Host { group, .. } | Event::Remove { group, .. } | Event::Recover { group, .. },
         )
         | ReconcileAction::Retry(group) => Some(*group),
-        ReconcileAction::Begin(errand) => errands::group_of(errand),
-        ReconcileAction::Tell(_) | ReconcileAction::Disconnect(_) | ReconcileAction::Stop(_) | ReconcileAction::Discard { .. } => None,
+        ReconcileAction::Begin(errand) => task_limiter::group_of(errand),
+        ReconcileAction::Tell(_)
+        | ReconcileAction::Disconnect(_)
+        | ReconcileAction::Stop(_)
+        | ReconcileAction::Discard { .. } => None,
     }
 }

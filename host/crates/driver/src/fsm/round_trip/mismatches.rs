@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use coracle_contract::printable;
 
-use super::super::tally::DifferenceSummary;
+use super::super::difference_summary::DifferenceSummary;
 use super::json::{Json, Value};
 
 /// The maximum depth below the root or a shared object. Each level rescans its contents. Deeper data is one value.
@@ -26,7 +26,7 @@ const MAX_SHARED: usize = 1 << 18;
 const MAX_SHOWN_BYTES: usize = 80;
 const MAX_PATH_BYTES: usize = 256;
 
-const CUT: &str = "/...";
+const TRUNCATION_MARK: &str = "/...";
 
 /// The suffix of a path at which the comparison reached a limit.
 pub(super) const UNCOMPARED: &str = ", too large to compare in full";
@@ -36,7 +36,7 @@ const KEY_ESCAPE: &[u8] = b"~#:";
 
 /// One difference between two states.
 #[derive(Debug)]
-pub(super) struct Gap<'a> {
+pub(super) struct Mismatch<'a> {
     /// The path of the difference, such as `/users/ann/tags/0`.
     pub(super) path: &'a str,
     /// The raw JSON of each state at the path.
@@ -56,60 +56,67 @@ pub(super) enum Kind {
     Uncompared,
 }
 
-impl Gap<'_> {
+impl Mismatch<'_> {
     /// Returns the path and the truncated values as printable text.
-    pub(super) fn described(&self) -> (String, [Option<String>; 2]) {
+    pub(super) fn describe(&self) -> (String, [Option<String>; 2]) {
         let path = if self.path.is_empty() { "/" } else { self.path };
         let note = match self.kind {
             Kind::Uncompared => UNCOMPARED,
             _ => "",
         };
-        (format!("{path}{note}"), self.values.map(|value| value.map(shown)))
+        (
+            format!("{path}{note}"),
+            self.values.map(|value| value.map(shown)),
+        )
     }
 
     /// Adds this difference to `tally`.
     pub(super) fn count_in(&self, tally: &mut DifferenceSummary<String, String>) {
         match self.kind {
-            Kind::Uncompared => tally.add_shown(self.described()),
-            _ => tally.add(|| self.described()),
+            Kind::Uncompared => tally.add_shown(self.describe()),
+            _ => tally.add(|| self.describe()),
         }
     }
 }
 
 /// Calls `take` for each difference between two states.
-pub(super) fn walk<'a>(first: &'a Json<'a>, second: &'a Json<'a>, take: &mut dyn FnMut(Gap<'_>)) {
+pub(super) fn walk<'a>(
+    first: &'a Json<'a>,
+    second: &'a Json<'a>,
+    take: &mut dyn FnMut(Mismatch<'_>),
+) {
     // Equal states meet no limit, however large they are.
     if first.bytes == second.bytes {
         return;
     }
-    let mut walk = Walk {
+    let mut walk = DiffWalker {
         sides: [Side::new(first), Side::new(second)],
         take,
         found: 0,
-        met: BTreeSet::from([[first.state.span.start, second.state.span.start]]),
+        visited: BTreeSet::from([[first.state.span.start, second.state.span.start]]),
         has_left_out: false,
         shared: Vec::new(),
     };
-    walk.values([&first.state, &second.state], &Place::default());
+    walk.values([&first.state, &second.state], &Location::default());
     while let Some((both, place)) = walk.shared.pop() {
         walk.contents(&both, &place);
     }
 }
 
-struct Walk<'a, 't> {
+struct DiffWalker<'a, 't> {
     sides: [Side<'a>; 2],
-    take: &'t mut dyn FnMut(Gap<'_>),
+    take: &'t mut dyn FnMut(Mismatch<'_>),
     found: u64,
     /// The start offsets of the visited pairs of shared objects.
-    met: BTreeSet<[usize; 2]>,
+    visited: BTreeSet<[usize; 2]>,
     /// Whether `MAX_SHARED` was exceeded, which is reported once.
     has_left_out: bool,
     /// The shared objects still to compare. A work list avoids recursion on long chains.
-    shared: Vec<([Opened; 2], Place)>,
+    shared: Vec<([UntaggedValue; 2], Location)>,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Place {
+struct Location {
     path: String,
     steps: usize,
     /// The id of the path's first step.
@@ -125,7 +132,7 @@ struct Side<'a> {
 
 /// A value without its tags.
 #[derive(Debug)]
-struct Opened {
+struct UntaggedValue {
     value: Value,
     form: Form,
     /// The name of its class, if it has one.
@@ -155,18 +162,18 @@ struct Entry {
     value: Value,
 }
 
-impl<'a> Walk<'a, '_> {
-    fn values(&mut self, both: [&Value; 2], place: &Place) {
+impl<'a> DiffWalker<'a, '_> {
+    fn values(&mut self, both: [&Value; 2], place: &Location) {
         let both = [self.sides[0].open(both[0]), self.sides[1].open(both[1])];
         if !both.iter().any(|side| side.is_shared) {
             return self.contents(&both, place);
         }
         let starts = both.each_ref().map(|side| side.value.span.start);
-        if self.met.contains(&starts) {
+        if self.visited.contains(&starts) {
             return;
         }
-        if self.met.len() < MAX_SHARED {
-            self.met.insert(starts);
+        if self.visited.len() < MAX_SHARED {
+            self.visited.insert(starts);
             let mut place = place.clone();
             place.steps = 0;
             self.shared.push((both, place));
@@ -177,7 +184,7 @@ impl<'a> Walk<'a, '_> {
         }
     }
 
-    fn contents(&mut self, [one, other]: &[Opened; 2], place: &Place) {
+    fn contents(&mut self, [one, other]: &[UntaggedValue; 2], place: &Location) {
         if let (Some(first), Some(second)) = (&one.class, &other.class)
             && first.print != second.print
         {
@@ -188,7 +195,7 @@ impl<'a> Walk<'a, '_> {
             return;
         }
         let is_alike = one.value.print.content == other.value.print.content;
-        let is_equal = is_alike && !self.refer(both);
+        let is_equal = is_alike && !self.contain_references(both);
         let is_deep = place.steps >= MAX_STEPS;
         match (one.form, other.form) {
             _ if is_deep && is_equal => self.report(place, both.map(Some), Kind::Order),
@@ -207,18 +214,18 @@ impl<'a> Walk<'a, '_> {
     }
 
     fn is_same(&self, both: [&Value; 2]) -> bool {
-        both[0].print == both[1].print && !self.refer(both)
+        both[0].print == both[1].print && !self.contain_references(both)
     }
 
     /// Returns true if the values contain references, whose targets a fingerprint does not cover.
-    fn refer(&self, both: [&Value; 2]) -> bool {
+    fn contain_references(&self, both: [&Value; 2]) -> bool {
         self.sides.iter().zip(both).any(|(side, value)| {
             let bytes = &side.json.bytes[value.span.clone()];
             !side.shared.is_empty() && bytes.windows(5).any(|window| window == b"~#ref")
         })
     }
 
-    fn parts(&mut self, both: [&Value; 2], forms: [Form; 2], place: &Place) {
+    fn parts(&mut self, both: [&Value; 2], forms: [Form; 2], place: &Location) {
         let mut parts = [0, 1].map(|side| self.sides[side].parts(both[side], forms[side]));
         let mut unmatched: [BTreeMap<(u64, usize), Entry>; 2] = Default::default();
         let (found, mut names, mut is_cut) = (self.found, 0_u64, false);
@@ -234,10 +241,13 @@ impl<'a> Walk<'a, '_> {
                 let entry = self.sides[side].entry(forms[side], position, key, value);
                 names = names.wrapping_add(entry.id);
                 let waiting = &mut unmatched[1 - side];
-                let its = waiting.range((entry.id, 0)..=(entry.id, usize::MAX)).next();
-                match its.map(|entry| *entry.0).and_then(|at| waiting.remove(&at)) {
-                    Some(its) if side == 0 => self.entries(&entry, &its, place),
-                    Some(its) => self.entries(&its, &entry, place),
+                let counterpart = waiting.range((entry.id, 0)..=(entry.id, usize::MAX)).next();
+                match counterpart
+                    .map(|entry| *entry.0)
+                    .and_then(|at| waiting.remove(&at))
+                {
+                    Some(counterpart) if side == 0 => self.entries(&entry, &counterpart, place),
+                    Some(counterpart) => self.entries(&counterpart, &entry, place),
                     None if unmatched[side].len() == MAX_UNMATCHED => is_cut = true,
                     None => drop(unmatched[side].insert((entry.id, position), entry)),
                 }
@@ -245,8 +255,12 @@ impl<'a> Walk<'a, '_> {
         }
         if !is_cut {
             let names = (forms == [Form::Object; 2]).then_some(names);
-            self.leftovers(unmatched.map(|entries| entries.into_values().collect()), names, place);
-        } else if both[0].print.content != both[1].print.content || self.refer(both) {
+            self.report_unmatched(
+                unmatched.map(|entries| entries.into_values().collect()),
+                names,
+                place,
+            );
+        } else if both[0].print.content != both[1].print.content || self.contain_references(both) {
             self.report(place, both.map(Some), Kind::Uncompared);
         } else if self.found == found && forms == [Form::Object; 2] {
             // Fingerprints ignore the order of members, so a nested list must have been reordered.
@@ -254,7 +268,7 @@ impl<'a> Walk<'a, '_> {
         }
     }
 
-    fn entries(&mut self, one: &Entry, other: &Entry, place: &Place) {
+    fn entries(&mut self, one: &Entry, other: &Entry, place: &Location) {
         let both = [&one.value, &other.value];
         if !self.is_same(both) {
             self.values(both, &self.sides[0].below(place, one));
@@ -262,18 +276,20 @@ impl<'a> Walk<'a, '_> {
     }
 
     /// Reports the unmatched parts. For objects, `names` is a hash of all member names.
-    fn leftovers(&mut self, both: [Vec<Entry>; 2], names: Option<u64>, place: &Place) {
-        let [(mut compounds, mut gone), (mut its, mut new)] = both.map(|mut entries| {
+    fn report_unmatched(&mut self, both: [Vec<Entry>; 2], names: Option<u64>, place: &Location) {
+        let [(mut compounds, mut gone), (mut counterpart, mut new)] = both.map(|mut entries| {
             entries.sort_by_key(|entry| entry.position);
             let entries = entries.into_iter();
             entries.partition::<Vec<_>, _>(|entry| entry.compound.is_some())
         });
-        let pairs = compounds.len().min(its.len());
+        let pairs = compounds.len().min(counterpart.len());
         gone.extend(compounds.split_off(pairs));
-        new.extend(its.split_off(pairs));
-        for (one, other) in compounds.iter().zip(&its) {
-            if let (Some(_), Some(key), Some(its)) = (&one.name, &one.compound, &other.compound) {
-                self.values([key, its], &self.sides[0].below(place, one));
+        new.extend(counterpart.split_off(pairs));
+        for (one, other) in compounds.iter().zip(&counterpart) {
+            if let (Some(_), Some(key), Some(counterpart)) =
+                (&one.name, &one.compound, &other.compound)
+            {
+                self.values([key, counterpart], &self.sides[0].below(place, one));
             }
             self.entries(one, other, place);
         }
@@ -288,14 +304,14 @@ impl<'a> Walk<'a, '_> {
         }
     }
 
-    fn report(&mut self, place: &Place, values: [Option<&Value>; 2], kind: Kind) {
+    fn report(&mut self, place: &Location, values: [Option<&Value>; 2], kind: Kind) {
         let written = |side: usize| -> Option<&'a [u8]> {
             let bytes: &'a [u8] = self.sides[side].json.bytes;
             values[side].map(|value| &bytes[value.span.clone()])
         };
         let (path, values) = (&*place.path, [written(0), written(1)]);
         self.found += 1;
-        (self.take)(Gap { path, values, kind });
+        (self.take)(Mismatch { path, values, kind });
     }
 }
 
@@ -309,11 +325,14 @@ impl<'a> Side<'a> {
             let key = member.key.as_ref();
             key.is_some_and(|key| &json.bytes[key.span.clone()] == b"shared")
         });
-        let shared = list.iter().flat_map(|member| json.items(&member.value)).collect();
+        let shared = list
+            .iter()
+            .flat_map(|member| json.items(&member.value))
+            .collect();
         Self { json, shared }
     }
 
-    fn open(&self, value: &Value) -> Opened {
+    fn open(&self, value: &Value) -> UntaggedValue {
         let (json, mut value, mut form) = (self.json, value.clone(), Form::List);
         let (mut class, mut is_shared) = (None, false);
         for _ in 0..MAX_TAGS {
@@ -321,7 +340,7 @@ impl<'a> Side<'a> {
                 break;
             };
             let inner = match word {
-                b"ref" => self.referred(&member.value),
+                b"ref" => self.resolve_reference(&member.value),
                 b"class" | b"as" => {
                     let mut items = json.items(&member.value);
                     class = items.next().filter(|_| word == b"class").or(class);
@@ -344,7 +363,7 @@ impl<'a> Side<'a> {
             b'{' => Form::Object,
             _ => Form::Scalar,
         };
-        Opened {
+        UntaggedValue {
             value,
             form,
             class,
@@ -352,7 +371,7 @@ impl<'a> Side<'a> {
         }
     }
 
-    fn referred(&self, place: &Value) -> Option<Value> {
+    fn resolve_reference(&self, place: &Value) -> Option<Value> {
         match str::from_utf8(&self.json.bytes[place.span.clone()]).ok()? {
             r#""root""# => Some(self.json.state.clone()),
             number => self.shared.get(number.parse::<usize>().ok()?).cloned(),
@@ -363,7 +382,9 @@ impl<'a> Side<'a> {
         let json = self.json;
         Box::new(json.parts(of).map(move |part| {
             let mut pair = (form == Form::Map).then(|| json.items(&part.value));
-            let pair = pair.as_mut().and_then(|items| items.next().zip(items.next()));
+            let pair = pair
+                .as_mut()
+                .and_then(|items| items.next().zip(items.next()));
             match pair {
                 Some((key, value)) => (part.position, Some(key), value),
                 None => (part.position, part.key.map(Value::from), part.value),
@@ -391,7 +412,7 @@ impl<'a> Side<'a> {
         }
     }
 
-    fn below(&self, place: &Place, entry: &Entry) -> Place {
+    fn below(&self, place: &Location, entry: &Entry) -> Location {
         let name = entry.name.clone().map(|span| &self.json.bytes[span]);
         let escaped = name.and_then(|name| name.strip_prefix(KEY_ESCAPE));
         let bare = escaped.filter(|_| self.json.mark.is_some());
@@ -403,11 +424,11 @@ impl<'a> Side<'a> {
         };
         let start = &place.path[..place.path.floor_char_boundary(MAX_PATH_BYTES)];
         let cut = if start.len() < place.path.len() {
-            CUT
+            TRUNCATION_MARK
         } else {
             ""
         };
-        Place {
+        Location {
             path: format!("{start}{cut}/{step}"),
             steps: place.steps + 1,
             top: place.top.or(Some(entry.id)),
@@ -452,7 +473,7 @@ mod tests {
         let [first, second] = [first, second].map(|text| Json::read(text.as_bytes()).unwrap());
         let mut found = Vec::new();
         walk(&first, &second, &mut |gap| {
-            let (path, values) = gap.described();
+            let (path, values) = gap.describe();
             let [was, would_be] = values.map(|value| value.unwrap_or_else(|| "-".into()));
             found.push(format!("{path} {was} {would_be}"));
         });
@@ -518,7 +539,7 @@ mod tests {
         };
         let found = gaps(&chain(1), &chain(2));
         assert!(
-            matches!(&found[..], [it] if it.ends_with("/.../end 1 2")),
+            matches!(&found[..], [only] if only.ends_with("/.../end 1 2")),
             "{found:?}"
         );
     }
@@ -540,7 +561,7 @@ mod tests {
         let deep = format!(r#"{open}{{"~#ref":0}}{close}"#);
         let found = gaps(&marked("[[1]]", &deep), &marked("[[2]]", &deep));
         assert!(
-            matches!(&found[..], [it] if it.contains(UNCOMPARED)),
+            matches!(&found[..], [only] if only.contains(UNCOMPARED)),
             "{found:?}"
         );
     }

@@ -6,32 +6,32 @@ use coracle_contract::{
     Draws, Environment, Explanation, FailureClass, HitLimit, Limits, Returned, timer_values,
 };
 
-use super::effects::{Failure, Spent};
+use super::effects::{ExecutionCost, Failure};
 use super::equal_timers::EqualTimers;
 use super::guest::Guest;
 use super::host_state::HostState;
-use super::instance::{Frozen, Instance};
-use super::sends::Sends;
-use super::stop::Stop;
+use super::instance::{FrozenImage, Instance};
+use super::sends::SendTracker;
+use super::stop::StopReason;
 use super::verdict::Call;
 
 /// The guest in the middle of an entry.
 #[derive(Debug)]
-pub(super) struct Attempts<'a> {
+pub(super) struct EntryExecutor<'a> {
     guest: &'a mut Guest,
     environment: &'a Environment,
     /// An image taken after some of the kept calls, so that each is replayed at most once.
-    savepoint: Option<Frozen>,
+    savepoint: Option<FrozenImage>,
     /// The calls kept since the savepoint.
     kept: Vec<Call>,
     /// The fuel of the last call.
     fuel: u64,
-    spent: Spent,
-    sends: Sends<'a>,
+    spent: ExecutionCost,
+    sends: SendTracker<'a>,
     equal_timers: EqualTimers<'a>,
 }
 
-impl<'a> Attempts<'a> {
+impl<'a> EntryExecutor<'a> {
     pub(super) fn new(
         guest: &'a mut Guest,
         environment: &'a Environment,
@@ -43,18 +43,21 @@ impl<'a> Attempts<'a> {
             savepoint: None,
             kept: Vec::new(),
             fuel: 0,
-            spent: Spent::default(),
-            sends: Sends::new(host_state),
+            spent: ExecutionCost::default(),
+            sends: SendTracker::new(host_state),
             equal_timers: EqualTimers::new(host_state.timers()),
         }
     }
 
-    pub(super) fn spent(&self) -> Spent {
+    pub(super) fn spent(&self) -> ExecutionCost {
         self.spent
     }
 
     /// Makes a call. Unless it fails, it must be [kept](Self::keep) or [undone](Self::undo).
-    pub(super) fn call(&mut self, call: &Call) -> Result<Result<Vec<Returned>, Failure>, Stop> {
+    pub(super) fn call(
+        &mut self,
+        call: &Call,
+    ) -> Result<Result<Vec<Returned>, Failure>, StopReason> {
         self.recover()?;
         let called = self.guest.call_methods(self.environment, call)?;
         let called = called.and_then(|(mut returned, fuel)| {
@@ -104,7 +107,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Leaves the guest in the state after the kept calls, and returns the cost of all calls.
-    pub(super) fn finish(mut self) -> Result<Spent, Stop> {
+    pub(super) fn finish(mut self) -> Result<ExecutionCost, StopReason> {
         if self.guest.live().is_none() {
             self.repeat()?;
         }
@@ -112,7 +115,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Rebuilds a dropped instance and takes a savepoint, so that the next undo is cheap.
-    fn recover(&mut self) -> Result<(), Stop> {
+    fn recover(&mut self) -> Result<(), StopReason> {
         if self.guest.live().is_some() {
             return Ok(());
         }
@@ -126,7 +129,7 @@ impl<'a> Attempts<'a> {
         Ok(())
     }
 
-    fn repeat(&mut self) -> Result<(), Stop> {
+    fn repeat(&mut self) -> Result<(), StopReason> {
         let index = self.environment.index;
         let rebuilt = match &self.savepoint {
             Some(savepoint) => self.guest.roll_back(savepoint),
@@ -137,7 +140,7 @@ impl<'a> Attempts<'a> {
             // The output was recorded when the call first ran.
             if let Err(failure) = self.guest.call_methods(self.environment, call)? {
                 let class = failure.class;
-                return Err(Stop::Host(format!(
+                return Err(StopReason::Host(format!(
                     "rebuild at index {index} differs: a call failed: {class:?}"
                 )));
             }

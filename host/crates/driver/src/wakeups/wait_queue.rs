@@ -1,8 +1,8 @@
-//! Decides which events a waiting room's single reader reads next, and which waiters they wake.
+//! Decides which events a wait queue's single reader reads next, and which waiters they wake.
 //!
 //! The *head* follows new events for all waiters. A waiter is added some time after the entry that made it wait, so the
-//! head may have passed its event. A *review* therefore rereads from the oldest new waiter's entry up to the head's
-//! position at the start of the review. Head and review alternate, so that neither starves.
+//! head may have passed its event. A *rescan* therefore rereads from the oldest new waiter's entry up to the head's
+//! position at the start of the rescan. Head and rescan alternate, so that neither starves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,20 +16,20 @@ use crate::task::WaiterId;
 #[derive(Debug, Default)]
 pub struct WaitQueue {
     wakeups: Wakeups,
-    /// The head's position. `None` before the first review has ended, and after a gap.
+    /// The head's position. `None` before the first rescan has ended, and after a gap.
     head: Option<Cursor>,
     /// The `stirred` of the last page that the head has read.
     stirred: Index,
-    /// The waiters that no review has begun for.
+    /// The waiters that no rescan has begun for.
     arrivals: BTreeSet<WaiterId>,
-    review: Option<Review>,
-    was_review: bool,
+    rescan: Option<Rescan>,
+    was_rescan: bool,
 }
 
 #[derive(Debug)]
-struct Review {
+struct Rescan {
     start: Start,
-    /// The review ends once it has read the events of this entry.
+    /// The rescan ends once it has read the events of this entry.
     end: Index,
     waiters: BTreeSet<WaiterId>,
 }
@@ -42,7 +42,7 @@ pub struct Read {
     pub stirred: Index,
     /// Whether the reader may block for an update, until another waiter is added.
     pub may_wait: bool,
-    is_review: bool,
+    is_rescan: bool,
 }
 
 impl WaitQueue {
@@ -64,30 +64,34 @@ impl WaitQueue {
 
     /// Returns true if the events that a waiter may have missed are not fully reviewed yet.
     pub fn is_unreviewed(&self, id: WaiterId) -> bool {
-        let is_in = |review: &Review| review.waiters.contains(&id);
-        self.arrivals.contains(&id) || self.review.as_ref().is_some_and(is_in)
+        let is_in = |rescan: &Rescan| rescan.waiters.contains(&id);
+        self.arrivals.contains(&id) || self.rescan.as_ref().is_some_and(is_in)
     }
 
     /// Returns the next read, if any. The caller must report or abandon a read before requesting another.
     pub fn next_read(&mut self) -> Option<Read> {
-        if self.review.as_ref().is_none_or(|review| review.waiters.is_empty()) {
-            self.review = self.begin_review();
+        if self
+            .rescan
+            .as_ref()
+            .is_none_or(|rescan| rescan.waiters.is_empty())
+        {
+            self.rescan = self.begin_rescan();
         }
-        let review = self.review.as_ref().map(|review| review.start);
+        let rescan = self.rescan.as_ref().map(|rescan| rescan.start);
         let head = self.head.map(Start::After);
-        self.was_review = review.is_some() && (head.is_none() || !self.was_review);
+        self.was_rescan = rescan.is_some() && (head.is_none() || !self.was_rescan);
         Some(Read {
-            start: if self.was_review { review? } else { head? },
+            start: if self.was_rescan { rescan? } else { head? },
             stirred: self.stirred,
-            may_wait: review.is_none(),
-            is_review: self.was_review,
+            may_wait: rescan.is_none(),
+            is_rescan: self.was_rescan,
         })
     }
 
     /// Handles the page that `read` returned.
     pub fn take(&mut self, now: Instant, read: Read, page: &Page) {
-        if read.is_review {
-            return self.take_reviewed(now, page);
+        if read.is_rescan {
+            return self.take_rescanned(now, page);
         }
         if page.stirred > self.stirred {
             self.wakeups.stir(now, page.stirred);
@@ -100,8 +104,8 @@ impl WaitQueue {
 
     /// Handles a read whose events are evicted or from another history, by waking the waiters that may have missed one.
     pub fn take_gap(&mut self, now: Instant, read: Read) {
-        let concerned: Vec<_> = match read.is_review {
-            true => self.end_review_at_gap(),
+        let concerned: Vec<_> = match read.is_rescan {
+            true => self.end_rescan_at_gap(),
             false => {
                 self.head = None;
                 let all = self.wakeups.waiters.keys().copied();
@@ -127,8 +131,8 @@ impl WaitQueue {
 
     fn forget(&mut self, id: WaiterId) {
         self.arrivals.remove(&id);
-        if let Some(review) = &mut self.review {
-            review.waiters.remove(&id);
+        if let Some(rescan) = &mut self.rescan {
+            rescan.waiters.remove(&id);
         }
     }
 
@@ -140,23 +144,26 @@ impl WaitQueue {
         waiters.iter().filter_map(|id| self.since(*id)).min()
     }
 
-    fn begin_review(&mut self) -> Option<Review> {
-        Some(Review {
+    fn begin_rescan(&mut self) -> Option<Rescan> {
+        Some(Rescan {
             start: Start::Index(self.oldest(&self.arrivals)?.saturating_sub(1)),
             end: self.head.map_or(0, |cursor| cursor.index()),
             waiters: std::mem::take(&mut self.arrivals),
         })
     }
 
-    fn take_reviewed(&mut self, now: Instant, page: &Page) {
-        let Some(mut review) = self.review.take() else {
+    fn take_rescanned(&mut self, now: Instant, page: &Page) {
+        let Some(mut rescan) = self.rescan.take() else {
             return;
         };
-        let events = page.events.iter().map(|(_, event)| (&*event.topic, event.index));
+        let events = page
+            .events
+            .iter()
+            .map(|(_, event)| (&*event.topic, event.index));
         let last: BTreeMap<_, _> = events.collect();
         let through = page.next.index().saturating_sub(page.has_more.into());
-        let has_ended = through >= review.end;
-        for id in std::mem::take(&mut review.waiters) {
+        let has_ended = through >= rescan.end;
+        for id in std::mem::take(&mut rescan.waiters) {
             let Some(waiter) = self.wakeups.waiters.get(&id) else {
                 continue;
             };
@@ -164,33 +171,33 @@ impl WaitQueue {
             if news.max(page.stirred) >= waiter.since.max(1) {
                 self.wakeups.missed(now, id);
             } else if !has_ended {
-                review.waiters.insert(id);
+                rescan.waiters.insert(id);
             } else if waiter.since.saturating_sub(1) > through {
                 // Only a read from the waiter's own entry shows whether this history includes that entry.
                 self.arrivals.insert(id);
             }
         }
         if !has_ended {
-            review.start = Start::After(page.next);
-            self.review = Some(review);
+            rescan.start = Start::After(page.next);
+            self.rescan = Some(rescan);
         } else if self.head.is_none() {
             (self.head, self.stirred) = (Some(page.next), page.stirred);
         }
     }
 
-    /// Ends the review, and returns the oldest waiters, which the gap affects. The others get a new review.
-    fn end_review_at_gap(&mut self) -> Vec<WaiterId> {
-        let Some(review) = self.review.take() else {
+    /// Ends the rescan, and returns the oldest waiters, which the gap affects. The others get a new rescan.
+    fn end_rescan_at_gap(&mut self) -> Vec<WaiterId> {
+        let Some(rescan) = self.rescan.take() else {
             return Vec::new();
         };
-        let first = match review.start {
+        let first = match rescan.start {
             Start::Index(index) => Some(index.saturating_add(1)),
             Start::After(cursor) => Some(cursor.index()),
             Start::Now => None,
         };
         let is_concerned = |id: &WaiterId| self.since(*id) <= first;
         let (concerned, others): (Vec<_>, Vec<_>) =
-            review.waiters.into_iter().partition(is_concerned);
+            rescan.waiters.into_iter().partition(is_concerned);
         self.arrivals.extend(others);
         concerned
     }

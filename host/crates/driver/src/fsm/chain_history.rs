@@ -8,23 +8,23 @@ use coracle_proto::Index;
 use super::chain::{CHAIN_INTERVAL, CHAIN_KEPT, Chain, ChainHead};
 
 /// The number of recent entries whose heads are all kept.
-const DENSE: usize = 2048;
+const MAX_DENSE_HEADS: usize = 2048;
 
 /// The number of heads kept for checkpoints with images.
-const POINTS: usize = 16;
+const MAX_CHECKPOINT_HEADS: usize = 16;
 
-/// The heads that a worker has not yet published to the trail.
+/// The heads that a worker has not yet published to the history.
 #[derive(Debug, Default)]
-pub(super) struct Unpublished {
-    /// Whether these heads extend the trail. If false, they replace it.
+pub(super) struct UnpublishedHeads {
+    /// Whether these heads extend the history. If false, they replace it.
     continues: bool,
     pub(super) heads: Vec<ChainHead>,
     pub(super) points: Vec<ChainHead>,
 }
 
-impl Unpublished {
-    /// Starts a new trail from a snapshot's chain.
-    pub(super) fn anew(chain: &Chain) -> Self {
+impl UnpublishedHeads {
+    /// Starts a new history from a snapshot's chain.
+    pub(super) fn from_chain(chain: &Chain) -> Self {
         Self {
             heads: chain.recent().collect(),
             ..Self::default()
@@ -32,9 +32,9 @@ impl Unpublished {
     }
 }
 
-/// Recent chain heads in ascending order. The trail is not persisted.
+/// Recent chain heads in ascending order. The history is not persisted.
 #[derive(Debug, Default)]
-pub(super) struct Trail {
+pub(super) struct ChainHistory {
     /// The older heads at multiples of `CHAIN_INTERVAL`.
     sparse: VecDeque<ChainHead>,
     dense: VecDeque<ChainHead>,
@@ -42,15 +42,15 @@ pub(super) struct Trail {
     points: VecDeque<ChainHead>,
 }
 
-impl Trail {
-    pub(super) fn take(&mut self, new: &mut Unpublished) {
+impl ChainHistory {
+    pub(super) fn take(&mut self, new: &mut UnpublishedHeads) {
         if !std::mem::replace(&mut new.continues, true) {
             *self = Self::default();
         }
         new.heads.drain(..).for_each(|head| self.push(head));
         self.points.extend(new.points.drain(..));
         self.points
-            .drain(..self.points.len().saturating_sub(POINTS));
+            .drain(..self.points.len().saturating_sub(MAX_CHECKPOINT_HEADS));
     }
 
     /// Returns all heads in ascending order.
@@ -61,7 +61,7 @@ impl Trail {
     }
 
     fn push(&mut self, head: ChainHead) {
-        let is_full = self.dense.len() == DENSE;
+        let is_full = self.dense.len() == MAX_DENSE_HEADS;
         let old = self.dense.pop_front_if(|_| is_full);
         self.sparse
             .extend(old.filter(|head| head.index.is_multiple_of(CHAIN_INTERVAL)));

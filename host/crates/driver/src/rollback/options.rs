@@ -64,7 +64,9 @@ pub fn undoable(
         .rfind(|revision| revision.from != revision.to)
         .ok_or(RollbackUnavailable::NoUpgrade)?;
     let upgrade = match (history.upgrade(), last.kind, way) {
-        (Some(it), RevisionKind::Upgrade, _) | (Some(it), _, RollbackOption::Replay) => it,
+        (Some(upgrade), RevisionKind::Upgrade, _) | (Some(upgrade), _, RollbackOption::Replay) => {
+            upgrade
+        }
         (None, RevisionKind::Upgrade, _) => return Err(RollbackUnavailable::Expired),
         _ => return Err(RollbackUnavailable::Undone),
     };

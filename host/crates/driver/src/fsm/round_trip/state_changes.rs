@@ -12,15 +12,15 @@ use coracle_contract::migration::{Conversion, MigrationStatus, projected_bytes};
 use coracle_contract::rows::Rows;
 use coracle_proto::GroupId;
 
+use super::super::difference_summary::DifferenceSummary;
 use super::super::options::WorkerContext;
 use super::super::shared::Published;
-use super::super::stop::Stop;
-use super::super::tally::DifferenceSummary;
+use super::super::stop::StopReason;
 use super::fields;
 use super::finding::{RoundTripError, Unverified};
-use super::gaps::{self, Kind};
 use super::json::Json;
-use super::trip::{RoundTrip, Setting, fork};
+use super::mismatches::{self, Kind};
+use super::trip::{RestoreContext, RoundTrip, fork};
 use super::unknown::{self, Report};
 use crate::rollback::Field;
 
@@ -28,7 +28,7 @@ use crate::rollback::Field;
 const MAX_FIELDS: usize = 64;
 
 /// One value of each JSON type, so that at least one fits any field that the plugin knows.
-const VALUES: [&[u8]; 5] = [b"0", b"\"\"", b"true", b"[]", b"{}"];
+const PROBE_VALUES: [&[u8]; 5] = [b"0", b"\"\"", b"true", b"[]", b"{}"];
 
 /// The changes that another plugin makes to a state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct StateChanges {
     pub state_bytes: [u64; 2],
     pub memory_bytes: [u64; 2],
     pub store_bytes: [u64; 2],
-    /// The rows that the rehearsal had no fuel to convert. Unless this is 0, `store_bytes` is an estimate.
+    /// The rows that the dry run had no fuel to convert. Unless this is 0, `store_bytes` is an estimate.
     pub unconverted_rows: u64,
     /// The catalog after the plugin has started.
     pub catalog: Catalog,
@@ -56,7 +56,7 @@ impl StateChanges {
     /// `MAX_FIELDS` count as changed values.
     fn compare(&mut self, given: &Json<'_>, written: &Json<'_>) {
         let mut seen = BTreeSet::new();
-        gaps::walk(given, written, &mut |gap| match gap.kind {
+        mismatches::walk(given, written, &mut |gap| match gap.kind {
             Kind::Member(field) => {
                 let is_new = gap.values[0].is_none();
                 if seen.contains(&(is_new, field)) {
@@ -85,7 +85,7 @@ impl StateChanges {
 #[derive(Debug)]
 pub struct StateRelay<'a> {
     trip: RoundTrip<'a>,
-    setting: Setting,
+    setting: RestoreContext,
     state: Vec<u8>,
     memory_bytes: u64,
 }
@@ -140,7 +140,8 @@ impl<'a> StateRelay<'a> {
             self.trip.rows.as_ref().map_or(0, Rows::bytes),
             rows.as_ref().map_or(0, projected_bytes),
         ];
-        let catalog = Catalog::read(&mut rows.clone().unwrap_or_default()).map_err(Stop::from)?;
+        let catalog =
+            Catalog::read(&mut rows.clone().unwrap_or_default()).map_err(StopReason::from)?;
         let status = rows.as_ref().and_then(MigrationStatus::of);
         self.trip.rows = rows;
         let mut handover = StateChanges {
@@ -172,7 +173,7 @@ impl<'a> StateRelay<'a> {
         let (mut dropped, mut merged) = (Vec::new(), Vec::new());
         loop {
             let has_room =
-                merged.len() < MAX_FIELDS && dropped.len() < MAX_FIELDS * unknown::KEYS_OF_A_MAP;
+                merged.len() < MAX_FIELDS && dropped.len() < MAX_FIELDS * unknown::MIN_MAP_KEYS;
             let call = match self.forward(plugin) {
                 Err(RoundTripError::Failed(call)) if has_room => call,
                 other => {
@@ -194,9 +195,9 @@ impl<'a> StateRelay<'a> {
     }
 
     fn unknown_field(&mut self, refusal: &[u8]) -> Result<Option<Field>, RoundTripError> {
-        let asked = self.ask()?;
-        let Some(report) = Report::read(&asked) else {
-            return self.try_fields(refusal, &|name| mentions(refusal, name) > 0);
+        let response = self.request_report()?;
+        let Some(report) = Report::read(&response) else {
+            return self.try_fields(refusal, &|name| count_mentions(refusal, name) > 0);
         };
         match (report.field(&self.state), report.name) {
             // The author's migration code moved the field before the SDK saw it.
@@ -206,7 +207,7 @@ impl<'a> StateRelay<'a> {
     }
 
     /// Asks the plugin for a structured refusal. Log entries never use this setting, so outcomes keep their text.
-    fn ask(&mut self) -> Result<Vec<u8>, RoundTripError> {
+    fn request_report(&mut self) -> Result<Vec<u8>, RoundTripError> {
         let mut spec = self.setting.spec.clone();
         spec.config.push((unknown::SETTING.into(), "1".into()));
         spec.config.sort();
@@ -220,7 +221,7 @@ impl<'a> StateRelay<'a> {
         refusal: &[u8],
         wanted: &dyn Fn(&[u8]) -> bool,
     ) -> Result<Option<Field>, RoundTripError> {
-        'fields: for field in fields::named(&self.state, wanted) {
+        'fields: for field in fields::find_by_name(&self.state, wanted) {
             let name = field
                 .0
                 .last()
@@ -229,10 +230,11 @@ impl<'a> StateRelay<'a> {
             // The next refusal may concern the same name elsewhere. More mentions of the name mean that the field is
             // required.
             let without = self.refusal_with(&field, None)?;
-            if without == refusal || mentions(&without, name) > mentions(refusal, name) {
+            if without == refusal || count_mentions(&without, name) > count_mentions(refusal, name)
+            {
                 continue;
             }
-            for value in VALUES {
+            for value in PROBE_VALUES {
                 if self.refusal_with(&field, Some(value))? != refusal {
                     continue 'fields;
                 }
@@ -243,8 +245,12 @@ impl<'a> StateRelay<'a> {
     }
 
     /// Returns the plugin's refusal when the field is set to `value` or removed. It is empty if the plugin accepts.
-    fn refusal_with(&mut self, field: &Field, value: Option<&[u8]>) -> Result<Vec<u8>, RoundTripError> {
-        let state = fields::edited(&self.state, std::slice::from_ref(field), value);
+    fn refusal_with(
+        &mut self,
+        field: &Field,
+        value: Option<&[u8]>,
+    ) -> Result<Vec<u8>, RoundTripError> {
+        let state = fields::replace_fields(&self.state, std::slice::from_ref(field), value);
         refusal_of(self.trip.restore(vec![&state], &self.setting).map(drop))
     }
 }
@@ -257,7 +263,7 @@ fn refusal_of(restored: Result<(), RoundTripError>) -> Result<Vec<u8>, RoundTrip
 }
 
 /// Counts the whole-word occurrences of `name` in `text`.
-fn mentions(text: &[u8], name: &[u8]) -> usize {
+fn count_mentions(text: &[u8], name: &[u8]) -> usize {
     let is_letter = |at: usize| {
         text.get(at)
             .is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
@@ -278,7 +284,8 @@ mod tests {
     fn fields_that_no_list_has_room_for_count_as_values() {
         let members = (0..MAX_FIELDS + 3).map(|number| format!(r#""f{number}":1"#));
         let given = format!("{{{}}}", Vec::from_iter(members).join(","));
-        let [given, written] = [given.as_str(), "{}"].map(|text| Json::read(text.as_bytes()).unwrap());
+        let [given, written] =
+            [given.as_str(), "{}"].map(|text| Json::read(text.as_bytes()).unwrap());
         let mut handover = StateChanges::default();
         handover.compare(&given, &written);
         assert_eq!(handover.removed.len(), MAX_FIELDS);

@@ -1,10 +1,10 @@
 //! The outbox relay on an fsm's leader: opens and closes links according to the directory, and delivers messages.
 //!
-//! Each link has its own lane, so that no link blocks another.
+//! Each link has its own `LinkRelay`, so that no link blocks another.
 
 mod action;
 mod deliveries;
-mod lane;
+mod link_relay;
 mod requests;
 mod slot;
 mod statuses;
@@ -15,31 +15,31 @@ use std::collections::BTreeMap;
 
 use coracle_proto::{Instant, Term};
 
-use self::action::Round;
-pub use self::action::{Action, Attempt, Drain, ActionId};
-pub use self::lane::ANSWER_OVERFLOW_BYTES;
-use self::lane::Lane;
+use self::action::PollContext;
+pub use self::action::{Action, ActionId, Attempt, Drain};
+pub use self::link_relay::ANSWER_OVERFLOW_BYTES;
+use self::link_relay::LinkRelay;
 pub use self::requests::HOOK_EXPIRY;
 pub use self::slot::MAX_RETRY_DELAY;
 use self::slot::Proposer;
 pub use self::throttle::HOOK_CONCURRENCY;
 use super::entry::LinkEntry;
-use super::parcel::LinkResponse;
+use super::protocol::LinkResponse;
 use super::route::Routes;
 use super::table::LinkView;
 
 /// Delivers an fsm's messages. Poll it after each event, when links or routes change, and at its
 /// [deadline](Self::deadline).
 ///
-/// An fsm has at most one courier per term, because only that courier knows which of the term's requests may have
+/// An fsm has at most one relay per term, because only that relay knows which of the term's requests may have
 /// arrived.
 #[derive(Debug)]
 pub struct OutboxRelay {
     term: Term,
-    lanes: BTreeMap<String, Lane>,
+    link_relays: BTreeMap<String, LinkRelay>,
     /// Ends the incoming links that have lost their route.
     endings: Proposer,
-    tickets: u64,
+    action_count: u64,
     paused_until: Instant,
     drain: Option<Drain>,
     is_drained: bool,
@@ -47,13 +47,13 @@ pub struct OutboxRelay {
 }
 
 impl OutboxRelay {
-    /// Creates the courier for the leader of `term`.
+    /// Creates the relay for the leader of `term`.
     pub fn new(term: Term) -> Self {
         Self {
             term,
-            lanes: BTreeMap::new(),
+            link_relays: BTreeMap::new(),
             endings: Proposer::default(),
-            tickets: 0,
+            action_count: 0,
             paused_until: Instant::default(),
             drain: None,
             is_drained: false,
@@ -74,28 +74,31 @@ impl OutboxRelay {
         self.deadline =
             (now < self.paused_until && self.drain.is_none()).then_some(self.paused_until);
         let links = &view.links;
-        // A view from an earlier term may lack other leaders' receipts, and a later term belongs to another courier.
+        // A view from an earlier term may lack other leaders' receipts, and a later term belongs to another relay.
         if self.deadline.is_some() || (!links.is_empty() && links.term() != self.term) {
             return Vec::new();
         }
-        let mut round = Round::new(now, time, self.term, &mut self.tickets);
+        let mut round = PollContext::new(now, time, self.term, &mut self.action_count);
         (round.drain, round.answer_overflow) = (self.drain, view.answer_overflow());
-        self.lanes
+        self.link_relays
             .retain(|link, _| routes.outgoing.contains_key(link) || links.outgoing(link).is_some());
         for link in routes
             .outgoing
             .keys()
             .chain(links.all_outgoing().map(|entry| entry.0))
         {
-            if !self.lanes.contains_key(link) {
-                self.lanes.insert(link.clone(), Lane::default());
+            if !self.link_relays.contains_key(link) {
+                self.link_relays.insert(link.clone(), LinkRelay::default());
             }
         }
-        for (link, lane) in &mut self.lanes {
-            lane.poll(&mut round, link, view, routes);
+        for (link, link_relay) in &mut self.link_relays {
+            link_relay.poll(&mut round, link, view, routes);
         }
-        self.is_drained =
-            self.drain.is_some() && !self.lanes.values().any(|lane| lane.needs_draining);
+        self.is_drained = self.drain.is_some()
+            && !self
+                .link_relays
+                .values()
+                .any(|link_relay| link_relay.needs_draining);
         let unwanted = links.all_incoming().find(|(sender, end)| {
             let is_wanted = routes
                 .incoming
@@ -120,23 +123,28 @@ impl OutboxRelay {
 
     /// Reports the result of an [`Action::Propose`].
     pub fn proposed(&mut self, now: Instant, ticket: &ActionId, result: Result<(), String>) {
-        match self.lanes.get_mut(ticket.link()) {
-            Some(lane) => lane.proposed(now, ticket, result),
+        match self.link_relays.get_mut(ticket.link()) {
+            Some(link_relay) => link_relay.proposed(now, ticket, result),
             None => self.endings.proposed(now, ticket, result),
         }
     }
 
     /// Reports the result of an [`Action::Deliver`].
-    pub fn delivered(&mut self, now: Instant, ticket: &ActionId, reply: Result<LinkResponse, String>) {
-        if let Some(lane) = self.lanes.get_mut(ticket.link()) {
-            lane.delivered(now, ticket, reply);
+    pub fn delivered(
+        &mut self,
+        now: Instant,
+        ticket: &ActionId,
+        reply: Result<LinkResponse, String>,
+    ) {
+        if let Some(link_relay) = self.link_relays.get_mut(ticket.link()) {
+            link_relay.delivered(now, ticket, reply);
         }
     }
 
     /// Reports the result of an [`Action::Request`].
     pub fn tried(&mut self, now: Instant, ticket: &ActionId, attempt: Attempt) {
-        if let Some(lane) = self.lanes.get_mut(ticket.link()) {
-            lane.tried(now, ticket, attempt);
+        if let Some(link_relay) = self.link_relays.get_mut(ticket.link()) {
+            link_relay.tried(now, ticket, attempt);
         }
     }
 
@@ -145,7 +153,7 @@ impl OutboxRelay {
         self.paused_until = until;
     }
 
-    /// Starts or cancels the preparation for a planned leader change. The courier must be polled afterwards.
+    /// Starts or cancels the preparation for a planned leader change. The relay must be polled afterwards.
     pub fn drain(&mut self, drain: Option<Drain>) {
         (self.drain, self.is_drained) = (drain, false);
     }
@@ -157,16 +165,16 @@ impl OutboxRelay {
 
     /// Returns true while a request to a hook is in flight.
     pub fn has_requests(&self) -> bool {
-        self.lanes.values().any(Lane::has_requests)
+        self.link_relays.values().any(LinkRelay::has_requests)
     }
 
     /// Returns true if no log entry for an outgoing link is in flight. Requests to hooks may still be.
     pub fn is_quiet(&self) -> bool {
-        self.lanes.values().all(Lane::is_quiet)
+        self.link_relays.values().all(LinkRelay::is_quiet)
     }
 
     /// Returns the error that blocks a link, if its last attempt failed.
     pub fn last_error(&self, link: &str) -> Option<&str> {
-        self.lanes.get(link)?.last_error()
+        self.link_relays.get(link)?.last_error()
     }
 }

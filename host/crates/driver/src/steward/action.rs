@@ -1,4 +1,4 @@
-//! The actions that the steward requests.
+//! The actions that the reconciler requests.
 
 use coracle_contract::Digest;
 use coracle_proto::{ConfigurationChange, GroupId, Index, Instant, NodeId};
@@ -8,7 +8,7 @@ use crate::directory::DirectoryCommand;
 use crate::operations::OperationEntry;
 use crate::payload::Attachment;
 
-/// An action that the steward's caller performs.
+/// An action that the reconciler's caller performs.
 ///
 /// The state may change before an action is performed, so harmful actions carry a precondition and are refused if it no
 /// longer holds. A removal names the replica and its configuration ([`Event::Remove`]), a membership change the current
@@ -33,7 +33,7 @@ pub enum ReconcileAction {
     Begin(ReconcileTask),
 }
 
-/// A background task. Its result is reported once in [`View::ended`](super::View::ended). Until then, the steward
+/// A background task. Its result is reported once in [`View::ended`](super::View::ended). Until then, the reconciler
 /// starts no other task on the same subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReconcileTask {

@@ -1,19 +1,19 @@
-//! A courier's work for one outgoing link.
+//! A relay's work for one outgoing link.
 
 use std::collections::BTreeMap;
 
 use coracle_contract::MessageAnswer;
 use coracle_proto::Instant;
 
-use super::action::{Action, Attempt, Drain, Round, ActionId};
+use super::action::{Action, ActionId, Attempt, Drain, PollContext};
 use super::deliveries::{Deliveries, NamedQueue};
-use super::requests::Requests;
+use super::requests::HookRequests;
 use super::slot::Proposer;
 use super::window::Window;
 use crate::links::entry::{LinkEntry, Receipt};
 use crate::links::outgoing::{LinkState, Outgoing};
-use crate::links::parcel::LinkResponse;
 use crate::links::policy::{DEFAULT_RETRY_NOT_FOUND, PolicyChange};
+use crate::links::protocol::LinkResponse;
 use crate::links::route::{Receiver, Routes};
 use crate::links::table::LinkView;
 use crate::payload::MAX_GROUP_BYTES;
@@ -32,14 +32,14 @@ const TOO_MANY_ANSWERS: &str = "too many answers are pending: fix their callback
 const HALF_REMOVED: &str = "the link's removal is incomplete: unlink it again, or link it again";
 
 #[derive(Debug, Default)]
-pub(super) struct Lane {
+pub(super) struct LinkRelay {
     proposer: Proposer,
     /// The generation of the queue, to which all fields below belong.
     generation: u64,
     /// The answers to messages that are still queued, by message number.
     answers: BTreeMap<u64, MessageAnswer>,
     deliveries: Deliveries,
-    requests: Requests,
+    requests: HookRequests,
     window: Window,
     /// A leader change would lose knowledge about this hook's requests. Only maintained during a drain.
     pub(super) needs_draining: bool,
@@ -51,10 +51,10 @@ pub(super) struct Lane {
     is_half_removed: bool,
 }
 
-impl Lane {
+impl LinkRelay {
     pub(super) fn poll(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut PollContext<'_>,
         link: &str,
         view: &LinkView,
         routes: &Routes,
@@ -75,7 +75,8 @@ impl Lane {
             self.requests.retry(round.now);
         }
         let route = routes.outgoing.get(link).copied();
-        self.is_half_removed = route.is_some_and(|route| view.links.has_closed(link, route.generation));
+        self.is_half_removed =
+            route.is_some_and(|route| view.links.has_closed(link, route.generation));
         self.needs_draining = false;
         let step = match (route, queue) {
             _ if self.is_half_removed => None,
@@ -99,7 +100,7 @@ impl Lane {
             (Some(route), Some(queue)) if route.generation == generation => {
                 let pending = view.answers.get(link).map_or(0, |pending| pending.bytes);
                 let fsm = &routes.fsm;
-                self.carry(
+                self.send_messages(
                     round,
                     NamedQueue {
                         fsm,
@@ -127,9 +128,9 @@ impl Lane {
 
     /// Sends the eligible messages, and returns the entry that the receiver's reply requires, if any. `pending` is the
     /// size of the answers' timers in bytes.
-    fn carry(
+    fn send_messages(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut PollContext<'_>,
         named: NamedQueue<'_>,
         (receiver, routes): (Receiver, &Routes),
         pending: u64,
@@ -160,7 +161,12 @@ impl Lane {
         None
     }
 
-    fn update_window(&mut self, round: &mut Round<'_>, named: NamedQueue<'_>, can_resize: bool) {
+    fn update_window(
+        &mut self,
+        round: &mut PollContext<'_>,
+        named: NamedQueue<'_>,
+        can_resize: bool,
+    ) {
         self.window.refresh(named.queue);
         let awaits_responses = round.drain == Some(Drain::Graceful) && !self.requests.is_idle();
         let is_busy = awaits_responses || !self.answers.is_empty();
@@ -179,7 +185,7 @@ impl Lane {
     }
 
     /// Proposes ahead of the receipts, which would otherwise always occupy the proposer of a busy link.
-    fn propose_policy(&mut self, round: &mut Round<'_>, link: &str, change: PolicyChange) {
+    fn propose_policy(&mut self, round: &mut PollContext<'_>, link: &str, change: PolicyChange) {
         let entry = LinkEntry::SetPolicy {
             link: link.to_owned(),
             generation: self.generation,
@@ -201,7 +207,7 @@ impl Lane {
         }
     }
 
-    fn propose_receipts(&mut self, round: &mut Round<'_>, link: &str, queue: &Outgoing) {
+    fn propose_receipts(&mut self, round: &mut PollContext<'_>, link: &str, queue: &Outgoing) {
         self.forget_settled(queue);
         if self.answers.is_empty() {
             return;
