@@ -25,7 +25,7 @@ pub(crate) fn index_for(
 ) -> Result<Index, ChangeRefusal> {
     let new = changes
         .iter()
-        .filter(|it| now.replica_of(it.node()).is_none());
+        .filter(|change| now.replica_of(change.node()).is_none());
     let (mut witness, mut full) = (false, false);
     for change in new {
         witness |= matches!(change, Change::Witness(_));
@@ -84,7 +84,10 @@ mod tests {
         step(&mut raft, from(2, 2, matched(2)));
         step(&mut raft, change(&[Witness(NEW)]));
         let status = raft.status();
-        let born = status.configuration.replica_of(NEW).map(|it| it.born);
+        let born = status
+            .configuration
+            .replica_of(NEW)
+            .map(|replica| replica.born);
         assert_eq!((born, status.last.index), (Some(16), 16));
     }
 }

@@ -23,13 +23,13 @@ pub(crate) struct Clock {
     /// The lease state, used only on a leader.
     pub(crate) lease: Lease,
     /// When the leader of the term was last heard.
-    heard: Instant,
+    last_leader_contact: Instant,
     /// The time until which this replica withholds its vote, because a leader may be serving lease reads.
     promised: Option<Instant>,
     /// The minimum election timeout: the base timeout T, plus T for each priority level below the default.
-    least: Duration,
-    /// The random jitter added to `least`, less than the base timeout.
-    extra: Duration,
+    min_timeout: Duration,
+    /// The random jitter added to `min_timeout`, less than the base timeout.
+    timeout_jitter: Duration,
 }
 
 impl Clock {
@@ -42,33 +42,33 @@ impl Clock {
             transfer: now,
             read: now,
             lease: Lease::default(),
-            heard: now,
+            last_leader_contact: now,
             promised: bound.then(|| now + config.election_timeout),
-            least: config.election_timeout,
-            extra: Duration::ZERO,
+            min_timeout: config.election_timeout,
+            timeout_jitter: Duration::ZERO,
         };
-        clock.draw(config, jitter);
+        clock.randomize_timeout(config, jitter);
         clock.restart_election();
         clock
     }
 
     /// Draws the next election timeout from [T, 2T), or from a later range for a low-priority replica.
-    pub(crate) fn draw(&mut self, config: &Config, jitter: u64) {
+    pub(crate) fn randomize_timeout(&mut self, config: &Config, jitter: u64) {
         let base = u64::try_from(config.election_timeout.as_nanos()).unwrap_or(u64::MAX);
-        self.extra = Duration::from_nanos(jitter.checked_rem(base).unwrap_or(0));
-        self.tune(config);
+        self.timeout_jitter = Duration::from_nanos(jitter.checked_rem(base).unwrap_or(0));
+        self.reconfigure(config);
     }
 
     /// Applies new settings, which take effect when the election timer next restarts.
-    pub(crate) fn tune(&mut self, config: &Config) {
+    pub(crate) fn reconfigure(&mut self, config: &Config) {
         let steps = u32::from(DEFAULT_PRIORITY.saturating_sub(config.priority));
-        self.least = config.election_timeout.saturating_mul(1 + steps);
+        self.min_timeout = config.election_timeout.saturating_mul(1 + steps);
     }
 
     /// Restarts the election timer. It never runs out before a promise ends, so that a replica which
     /// campaigns may vote for itself.
     pub(crate) fn restart_election(&mut self) {
-        let due = self.now + self.least + self.extra;
+        let due = self.now + self.min_timeout + self.timeout_jitter;
         self.election = self.promised.map_or(due, |until| until.max(due));
     }
 
@@ -108,8 +108,8 @@ impl Clock {
     }
 
     /// Records contact with the leader and restarts the election timer.
-    pub(crate) fn heard_leader(&mut self) {
-        self.heard = self.now;
+    pub(crate) fn record_leader_contact(&mut self) {
+        self.last_leader_contact = self.now;
         self.restart_election();
     }
 
@@ -117,7 +117,9 @@ impl Clock {
     pub(crate) fn view(&self, config: &Config, now: Instant) -> TimeView {
         let left = |until: Instant| until.since(now);
         TimeView {
-            since_heard: now.since(self.heard).min(config.election_timeout),
+            since_heard: now
+                .since(self.last_leader_contact)
+                .min(config.election_timeout),
             promise_left: self.promised.map_or(Duration::ZERO, left),
             election_left: left(self.election),
             lease: self.lease.view(config, now),
@@ -126,7 +128,7 @@ impl Clock {
 
     /// Whether the leader was heard within the minimum election timeout (thesis §4.2.3).
     pub(crate) fn trusts_leader(&self, config: &Config) -> bool {
-        self.now.since(self.heard) < config.election_timeout
+        self.now.since(self.last_leader_contact) < config.election_timeout
     }
 }
 

@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(large.last().map(String::as_str), Some("accepted p1 2/3"));
         assert_eq!(
             step(&mut raft, propose("x")),
-            ["refused p1: too much is uncommitted"]
+            ["refused p1: the leader has too much uncommitted data"]
         );
         step(&mut raft, from(2, 2, matched(3)));
         step(&mut raft, from(3, 2, matched(3)));

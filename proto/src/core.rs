@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::clock::Clock;
-use crate::impossible::{Impossible, impossible};
 use crate::log::Log;
+use crate::violation::{Violation, violation};
 use crate::writes::Writes;
 use crate::{
     Config, Configuration, Effect, Effects, Entry, Envelope, HardState, Index, LogId, Message,
@@ -55,10 +55,10 @@ pub(crate) struct Core {
     /// The driver has stored `known_in`, so a higher value must invalidate that record before any reply is sent.
     pub(crate) is_known_in_stored: bool,
     /// The index of the last configuration reported in [`Effect::ConfigurationCommitted`].
-    pub(crate) configuration_told: Index,
+    pub(crate) announced_configuration: Index,
     pub(crate) writes: Writes,
     /// The id of the latest read index request. The counter starts at a random value.
-    pub(crate) questions: u64,
+    pub(crate) read_request_id: u64,
     /// Nodes that the transport reported down and that were not heard since.
     pub(crate) down: BTreeSet<NodeId>,
     pub(crate) zones: Zones,
@@ -99,15 +99,15 @@ impl Core {
 
     /// Sends a message once the log up to `index` is durable as well.
     pub(crate) fn send_durable(&mut self, to: ReplicaId, message: Message, index: Index) {
-        self.send_in(to, self.term(), message, index);
+        self.enqueue(to, self.term(), message, index);
     }
 
     /// Sends a message with an explicit term. Pre-votes use a term that has not started yet.
-    pub(crate) fn send_as_of(&mut self, to: ReplicaId, term: Term, message: Message) {
-        self.send_in(to, term, message, 0);
+    pub(crate) fn send_with_term(&mut self, to: ReplicaId, term: Term, message: Message) {
+        self.enqueue(to, term, message, 0);
     }
 
-    fn send_in(&mut self, to: ReplicaId, term: Term, message: Message, index: Index) {
+    fn enqueue(&mut self, to: ReplicaId, term: Term, message: Message, index: Index) {
         let envelope = Envelope {
             group: self.config.group,
             from: self.id(),
@@ -119,7 +119,7 @@ impl Core {
     }
 
     /// Appends one entry to the log and to the write of this step.
-    pub(crate) fn append(&mut self, entry: Entry) -> Result<(), Impossible> {
+    pub(crate) fn append(&mut self, entry: Entry) -> Result<(), Violation> {
         self.log.append(entry.clone())?;
         self.out.entries.push(entry);
         Ok(())
@@ -133,7 +133,7 @@ impl Core {
     }
 
     /// Marks all writes up to `id` as durable, and sends the messages that waited for them.
-    pub(crate) fn on_persisted(&mut self, id: PersistId) -> Result<(), Impossible> {
+    pub(crate) fn on_persisted(&mut self, id: PersistId) -> Result<(), Violation> {
         for write in self.writes.complete(id)? {
             self.log.persisted(write.durable);
             for envelope in write.sends {
@@ -151,7 +151,7 @@ impl Core {
         &mut self,
         floor: LogId,
         snapshot: &SnapshotMeta,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         self.log.snapshot_taken(snapshot.last);
         // A snapshot installed in the meantime may have put the floor higher.
         if floor.index <= self.log.floor().index {
@@ -159,8 +159,10 @@ impl Core {
         }
         if floor.index > self.announced || !self.log.holds(floor) {
             let announced = self.announced;
-            return impossible!("the log was compacted to {floor}, which is not among the entries reported as \
-                 committed (up to {announced})");
+            return violation!(
+                "the log was compacted to {floor}, which is not among the entries reported as \
+                 committed (up to {announced})"
+            );
         }
         self.log.compact(floor);
         Ok(())

@@ -1,25 +1,25 @@
 //! Elections: pre-vote, votes, stickiness (thesis §3.4, §4.2.3, §9.6).
 
-use crate::impossible::Impossible;
 use crate::leader::Leader;
 use crate::quorum::{VoteResult, vote_result};
 use crate::role::{Candidate, PreCandidate, State, Votes};
+use crate::violation::Violation;
 use crate::{HardState, LogId, Message, Raft, ReplicaId, Term, VoteKind};
 
 impl Raft {
     /// Starts an election, after a timeout or on request. The replica's own vote does not count while it is bound by a
     /// lease promise.
-    pub(crate) fn campaign(&mut self, jitter: u64) -> Result<(), Impossible> {
-        self.core.clock.draw(&self.core.config, jitter);
+    pub(crate) fn campaign(&mut self, jitter: u64) -> Result<(), Violation> {
+        self.core.clock.randomize_timeout(&self.core.config, jitter);
         self.core.clock.restart_election();
         if !self.core.is_promotable() {
             self.become_follower(None);
             return Ok(());
         }
         if self.core.config.pre_vote {
-            self.ask_pre_votes()
+            self.start_pre_vote()
         } else {
-            self.ask_votes(VoteKind::Real);
+            self.start_election(VoteKind::Real);
             Ok(())
         }
     }
@@ -34,7 +34,7 @@ impl Raft {
         let kind = VoteKind::Pre;
         let reply = Message::VoteReply { kind, granted };
         if granted {
-            self.core.send_as_of(from, term, reply);
+            self.core.send_with_term(from, term, reply);
         } else {
             // Reply with the local term, so that a stale candidate learns it.
             self.core.send(from, reply);
@@ -75,7 +75,7 @@ impl Raft {
         &mut self,
         from: ReplicaId,
         term: Term,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         if term == self.core.term() + 1 {
             self.on_vote_reply(from, VoteKind::Pre, true)?;
         }
@@ -87,7 +87,7 @@ impl Raft {
         from: ReplicaId,
         kind: VoteKind,
         granted: bool,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         match (&mut self.state, kind) {
             (State::PreCandidate(PreCandidate { votes }), VoteKind::Pre)
             | (State::Candidate(Candidate { votes, .. }), VoteKind::Real | VoteKind::Transfer) => {
@@ -99,7 +99,7 @@ impl Raft {
     }
 
     /// Counts the candidate's vote for itself, once that vote is durable.
-    pub(crate) fn on_vote_durable(&mut self) -> Result<(), Impossible> {
+    pub(crate) fn on_vote_durable(&mut self) -> Result<(), Violation> {
         let own = self.core.id();
         match &mut self.state {
             State::Candidate(candidate)
@@ -139,19 +139,19 @@ impl Raft {
         }
     }
 
-    fn ask_pre_votes(&mut self) -> Result<(), Impossible> {
+    fn start_pre_vote(&mut self) -> Result<(), Violation> {
         let mut votes = Votes::default();
         if !self.core.clock.is_promised() {
             votes.record(self.core.id(), true);
         }
         self.enter(State::PreCandidate(PreCandidate { votes }), None);
         let term = self.core.term() + 1;
-        self.ask(term, VoteKind::Pre);
+        self.request_votes(term, VoteKind::Pre);
         self.tally()
     }
 
     /// Starts a new term as a candidate and requests votes.
-    pub(crate) fn ask_votes(&mut self, kind: VoteKind) {
+    pub(crate) fn start_election(&mut self, kind: VoteKind) {
         let term = self.core.term() + 1;
         let vote = Some(self.core.id());
         self.core.set_hard_state(HardState { term, vote });
@@ -160,25 +160,25 @@ impl Raft {
             abstains: self.core.clock.is_promised(),
         };
         self.enter(State::Candidate(candidate), None);
-        self.ask(term, kind);
+        self.request_votes(term, kind);
     }
 
-    fn ask(&mut self, term: Term, kind: VoteKind) {
+    fn request_votes(&mut self, term: Term, kind: VoteKind) {
         let (own, last) = (self.core.id(), self.core.log.last());
         for voter in self.core.log.configuration().all_voters() {
             if voter != own {
                 let message = Message::Vote { kind, last };
-                self.core.send_as_of(voter, term, message);
+                self.core.send_with_term(voter, term, message);
             }
         }
     }
 
-    fn tally(&mut self) -> Result<(), Impossible> {
+    fn tally(&mut self) -> Result<(), Violation> {
         let configuration = self.core.log.configuration();
         match &self.state {
             State::PreCandidate(PreCandidate { votes }) => {
                 match vote_result(configuration, |id| votes.of(id)) {
-                    VoteResult::Won => self.ask_votes(VoteKind::Real),
+                    VoteResult::Won => self.start_election(VoteKind::Real),
                     VoteResult::Lost => self.become_follower(None),
                     VoteResult::Pending => {}
                 }
@@ -195,7 +195,7 @@ impl Raft {
         Ok(())
     }
 
-    fn become_leader(&mut self) -> Result<(), Impossible> {
+    fn become_leader(&mut self) -> Result<(), Violation> {
         let mut leader = Box::new(Leader::new(&self.core));
         let opened = leader.open_term(&mut self.core);
         self.enter(State::Leader(leader), Some(self.core.id()));
@@ -419,14 +419,14 @@ mod tests {
         for term in [1, 2] {
             let mut raft = promised();
             step_at(&mut raft, 999, from(3, 2, vote(VoteKind::Pre, id(0, 0))));
-            step_at(&mut raft, 999, ask(term));
+            step_at(&mut raft, 999, request_votes(term));
             let hard_state = raft.status().hard_state;
             assert_eq!(
                 (hard_state.term, hard_state.vote),
                 (1, None),
                 "in term {term}"
             );
-            step_at(&mut raft, 1000, ask(term));
+            step_at(&mut raft, 1000, request_votes(term));
             assert_eq!(raft.status().hard_state.vote, Some(replica(3)));
         }
         let mut raft = promised();

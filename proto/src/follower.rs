@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::core::Core;
-use crate::impossible::{Impossible, impossible};
+use crate::violation::{Violation, violation};
 use crate::{AppendOutcome, Entry, Index, LogId, Message, ReplicaId, Term};
 
 impl Core {
@@ -14,7 +14,7 @@ impl Core {
         prev: LogId,
         entries: Vec<Entry>,
         commit: Index,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         if self.writes.is_full() || !is_well_formed(prev, &entries, self.term()) {
             return Ok(());
         }
@@ -22,14 +22,14 @@ impl Core {
         let floor = self.log.floor();
         if matched < floor.index {
             // The snapshot covers all these entries, so they are committed and match the leader's log.
-            self.answer_matched(from, floor.index);
+            self.reply_matched(from, floor.index);
             return Ok(());
         }
         if prev.index >= floor.index && !self.log.holds(prev) {
             return self.reject(from, prev);
         }
-        self.append_unknown(entries)?;
-        self.answer_matched(from, matched);
+        self.append_missing(entries)?;
+        self.reply_matched(from, matched);
         self.follow_commit(commit, matched);
         Ok(())
     }
@@ -42,10 +42,10 @@ impl Core {
         commit: Index,
         round: u64,
         lease: bool,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         let last = self.log.last();
         if commit > last.index {
-            return impossible!(
+            return violation!(
                 "{from} says that this replica acknowledged entry {commit}, but its log ends at \
                  {last}: acknowledged data is lost"
             );
@@ -76,15 +76,15 @@ impl Core {
         }
     }
 
-    pub(crate) fn answer_matched(&mut self, to: ReplicaId, index: Index) {
+    pub(crate) fn reply_matched(&mut self, to: ReplicaId, index: Index) {
         let outcome = AppendOutcome::Matched { index };
         self.send_durable(to, Message::AppendReply(outcome), index);
     }
 
-    fn reject(&mut self, to: ReplicaId, prev: LogId) -> Result<(), Impossible> {
+    fn reject(&mut self, to: ReplicaId, prev: LogId) -> Result<(), Violation> {
         if prev.index <= self.commit {
             let own = self.log.term_at(prev.index);
-            return impossible!(
+            return violation!(
                 "the leader {to} has entry {prev}, but this replica committed term {own:?} at that index"
             );
         }
@@ -99,7 +99,7 @@ impl Core {
     /// Appends the entries that the log does not hold. If one of them has the index of another entry,
     /// that entry and everything after it is dropped first. Entries that the log holds already are
     /// left alone: an old message that arrives again must not cut off what came after it.
-    fn append_unknown(&mut self, entries: Vec<Entry>) -> Result<(), Impossible> {
+    fn append_missing(&mut self, entries: Vec<Entry>) -> Result<(), Violation> {
         let floor = self.log.floor().index;
         let unknown = |entry: &Entry| entry.index >= floor && !self.log.holds(entry.id());
         let Some(known) = entries.iter().position(unknown) else {
@@ -108,7 +108,9 @@ impl Core {
         let first = entries[known].id();
         if first.index <= self.commit {
             let own = self.log.term_at(first.index);
-            return impossible!("the leader has entry {first}, but this replica committed term {own:?} at that index");
+            return violation!(
+                "the leader has entry {first}, but this replica committed term {own:?} at that index"
+            );
         }
         if first.index <= self.log.last().index {
             self.truncate(first.index);
@@ -288,7 +290,7 @@ mod tests {
         let mut raft = follower(&[1]);
         step(&mut raft, from(2, 1, heartbeat(0, 0)));
         let effects = step(&mut raft, from(3, 1, heartbeat(0, 0)));
-        assert_eq!(effects, ["fatal: both n2.0 and n3.0 lead term 1"]);
+        assert_eq!(effects, ["fatal: both n2.0 and n3.0 claim to lead term 1"]);
     }
 
     #[test]

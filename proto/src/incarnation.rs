@@ -80,7 +80,7 @@ impl Core {
     }
 
     /// Updates `known_in` from a message addressed to this replica.
-    pub(crate) fn note_incarnation(&mut self, term: Term, message: &Message) {
+    pub(crate) fn record_incarnation(&mut self, term: Term, message: &Message) {
         if let Some(term) = evidence(term, message)
             && self.added_in().is_none()
         {

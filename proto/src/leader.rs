@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use crate::core::Core;
-use crate::impossible::Impossible;
 use crate::lease::Lease;
 use crate::progress::Progress;
 use crate::quorum::{VoteResult, vote_result};
 use crate::read_index::Reads;
 use crate::transfer::Transfer;
+use crate::violation::Violation;
 use crate::{
     Effect, Entry, EntryKind, Index, Message, NodeId, PeerStatus, PersistId, ProposalId,
     RefuseReason, ReplicaId,
@@ -38,7 +38,7 @@ pub(crate) struct Leader {
     /// Whether the group is quiescent, with its timers stopped.
     pub(crate) quiet: bool,
     /// Whether `TimeoutNow` was sent in this term, which invalidates the lease.
-    pub(crate) let_go: bool,
+    pub(crate) lease_revoked: bool,
     /// The oldest pending write at the last quorum check. If it is still pending at the next check, the disk has
     /// stalled.
     stalled: Option<PersistId>,
@@ -59,14 +59,14 @@ impl Leader {
             transfer: None,
             idle: 0,
             quiet: false,
-            let_go: false,
+            lease_revoked: false,
             stalled: None,
         }
     }
 
     /// Appends the term's initial no-op. Earlier entries can be committed only through this entry (thesis §3.6.2), and
     /// reads wait for it (§6.4).
-    pub(crate) fn open_term(&mut self, core: &mut Core) -> Result<(), Impossible> {
+    pub(crate) fn open_term(&mut self, core: &mut Core) -> Result<(), Violation> {
         self.append(core, EntryKind::Noop, Bytes::new())?;
         core.clock.restart_heartbeat(&core.config);
         core.clock.restart_quorum_check(&core.config);
@@ -79,7 +79,7 @@ impl Leader {
         core: &mut Core,
         id: ProposalId,
         payload: Bytes,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         if let Err(reason) = self.admits(payload.len(), core) {
             core.out.events.push(Effect::Refused {
                 id,
@@ -109,11 +109,11 @@ impl Leader {
 
     /// Sends heartbeats, or quiesces the group if it has been idle for long enough.
     pub(crate) fn on_heartbeat_timeout(&mut self, core: &mut Core) {
-        if self.fall_silent(core) {
+        if self.try_quiesce(core) {
             return;
         }
         core.clock.restart_heartbeat(&core.config);
-        self.repeat_transfer();
+        self.retry_timeout_now();
         if !self.start_round(core) {
             self.renew_lease(core);
             self.broadcast_heartbeat(core);
@@ -125,7 +125,7 @@ impl Leader {
         let (round, lease) = (self.reads.round(), self.reads.by_lease);
         for (id, peer) in &mut self.peers {
             let commit = core.commit.min(peer.matched);
-            peer.told_commit = peer.told_commit.max(commit);
+            peer.sent_commit = peer.sent_commit.max(commit);
             core.send(
                 *id,
                 Message::Heartbeat {
@@ -141,18 +141,18 @@ impl Leader {
     /// disk must not have stalled. Heartbeats would otherwise mask a hung disk.
     pub(crate) fn check_quorum(&mut self, core: &mut Core) -> bool {
         core.clock.restart_quorum_check(&core.config);
-        self.forget_the_removed(core);
+        self.drop_removed_peers(core);
         let own = core.id();
         let active = |id: &ReplicaId| {
             let active = self.peers.get(id).is_some_and(|peer| peer.active);
             Some(active || *id == own)
         };
-        let heard = vote_result(core.log.configuration(), active) == VoteResult::Won;
+        let has_quorum = vote_result(core.log.configuration(), active) == VoteResult::Won;
         let oldest = core.writes.oldest();
-        let hangs = oldest.is_some() && oldest == self.stalled && !self.peers.is_empty();
+        let disk_stalled = oldest.is_some() && oldest == self.stalled && !self.peers.is_empty();
         self.stalled = oldest;
         self.peers.values_mut().for_each(Progress::begin_period);
-        !core.config.check_quorum || (heard && !hangs)
+        !core.config.check_quorum || (has_quorum && !disk_stalled)
     }
 
     /// Treats all messages in flight to `node` as lost.
@@ -189,7 +189,7 @@ impl Leader {
         core: &mut Core,
         kind: EntryKind,
         payload: Bytes,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         let index = core.log.last().index + 1;
         self.uncommitted.push(index, payload.len());
         core.append(Entry {

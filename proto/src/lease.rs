@@ -82,16 +82,16 @@ impl Leader {
     /// Returns whether the lease is valid, which guarantees that no other leader has been elected.
     pub(crate) fn has_lease(&self, core: &Core) -> bool {
         let clock = &core.clock;
-        let let_go = self.is_transferring() || self.let_go;
+        let lease_revoked = self.is_transferring() || self.lease_revoked;
         core.config.check_quorum
-            && !let_go
+            && !lease_revoked
             && self.has_committed_in_term(core)
             && clock.lease.until(core.log.configuration(), core.id())
                 > clock.now + core.config.clock_drift
     }
 
     /// Records the start time of `round`, from which its promises are measured.
-    pub(crate) fn ask_for_promises(&self, core: &mut Core, round: u64) {
+    pub(crate) fn begin_lease_round(&self, core: &mut Core, round: u64) {
         let (now, lease) = (core.clock.now, &mut core.clock.lease);
         lease.promises.retain(|id, _| self.peers.contains_key(id));
         lease.begin(round, now);

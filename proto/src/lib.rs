@@ -32,11 +32,11 @@ mod raft;
 
 mod clock;
 mod core;
-mod impossible;
 mod incarnation;
 mod log;
 mod plausible;
 mod role;
+mod violation;
 mod writes;
 
 mod receive;

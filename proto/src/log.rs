@@ -6,7 +6,7 @@ mod terms;
 use cache::Cache;
 use terms::Terms;
 
-use crate::impossible::{Impossible, impossible};
+use crate::violation::{Violation, violation};
 use crate::{Configuration, Entry, EntryKind, Index, Initial, LogId, SnapshotMeta, Term};
 
 /// The log as this replica sees it: everything it has appended, durable or not.
@@ -24,7 +24,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    pub(crate) fn new(initial: Initial, cache_bytes: usize) -> Result<Self, Impossible> {
+    pub(crate) fn new(initial: Initial, cache_bytes: usize) -> Result<Self, Violation> {
         let Initial {
             hard_state,
             floor,
@@ -34,14 +34,16 @@ impl Log {
             mut configurations,
         } = initial;
         let Some(terms) = Terms::new(floor, runs, last) else {
-            return impossible!("the stored term boundaries are inconsistent with a log from {floor} to index {last}");
+            return violation!(
+                "the stored term boundaries are inconsistent with a log from {floor} to index {last}"
+            );
         };
         if terms.last().term > hard_state.term {
             let (last, term) = (terms.last(), hard_state.term);
-            return impossible!("the log ends with {last}, but the durable term is {term}");
+            return violation!("the log ends with {last}, but the durable term is {term}");
         }
         if !configurations.is_sorted_by(|a, b| a.index < b.index) {
-            return impossible!("the configurations are not in ascending order");
+            return violation!("the configurations are not in ascending order");
         }
         if configurations.first().is_none_or(|c| c.index > floor.index) {
             configurations.insert(0, Configuration::default());
@@ -60,7 +62,8 @@ impl Log {
     pub(crate) fn empty() -> Self {
         let floor = LogId::default();
         Self {
-            terms: Terms::new(floor, Vec::new(), 0).expect("invariant: an empty log needs no term boundaries"),
+            terms: Terms::new(floor, Vec::new(), 0)
+                .expect("invariant: an empty log needs no term boundaries"),
             configurations: vec![Configuration::default()],
             cache: Cache::default(),
             cache_bytes: 0,
@@ -125,7 +128,7 @@ impl Log {
     }
 
     /// Appends one entry, which the caller has checked to come right after the last.
-    pub(crate) fn append(&mut self, entry: Entry) -> Result<(), Impossible> {
+    pub(crate) fn append(&mut self, entry: Entry) -> Result<(), Violation> {
         if entry.kind == EntryKind::Configuration {
             let id = entry.id();
             match Configuration::decode(&entry.payload) {
@@ -133,7 +136,7 @@ impl Log {
                     configuration.index = entry.index;
                     self.configurations.push(configuration);
                 }
-                Err(error) => return impossible!("entry {id}: {error}"),
+                Err(error) => return violation!("entry {id}: {error}"),
             }
         }
         self.terms.push(entry.id());

@@ -8,11 +8,11 @@ use bytes::Bytes;
 
 use crate::births;
 use crate::core::Core;
-use crate::impossible::Impossible;
 use crate::leader::Leader;
 use crate::progress::Progress;
 use crate::raft::refuse;
 use crate::role::State;
+use crate::violation::Violation;
 use crate::{
     ChangeRefusal, Configuration, ConfigurationChange, Effect, EntryKind, Input, ProposalId, Raft,
     RefuseReason, ReplicaId,
@@ -23,7 +23,7 @@ impl Raft {
         &mut self,
         id: ProposalId,
         change: ConfigurationChange,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         self.wake();
         if let State::Leader(leader) = &mut self.state {
             return leader.change_configuration(&mut self.core, id, &change);
@@ -35,11 +35,11 @@ impl Raft {
     }
 
     /// Acts on the committed configuration. Runs after every step, so that the current leader retries deferred work.
-    pub(crate) fn settle_membership(&mut self) -> Result<(), Impossible> {
+    pub(crate) fn advance_membership(&mut self) -> Result<(), Violation> {
         let State::Leader(leader) = &mut self.state else {
             return Ok(());
         };
-        leader.forget_the_told(&self.core);
+        leader.drop_notified_peers(&self.core);
         if leader.is_removed(&self.core) {
             leader.hand_over(&mut self.core);
             self.become_follower(None);
@@ -55,7 +55,7 @@ impl Leader {
         core: &mut Core,
         id: ProposalId,
         change: &ConfigurationChange,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         let next = match self.check_change(core, change) {
             Ok(next) => next,
             Err(reason) => {
@@ -134,7 +134,7 @@ impl Leader {
         &mut self,
         core: &mut Core,
         next: &Configuration,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         if self.peers.is_empty() {
             // No timer ran for a leader without peers.
             core.clock.restart_heartbeat(&core.config);
@@ -157,7 +157,7 @@ impl Leader {
     }
 
     /// Leaves a committed joint configuration that has `auto_leave` set, even if another leader entered it.
-    fn leave_joint(&mut self, core: &mut Core) -> Result<(), Impossible> {
+    fn leave_joint(&mut self, core: &mut Core) -> Result<(), Violation> {
         let now = core.log.configuration();
         let due = now.is_joint() && now.auto_leave && now.index <= core.commit;
         // A new entry would delay a transfer, because the target has to receive it first.
@@ -172,22 +172,23 @@ impl Leader {
     }
 
     /// Stops replicating to removed members that were told that their removal is committed. The others are dropped at
-    /// the next quorum check ([`forget_the_removed`](Self::forget_the_removed)).
-    fn forget_the_told(&mut self, core: &Core) {
+    /// the next quorum check ([`drop_removed_peers`](Self::drop_removed_peers)).
+    fn drop_notified_peers(&mut self, core: &Core) {
         if !self.departing {
             return;
         }
         let committed = core.configuration_committed().index;
-        let told = |peer: &Progress| peer.matched.min(peer.told_commit) >= committed;
+        let notified = |peer: &Progress| peer.matched.min(peer.sent_commit) >= committed;
         self.peers
-            .retain(|id, peer| !told(peer) || core.is_in_sight(*id));
+            .retain(|id, peer| !notified(peer) || core.is_current_or_committed_member(*id));
         let now = core.log.configuration();
         self.departing = !self.peers.keys().all(|id| now.is_member(*id));
     }
 
-    pub(crate) fn forget_the_removed(&mut self, core: &Core) {
+    pub(crate) fn drop_removed_peers(&mut self, core: &Core) {
         if self.departing {
-            self.peers.retain(|id, _| core.is_in_sight(*id));
+            self.peers
+                .retain(|id, _| core.is_current_or_committed_member(*id));
         }
     }
 
@@ -200,8 +201,8 @@ impl Leader {
 
     /// Tells the most suitable voter to campaign immediately, which saves an election timeout.
     fn hand_over(&mut self, core: &mut Core) {
-        if let Some(to) = self.best(core) {
-            self.tell_to_campaign(core, to);
+        if let Some(to) = self.best_transfer_target(core) {
+            self.send_timeout_now(core, to);
         }
     }
 }
@@ -214,7 +215,7 @@ impl Core {
             .expect("the commit index is at or above the floor")
     }
 
-    fn is_in_sight(&self, id: ReplicaId) -> bool {
+    fn is_current_or_committed_member(&self, id: ReplicaId) -> bool {
         self.log.configuration().is_member(id) || self.configuration_committed().is_member(id)
     }
 
@@ -228,13 +229,14 @@ impl Core {
 
     /// Announces the configurations that are committed now.
     pub(crate) fn announce_configurations(&mut self) {
-        let told = self.configuration_told;
+        let announced = self.announced_configuration;
         let committed = self.configuration_committed().index;
-        if committed > told {
-            self.configuration_told = committed;
-            let news = self.log.configurations(told, committed).cloned();
-            let news = news.map(|configuration| Effect::ConfigurationCommitted { configuration });
-            self.out.events.extend(news);
+        if committed > announced {
+            self.announced_configuration = committed;
+            let updates = self.log.configurations(announced, committed).cloned();
+            let updates =
+                updates.map(|configuration| Effect::ConfigurationCommitted { configuration });
+            self.out.events.extend(updates);
         }
     }
 }

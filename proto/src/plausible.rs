@@ -8,10 +8,10 @@ const LIMIT: u64 = 1 << 63;
 
 /// Returns whether all terms, indexes and rounds in the message are in range.
 pub(crate) fn is_plausible(term: Term, message: &Message) -> bool {
-    term < LIMIT && numbers(message)
+    term < LIMIT && fields_in_range(message)
 }
 
-fn numbers(message: &Message) -> bool {
+fn fields_in_range(message: &Message) -> bool {
     match message {
         Message::Vote { last, .. } => id(*last),
         Message::Append {

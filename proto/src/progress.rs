@@ -6,7 +6,7 @@ use crate::{Config, DEFAULT_PRIORITY, Index, LogId, ProgressState};
 
 /// The replication mode of a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Feed {
+pub(crate) enum ReplicationMode {
     /// The match index is unknown, so the leader sends one message at a time.
     Probe {
         /// Whether sending is paused until an append reply or heartbeat reply arrives.
@@ -31,7 +31,7 @@ pub(crate) struct Progress {
     pub(crate) matched: Index,
     /// Next index to send.
     pub(crate) next: Index,
-    pub(crate) feed: Feed,
+    pub(crate) mode: ReplicationMode,
     /// The first index of the pending `ReadLog` for this peer.
     pub(crate) reading: Option<Index>,
     /// Whether the peer has responded since the last quorum check.
@@ -43,7 +43,7 @@ pub(crate) struct Progress {
     /// The election priority that the peer last reported.
     pub(crate) priority: u8,
     /// The highest commit index sent to the peer.
-    pub(crate) told_commit: Index,
+    pub(crate) sent_commit: Index,
     /// Whether the peer is a witness, which receives no payloads or snapshot files.
     pub(crate) witness: bool,
 }
@@ -54,13 +54,13 @@ impl Progress {
         Self {
             matched: 0,
             next: last + 1,
-            feed: Feed::Probe { paused: false },
+            mode: ReplicationMode::Probe { paused: false },
             reading: None,
             active: false,
             was_active: false,
             round: 0,
             priority: DEFAULT_PRIORITY,
-            told_commit: 0,
+            sent_commit: 0,
             witness,
         }
     }
@@ -78,21 +78,21 @@ impl Progress {
     /// Switches to probing, starting after the confirmed match index.
     pub(crate) fn probe(&mut self, paused: bool) {
         self.next = self.matched + 1;
-        self.feed = Feed::Probe { paused };
+        self.mode = ReplicationMode::Probe { paused };
     }
 
     /// Records that the peer matches up to `index`. Returns whether the match index advanced.
     pub(crate) fn on_matched(&mut self, index: Index, floor: Index) -> bool {
-        let news = index > self.matched;
+        let advanced = index > self.matched;
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched + 1);
-        match &mut self.feed {
-            Feed::Probe { .. } if index == self.matched => self.replicate(),
-            Feed::Snapshot { .. } if self.matched >= floor => self.replicate(),
-            Feed::Replicate(inflight) => inflight.release(index),
-            Feed::Probe { .. } | Feed::Snapshot { .. } => {}
+        match &mut self.mode {
+            ReplicationMode::Probe { .. } if index == self.matched => self.replicate(),
+            ReplicationMode::Snapshot { .. } if self.matched >= floor => self.replicate(),
+            ReplicationMode::Replicate(inflight) => inflight.release(index),
+            ReplicationMode::Probe { .. } | ReplicationMode::Snapshot { .. } => {}
         }
-        news
+        advanced
     }
 
     /// Records that the peer lacks the leader's entry at `rejected`. `agree` is the highest entry at which the logs may
@@ -101,16 +101,16 @@ impl Progress {
         if rejected <= self.matched {
             return false;
         }
-        match self.feed {
-            Feed::Snapshot { .. } => false,
-            Feed::Replicate(_) => {
+        match self.mode {
+            ReplicationMode::Snapshot { .. } => false,
+            ReplicationMode::Replicate(_) => {
                 self.probe(false);
                 true
             }
-            Feed::Probe { .. } if rejected + 1 != self.next => false,
-            Feed::Probe { .. } => {
+            ReplicationMode::Probe { .. } if rejected + 1 != self.next => false,
+            ReplicationMode::Probe { .. } => {
                 self.next = rejected.min(agree.index + 1).max(self.matched + 1);
-                self.feed = Feed::Probe { paused: false };
+                self.mode = ReplicationMode::Probe { paused: false };
                 true
             }
         }
@@ -118,26 +118,26 @@ impl Progress {
 
     /// Records that the entries up to `last` were sent.
     pub(crate) fn on_sent(&mut self, last: Index, bytes: usize) {
-        match &mut self.feed {
-            Feed::Probe { paused } => *paused = true,
-            Feed::Replicate(inflight) => {
+        match &mut self.mode {
+            ReplicationMode::Probe { paused } => *paused = true,
+            ReplicationMode::Replicate(inflight) => {
                 if last >= self.next {
                     inflight.add(last, bytes);
                     self.next = last + 1;
                 }
             }
-            Feed::Snapshot { .. } => {}
+            ReplicationMode::Snapshot { .. } => {}
         }
     }
 
     /// Treats the appends in flight as lost. A snapshot uses its own connection, and its result is reported separately.
     pub(crate) fn on_connection_lost(&mut self) {
-        match &mut self.feed {
+        match &mut self.mode {
             // `next` stays. If it is too high, that costs one rejection. If it began at 1 again, a
             // peer that has never answered would be offered a snapshot that it may not need.
-            Feed::Probe { paused } => *paused = true,
-            Feed::Replicate(_) => self.probe(true),
-            Feed::Snapshot { .. } => {}
+            ReplicationMode::Probe { paused } => *paused = true,
+            ReplicationMode::Replicate(_) => self.probe(true),
+            ReplicationMode::Snapshot { .. } => {}
         }
     }
 
@@ -145,7 +145,7 @@ impl Progress {
     /// the transfer failed. A peer that has all of the snapshot in its log refuses the file; if the
     /// probe began below, the peer would be offered the snapshot again and again.
     pub(crate) fn on_snapshot_sent(&mut self) {
-        if let Feed::Snapshot { last } = self.feed {
+        if let ReplicationMode::Snapshot { last } = self.mode {
             self.probe(true);
             self.next = self.next.max(last + 1);
         }
@@ -153,23 +153,23 @@ impl Progress {
 
     /// Returns the number of appends in flight and their payload bytes.
     pub(crate) fn inflight(&self) -> (usize, usize) {
-        match &self.feed {
-            Feed::Replicate(inflight) => (inflight.appends.len(), inflight.bytes),
-            Feed::Probe { .. } | Feed::Snapshot { .. } => (0, 0),
+        match &self.mode {
+            ReplicationMode::Replicate(inflight) => (inflight.appends.len(), inflight.bytes),
+            ReplicationMode::Probe { .. } | ReplicationMode::Snapshot { .. } => (0, 0),
         }
     }
 
     pub(crate) fn state(&self) -> ProgressState {
-        match self.feed {
-            Feed::Probe { .. } => ProgressState::Probe,
-            Feed::Replicate(_) => ProgressState::Replicate,
-            Feed::Snapshot { .. } => ProgressState::Snapshot,
+        match self.mode {
+            ReplicationMode::Probe { .. } => ProgressState::Probe,
+            ReplicationMode::Replicate(_) => ProgressState::Replicate,
+            ReplicationMode::Snapshot { .. } => ProgressState::Snapshot,
         }
     }
 
     fn replicate(&mut self) {
         self.next = self.matched + 1;
-        self.feed = Feed::Replicate(Inflight::default());
+        self.mode = ReplicationMode::Replicate(Inflight::default());
     }
 }
 
@@ -214,7 +214,7 @@ mod tests {
         assert!(peer.on_rejected(10, id(6)));
         assert_eq!((peer.matched, peer.next), (0, 7));
         assert!(peer.on_matched(6, 0));
-        assert_eq!(peer.feed, Feed::Replicate(Inflight::default()));
+        assert_eq!(peer.mode, ReplicationMode::Replicate(Inflight::default()));
         assert_eq!((peer.matched, peer.next), (6, 7));
     }
 
@@ -233,7 +233,10 @@ mod tests {
 
         peer.probe(true);
         assert!(!peer.on_rejected(10, id(3)), "a rejection of another probe");
-        assert_eq!((peer.next, &peer.feed), (9, &Feed::Probe { paused: true }));
+        assert_eq!(
+            (peer.next, &peer.mode),
+            (9, &ReplicationMode::Probe { paused: true })
+        );
     }
 
     #[test]
@@ -264,17 +267,17 @@ mod tests {
         peer.on_sent(14, 1);
         assert!(peer.on_rejected(14, id(12)));
         assert_eq!((peer.matched, peer.next), (10, 11));
-        assert_eq!(peer.feed, Feed::Probe { paused: false });
+        assert_eq!(peer.mode, ReplicationMode::Probe { paused: false });
     }
 
     #[test]
     fn a_snapshot_ends_when_the_match_reaches_the_log() {
         let mut peer = Progress::new(10, false);
-        peer.feed = Feed::Snapshot { last: 8 };
+        peer.mode = ReplicationMode::Snapshot { last: 8 };
         peer.on_matched(3, 5);
-        assert_eq!(peer.feed, Feed::Snapshot { last: 8 });
+        assert_eq!(peer.mode, ReplicationMode::Snapshot { last: 8 });
         peer.on_matched(6, 5);
-        assert_eq!(peer.feed, Feed::Replicate(Inflight::default()));
+        assert_eq!(peer.mode, ReplicationMode::Replicate(Inflight::default()));
         assert_eq!(peer.next, 7);
     }
 }

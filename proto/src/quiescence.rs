@@ -20,7 +20,7 @@ impl Raft {
             State::Follower(follower) if follower.quiet => {
                 follower.quiet = false;
                 // The leader's silence was expected, so give it a full election timeout.
-                self.core.clock.heard_leader();
+                self.core.clock.record_leader_contact();
                 if let Some(leader) = follower.leader {
                     self.core.send(leader, Message::Wake);
                 }
@@ -50,7 +50,7 @@ impl Raft {
     }
 
     pub(crate) fn on_peer_down(&mut self, node: NodeId) {
-        self.core.note_down(node);
+        self.core.mark_down(node);
         match &mut self.state {
             State::Leader(leader) => {
                 leader.on_peer_down(node);
@@ -110,7 +110,7 @@ impl Leader {
     }
 
     /// Quiesces the group after enough idle heartbeats. Returns `true` if it did, so that no heartbeat is needed.
-    pub(crate) fn fall_silent(&mut self, core: &mut Core) -> bool {
+    pub(crate) fn try_quiesce(&mut self, core: &mut Core) -> bool {
         if !self.is_idle(core) {
             self.idle = 0;
             return false;
@@ -144,7 +144,7 @@ impl Leader {
             && core.writes.oldest().is_none()
             && self.has_quorum(core)
             && self.peers.iter().all(|(id, peer)| {
-                core.down.contains(&id.node) || (peer.has_all(core) && peer.is_active())
+                core.down.contains(&id.node) || (peer.is_caught_up(core) && peer.is_active())
             })
     }
 
@@ -157,15 +157,15 @@ impl Leader {
 
 impl Progress {
     /// Returns whether the peer has the whole log and was sent the current commit index.
-    fn has_all(&self, core: &Core) -> bool {
+    fn is_caught_up(&self, core: &Core) -> bool {
         let last = core.log.last().index;
-        self.matched == last && self.told_commit >= core.commit.min(last)
+        self.matched == last && self.sent_commit >= core.commit.min(last)
     }
 }
 
 impl Core {
     /// Records that `node` is down. Every role tracks this, because the replica may become leader.
-    fn note_down(&mut self, node: NodeId) {
+    fn mark_down(&mut self, node: NodeId) {
         if self.down.len() >= MAX_MEMBERS {
             let members = self.log.configuration().members();
             self.down

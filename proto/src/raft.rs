@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use crate::clock::Clock;
 use crate::core::{Core, Outbox};
-use crate::impossible::{Impossible, impossible};
 use crate::log::Log;
 use crate::read_index::Reader;
 use crate::role::{Follower, State};
 use crate::transfer::Transfer;
+use crate::violation::{Violation, violation};
 use crate::writes::Writes;
 use crate::{
     Config, Configuration, Effect, Effects, Entry, HardState, Index, Initial, Input, Instant,
@@ -32,7 +32,7 @@ pub struct Raft {
     /// A leadership transfer that this replica started before stepping down, kept until the new leader is known.
     pub(crate) handover: Option<Transfer>,
     /// An inconsistency in the initial state, reported by the first step.
-    broken: Option<Impossible>,
+    broken: Option<Violation>,
     pub(crate) halted: bool,
 }
 
@@ -44,12 +44,14 @@ impl Raft {
         let snapshot = initial.snapshot.as_ref().map(|meta| meta.last);
         let applied = snapshot.unwrap_or_default().max(initial.floor).index;
         let log = Log::new(initial, config.cache_bytes).and_then(|log| match log.last().index {
-            last if last < applied => impossible!("the log ends at {last}, below the snapshot index {applied}"),
+            last if last < applied => {
+                violation!("the log ends at {last}, below the snapshot index {applied}")
+            }
             _ => Ok(log),
         });
         let (log, broken) = match log {
             Ok(log) => (log, None),
-            Err(impossible) => (Log::empty(), Some(impossible)),
+            Err(violation) => (Log::empty(), Some(violation)),
         };
         // Lease promises are not persisted, so assume that one was made before the restart.
         let bound = config.check_quorum && hard_state.term > 0;
@@ -63,9 +65,9 @@ impl Raft {
                 announced: applied,
                 known_in: hard_state.term,
                 is_known_in_stored: false,
-                configuration_told: 0,
+                announced_configuration: 0,
                 writes: Writes::default(),
-                questions: jitter,
+                read_request_id: jitter,
                 down: BTreeSet::new(),
                 zones: Zones::default(),
                 clock,
@@ -100,8 +102,8 @@ impl Raft {
             }
             None => self.dispatch(input),
         };
-        let outcome = outcome.and_then(|()| self.settle_membership());
-        self.settle_transfer();
+        let outcome = outcome.and_then(|()| self.advance_membership());
+        self.advance_transfer();
         self.core.announce_commit();
         self.core.announce_configurations();
         if before != (self.core.term(), self.leader(), self.state.role()) {
@@ -111,7 +113,7 @@ impl Raft {
         }
         match outcome {
             Ok(()) => self.core.flush(effects),
-            Err(Impossible(reason)) => self.halt(reason, effects),
+            Err(Violation(reason)) => self.halt(reason, effects),
         }
     }
 
@@ -236,7 +238,7 @@ impl Raft {
         }
     }
 
-    fn dispatch(&mut self, input: Input) -> Result<(), Impossible> {
+    fn dispatch(&mut self, input: Input) -> Result<(), Violation> {
         match input {
             Input::Received(envelope) => self.on_received(envelope),
             Input::Persisted { id } => self.on_persisted(id),
@@ -261,7 +263,7 @@ impl Raft {
             }
             Input::SetPriority(priority) => {
                 self.core.config.priority = priority;
-                self.core.clock.tune(&self.core.config);
+                self.core.clock.reconfigure(&self.core.config);
                 Ok(())
             }
             Input::SetZones(zones) => {
@@ -299,11 +301,11 @@ impl Raft {
         }
     }
 
-    fn on_persisted(&mut self, id: PersistId) -> Result<(), Impossible> {
+    fn on_persisted(&mut self, id: PersistId) -> Result<(), Violation> {
         self.core.on_persisted(id)?;
         match &mut self.state {
             State::Leader(leader) => {
-                leader.feed_witnesses(&mut self.core);
+                leader.replicate_to_witnesses(&mut self.core);
                 leader.advance_commit(&mut self.core);
                 Ok(())
             }
@@ -311,7 +313,7 @@ impl Raft {
         }
     }
 
-    fn on_propose(&mut self, id: ProposalId, payload: Bytes) -> Result<(), Impossible> {
+    fn on_propose(&mut self, id: ProposalId, payload: Bytes) -> Result<(), Violation> {
         self.wake();
         if let State::Leader(leader) = &mut self.state {
             return leader.propose(&mut self.core, id, payload);
@@ -345,7 +347,7 @@ impl Raft {
             id,
             ..config
         };
-        core.clock.tune(&core.config);
+        core.clock.reconfigure(&core.config);
         if let State::Leader(_) = self.state {
             core.clock.restart_heartbeat(&core.config);
         }
@@ -366,7 +368,7 @@ impl Raft {
     /// Stops the core permanently. Discards the step's writes and messages, which are based on inconsistent state.
     fn halt(&mut self, reason: String, effects: &mut Effects) {
         self.become_follower(None);
-        self.give_up_handover();
+        self.abandon_handover();
         self.halted = true;
         effects.extend(std::mem::take(&mut self.core.out).into_terminal());
         effects.push(Effect::Fatal { reason });
@@ -488,11 +490,11 @@ mod tests {
 
     #[test]
     fn a_log_that_cannot_be_is_told_at_the_first_step() {
-        let impossible = Initial {
+        let violation = Initial {
             last: 9,
             ..initial(&[])
         };
-        let mut raft = Raft::new(config(1), impossible, Instant(0), 0);
+        let mut raft = Raft::new(config(1), violation, Instant(0), 0);
         assert_eq!(
             step(&mut raft, propose("x")),
             [

@@ -74,7 +74,7 @@ impl Reads {
     }
 
     /// Returns whether `reader` duplicates a peer's pending request.
-    fn knows(&self, reader: Reader) -> bool {
+    fn is_duplicate(&self, reader: Reader) -> bool {
         let mut batched = self.batches.iter().flat_map(|batch| &batch.reads);
         matches!(reader, Reader::Peer(..))
             && (self.waiting.contains(&reader) || batched.any(|known| *known == reader))
@@ -113,7 +113,7 @@ impl Leader {
                 return;
             }
         }
-        if self.reads.knows(reader) {
+        if self.reads.is_duplicate(reader) {
             return;
         }
         if self.reads.len() >= core.config.max_pending_reads {
@@ -136,7 +136,7 @@ impl Leader {
         if self.reads.waiting.is_empty() || !self.has_committed_in_term(core) {
             return false;
         }
-        self.count_round(core);
+        self.advance_round(core);
         self.reads.begin(core.commit);
         self.broadcast_heartbeat(core);
         self.finish_rounds(core);
@@ -145,17 +145,17 @@ impl Leader {
 
     /// Advances the round number. Each request for promises needs its own number, so that a reply identifies when the
     /// request was sent.
-    fn count_round(&mut self, core: &mut Core) {
+    fn advance_round(&mut self, core: &mut Core) {
         self.reads.round += 1;
         if self.reads.by_lease {
-            self.ask_for_promises(core, self.reads.round);
+            self.begin_lease_round(core, self.reads.round);
         }
     }
 
     /// Makes the next periodic heartbeat renew the lease, if the lease is in use.
     pub(crate) fn renew_lease(&mut self, core: &mut Core) {
         if self.reads.by_lease {
-            self.count_round(core);
+            self.advance_round(core);
         }
     }
 

@@ -1,13 +1,13 @@
 //! Checks the recipient and term of incoming messages, and dispatches them.
 
-use crate::impossible::{Impossible, impossible};
 use crate::plausible::is_plausible;
 use crate::role::State;
 use crate::strays::is_inquiry;
+use crate::violation::{Violation, violation};
 use crate::{AppendOutcome, Envelope, HardState, Message, Raft, ReplicaId, Term, VoteKind};
 
 impl Raft {
-    pub(crate) fn on_received(&mut self, envelope: Envelope) -> Result<(), Impossible> {
+    pub(crate) fn on_received(&mut self, envelope: Envelope) -> Result<(), Violation> {
         let Envelope {
             group,
             from,
@@ -25,8 +25,8 @@ impl Raft {
         if is_inquiry(term, &message) {
             return self.on_inquiry(from);
         }
-        self.core.note_incarnation(term, &message);
-        if self.core.is_removed(from) && self.answer_removed(from, term, &message) {
+        self.core.record_incarnation(term, &message);
+        if self.core.is_removed(from) && self.handle_removed_sender(from, term, &message) {
             return Ok(());
         }
         self.wake_for(from, &message);
@@ -46,7 +46,7 @@ impl Raft {
             _ => {}
         }
         if term < self.core.term() {
-            self.answer_stale(from, &message);
+            self.reply_to_stale_term(from, &message);
             return Ok(());
         }
         if term > self.core.term() {
@@ -78,7 +78,7 @@ impl Raft {
     /// Handles a message from a removed replica, and returns `true` if it needs no further processing. The sender may
     /// be unaware of its removal and keep campaigning, so it gets no vote and its term is ignored. It may also still be
     /// the leader, so leader messages are processed normally.
-    fn answer_removed(&mut self, from: ReplicaId, term: Term, message: &Message) -> bool {
+    fn handle_removed_sender(&mut self, from: ReplicaId, term: Term, message: &Message) -> bool {
         match message {
             Message::Vote { kind, .. } => {
                 let (kind, granted) = (*kind, false);
@@ -94,7 +94,7 @@ impl Raft {
     }
 
     /// Dispatches a message of the current term.
-    fn on_message(&mut self, from: ReplicaId, message: Message) -> Result<(), Impossible> {
+    fn on_message(&mut self, from: ReplicaId, message: Message) -> Result<(), Violation> {
         match message {
             Message::Vote { kind, last } => {
                 self.on_vote(from, kind, last);
@@ -130,7 +130,7 @@ impl Raft {
                 lease,
             } => {
                 self.follow(from)?;
-                self.repeat_question();
+                self.retry_read_request();
                 self.core.on_heartbeat(from, commit, round, lease)
             }
             Message::Snapshot { meta } => {
@@ -157,16 +157,16 @@ impl Raft {
     }
 
     /// Accepts `leader` as the leader of the current term.
-    pub(crate) fn follow(&mut self, leader: ReplicaId) -> Result<(), Impossible> {
+    pub(crate) fn follow(&mut self, leader: ReplicaId) -> Result<(), Violation> {
         let term = self.core.term();
         match self.leader() {
             Some(known) if known != leader => {
-                return impossible!("both {known} and {leader} claim to lead term {term}");
+                return violation!("both {known} and {leader} claim to lead term {term}");
             }
             Some(_) => {}
             None => self.become_follower(Some(leader)),
         }
-        self.core.clock.heard_leader();
+        self.core.clock.record_leader_contact();
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl Raft {
 
     /// Tells a sender that is behind about the current term: otherwise a replica with a higher
     /// term, whom nobody may elect and no leader can reach, would be stuck (etcd#8243).
-    fn answer_stale(&mut self, from: ReplicaId, message: &Message) {
+    fn reply_to_stale_term(&mut self, from: ReplicaId, message: &Message) {
         let rejected = |index| {
             let hint = self.core.log.last();
             Message::AppendReply(AppendOutcome::Rejected {

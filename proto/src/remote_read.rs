@@ -21,7 +21,7 @@ use crate::{Effect, Index, Message, Raft, ReadId, ReadMode, RefuseReason, Replic
 
 /// A follower's in-flight and queued read index requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub(crate) struct Asked {
+pub(crate) struct RemoteReads {
     /// The reads covered by the request in flight.
     out: Vec<ReadId>,
     mode: ReadMode,
@@ -30,8 +30,8 @@ pub(crate) struct Asked {
     waiting: Vec<(ReadId, ReadMode)>,
 }
 
-impl Asked {
-    pub(crate) fn is_out(&self) -> bool {
+impl RemoteReads {
+    pub(crate) fn is_in_flight(&self) -> bool {
         !self.out.is_empty()
     }
 
@@ -51,11 +51,11 @@ impl Asked {
             return;
         }
         self.waiting.push((id, mode));
-        self.ask_next(core, leader);
+        self.send_next_request(core, leader);
     }
 
-    fn ask_next(&mut self, core: &mut Core, leader: ReplicaId) {
-        if self.is_out() || self.waiting.is_empty() {
+    fn send_next_request(&mut self, core: &mut Core, leader: ReplicaId) {
+        if self.is_in_flight() || self.waiting.is_empty() {
             return;
         }
         let by_lease = self
@@ -67,14 +67,14 @@ impl Asked {
             false => ReadMode::Index,
         };
         self.out.extend(self.waiting.drain(..).map(|(id, _)| id));
-        core.questions = core.questions.wrapping_add(1);
+        core.read_request_id = core.read_request_id.wrapping_add(1);
         core.clock.restart_read(&core.config);
-        self.ask(core, leader);
+        self.send_request(core, leader);
     }
 
-    fn ask(&mut self, core: &mut Core, leader: ReplicaId) {
+    fn send_request(&mut self, core: &mut Core, leader: ReplicaId) {
         self.overdue = false;
-        let (round, mode) = (core.questions, self.mode);
+        let (round, mode) = (core.read_request_id, self.mode);
         core.send(leader, Message::ReadIndex { round, mode });
     }
 
@@ -88,7 +88,7 @@ impl Asked {
                 None => Effect::ReadRefused { id, reason },
             });
         }
-        self.ask_next(core, leader);
+        self.send_next_request(core, leader);
     }
 }
 
@@ -111,23 +111,23 @@ impl Raft {
     pub(crate) fn on_read_reply(&mut self, from: ReplicaId, round: u64, index: Option<Index>) {
         if let State::Follower(Follower { leader, reads, .. }) = &mut self.state
             && *leader == Some(from)
-            && round == self.core.questions
+            && round == self.core.read_request_id
         {
             reads.on_reply(&mut self.core, from, index);
         }
     }
 
     /// Resends a read index request that is still unanswered at the second heartbeat.
-    pub(crate) fn repeat_question(&mut self) {
+    pub(crate) fn retry_read_request(&mut self) {
         if let State::Follower(Follower {
             leader: Some(leader),
             reads,
             ..
         }) = &mut self.state
-            && reads.is_out()
+            && reads.is_in_flight()
         {
             if reads.overdue {
-                reads.ask(&mut self.core, *leader);
+                reads.send_request(&mut self.core, *leader);
             } else {
                 reads.overdue = true;
             }

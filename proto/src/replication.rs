@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use crate::core::Core;
-use crate::impossible::{Impossible, impossible};
 use crate::leader::Leader;
-use crate::progress::{Feed, Progress};
+use crate::progress::{Progress, ReplicationMode};
+use crate::violation::{Violation, violation};
 use crate::{
     AppendOutcome, Effect, Entry, EntryKind, Index, LogId, Message, ReplicaId, SnapshotMeta,
 };
@@ -19,23 +19,23 @@ enum Plan {
 }
 
 impl Leader {
-    /// Replicates to every peer. With `even_empty`, up-to-date peers get an empty append with the commit index.
-    pub(crate) fn replicate_all(&mut self, core: &mut Core, even_empty: bool) {
+    /// Replicates to every peer. With `send_if_empty`, up-to-date peers get an empty append with the commit index.
+    pub(crate) fn replicate_all(&mut self, core: &mut Core, send_if_empty: bool) {
         let limit = self.witness_limit(core);
         for (to, peer) in &mut self.peers {
-            let news = even_empty && tells_commit(peer, core);
-            feed(core, *to, peer, limit, news);
+            let commit_pending = send_if_empty && needs_commit_update(peer, core);
+            replicate_to(core, *to, peer, limit, commit_pending);
         }
     }
 
     /// Replicates to the witnesses after the durable index of a full voter has advanced.
-    pub(crate) fn feed_witnesses(&mut self, core: &mut Core) {
+    pub(crate) fn replicate_to_witnesses(&mut self, core: &mut Core) {
         if !self.has_witnesses() {
             return;
         }
         let limit = self.witness_limit(core);
         let witnesses = self.peers.iter_mut().filter(|(_, peer)| peer.witness);
-        witnesses.for_each(|(to, peer)| feed(core, *to, peer, limit, false));
+        witnesses.for_each(|(to, peer)| replicate_to(core, *to, peer, limit, false));
     }
 
     /// Returns whether any peer is a witness. A departing witness counts, because its removal may be rolled back.
@@ -70,7 +70,7 @@ impl Leader {
         core: &mut Core,
         from: ReplicaId,
         outcome: AppendOutcome,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         let Some(peer) = self.peers.get_mut(&from) else {
             return Ok(());
         };
@@ -79,15 +79,17 @@ impl Leader {
             AppendOutcome::Matched { index } => {
                 let last = core.log.last();
                 if index > last.index {
-                    return impossible!("{from} acknowledged entries up to {index}, but the log ends at {last}");
+                    return violation!(
+                        "{from} acknowledged entries up to {index}, but the log ends at {last}"
+                    );
                 }
-                let news = peer.on_matched(index, core.log.floor().index);
-                let untold = tells_commit(peer, core);
-                if !(news && self.advance_commit(core)) {
-                    self.replicate(core, from, untold);
+                let advanced = peer.on_matched(index, core.log.floor().index);
+                let commit_pending = needs_commit_update(peer, core);
+                if !(advanced && self.advance_commit(core)) {
+                    self.replicate(core, from, commit_pending);
                 }
-                if news {
-                    self.feed_witnesses(core);
+                if advanced {
+                    self.replicate_to_witnesses(core);
                 }
             }
             AppendOutcome::Rejected { rejected, hint } => {
@@ -123,7 +125,7 @@ impl Leader {
         if round <= known {
             peer.round = peer.round.max(round);
         }
-        if let Feed::Probe { paused } = &mut peer.feed {
+        if let ReplicationMode::Probe { paused } = &mut peer.mode {
             *paused = false;
         }
         let behind = peer.matched < core.log.last().index;
@@ -139,7 +141,7 @@ impl Leader {
         let Some(from) = peer.reading.take() else {
             return;
         };
-        let wanted = from == peer.next && matches!(peer.feed, Feed::Replicate(_));
+        let wanted = from == peer.next && matches!(peer.mode, ReplicationMode::Replicate(_));
         if wanted {
             let ours = (from..).zip(&entries);
             let ours = ours.filter(|(index, e)| e.index == *index && core.log.holds(e.id()));
@@ -159,18 +161,24 @@ impl Leader {
         }
     }
 
-    fn replicate(&mut self, core: &mut Core, to: ReplicaId, even_empty: bool) {
+    fn replicate(&mut self, core: &mut Core, to: ReplicaId, send_if_empty: bool) {
         let limit = self.witness_limit(core);
         if let Some(peer) = self.peers.get_mut(&to) {
-            feed(core, to, peer, limit, even_empty);
+            replicate_to(core, to, peer, limit, send_if_empty);
         }
     }
 }
 
 /// Sends everything that the peer's window admits.
-fn feed(core: &mut Core, to: ReplicaId, peer: &mut Progress, limit: Index, mut even_empty: bool) {
+fn replicate_to(
+    core: &mut Core,
+    to: ReplicaId,
+    peer: &mut Progress,
+    limit: Index,
+    mut send_if_empty: bool,
+) {
     loop {
-        match plan(core, peer, limit, even_empty) {
+        match plan(core, peer, limit, send_if_empty) {
             Plan::Nothing => return,
             Plan::Append(entries) => send_append(core, to, peer, entries),
             Plan::ReadLog { from, through } => {
@@ -189,7 +197,7 @@ fn feed(core: &mut Core, to: ReplicaId, peer: &mut Progress, limit: Index, mut e
                 return;
             }
         }
-        even_empty = false;
+        send_if_empty = false;
     }
 }
 
@@ -197,7 +205,7 @@ fn feed(core: &mut Core, to: ReplicaId, peer: &mut Progress, limit: Index, mut e
 /// next probe confirms the delivery.
 fn offer_snapshot(core: &mut Core, to: ReplicaId, peer: &mut Progress) {
     let last = core.log.snapshot();
-    peer.feed = Feed::Snapshot { last: last.index };
+    peer.mode = ReplicationMode::Snapshot { last: last.index };
     if !peer.witness {
         core.out.events.push(Effect::SendSnapshot { to });
         return;
@@ -212,12 +220,14 @@ fn offer_snapshot(core: &mut Core, to: ReplicaId, peer: &mut Progress) {
     peer.on_snapshot_sent();
 }
 
-fn plan(core: &Core, peer: &Progress, limit: Index, even_empty: bool) -> Plan {
+fn plan(core: &Core, peer: &Progress, limit: Index, send_if_empty: bool) -> Plan {
     let (config, log) = (&core.config, &core.log);
-    let (probing, full) = match &peer.feed {
-        Feed::Snapshot { .. } | Feed::Probe { paused: true } => return Plan::Nothing,
-        Feed::Probe { paused: false } => (true, false),
-        Feed::Replicate(inflight) => (false, inflight.is_full(config)),
+    let (probing, full) = match &peer.mode {
+        ReplicationMode::Snapshot { .. } | ReplicationMode::Probe { paused: true } => {
+            return Plan::Nothing;
+        }
+        ReplicationMode::Probe { paused: false } => (true, false),
+        ReplicationMode::Replicate(inflight) => (false, inflight.is_full(config)),
     };
     if peer.next <= log.floor().index {
         return Plan::Snapshot;
@@ -226,7 +236,7 @@ fn plan(core: &Core, peer: &Progress, limit: Index, even_empty: bool) -> Plan {
     let (next, last) = (peer.next, log.last().index.min(limit));
     let reading = peer.reading.is_some() && !probing;
     if full || reading || next > last {
-        return if probing || even_empty {
+        return if probing || send_if_empty {
             Plan::Append(Vec::new())
         } else {
             Plan::Nothing
@@ -240,8 +250,11 @@ fn plan(core: &Core, peer: &Progress, limit: Index, even_empty: bool) -> Plan {
         // A probe does not justify a disk read, so send it without entries.
         return Plan::Append(Vec::new());
     }
-    let most = u64::try_from(max_entries).unwrap_or(u64::MAX);
-    let through = log.uncached().min(last).min(next.saturating_add(most - 1));
+    let batch_len = u64::try_from(max_entries).unwrap_or(u64::MAX);
+    let through = log
+        .uncached()
+        .min(last)
+        .min(next.saturating_add(batch_len - 1));
     Plan::ReadLog {
         from: next,
         through,
@@ -255,12 +268,12 @@ fn send_append(core: &mut Core, to: ReplicaId, peer: &mut Progress, mut entries:
     };
     let last = entries.last().map_or(index, |entry| entry.index);
     if peer.witness {
-        strip(&mut entries);
+        strip_payloads(&mut entries);
     }
     let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
     let commit = core.commit;
     peer.on_sent(last, bytes);
-    peer.told_commit = peer.told_commit.max(commit.min(last));
+    peer.sent_commit = peer.sent_commit.max(commit.min(last));
     let message = Message::Append {
         prev: LogId { term, index },
         entries,
@@ -270,16 +283,16 @@ fn send_append(core: &mut Core, to: ReplicaId, peer: &mut Progress, mut entries:
 }
 
 /// Removes the command payloads, which witnesses do not store.
-fn strip(entries: &mut [Entry]) {
+fn strip_payloads(entries: &mut [Entry]) {
     let commands = entries.iter_mut().filter(|e| e.kind == EntryKind::Normal);
     commands.for_each(|entry| entry.payload = Bytes::new());
 }
 
 /// Returns whether an empty append would advance the commit index of a pipelined peer.
-fn tells_commit(peer: &Progress, core: &Core) -> bool {
-    match &peer.feed {
-        Feed::Replicate(inflight) => {
-            !inflight.is_full(&core.config) && peer.told_commit < core.commit.min(peer.next - 1)
+fn needs_commit_update(peer: &Progress, core: &Core) -> bool {
+    match &peer.mode {
+        ReplicationMode::Replicate(inflight) => {
+            !inflight.is_full(&core.config) && peer.sent_commit < core.commit.min(peer.next - 1)
         }
         _ => false,
     }

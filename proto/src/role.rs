@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::leader::Leader;
-use crate::remote_read::Asked;
+use crate::remote_read::RemoteReads;
 use crate::{ReplicaId, Role};
 
 /// The role of this replica in its term.
@@ -22,7 +22,7 @@ pub(crate) struct Follower {
     /// Whether the group is quiescent, with the election timer stopped.
     pub(crate) quiet: bool,
     /// The reads that wait for a read index from the leader.
-    pub(crate) reads: Asked,
+    pub(crate) reads: RemoteReads,
 }
 
 /// The state of a replica that is collecting pre-votes (thesis §9.6).
@@ -58,7 +58,7 @@ impl State {
         Self::Follower(Follower {
             leader,
             quiet: false,
-            reads: Asked::default(),
+            reads: RemoteReads::default(),
         })
     }
 

@@ -1,7 +1,7 @@
 //! A snapshot from the leader, whose file is durable already (thesis §5.3).
 
 use crate::core::Core;
-use crate::impossible::Impossible;
+use crate::violation::Violation;
 use crate::{LogId, ReplicaId, SnapshotMeta, Term};
 
 impl Core {
@@ -11,16 +11,16 @@ impl Core {
         &mut self,
         from: ReplicaId,
         meta: SnapshotMeta,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), Violation> {
         let last = meta.last;
         if last.term > self.term() || meta.configuration.index > last.index {
             return Ok(());
         }
         if last.index <= self.commit {
-            self.answer_matched(from, self.commit);
+            self.reply_matched(from, self.commit);
         } else if self.log.holds(last) {
             // The log agrees up to there, and what a snapshot covers is committed.
-            self.answer_matched(from, last.index);
+            self.reply_matched(from, last.index);
             self.follow_commit(last.index, last.index);
         } else {
             self.writes.truncate(self.commit + 1);
@@ -29,7 +29,7 @@ impl Core {
             self.commit = last.index;
             self.announced = last.index;
             self.out.install = Some(meta);
-            self.answer_matched(from, last.index);
+            self.reply_matched(from, last.index);
         }
         Ok(())
     }

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 
-use crate::impossible::Impossible;
 use crate::role::State;
+use crate::violation::Violation;
 use crate::{
     Change, Configuration, ConfigurationChange, EntryKind, Envelope, GroupId, Index, Message, Raft,
     ReplicaId, Term, Transition,
@@ -39,7 +39,7 @@ pub(crate) fn is_inquiry(term: Term, message: &Message) -> bool {
 }
 
 impl Raft {
-    pub(crate) fn on_inquiry(&mut self, from: ReplicaId) -> Result<(), Impossible> {
+    pub(crate) fn on_inquiry(&mut self, from: ReplicaId) -> Result<(), Violation> {
         let (State::Leader(leader), core) = (&mut self.state, &mut self.core) else {
             return Ok(());
         };

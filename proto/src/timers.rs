@@ -1,7 +1,7 @@
 //! Deadlines and timeout handling.
 
-use crate::impossible::Impossible;
 use crate::role::State;
+use crate::violation::Violation;
 use crate::{Instant, Raft, TimeoutKind};
 
 impl Raft {
@@ -22,13 +22,14 @@ impl Raft {
             election.then_some((clock.election, TimeoutKind::Election)),
             self.is_handing_over()
                 .then_some((clock.transfer, TimeoutKind::Transfer)),
-            self.is_asking().then_some((clock.read, TimeoutKind::Read)),
+            self.is_awaiting_read_index()
+                .then_some((clock.read, TimeoutKind::Read)),
         ];
         let timers = timers.into_iter().flatten();
         timers.min_by_key(|(at, _)| *at)
     }
 
-    pub(crate) fn on_timeout(&mut self, kind: TimeoutKind, jitter: u64) -> Result<(), Impossible> {
+    pub(crate) fn on_timeout(&mut self, kind: TimeoutKind, jitter: u64) -> Result<(), Violation> {
         match (&mut self.state, kind) {
             // Ignore a timer that fired just before the group quiesced.
             (State::Leader(leader), TimeoutKind::Heartbeat | TimeoutKind::Election)
@@ -39,7 +40,7 @@ impl Raft {
                 leader.on_heartbeat_timeout(&mut self.core);
             }
             (State::Leader(leader), TimeoutKind::Election) => {
-                self.core.clock.draw(&self.core.config, jitter);
+                self.core.clock.randomize_timeout(&self.core.config, jitter);
                 if !leader.check_quorum(&mut self.core) {
                     self.become_follower(None);
                 }
@@ -55,8 +56,8 @@ impl Raft {
         Ok(())
     }
 
-    fn is_asking(&self) -> bool {
-        matches!(&self.state, State::Follower(follower) if follower.reads.is_out())
+    fn is_awaiting_read_index(&self) -> bool {
+        matches!(&self.state, State::Follower(follower) if follower.reads.is_in_flight())
     }
 
     fn is_handing_over(&self) -> bool {

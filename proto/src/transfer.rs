@@ -5,10 +5,10 @@
 //! leader that was deposed waits as long again to learn who leads now, and reports that.
 
 use crate::core::Core;
-use crate::impossible::Impossible;
 use crate::leader::Leader;
 use crate::progress::Progress;
 use crate::role::State;
+use crate::violation::Violation;
 use crate::{Effect, NodeId, Raft, ReplicaId, Term, TransferId, TransferOutcome, VoteKind};
 
 /// A leadership transfer in progress. A former leader keeps it until the new leader is known.
@@ -19,7 +19,7 @@ pub(crate) struct Transfer {
     term: Term,
     pub(crate) to: ReplicaId,
     /// Whether `TimeoutNow` has been sent since the last heartbeat.
-    told: bool,
+    timeout_now_sent: bool,
 }
 
 impl Raft {
@@ -29,29 +29,30 @@ impl Raft {
             State::Leader(leader) => leader.transfer(&mut self.core, id, to),
             _ => {
                 let leader = self.leader();
-                self.core.end(id, TransferOutcome::NotLeader { leader });
+                self.core
+                    .report_transfer(id, TransferOutcome::NotLeader { leader });
             }
         }
     }
 
     /// Handles `TimeoutNow`, by which the leader transfers leadership to this replica.
-    pub(crate) fn on_timeout_now(&mut self, from: ReplicaId) -> Result<(), Impossible> {
+    pub(crate) fn on_timeout_now(&mut self, from: ReplicaId) -> Result<(), Violation> {
         if self.leader().is_some_and(|leader| leader != from) {
             return Ok(());
         }
         self.follow(from)?;
         self.core.clock.release_promise();
         if self.core.is_promotable() {
-            self.ask_votes(VoteKind::Transfer);
+            self.start_election(VoteKind::Transfer);
         }
         Ok(())
     }
 
     /// Goes on with a transfer at the end of every step: the target may have caught up or left the
     /// configuration, and the new leader may be known now.
-    pub(crate) fn settle_transfer(&mut self) {
+    pub(crate) fn advance_transfer(&mut self) {
         if let State::Leader(leader) = &mut self.state {
-            leader.settle_transfer(&mut self.core);
+            leader.advance_transfer(&mut self.core);
         }
         let (own, term) = (self.core.id(), self.core.term());
         if let (Some(handover), Some(leader)) = (&self.handover, self.leader())
@@ -61,7 +62,7 @@ impl Raft {
                 true => TransferOutcome::TimedOut,
                 false => TransferOutcome::Done { leader },
             };
-            self.core.end(handover.id, outcome);
+            self.core.report_transfer(handover.id, outcome);
             self.handover = None;
         }
     }
@@ -70,13 +71,14 @@ impl Raft {
         if let State::Leader(leader) = &mut self.state {
             leader.end_transfer(&mut self.core, TransferOutcome::TimedOut);
         }
-        self.give_up_handover();
+        self.abandon_handover();
     }
 
     /// Ends a former leader's transfer as `Unknown`, because no successor was seen.
-    pub(crate) fn give_up_handover(&mut self) {
+    pub(crate) fn abandon_handover(&mut self) {
         if let Some(handover) = self.handover.take() {
-            self.core.end(handover.id, TransferOutcome::Unknown);
+            self.core
+                .report_transfer(handover.id, TransferOutcome::Unknown);
         }
     }
 }
@@ -93,7 +95,7 @@ impl Leader {
         if to == Some(core.id().node) {
             self.end_transfer(core, TransferOutcome::Busy);
             let leader = core.id();
-            core.end(id, TransferOutcome::Done { leader });
+            core.report_transfer(id, TransferOutcome::Done { leader });
             return;
         }
         let target = match to {
@@ -101,15 +103,15 @@ impl Leader {
                 .electable(core)
                 .map(|(id, _)| id)
                 .find(|id| id.node == node),
-            None => self.best(core),
+            None => self.best_transfer_target(core),
         };
         let Some(target) = target else {
-            core.end(id, TransferOutcome::NoTarget);
+            core.report_transfer(id, TransferOutcome::NoTarget);
             return;
         };
         let repeated = |under_way: &Transfer| to.is_none() || under_way.to == target;
         if self.transfer.as_ref().is_some_and(repeated) {
-            core.end(id, TransferOutcome::Busy);
+            core.report_transfer(id, TransferOutcome::Busy);
             return;
         }
         self.end_transfer(core, TransferOutcome::Busy);
@@ -117,13 +119,13 @@ impl Leader {
             id,
             term: core.term(),
             to: target,
-            told: false,
+            timeout_now_sent: false,
         });
         core.clock.restart_transfer(&core.config);
     }
 
     /// Returns the best transfer target, ranked by recent activity, then match index, then priority.
-    pub(crate) fn best(&self, core: &Core) -> Option<ReplicaId> {
+    pub(crate) fn best_transfer_target(&self, core: &Core) -> Option<ReplicaId> {
         let rank = |(id, peer): &(ReplicaId, &Progress)| {
             let active = peer.is_active();
             (active, peer.matched, peer.priority, std::cmp::Reverse(*id))
@@ -142,7 +144,7 @@ impl Leader {
         peers.filter(move |(id, _)| electable(id))
     }
 
-    fn settle_transfer(&mut self, core: &mut Core) {
+    fn advance_transfer(&mut self, core: &mut Core) {
         let Some(to) = self.transfer.as_ref().map(|transfer| transfer.to) else {
             return;
         };
@@ -152,37 +154,37 @@ impl Leader {
             return;
         };
         if let Some(transfer) = &mut self.transfer
-            && !transfer.told
+            && !transfer.timeout_now_sent
             && matched == core.log.last().index
         {
-            transfer.told = true;
-            self.tell_to_campaign(core, to);
+            transfer.timeout_now_sent = true;
+            self.send_timeout_now(core, to);
         }
     }
 
     /// Sends `TimeoutNow`. The message may be delayed arbitrarily and still take effect, so the lease is invalid for
     /// the rest of the term (etcd-io/raft#99).
-    pub(crate) fn tell_to_campaign(&mut self, core: &mut Core, to: ReplicaId) {
-        self.let_go = true;
+    pub(crate) fn send_timeout_now(&mut self, core: &mut Core, to: ReplicaId) {
+        self.lease_revoked = true;
         core.send(to, crate::Message::TimeoutNow);
     }
 
     /// Schedules `TimeoutNow` to be resent, in case it was lost.
-    pub(crate) fn repeat_transfer(&mut self) {
+    pub(crate) fn retry_timeout_now(&mut self) {
         if let Some(transfer) = &mut self.transfer {
-            transfer.told = false;
+            transfer.timeout_now_sent = false;
         }
     }
 
     fn end_transfer(&mut self, core: &mut Core, outcome: TransferOutcome) {
         if let Some(transfer) = self.transfer.take() {
-            core.end(transfer.id, outcome);
+            core.report_transfer(transfer.id, outcome);
         }
     }
 }
 
 impl Core {
-    fn end(&mut self, id: TransferId, outcome: TransferOutcome) {
+    fn report_transfer(&mut self, id: TransferId, outcome: TransferOutcome) {
         self.out.events.push(Effect::TransferEnded { id, outcome });
     }
 }
@@ -228,8 +230,8 @@ mod tests {
         let mut raft = serving();
         assert_eq!(step(&mut raft, transfer(1, Some(3))), NOTHING);
         let effects = step(&mut raft, from(3, 2, matched(2)));
-        let told = "send n1.0->n3.0 t2 timeout-now".to_owned();
-        assert!(effects.contains(&told), "{effects:?}");
+        let timeout_now_sent = "send n1.0->n3.0 t2 timeout-now".to_owned();
+        assert!(effects.contains(&timeout_now_sent), "{effects:?}");
     }
 
     #[test]
@@ -237,8 +239,8 @@ mod tests {
         let mut raft = serving();
         step(&mut raft, transfer(1, Some(2)));
         let effects = step(&mut raft, timeout(TimeoutKind::Heartbeat));
-        let told = "send n1.0->n2.0 t2 timeout-now".to_owned();
-        assert!(effects.contains(&told), "{effects:?}");
+        let timeout_now_sent = "send n1.0->n2.0 t2 timeout-now".to_owned();
+        assert!(effects.contains(&timeout_now_sent), "{effects:?}");
     }
 
     #[test]
@@ -289,8 +291,8 @@ mod tests {
             step(&mut deposed(), timeout(TimeoutKind::Transfer)),
             [unknown]
         );
-        let impossible = persisted(9, 99);
-        let effects = step(&mut deposed(), impossible);
+        let violation = persisted(9, 99);
+        let effects = step(&mut deposed(), violation);
         assert_eq!(effects[0], unknown, "the group stops: {effects:?}");
     }
 
@@ -351,7 +353,10 @@ mod tests {
         let mut raft = elect(Raft::new(config(1), members, Instant(0), 0));
         for node in [3, 4, 9] {
             let effects = step(&mut raft, transfer(1, Some(node)));
-            assert_eq!(effects, ["transfer-ended x1: no eligible voter to transfer leadership to"]);
+            assert_eq!(
+                effects,
+                ["transfer-ended x1: no eligible voter to transfer leadership to"]
+            );
         }
         let mut alone = initial(&[]);
         alone.configurations[0].voters = [replica(1)].into();
@@ -359,7 +364,10 @@ mod tests {
         step(&mut raft, Input::Campaign { jitter: 0 });
         step(&mut raft, persisted(1, 1));
         let effects = step(&mut raft, transfer(1, None));
-        assert_eq!(effects, ["transfer-ended x1: no eligible voter to transfer leadership to"]);
+        assert_eq!(
+            effects,
+            ["transfer-ended x1: no eligible voter to transfer leadership to"]
+        );
     }
 
     #[test]
@@ -380,7 +388,7 @@ mod tests {
         raft
     }
 
-    fn best(raft: &mut Raft) -> Option<u64> {
+    fn best_transfer_target(raft: &mut Raft) -> Option<u64> {
         step(raft, transfer(1, None));
         Some(raft.status().transferee?.node.0)
     }
@@ -391,22 +399,38 @@ mod tests {
         for node in [2, 3, 4] {
             step(&mut raft, from(node, 2, matched(2)));
         }
-        assert_eq!(best(&mut raft.clone()), Some(2), "the lowest id");
+        assert_eq!(
+            best_transfer_target(&mut raft.clone()),
+            Some(2),
+            "the lowest id"
+        );
         let preferred = Message::HeartbeatReply {
             round: 0,
             hold: std::time::Duration::ZERO,
             priority: 9,
         };
         step(&mut raft, from(3, 2, preferred));
-        assert_eq!(best(&mut raft.clone()), Some(3), "the highest priority");
+        assert_eq!(
+            best_transfer_target(&mut raft.clone()),
+            Some(3),
+            "the highest priority"
+        );
         step(&mut raft, propose("x"));
         step(&mut raft, from(4, 2, matched(3)));
-        assert_eq!(best(&mut raft.clone()), Some(4), "most of the log");
+        assert_eq!(
+            best_transfer_target(&mut raft.clone()),
+            Some(4),
+            "most of the log"
+        );
         for _ in 0..2 {
             step(&mut raft, timeout(TimeoutKind::Election));
             step(&mut raft, from(5, 2, heartbeat_reply(0)));
         }
-        assert_eq!(best(&mut raft), Some(5), "the only one that was heard");
+        assert_eq!(
+            best_transfer_target(&mut raft),
+            Some(5),
+            "the only one that was heard"
+        );
     }
 
     #[test]

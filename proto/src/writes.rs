@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::impossible::{Impossible, impossible};
+use crate::violation::{Violation, violation};
 use crate::{Envelope, Index, PersistId, Term};
 
 /// The maximum number of pending writes. At the limit, appends are dropped (the leader resends them) and proposals are
@@ -48,9 +48,9 @@ impl Writes {
     }
 
     /// Removes and returns all writes up to `id`. Duplicate completions are harmless.
-    pub(crate) fn complete(&mut self, id: PersistId) -> Result<Vec<PendingWrite>, Impossible> {
+    pub(crate) fn complete(&mut self, id: PersistId) -> Result<Vec<PendingWrite>, Violation> {
         if id.sequence > self.sequence {
-            return impossible!("write {id} was reported as durable but never requested");
+            return violation!("write {id} was reported as durable but never requested");
         }
         let done = self.queue.partition_point(|write| write.id <= id);
         if self.hard_state.is_some_and(|pending| pending <= id) {

@@ -109,7 +109,10 @@ mod tests {
     /// The nodes from 1 on, each in the zone of its letter; `?` names none.
     fn zones(needed: usize, letters: &str) -> Zones {
         let named = (1..).zip(letters.chars()).filter(|(_, zone)| *zone != '?');
-        Zones::new(needed, named.map(|(node, it)| (NodeId(node), it.into())))
+        Zones::new(
+            needed,
+            named.map(|(node, zone)| (NodeId(node), zone.into())),
+        )
     }
 
     fn voters(count: u64) -> Configuration {
@@ -190,7 +193,9 @@ mod tests {
         step(&mut raft, from(3, 2, matched(2)));
         assert_eq!(
             step(&mut raft, change(&[Change::Remove(NodeId(3))])),
-            ["refused p1: the voters would span fewer than 2 zones, the number that a commit requires"]
+            [
+                "refused p1: the voters would span fewer than 2 zones, the number that a commit requires"
+            ]
         );
         step(&mut raft, change(&[Change::Remove(NodeId(2))]));
         assert_eq!(raft.configuration().voters.len(), 2);

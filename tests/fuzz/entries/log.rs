@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coracle_driver::{Disk, LogError};
 use coracle_proto::{Entry, GroupId, HardState, Index, NodeId};
 
-use crate::anchor::{Anchor, Synced};
+use crate::anchor::{Anchor, DurableCommit};
 use crate::identity::Identity;
 use crate::record::{Cause, Record, ReplicaState};
 use crate::row;
@@ -91,7 +91,7 @@ pub fn move_anchor(disk: &Arc<dyn Disk>, path: &Path) -> Result<(u64, u64), LogE
     let mut anchor = Anchor::open(&**disk, path)?;
     let before = anchor.synced().commit;
     let moved = before.wrapping_add(1);
-    anchor.write(Synced::of(moved, b"moved"))?;
+    anchor.write(DurableCommit::of(moved, b"moved"))?;
     let after = Anchor::open(&**disk, path)?.synced().commit;
     Ok((before, after))
 }

@@ -11,7 +11,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ("host/crates/backup/src/", &[("manifest of a backup", "MAX_MANIFEST_BYTES")]),
     ("host/crates/driver/src/directory/replicas", &[("replicas that an fsm", "MAX_REPLICAS")]),
     ("host/crates/client/src/placement", &[("fsms that one request", "MAX_CREATED_FSMS")]),
-    ("host/crates/backup/src/s3/", &[("attempts of a request", "MAX_DOUBTS")]),
+    ("host/crates/backup/src/s3/", &[("attempts of a request", "MAX_SPURIOUS_RETRIES")]),
     ("host/crates/driver/src/directory/verification", &[("ancestors that a restored", "MAX_ANCESTORS")]),
     ("host/crates/contract/src/message", &[
         ("bytes of a message", "MAX_MESSAGE_BYTES"),

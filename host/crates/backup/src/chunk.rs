@@ -18,7 +18,7 @@ pub const MAX_CHUNK_BYTES: usize = 16 << 20;
 /// The maximum size of a chunk's file.
 pub(crate) const MAX_FILE_BYTES: usize = 1 + MAX_CHUNK_BYTES + SEAL_BYTES;
 
-const AS_IS: u8 = 0;
+const UNCOMPRESSED: u8 = 0;
 const LZ4: u8 = 1;
 
 /// 32 bytes, written in hex: the name of a chunk, a digest or a public key.
@@ -31,10 +31,10 @@ pub struct Hash(pub [u8; 32]);
 impl Hash {
     /// The SHA-256 of these bytes.
     pub fn of(bytes: &[u8]) -> Self {
-        Self::of_digest(digest(&SHA256, bytes).as_ref())
+        Self::from_digest(digest(&SHA256, bytes).as_ref())
     }
 
-    pub(crate) fn of_digest(digest: &[u8]) -> Self {
+    pub(crate) fn from_digest(digest: &[u8]) -> Self {
         Self(digest.try_into().expect("invariant: SHA-256 has 32 bytes"))
     }
 
@@ -73,7 +73,7 @@ pub(crate) fn pack(contents: &[u8], packing: Packing) -> Vec<u8> {
     let packed = (packing == Packing::Compress).then(|| block::compress_prepend_size(contents));
     let (method, body) = match &packed {
         Some(packed) if packed.len() < contents.len() => (LZ4, &packed[..]),
-        _ => (AS_IS, contents),
+        _ => (UNCOMPRESSED, contents),
     };
     let mut file = Vec::with_capacity(1 + body.len() + SEAL_BYTES);
     file.push(method);
@@ -88,7 +88,7 @@ pub(crate) fn unpack(key: Option<&Key>, id: Hash, file: Bytes) -> Option<Bytes> 
         None => file,
     };
     let contents = match file.split_first()? {
-        (&AS_IS, _) => file.slice(1..),
+        (&UNCOMPRESSED, _) => file.slice(1..),
         (&LZ4, packed) => {
             let sized = block::uncompressed_size(packed).ok();
             let (size, packed) = sized.filter(|(size, _)| *size <= MAX_CHUNK_BYTES)?;

@@ -42,28 +42,34 @@ impl Envelope<'_> {
     pub(crate) fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<(T, Hash), Error> {
         let (body, checksum) = self.body(bytes)?;
         let opened = self.key.map(|key| key.open(self.name.as_bytes(), body));
-        let unopened = || self.damaged("the file was changed or renamed, or was encrypted with another key");
-        let opened = opened.map(|it| it.ok_or_else(unopened)).transpose()?;
+        let unopened =
+            || self.damaged("the file was changed or renamed, or was encrypted with another key");
+        let opened = opened
+            .map(|plaintext| plaintext.ok_or_else(unopened))
+            .transpose()?;
         let value = serde_json::from_slice(opened.as_deref().unwrap_or(body));
-        let value = value.map_err(|it| self.damaged(&it.to_string().escape_debug().to_string()))?;
+        let value =
+            value.map_err(|error| self.damaged(&error.to_string().escape_debug().to_string()))?;
         Ok((value, checksum))
     }
 
     /// Verifies the header line, and returns the body and checksum.
     pub(crate) fn body(self, bytes: &[u8]) -> Result<(&[u8], Hash), Error> {
         let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
-        let head = lines.next().and_then(|it| str::from_utf8(it).ok());
+        let head = lines.next().and_then(|line| str::from_utf8(line).ok());
         let mut words = head.unwrap_or_default().split_whitespace();
         let is_ours = words.next() == Some(self.magic);
-        let format: Option<u32> = words.next().and_then(|it| it.parse().ok());
+        let format: Option<u32> = words.next().and_then(|word| word.parse().ok());
         let body = lines.next().unwrap_or_default();
         let checksum = Hash::of(body);
-        let said = words.next().and_then(Hash::parse);
-        let later = [ROWS_FORMAT, LINKS_FORMAT].map(|it| checksum_in(it, checksum));
-        if let Some(said) = said.filter(|it| is_ours && format.is_some() && later.contains(it)) {
-            return Ok((body, said));
+        let declared = words.next().and_then(Hash::parse);
+        let later = [ROWS_FORMAT, LINKS_FORMAT].map(|number| checksum_in(number, checksum));
+        if let Some(declared) =
+            declared.filter(|hash| is_ours && format.is_some() && later.contains(hash))
+        {
+            return Ok((body, declared));
         }
-        let is_whole = said == Some(checksum);
+        let is_whole = declared == Some(checksum);
         match format.filter(|_| is_ours) {
             Some(format) if is_whole && (format == FORMAT || is_flipped(format.into())) => {
                 Ok((body, checksum))

@@ -15,7 +15,7 @@ use crate::{Error, Hash, Key, Repository, Surveyed};
 pub(crate) const FINDINGS: &str = "findings";
 
 /// The maximum number of damaged chunks recorded. Beyond this, each backup verifies all chunks.
-const MAX_HURT_CHUNKS: usize = 1 << 20;
+const MAX_DAMAGED_CHUNKS: usize = 1 << 20;
 
 /// The result of a test restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub(crate) struct Findings {
 
 /// Updates to the findings.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Notes {
+pub(crate) struct FindingsUpdate {
     /// The chunks that were read, and whether each is damaged.
     pub(crate) chunks: BTreeMap<Hash, bool>,
     /// New results of test restores, with `None` for a removed backup.
@@ -52,11 +52,11 @@ pub(crate) struct Notes {
 }
 
 impl Findings {
-    fn with(mut self, notes: &Notes) -> Self {
+    fn with(mut self, notes: &FindingsUpdate) -> Self {
         self.has_gaps &= !notes.has_read_all;
         for (id, is_hurt) in &notes.chunks {
             match is_hurt {
-                true if self.hurt.len() >= MAX_HURT_CHUNKS => self.has_gaps = true,
+                true if self.hurt.len() >= MAX_DAMAGED_CHUNKS => self.has_gaps = true,
                 true => drop(self.hurt.insert(*id)),
                 false => drop(self.hurt.remove(id)),
             }
@@ -77,9 +77,9 @@ impl Repository {
     /// Records the result of a test restore. If saving fails, the result is still kept in memory.
     pub async fn note_trial(&self, backup: &Surveyed, trial: Trial) -> Result<(), Error> {
         let trials = [(backup.checksum, Some(trial))].into();
-        self.note(Notes {
+        self.update_findings(FindingsUpdate {
             trials,
-            ..Notes::default()
+            ..FindingsUpdate::default()
         })
         .await
     }
@@ -93,7 +93,7 @@ impl Repository {
         Ok(self.saved_findings().await?.with(&self.unsaved()))
     }
 
-    pub(crate) async fn note(&self, notes: Notes) -> Result<(), Error> {
+    pub(crate) async fn update_findings(&self, notes: FindingsUpdate) -> Result<(), Error> {
         let all = {
             let mut unsaved = self.unsaved();
             unsaved.chunks.extend(notes.chunks);
@@ -111,7 +111,7 @@ impl Repository {
             let file = envelope(self.key(), FINDINGS).encode(&after)?;
             self.store.put(FINDINGS, file).await?;
         }
-        *self.unsaved() = Notes::default();
+        *self.unsaved() = FindingsUpdate::default();
         Ok(())
     }
 
@@ -120,7 +120,7 @@ impl Repository {
             self.store.get(FINDINGS, MAX_MANIFEST_BYTES).await,
             self.store.name(FINDINGS),
         );
-        match file.and_then(|it| envelope(self.key(), &name).decode(&it)) {
+        match file.and_then(|bytes| envelope(self.key(), &name).decode(&bytes)) {
             Ok((findings, _)) => Ok(findings),
             Err(Error::Missing { .. }) => Ok(Findings::default()),
             Err(error) if error.is_of_a_file() || matches!(error, Error::Newer { .. }) => {
@@ -133,7 +133,7 @@ impl Repository {
         }
     }
 
-    fn unsaved(&self) -> MutexGuard<'_, Notes> {
+    fn unsaved(&self) -> MutexGuard<'_, FindingsUpdate> {
         self.shared
             .unsaved
             .lock()
@@ -159,7 +159,7 @@ mod tests {
         let trials = [Trial::Verified, Trial::Read, Trial::Failed("a trap".into())];
         let findings = Findings {
             hurt: [Hash([9; 32])].into(),
-            trials: (1..).map(|it| Hash([it; 32])).zip(trials).collect(),
+            trials: (1..).map(|byte| Hash([byte; 32])).zip(trials).collect(),
             next: Some(Hash([7; 32])),
             has_gaps: true,
         };

@@ -15,13 +15,13 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
 use crate::repository::EXTENSION;
-use crate::store::{BACKUPS, CHUNKS, LOCKS, Stored};
+use crate::store::{BACKUPS, CHUNKS, FileMetadata, LOCKS};
 
 /// The mode of new directories: owner-only, even if the parent is more permissive.
-const PRIVATE: u32 = 0o700;
+const PRIVATE_MODE: u32 = 0o700;
 
 /// The maximum number of names tried for a temporary file. A name may be taken by a killed run or a concurrent writer.
-const MAX_DRAFTS: u32 = 1000;
+const MAX_TEMP_FILES: u32 = 1000;
 
 #[derive(Debug)]
 pub(crate) struct Folder {
@@ -31,15 +31,15 @@ pub(crate) struct Folder {
 /// A directory listing, with paths relative to the root.
 #[derive(Debug, Default)]
 pub(crate) struct Entries {
-    pub(crate) files: Vec<Stored>,
+    pub(crate) files: Vec<FileMetadata>,
     pub(crate) folders: Vec<String>,
     /// The inaccessible paths, each with its error.
-    pub(crate) unseen: Vec<(String, io::Error)>,
+    pub(crate) inaccessible: Vec<(String, io::Error)>,
 }
 
 impl Entries {
     /// Records an inaccessible path, unless it was merely deleted.
-    fn miss(&mut self, root: &Path, path: &Path, error: io::Error) {
+    fn record_inaccessible(&mut self, root: &Path, path: &Path, error: io::Error) {
         let error = match error.kind() {
             ErrorKind::NotFound if !root.join(path).is_symlink() => return,
             ErrorKind::NotFound => {
@@ -47,7 +47,7 @@ impl Entries {
             }
             _ => error,
         };
-        self.unseen.push((path.display().to_string(), error));
+        self.inaccessible.push((path.display().to_string(), error));
     }
 }
 
@@ -60,7 +60,10 @@ impl Folder {
     /// Creates the directories of a new repository, owned by the owner of the root.
     pub(crate) fn begin(&self) -> io::Result<()> {
         let mut private = DirBuilder::new();
-        private.recursive(true).mode(PRIVATE).create(&self.root)?;
+        private
+            .recursive(true)
+            .mode(PRIVATE_MODE)
+            .create(&self.root)?;
         for name in [BACKUPS, CHUNKS, LOCKS] {
             self.make_folder(&self.root.join(name))?;
         }
@@ -68,15 +71,15 @@ impl Folder {
         File::open(self.root.join("..")).map_or(Ok(()), |above| sync_folder(&above))
     }
 
-    /// Reads a file. The inner error is the file's length, if that exceeds `most`.
-    pub(crate) fn read(&self, path: &str, most: u64) -> io::Result<Result<Vec<u8>, u64>> {
+    /// Reads a file. The inner error is the file's length, if that exceeds `max_bytes`.
+    pub(crate) fn read(&self, path: &str, max_bytes: u64) -> io::Result<Result<Vec<u8>, u64>> {
         let file = File::open(self.root.join(path))?;
         let length = file.metadata()?.len();
-        if length > most {
+        if length > max_bytes {
             return Ok(Err(length));
         }
         let mut bytes = Vec::with_capacity(length as usize);
-        file.take(most).read_to_end(&mut bytes)?;
+        file.take(max_bytes).read_to_end(&mut bytes)?;
         Ok(Ok(bytes))
     }
 
@@ -84,10 +87,10 @@ impl Folder {
     pub(crate) fn write(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let target = self.root.join(path);
         let folder = target.parent().unwrap_or(&self.root);
-        let (draft, mut file) = match draft_of(&target) {
-            Err(error) if self.may_make(folder, &error) => {
+        let (draft, mut file) = match create_temp_file(&target) {
+            Err(error) if self.should_create(folder, &error) => {
                 self.make_folder(folder)?;
-                draft_of(&target)?
+                create_temp_file(&target)?
             }
             opened => opened?,
         };
@@ -95,7 +98,7 @@ impl Folder {
             // Files in subdirectories are world-readable: the directory protects them, and a copy made by root must
             // stay readable.
             let readable = if folder == self.root { 0 } else { 0o044 };
-            give(&file, &owner, mode & 0o666 | readable);
+            set_owner_and_mode(&file, &owner, mode & 0o666 | readable);
         }
         let written = file.write_all(bytes).and_then(|()| sync(&file));
         if let Err(error) = written.and_then(|()| fs::rename(&draft, &target)) {
@@ -108,7 +111,7 @@ impl Folder {
 
     /// Returns whether to create `folder` after `error`. First removes an empty, inaccessible directory, which another
     /// user's run leaves if it is killed before `chown`.
-    fn may_make(&self, folder: &Path, error: &io::Error) -> bool {
+    fn should_create(&self, folder: &Path, error: &io::Error) -> bool {
         let is_cleared =
             || error.kind() == ErrorKind::PermissionDenied && fs::remove_dir(folder).is_ok();
         folder != self.root && (error.kind() == ErrorKind::NotFound || is_cleared())
@@ -121,7 +124,7 @@ impl Folder {
             self.make_folder(above)?;
         }
         let model = self.model();
-        match DirBuilder::new().mode(PRIVATE).create(path) {
+        match DirBuilder::new().mode(PRIVATE_MODE).create(path) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
             made => made?,
         }
@@ -129,7 +132,7 @@ impl Folder {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let made = File::from(rustix::fs::open(path, flags, Mode::empty())?);
         if let Some((owner, mode)) = model {
-            give(&made, &owner, mode);
+            set_owner_and_mode(&made, &owner, mode);
         }
         sync_folder(&File::open(above)?)
     }
@@ -137,8 +140,8 @@ impl Folder {
     /// Returns the ownership and mode for new files and directories.
     fn model(&self) -> Option<(Metadata, u32)> {
         match fs::metadata(self.root.join(BACKUPS)) {
-            Ok(it) => Some((it.clone(), it.mode() & 0o2777)),
-            Err(_) => Some((fs::metadata(&self.root).ok()?, PRIVATE)),
+            Ok(metadata) => Some((metadata.clone(), metadata.mode() & 0o2777)),
+            Err(_) => Some((fs::metadata(&self.root).ok()?, PRIVATE_MODE)),
         }
     }
 
@@ -152,7 +155,7 @@ impl Folder {
         // be a minute old.
         let all = match entered.and_then(|_| fs::read_dir(&whole)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                entries.miss(&self.root, Path::new(folder), error);
+                entries.record_inaccessible(&self.root, Path::new(folder), error);
                 return Ok(entries);
             }
             all => all?,
@@ -162,14 +165,14 @@ impl Folder {
             let found = match fs::metadata(self.root.join(&path)) {
                 Ok(found) => found,
                 Err(error) => {
-                    entries.miss(&self.root, &path, error);
+                    entries.record_inaccessible(&self.root, &path, error);
                     continue;
                 }
             };
             let Some(path) = path.to_str() else {
                 if found.is_dir() || path.to_string_lossy().ends_with(EXTENSION) {
                     let error = io::Error::other("the file name is not UTF-8: rename the file");
-                    entries.miss(&self.root, &path, error);
+                    entries.record_inaccessible(&self.root, &path, error);
                 }
                 continue;
             };
@@ -177,7 +180,7 @@ impl Folder {
             if found.is_dir() {
                 entries.folders.push(path);
             } else if found.is_file() {
-                entries.files.push(Stored {
+                entries.files.push(FileMetadata {
                     path,
                     bytes,
                     written,
@@ -190,7 +193,7 @@ impl Folder {
     /// Removes files durably.
     pub(crate) fn remove(&self, paths: &[String]) -> io::Result<()> {
         let mut folders = BTreeSet::new();
-        for path in paths.iter().map(|it| self.root.join(it)) {
+        for path in paths.iter().map(|path| self.root.join(path)) {
             match fs::remove_file(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 removed => folders.extend(removed.map(|()| path.parent().map(Path::to_owned))?),
@@ -198,7 +201,7 @@ impl Folder {
         }
         folders
             .iter()
-            .try_for_each(|it| sync_folder(&File::open(it)?))
+            .try_for_each(|folder| sync_folder(&File::open(folder)?))
     }
 
     /// Takes a shared advisory lock as a hint that a backup is in progress. The lock lasts until the file is closed.
@@ -211,7 +214,7 @@ impl Folder {
     pub(crate) fn is_idle(&self, file: &str) -> bool {
         // NFS grants an exclusive lock only on a file that is open for writing.
         let file = File::options().write(true).open(self.root.join(file));
-        file.is_ok_and(|it| it.try_lock().is_ok())
+        file.is_ok_and(|file| file.try_lock().is_ok())
     }
 }
 
@@ -233,11 +236,11 @@ fn sync_folder(folder: &File) -> io::Result<()> {
 
 fn is_unsupported(error: &io::Error) -> bool {
     let unsupported = [Errno::INVAL, Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY];
-    Errno::from_io_error(error).is_some_and(|it| unsupported.contains(&it))
+    Errno::from_io_error(error).is_some_and(|errno| unsupported.contains(&errno))
 }
 
 /// Sets the owner and mode, ignoring errors: some file systems have no owners, and only root may change the owner.
-fn give(file: &File, owner: &Metadata, mode: u32) {
+fn set_owner_and_mode(file: &File, owner: &Metadata, mode: u32) {
     let given = fchown(file, Some(owner.uid()), Some(owner.gid()));
     let _as_it_is = given.or_else(|_| fchown(file, None, Some(owner.gid())));
     let _as_it_is = file.set_permissions(Permissions::from_mode(mode));
@@ -245,8 +248,8 @@ fn give(file: &File, owner: &Metadata, mode: u32) {
 
 /// Creates a temporary file to be renamed to `target`. Its name ends in `#` and a number, which release 0.2.0 also
 /// ignores.
-fn draft_of(target: &Path) -> io::Result<(PathBuf, File)> {
-    for number in 1..=MAX_DRAFTS {
+fn create_temp_file(target: &Path) -> io::Result<(PathBuf, File)> {
+    for number in 1..=MAX_TEMP_FILES {
         let mut draft = target.as_os_str().to_owned();
         draft.push(format!("#{number}"));
         match File::options()
@@ -263,7 +266,7 @@ fn draft_of(target: &Path) -> io::Result<(PathBuf, File)> {
 }
 
 /// Returns the target path if `path` is a temporary file.
-pub(crate) fn drafted(path: &str) -> Option<&str> {
+pub(crate) fn temp_file_target(path: &str) -> Option<&str> {
     let (target, number) = path.rsplit_once('#')?;
     number.parse::<u32>().ok().map(|_| target)
 }

@@ -105,7 +105,7 @@ impl fmt::Display for LinkRecord {
             self.from.as_deref(),
             self.to.as_deref().or(self.origin.as_deref()),
         ];
-        let [from, to] = ends.map(|it| it.unwrap_or("another fsm").escape_debug());
+        let [from, to] = ends.map(|name| name.unwrap_or("another fsm").escape_debug());
         write!(f, "link {} from {from} to {to}", self.name.escape_debug())
     }
 }

@@ -35,11 +35,11 @@ impl Key {
 
     /// Returns a fingerprint that identifies the key without revealing it.
     pub(crate) fn check(&self) -> Hash {
-        Hash::of_digest(hmac::sign(&self.check, &[]).as_ref())
+        Hash::from_digest(hmac::sign(&self.check, &[]).as_ref())
     }
 
     pub(crate) fn name(&self, contents: &[u8]) -> Hash {
-        Hash::of_digest(hmac::sign(&self.names, contents).as_ref())
+        Hash::from_digest(hmac::sign(&self.names, contents).as_ref())
     }
 
     /// Encrypts `bytes` with `name` as associated data, so that one file cannot be substituted for another.

@@ -24,7 +24,8 @@ impl FromStr for Location {
             return Ok(Self::Folder(text.into()));
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        let is_plain =
+            |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
         let is_bucket = !bucket.is_empty() && bucket.chars().all(is_plain);
         if !scheme.eq_ignore_ascii_case("s3") || !is_bucket || prefix.contains(['?', '@']) {
             return Err(Error::Location);

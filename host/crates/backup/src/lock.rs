@@ -12,16 +12,16 @@ use std::time::{Duration, SystemTime};
 use futures_util::TryStreamExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::folder::drafted;
+use crate::folder::temp_file_target;
 use crate::key::random;
-use crate::store::{LOCKS, Stored};
+use crate::store::{FileMetadata, LOCKS};
 use crate::{Error, Hash, Repository};
 
 /// The contents of a released lock, recognised in listings by their length. The lock file of 0.2.0 has five bytes.
 const RELEASED: &str = "released";
 
 /// The interval between renewals of the lock.
-const RENEWAL: Duration = Duration::from_secs(5);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long the lock is valid after a renewal starts. The rest of [`STALE_SECONDS`] lets requests in flight finish.
 const LEASE: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ const STALE_SECONDS: i64 = 60;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The maximum number of times that one operation acquires the lock.
-const MAX_TAKINGS: u32 = 3;
+const MAX_ACQUISITIONS: u32 = 3;
 
 /// Runs `work` under the lock, passing the store's time in Unix seconds. If an outage causes the lock to be lost,
 /// `work` is cancelled and restarted.
@@ -42,7 +42,7 @@ pub(crate) async fn hold<T, F: Future<Output = Result<T, Error>>>(
     work: impl Fn(i64) -> F,
 ) -> Result<T, Error> {
     let own = format!("{LOCKS}/{}", Hash(random()?));
-    for _ in 0..MAX_TAKINGS {
+    for _ in 0..MAX_ACQUISITIONS {
         let taken = take(repository, &own).await;
         repository
             .shared
@@ -67,19 +67,20 @@ async fn take(repository: &Repository, own: &str) -> Result<(SystemTime, i64), E
     while Instant::now() < deadline {
         let since = SystemTime::now();
         store.put(own, Vec::new()).await?;
-        let all: Vec<Stored> = store.list_with(LOCKS, is_lock).try_collect().await?;
-        let (mine, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.path == own);
-        let now = mine.first().map(|it| it.written);
+        let all: Vec<FileMetadata> = store.list_with(LOCKS, is_lock).try_collect().await?;
+        let (mine, mut others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|lock| lock.path == own);
+        let now = mine.first().map(|lock| lock.written);
         // A lock far in the future is stale too: holders renew, so it was copied or predates a clock change.
         let is_stale =
-            |it: &Stored| now.is_some_and(|now| (now - it.written).abs() > STALE_SECONDS);
-        let is_over = |it: &Stored| is_stale(it) || it.bytes == RELEASED.len() as u64;
-        others.retain(|it| drafted(&it.path).is_none() || is_stale(it));
+            |lock: &FileMetadata| now.is_some_and(|now| (now - lock.written).abs() > STALE_SECONDS);
+        let is_over = |lock: &FileMetadata| is_stale(lock) || lock.bytes == RELEASED.len() as u64;
+        others.retain(|lock| temp_file_target(&lock.path).is_none() || is_stale(lock));
         if let Some(now) = now.filter(|_| others.iter().all(is_over)) {
             // Delete only stale locks, because the owner of a released lock may reuse its file.
-            let stale = others.into_iter().filter(is_stale).map(|it| it.path);
+            let stale = others.into_iter().filter(is_stale).map(|lock| lock.path);
             let _harmless = store.delete(stale.collect()).await;
-            if left(since) > LEASE / 2 {
+            if remaining_lease(since) > LEASE / 2 {
                 return Ok((since, now));
             }
         }
@@ -110,10 +111,16 @@ async fn release(repository: &Repository, own: &str) -> Result<(), Error> {
 /// Renews the lock periodically, and returns when it is lost.
 async fn renew(repository: &Repository, own: &str, mut since: SystemTime) {
     loop {
-        sleep(RENEWAL.min(left(since))).await;
+        sleep(RENEWAL_INTERVAL.min(remaining_lease(since))).await;
         let began = SystemTime::now();
-        let renewed = timeout(left(since), repository.store.put(own, Vec::new()));
-        if left(since).is_zero() || !matches!(renewed.await, Ok(Ok(()))) || left(since).is_zero() {
+        let renewed = timeout(
+            remaining_lease(since),
+            repository.store.put(own, Vec::new()),
+        );
+        if remaining_lease(since).is_zero()
+            || !matches!(renewed.await, Ok(Ok(())))
+            || remaining_lease(since).is_zero()
+        {
             return;
         }
         since = began;
@@ -121,6 +128,6 @@ async fn renew(repository: &Repository, own: &str, mut since: SystemTime) {
 }
 
 /// Returns the remaining lease time. Uses the wall clock, which includes time spent suspended.
-fn left(since: SystemTime) -> Duration {
+fn remaining_lease(since: SystemTime) -> Duration {
     LEASE.saturating_sub(since.elapsed().unwrap_or_default())
 }

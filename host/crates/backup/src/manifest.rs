@@ -75,22 +75,22 @@ impl Manifest {
 
     /// Returns the total size of the states.
     pub fn bytes(&self) -> u64 {
-        let each = self.states.values().map(|it| it.bytes);
+        let each = self.states.values().map(|state| state.bytes);
         each.fold(0, u64::saturating_add)
     }
 
     /// Returns all chunks that the backup refers to.
     pub fn chunks(&self) -> impl Iterator<Item = Hash> {
-        let states = self.states.values().flat_map(|it| {
-            let sections = [&it.sessions, &it.rows, &it.state, &it.pages];
-            sections.into_iter().flatten().chain([&it.header])
+        let states = self.states.values().flat_map(|state| {
+            let sections = [&state.sessions, &state.rows, &state.state, &state.pages];
+            sections.into_iter().flatten().chain([&state.header])
         });
         self.plugins.values().flatten().chain(states).copied()
     }
 
     /// Returns the oldest format that can represent this manifest.
     pub(crate) fn format(&self) -> u32 {
-        match self.states.values().all(|it| it.rows.is_empty()) {
+        match self.states.values().all(|state| state.rows.is_empty()) {
             _ if !self.inventory.links.is_empty() || !self.uncut.is_empty() => LINKS_FORMAT,
             true => FORMAT,
             false => ROWS_FORMAT,
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_manifest_with_rows_has_its_golden_text() {
-        let [sessions, state, pages, rows] = [2, 3, 4, 5].map(|it| vec![Hash([it; 32])]);
+        let [sessions, state, pages, rows] = [2, 3, 4, 5].map(|byte| vec![Hash([byte; 32])]);
         let state = State {
             bytes: 9,
             header: Hash([1; 32]),

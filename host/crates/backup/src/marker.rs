@@ -17,7 +17,7 @@ const MAX_MARKER_BYTES: usize = 4096;
 const MARKER_FIELDS: usize = 2;
 
 /// The maximum number of recent manifests checked when the marker is unusable.
-const MAX_WITNESSES: usize = 16;
+const MAX_CHECKED_MANIFESTS: usize = 16;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Marker {
@@ -29,7 +29,7 @@ struct Marker {
 
 /// The result of checking a repository's marker.
 #[derive(Debug)]
-pub(crate) enum Opened {
+pub(crate) enum MarkerStatus {
     Marked,
     /// The manifests match the key, but the marker must be rewritten.
     Unmarked,
@@ -37,18 +37,18 @@ pub(crate) enum Opened {
     Mixed(Error),
 }
 
-pub(crate) async fn check(repository: &Repository) -> Result<Opened, Error> {
+pub(crate) async fn check(repository: &Repository) -> Result<MarkerStatus, Error> {
     let objection = match read(repository).await {
-        Ok(()) => return Ok(Opened::Marked),
+        Ok(()) => return Ok(MarkerStatus::Marked),
         Err(error @ (Error::WrongKey(_) | Error::KeyNeeded(_) | Error::NotEncrypted(_))) => error,
         Err(error) if error.is_of_a_file() => error,
         Err(error) => return Err(error),
     };
     let (mut fits, mut misfit, mut silent) = (false, None, None);
     let mut ids = repository.backups().await?;
-    ids.retain(|it| is_id(it));
-    for id in ids.iter().rev().take(MAX_WITNESSES) {
-        match testify(repository, id).await {
+    ids.retain(|id| is_id(id));
+    for id in ids.iter().rev().take(MAX_CHECKED_MANIFESTS) {
+        match check_manifest_key(repository, id).await {
             Ok(()) => fits = true,
             Err(Error::Damaged { .. } | Error::Missing { .. } | Error::TooLarge { .. }) => {}
             Err(error @ (Error::Unreadable { .. } | Error::Newer { .. })) => silent = Some(error),
@@ -56,10 +56,10 @@ pub(crate) async fn check(repository: &Repository) -> Result<Opened, Error> {
         }
     }
     let has_chunks =
-        matches!(repository.location(), Location::Folder(it) if it.join(CHUNKS).is_dir());
+        matches!(repository.location(), Location::Folder(root) if root.join(CHUNKS).is_dir());
     match (fits, misfit.or(silent.filter(|_| !fits)), objection) {
-        (true, None, _) => Ok(Opened::Unmarked),
-        (true, Some(misfit), _) => Ok(Opened::Mixed(misfit)),
+        (true, None, _) => Ok(MarkerStatus::Unmarked),
+        (true, Some(misfit), _) => Ok(MarkerStatus::Mixed(misfit)),
         // Report the marker's error, because restoring that one file from the archive lets backups resume.
         (false, Some(Error::Unreadable { .. }), objection @ Error::Unreadable { .. }) => {
             Err(objection)
@@ -72,7 +72,7 @@ pub(crate) async fn check(repository: &Repository) -> Result<Opened, Error> {
         (false, _, Error::Damaged { .. } | Error::TooLarge { .. })
             if has_chunks || !ids.is_empty() =>
         {
-            Ok(Opened::Unmarked)
+            Ok(MarkerStatus::Unmarked)
         }
         (false, _, objection) => Err(objection),
     }
@@ -91,20 +91,20 @@ async fn read(repository: &Repository) -> Result<(), Error> {
     let (file, location) = (repository.store.name(MARKER), repository.location().clone());
     let bytes = repository.store.get(MARKER, MAX_MARKER_BYTES).await?;
     let json: Option<serde_json::Value> = serde_json::from_slice(&bytes).ok();
-    let format = json.as_ref().and_then(|it| it["format"].as_u64());
+    let format = json.as_ref().and_then(|json| json["format"].as_u64());
     let fields = json
         .as_ref()
-        .and_then(|it| it.as_object())
-        .map(|it| it.len());
+        .and_then(|json| json.as_object())
+        .map(|object| object.len());
     if format.is_some_and(is_flipped) && fields == Some(MARKER_FIELDS) {
         let reason = "the format number has a flipped bit".to_owned();
         return Err(Error::Damaged { file, reason });
     }
-    if let Some(format) = format.filter(|it| *it > FORMAT.into()) {
+    if let Some(format) = format.filter(|format| *format > FORMAT.into()) {
         let format = u32::try_from(format).unwrap_or(u32::MAX);
         return Err(Error::NewerRepository { file, format });
     }
-    let Some(marker) = json.and_then(|it| Marker::deserialize(it).ok()) else {
+    let Some(marker) = json.and_then(|json| Marker::deserialize(json).ok()) else {
         let reason = "the file does not contain the expected JSON".to_owned();
         return Err(Error::Damaged { file, reason });
     };
@@ -121,7 +121,7 @@ async fn read(repository: &Repository) -> Result<(), Error> {
 }
 
 /// Checks that a manifest is encrypted with the repository's key, or is unencrypted if there is no key.
-pub(crate) async fn testify(repository: &Repository, id: &str) -> Result<(), Error> {
+pub(crate) async fn check_manifest_key(repository: &Repository, id: &str) -> Result<(), Error> {
     let (path, location) = (manifest_path(id), repository.location().clone());
     let bytes = repository.store.get(&path, MAX_MANIFEST_BYTES).await?;
     let file = repository.store.name(&path);

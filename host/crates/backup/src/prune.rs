@@ -7,13 +7,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures_util::TryStreamExt as _;
 use serde::Serialize;
 
-use crate::findings::{FINDINGS, Notes};
-use crate::folder::drafted;
+use crate::findings::{FINDINGS, FindingsUpdate};
+use crate::folder::temp_file_target;
 use crate::manifest::{HEAD_BYTES, MAX_MANIFEST_BYTES, envelope};
 use crate::marker::MARKER;
 use crate::published::{COMPLETE, PUBLISHED, RECORD_EXTENSION, RecordChanges};
-use crate::repository::{EXTENSION, chunk_at, chunk_path, manifest_path};
-use crate::store::{BACKUPS, CHUNKS, Stored};
+use crate::repository::{EXTENSION, chunk_path, manifest_path, parse_chunk_path};
+use crate::store::{BACKUPS, CHUNKS, FileMetadata};
 use crate::{Error, Hash, Location, Manifest, Repository, Survey, lock};
 
 /// The grace period for unreferenced files when a backup may be in progress.
@@ -47,7 +47,7 @@ pub enum Pruning {
 }
 
 /// Selects the ids of the backups to remove.
-type Choose<'a> = &'a (dyn Fn(&Survey) -> Vec<String> + Sync);
+type Selector<'a> = &'a (dyn Fn(&Survey) -> Vec<String> + Sync);
 
 /// The planned deletions of a prune.
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ struct Plan {
     released: BTreeSet<Hash>,
     /// The paths of the chunks and temporary files to delete.
     files: Vec<String>,
-    notes: Notes,
+    notes: FindingsUpdate,
     /// The removed backups that have a record.
     recorded: Vec<String>,
     records: RecordChanges,
@@ -111,7 +111,7 @@ impl Repository {
     /// Removes nothing if a remaining manifest is from a newer release, has the wrong extension, or cannot be read or
     /// listed, or if a manifest directory appears unmounted. A [missing](Survey::missing) backup keeps its chunks until
     /// `choose` selects it.
-    pub async fn remove(&self, how: Pruning, choose: Choose<'_>) -> Result<Pruned, Error> {
+    pub async fn remove(&self, how: Pruning, choose: Selector<'_>) -> Result<Pruned, Error> {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -119,7 +119,7 @@ impl Repository {
         if how == Pruning::DryRun {
             return Ok(self.plan((how, choose), &nothing, now).await?.pruned);
         }
-        match lock::hold(self, |now| self.carry_out((how, choose), &nothing, now)).await {
+        match lock::hold(self, |now| self.execute_prune((how, choose), &nothing, now)).await {
             Err(Error::Full(_)) => {}
             pruned => return pruned,
         }
@@ -128,7 +128,7 @@ impl Repository {
         let first = self.plan((how, choose), &nothing, now).await?;
         self.remove_manifests(&first).await?;
         let mut pruned = lock::hold(self, |now| {
-            self.carry_out((how, &|_| Vec::new()), &first, now)
+            self.execute_prune((how, &|_| Vec::new()), &first, now)
         })
         .await?;
         pruned.removed = first.pruned.removed;
@@ -145,26 +145,29 @@ impl Repository {
     ) -> Result<Pruned, Error> {
         let (mut counts, mut going) = (BTreeMap::new(), Vec::new());
         for id in self.backups().await?.into_iter().rev() {
-            let it = self.manifest(&id).await?;
-            let of = (it.inventory.cluster.clone(), it.inventory.scope.clone());
+            let manifest = self.manifest(&id).await?;
+            let of = (
+                manifest.inventory.cluster.clone(),
+                manifest.inventory.scope.clone(),
+            );
             let (count, missing) = counts
-                .entry((of, it.is_scheduled, it.is_complete()))
+                .entry((of, manifest.is_scheduled, manifest.is_complete()))
                 .or_insert((0, BTreeSet::<String>::new()));
             *count += 1;
-            let has_newest_copy = it.states.keys().any(|fsm| missing.contains(fsm));
-            missing.retain(|fsm| !it.states.contains_key(fsm));
+            let has_newest_copy = manifest.states.keys().any(|fsm| missing.contains(fsm));
+            missing.retain(|fsm| !manifest.states.contains_key(fsm));
             if *count <= keep.get() {
-                missing.extend(it.missing.keys().cloned());
-            } else if !has_newest_copy && may_go(&id, &it) {
+                missing.extend(manifest.missing.keys().cloned());
+            } else if !has_newest_copy && may_go(&id, &manifest) {
                 going.push(id);
             }
         }
         self.remove(Pruning::Routine, &|_| going.clone()).await
     }
 
-    async fn carry_out(
+    async fn execute_prune(
         &self,
-        (how, choose): (Pruning, Choose<'_>),
+        (how, choose): (Pruning, Selector<'_>),
         earlier: &Plan,
         now: i64,
     ) -> Result<Pruned, Error> {
@@ -174,7 +177,7 @@ impl Repository {
         // The disk may still be full. The next backup or prune finds the same changes.
         let _postponed = self.update_records(&plan.records).await;
         // Stale findings about deleted files are harmless.
-        let _unsaved = self.note(plan.notes).await;
+        let _unsaved = self.update_findings(plan.notes).await;
         Ok(plan.pruned)
     }
 
@@ -186,11 +189,11 @@ impl Repository {
 
     async fn plan(
         &self,
-        (how, choose): (Pruning, Choose<'_>),
+        (how, choose): (Pruning, Selector<'_>),
         earlier: &Plan,
         now: i64,
     ) -> Result<Plan, Error> {
-        let (survey, drafts) = (self.whole_survey().await?, self.drafts().await?);
+        let (survey, drafts) = (self.complete_survey().await?, self.drafts().await?);
         // Check after listing, so that the listings contain no files of a backup that starts after the check.
         let is_idle = self.store.is_idle(MARKER).await;
         let is_old = |written: i64| now - written > ORPHAN_SECONDS;
@@ -214,7 +217,7 @@ impl Repository {
         for unread in survey
             .unread
             .iter()
-            .filter(|it| !plan.pruned.removed.contains(&it.id))
+            .filter(|unread| !plan.pruned.removed.contains(&unread.id))
         {
             is_all_known = false;
             if !gives_up && !matches!(unread.error, Error::Damaged { .. } | Error::TooLarge { .. })
@@ -235,19 +238,23 @@ impl Repository {
             }
         }
         // Keep the chunks of renamed and corrupt manifests, which may yet be repaired.
-        let unopened = survey.unread.iter().map(|it| &it.id).chain(&survey.strays);
-        let unopened = Vec::from_iter(unopened.filter(|it| !plan.pruned.removed.contains(it)));
+        let unopened = survey
+            .unread
+            .iter()
+            .map(|unread| &unread.id)
+            .chain(&survey.strays);
+        let unopened = Vec::from_iter(unopened.filter(|id| !plan.pruned.removed.contains(id)));
         for id in unopened {
-            needed.extend(self.mentioned(id).await?);
+            needed.extend(self.scan_chunk_ids(id).await?);
         }
-        plan.notes.trials = stale.into_keys().map(|it| (it, None)).collect();
+        plan.notes.trials = stale.into_keys().map(|id| (id, None)).collect();
         let mut hurt = survey.findings.hurt.clone();
-        for (id, it) in &survey.listed {
+        for (id, metadata) in &survey.listed {
             // An apparent orphan may be referenced by the unreadable part of a manifest.
-            let is_orphan = is_all_known && is_left(it.written);
+            let is_orphan = is_all_known && is_left(metadata.written);
             if !needed.contains(id) && (plan.released.contains(id) || is_orphan) {
                 plan.files.push(chunk_path(*id));
-                plan.pruned.freed_bytes += it.bytes;
+                plan.pruned.freed_bytes += metadata.bytes;
             } else {
                 hurt.remove(id);
             }
@@ -258,7 +265,7 @@ impl Repository {
         plan.notes.chunks = hurt.into_iter().map(|id| (id, false)).collect();
         for draft in drafts
             .into_iter()
-            .filter(|it| is_idle || is_old(it.written))
+            .filter(|draft| is_idle || is_old(draft.written))
         {
             plan.files.push(draft.path);
             plan.pruned.freed_bytes += draft.bytes;
@@ -267,7 +274,7 @@ impl Repository {
     }
 
     /// Surveys the repository, but fails if any manifest may be hidden, because its chunks would look unreferenced.
-    async fn whole_survey(&self) -> Result<Survey, Error> {
+    async fn complete_survey(&self) -> Result<Survey, Error> {
         let published = self.list_records().await?;
         let (ids, others) = self.backups_with(may_hold_manifests).await?;
         for other in others {
@@ -306,14 +313,15 @@ impl Repository {
 
     /// Returns whether a file with the wrong extension is a valid manifest, or is named after one and cannot be
     /// inspected.
-    async fn is_misnamed(&self, file: &Stored) -> Result<bool, Error> {
+    async fn is_misnamed(&self, file: &FileMetadata) -> Result<bool, Error> {
         let path = file.path.as_str();
-        if file.bytes < HEAD_BYTES as u64 || drafted(path).is_some_and(|it| it.ends_with(EXTENSION))
+        if file.bytes < HEAD_BYTES as u64
+            || temp_file_target(path).is_some_and(|target| target.ends_with(EXTENSION))
         {
             return Ok(false);
         }
-        let added = path.rsplit_once(EXTENSION).map(|it| it.1);
-        if added.is_some_and(|it| COMPRESSED.contains(&it)) {
+        let added = path.rsplit_once(EXTENSION).map(|parts| parts.1);
+        if added.is_some_and(|suffix| COMPRESSED.contains(&suffix)) {
             return Ok(true);
         }
         match self.store.get(path, MAX_MANIFEST_BYTES).await {
@@ -328,14 +336,14 @@ impl Repository {
     }
 
     /// Lists unfinished temporary files. S3 has none.
-    async fn drafts(&self) -> Result<Vec<Stored>, Error> {
-        let is_ours = |it: &str| {
-            chunk_at(it).is_some()
-                || it.ends_with(EXTENSION)
-                || it.ends_with(RECORD_EXTENSION)
-                || [MARKER, FINDINGS, COMPLETE].contains(&it)
+    async fn drafts(&self) -> Result<Vec<FileMetadata>, Error> {
+        let is_ours = |path: &str| {
+            parse_chunk_path(path).is_some()
+                || path.ends_with(EXTENSION)
+                || path.ends_with(RECORD_EXTENSION)
+                || [MARKER, FINDINGS, COMPLETE].contains(&path)
         };
-        let is_draft = |it: &Stored| drafted(&it.path).is_some_and(is_ours);
+        let is_draft = |file: &FileMetadata| temp_file_target(&file.path).is_some_and(is_ours);
         let mut drafts = self.store.list_top().await?;
         drafts.retain(is_draft);
         if let Location::Folder(_) = self.location() {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::StreamExt as _;
 
-use crate::findings::Notes;
+use crate::findings::FindingsUpdate;
 use crate::{Error, Hash, Repository, Survey};
 
 /// The minimum bytes that each backup verifies, unless the repository is smaller.
-const MIN_TURN_BYTES: u64 = 64 << 20;
+const MIN_PASS_BYTES: u64 = 64 << 20;
 
 /// The number of scheduled backups over which all chunks are verified.
-const MAX_TURNS: u64 = 30;
+const MAX_PASSES: u64 = 30;
 
 /// How much stored data a backup verifies first. If it finds new damage, it verifies all chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,9 +34,9 @@ impl Repository {
     ) -> Result<Result<(), Error>, Error> {
         let chunks = self.read_each(chunks, progress).await?;
         Ok(self
-            .note(Notes {
+            .update_findings(FindingsUpdate {
                 chunks,
-                ..Notes::default()
+                ..FindingsUpdate::default()
             })
             .await)
     }
@@ -77,7 +77,7 @@ impl Repository {
         } else {
             how
         };
-        let (mut turn, next) = turn(survey, how);
+        let (mut turn, next) = next_pass(survey, how);
         turn.extend(oldest_of_each_size(survey));
         let rest = &all - &turn;
         let mut chunks = self.read_each(turn, &drop).await?;
@@ -90,15 +90,15 @@ impl Repository {
             chunks.extend(self.read_each(rest, &drop).await?);
         }
         let unread = known.iter().filter(|id| !chunks.contains_key(id));
-        let found = chunks.iter().filter(|it| *it.1).map(|it| it.0);
+        let found = chunks.iter().filter(|entry| *entry.1).map(|entry| entry.0);
         let hurt = unread.chain(found).copied().collect();
         // Ignore errors: this backup rewrites damaged chunks anyway, and fails later if the store is unwritable.
         let _unsaved = self
-            .note(Notes {
+            .update_findings(FindingsUpdate {
                 chunks,
                 next,
                 has_read_all,
-                ..Notes::default()
+                ..FindingsUpdate::default()
             })
             .await;
         Ok(hurt)
@@ -106,18 +106,18 @@ impl Repository {
 }
 
 /// Returns the chunks to verify in this pass, and the first chunk of the next pass.
-fn turn(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
-    let total: u64 = survey.listed.values().map(|it| it.bytes).sum();
+fn next_pass(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
+    let total: u64 = survey.listed.values().map(|chunk| chunk.bytes).sum();
     let mut left = match how {
-        ReadBack::Little => MIN_TURN_BYTES,
-        ReadBack::Turn => MIN_TURN_BYTES.max(total.div_ceil(MAX_TURNS)),
+        ReadBack::Little => MIN_PASS_BYTES,
+        ReadBack::Turn => MIN_PASS_BYTES.max(total.div_ceil(MAX_PASSES)),
         ReadBack::All => u64::MAX,
     };
     let (first, mut chunks) = (
         survey.findings.next.unwrap_or(Hash([0; 32])),
         BTreeSet::new(),
     );
-    for (id, it) in survey
+    for (id, metadata) in survey
         .listed
         .range(first..)
         .chain(survey.listed.range(..first))
@@ -125,7 +125,7 @@ fn turn(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
         if left == 0 {
             return (chunks, Some(*id));
         }
-        left = left.saturating_sub(it.bytes);
+        left = left.saturating_sub(metadata.bytes);
         chunks.insert(*id);
     }
     (chunks, None)
@@ -134,15 +134,15 @@ fn turn(survey: &Survey, how: ReadBack) -> (BTreeSet<Hash>, Option<Hash>) {
 /// Returns the oldest chunk of each size class. Lifecycle rules select by age and size, so they affect these first.
 fn oldest_of_each_size(survey: &Survey) -> impl Iterator<Item = Hash> {
     let mut oldest = BTreeMap::new();
-    for (id, it) in survey
+    for (id, metadata) in survey
         .listed
         .iter()
-        .filter(|it| !survey.findings.hurt.contains(it.0))
+        .filter(|entry| !survey.findings.hurt.contains(entry.0))
     {
         let so_far = oldest
-            .entry(it.bytes.checked_ilog2())
-            .or_insert((it.written, *id));
-        *so_far = (it.written, *id).min(*so_far);
+            .entry(metadata.bytes.checked_ilog2())
+            .or_insert((metadata.written, *id));
+        *so_far = (metadata.written, *id).min(*so_far);
     }
     oldest.into_values().map(|(_, id)| id)
 }
@@ -150,11 +150,11 @@ fn oldest_of_each_size(survey: &Survey) -> impl Iterator<Item = Hash> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repository::Listed;
+    use crate::repository::ChunkMetadata;
 
     #[test]
     fn thirty_turns_read_all_of_a_large_repository_and_none_much_more_than_its_share() {
-        let listed = Listed {
+        let listed = ChunkMetadata {
             bytes: 100 << 20,
             written: 0,
         };
@@ -166,18 +166,18 @@ mod tests {
             vanished: None,
             published: Default::default(),
             listed: (0..1000_u32)
-                .map(|it| (Hash::of(&it.to_le_bytes()), listed))
+                .map(|number| (Hash::of(&number.to_le_bytes()), listed))
                 .collect(),
             findings: Default::default(),
         };
         let mut read = BTreeSet::new();
         for _ in 0..30 {
-            let (chunks, next) = turn(&survey, ReadBack::Turn);
+            let (chunks, next) = next_pass(&survey, ReadBack::Turn);
             assert_eq!(chunks.len(), 34);
             read.extend(chunks);
             survey.findings.next = next;
         }
         assert_eq!(read.len(), 1000);
-        assert_eq!(turn(&survey, ReadBack::Little).0.len(), 1);
+        assert_eq!(next_pass(&survey, ReadBack::Little).0.len(), 1);
     }
 }

@@ -9,20 +9,20 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 
-use crate::findings::Notes;
+use crate::findings::FindingsUpdate;
 use crate::manifest::{HEAD_BYTES, MAX_MANIFEST_BYTES, envelope};
-use crate::marker::{self, MARKER, Opened};
-use crate::store::{BACKUPS, CHUNKS, Store, Stored};
+use crate::marker::{self, MARKER, MarkerStatus};
+use crate::store::{BACKUPS, CHUNKS, FileMetadata, Store};
 use crate::{Error, Hash, Key, Location, Manifest, chunk, lock, s3};
 
 /// The maximum number of files read or written concurrently.
-pub(crate) const IN_FLIGHT: usize = 8;
+pub(crate) const MAX_IN_FLIGHT: usize = 8;
 
 pub(crate) const EXTENSION: &str = ".backup";
 
 /// The metadata of a chunk in a listing.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Listed {
+pub(crate) struct ChunkMetadata {
     pub(crate) bytes: u64,
     /// The modification time by the store's clock, in Unix seconds.
     pub(crate) written: i64,
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     is_marked: AtomicBool,
     pub(crate) waits_for_lock: AtomicBool,
     /// Findings that have not been saved, for example because the disk is full.
-    pub(crate) unsaved: Mutex<Notes>,
+    pub(crate) unsaved: Mutex<FindingsUpdate>,
     pub(crate) saves_notes: AtomicBool,
 }
 
@@ -48,13 +48,13 @@ impl Repository {
     /// Opens an existing repository without modifying it.
     pub async fn open(location: &Location, key: Option<Key>) -> Result<Self, Error> {
         if let Location::Folder(path) = location
-            && let Some(outer) = repository_around(path)
+            && let Some(outer) = enclosing_repository(path)
         {
             let outer = std::path::Path::new(".").join(outer);
             return Err(Error::Inside(Location::Folder(outer)));
         }
-        let first = Self::new(Store::at(location, s3::FIRST_ANSWER_TIMEOUT)?, key);
-        let is_marked = matches!(marker::check(&first).await?, Opened::Marked);
+        let first = Self::new(Store::at(location, s3::FIRST_RESPONSE_TIMEOUT)?, key);
+        let is_marked = matches!(marker::check(&first).await?, MarkerStatus::Marked);
         first.shared.is_marked.store(is_marked, Ordering::Relaxed);
         let store = Store::at(location, s3::OUTAGE_TIMEOUT)?;
         Ok(Self { store, ..first })
@@ -89,9 +89,11 @@ impl Repository {
     pub(crate) async fn mark(&self) -> Result<(), Error> {
         let mark = |_| async {
             match marker::check(self).await {
-                Ok(Opened::Marked) => Ok(()),
-                Ok(Opened::Unmarked) | Err(Error::NoRepository(_)) => marker::write(self).await,
-                Ok(Opened::Mixed(error)) | Err(error) => Err(error),
+                Ok(MarkerStatus::Marked) => Ok(()),
+                Ok(MarkerStatus::Unmarked) | Err(Error::NoRepository(_)) => {
+                    marker::write(self).await
+                }
+                Ok(MarkerStatus::Mixed(error)) | Err(error) => Err(error),
             }
         };
         if !self.shared.is_marked.load(Ordering::Relaxed) {
@@ -120,14 +122,14 @@ impl Repository {
     pub(crate) async fn backups_with(
         &self,
         is_needed: fn(&str) -> bool,
-    ) -> Result<(Vec<String>, Vec<Stored>), Error> {
+    ) -> Result<(Vec<String>, Vec<FileMetadata>), Error> {
         let (mut ids, mut others) = (Vec::new(), Vec::new());
         let mut files = self.store.list_with(BACKUPS, is_needed);
         while let Some(file) = files.try_next().await? {
             let name = file.path.get(BACKUPS.len() + 1..);
             // macOS leaves `._NAME` beside files that it copies, and file servers have `.snapshot`.
             let shown = name.filter(|_| !file.path.contains("/."));
-            match shown.map(|it| it.strip_suffix(EXTENSION).map(str::to_owned)) {
+            match shown.map(|name| name.strip_suffix(EXTENSION).map(str::to_owned)) {
                 Some(Some(id)) => ids.push(id),
                 Some(None) => others.push(file),
                 None => {}
@@ -145,25 +147,25 @@ impl Repository {
         let path = manifest_path(id);
         let bytes = self.store.get(&path, MAX_MANIFEST_BYTES).await?;
         let (this, id) = (self.clone(), id.to_owned());
-        self.apart(move || envelope(this.key(), &id, &this.store.name(&path)).decode(&bytes))
+        self.run_blocking(move || envelope(this.key(), &id, &this.store.name(&path)).decode(&bytes))
             .await
     }
 
     /// Scans a corrupt or renamed manifest for chunk ids. The result is untrusted, and is used only to protect chunks
     /// from pruning.
-    pub(crate) async fn mentioned(&self, id: &str) -> Result<Vec<Hash>, Error> {
+    pub(crate) async fn scan_chunk_ids(&self, id: &str) -> Result<Vec<Hash>, Error> {
         let bytes = match self.store.get(&manifest_path(id), MAX_MANIFEST_BYTES).await {
             Err(error) if error.is_of_a_file() => return Ok(Vec::new()),
             bytes => bytes?,
         };
         let this = self.clone();
-        self.apart(move || {
+        self.run_blocking(move || {
             let text = match this.key() {
                 Some(key) => key.peek(bytes.get(HEAD_BYTES..).unwrap_or_default()),
                 None => bytes.to_vec(),
             };
-            let words = text.split(|it| !it.is_ascii_hexdigit());
-            let hashes = words.filter_map(|it| Hash::parse(str::from_utf8(it).ok()?));
+            let words = text.split(|byte| !byte.is_ascii_hexdigit());
+            let hashes = words.filter_map(|word| Hash::parse(str::from_utf8(word).ok()?));
             Ok(hashes.collect())
         })
         .await
@@ -173,7 +175,7 @@ impl Repository {
     pub async fn chunk(&self, id: Hash) -> Result<Bytes, Error> {
         let (this, path) = (self.clone(), chunk_path(id));
         let file = self.store.get(&path, chunk::MAX_FILE_BYTES).await?;
-        self.apart(move || {
+        self.run_blocking(move || {
             chunk::unpack(this.key(), id, file).ok_or_else(|| Error::Damaged {
                 file: this.store.name(&path),
                 reason: "its contents do not match the hash in its name".to_owned(),
@@ -190,7 +192,7 @@ impl Repository {
             let task = tokio::spawn(async move { this.chunk(id).await });
             async move { task.await.map_err(|error| store.failed(error))? }
         };
-        stream::iter(ids).map(fetch).buffered(IN_FLIGHT).boxed()
+        stream::iter(ids).map(fetch).buffered(MAX_IN_FLIGHT).boxed()
     }
 
     pub(crate) fn key(&self) -> Option<&Key> {
@@ -198,17 +200,19 @@ impl Repository {
     }
 
     /// Lists the stored chunks, ignoring unrelated files.
-    pub(crate) async fn listed(&self) -> Result<BTreeMap<Hash, Listed>, Error> {
+    pub(crate) async fn listed(&self) -> Result<BTreeMap<Hash, ChunkMetadata>, Error> {
         let (mut chunks, mut files) = (BTreeMap::new(), self.store.list(CHUNKS));
         while let Some(file) = files.try_next().await? {
             let (bytes, written) = (file.bytes, file.written);
-            chunks.extend(chunk_at(&file.path).map(|id| (id, Listed { bytes, written })));
+            chunks.extend(
+                parse_chunk_path(&file.path).map(|id| (id, ChunkMetadata { bytes, written })),
+            );
         }
         Ok(chunks)
     }
 
     /// Runs `work` on the blocking thread pool.
-    pub(crate) async fn apart<T: Send + 'static>(
+    pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
@@ -225,13 +229,13 @@ impl fmt::Debug for Repository {
 }
 
 /// Returns the enclosing repository if `path` is within its manifest or chunk directory.
-fn repository_around(path: &std::path::Path) -> Option<&std::path::Path> {
+fn enclosing_repository(path: &std::path::Path) -> Option<&std::path::Path> {
     let parts = path
         .ancestors()
-        .filter(|it| it.ends_with(BACKUPS) || it.ends_with(CHUNKS));
+        .filter(|ancestor| ancestor.ends_with(BACKUPS) || ancestor.ends_with(CHUNKS));
     parts
-        .filter_map(|it| it.parent())
-        .find(|it| it.join(MARKER).exists())
+        .filter_map(|part| part.parent())
+        .find(|root| root.join(MARKER).exists())
 }
 
 /// Returns the path of a manifest. Escapes `../` to prevent path traversal.
@@ -244,6 +248,6 @@ pub(crate) fn chunk_path(id: Hash) -> String {
 }
 
 /// Returns the chunk id for `path`, if it is a valid chunk path.
-pub(crate) fn chunk_at(path: &str) -> Option<Hash> {
+pub(crate) fn parse_chunk_path(path: &str) -> Option<Hash> {
     Hash::parse(path.rsplit('/').next()?).filter(|id| chunk_path(*id) == path)
 }

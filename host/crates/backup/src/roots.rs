@@ -11,7 +11,7 @@ pub fn read_roots(file: &Path) -> RootCertStore {
     let bytes = std::fs::read(file).unwrap_or_default();
     // Parse each section separately, so that a truncated one does not break the next.
     let mut sections: Vec<Vec<u8>> = Vec::new();
-    for line in bytes.split_inclusive(|it| matches!(*it, b'\n' | b'\r')) {
+    for line in bytes.split_inclusive(|byte| matches!(*byte, b'\n' | b'\r')) {
         if line.starts_with(b"-----BEGIN ") {
             sections.push(Vec::new());
         }
@@ -19,7 +19,9 @@ pub fn read_roots(file: &Path) -> RootCertStore {
             section.extend_from_slice(line);
         }
     }
-    let parsed = sections.iter().map(|it| CertificateDer::from_pem_slice(it));
+    let parsed = sections
+        .iter()
+        .map(|section| CertificateDer::from_pem_slice(section));
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(parsed.filter_map(Result::ok));
     roots

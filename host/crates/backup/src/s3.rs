@@ -25,15 +25,15 @@ use object_store::aws::{AmazonS3Builder, Checksum};
 use rustls::RootCertStore;
 
 use self::proxy::Proxies;
-pub(crate) use self::remedy::{Refusal, explain, is_gone, is_half_done};
-use self::retry::Retrying;
+pub(crate) use self::remedy::{Refusal, explain, is_already_deleted, is_partial_delete};
+use self::retry::RetryClient;
 use self::signature::Credentials;
 use self::transport::Transport;
 use self::variables::Variables;
 use crate::Error;
 
 /// The timeout while opening a repository. It is short, so that a mistyped endpoint fails quickly.
-pub(crate) const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest outage tolerated once the server has responded.
 pub(crate) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -59,10 +59,10 @@ const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_EN
 
 /// Configures a bucket client that retries requests for up to `timeout`.
 pub(crate) fn bucket(name: &str, timeout: Duration) -> Result<AmazonS3Builder, Error> {
-    bucket_by(&Variables::of_process(), name, timeout)
+    bucket_from_variables(&Variables::from_env(), name, timeout)
 }
 
-fn bucket_by(
+fn bucket_from_variables(
     variables: &Variables,
     name: &str,
     timeout: Duration,
@@ -84,11 +84,11 @@ fn bucket_by(
         .with_allow_http(is_plain);
 
     let to_source = transport(Proxies::for_credentials(variables));
-    let to_source = Retrying::new(to_source, None, timeout);
+    let to_source = RetryClient::new(to_source, None, timeout);
     let credentials = Credentials::new(builder.clone().with_http_connector(to_source));
     let credentials = Arc::new(credentials);
     let to_bucket = transport(Proxies::for_bucket(variables));
-    let to_bucket = Retrying::new(to_bucket, Some(Arc::clone(&credentials)), timeout);
+    let to_bucket = RetryClient::new(to_bucket, Some(Arc::clone(&credentials)), timeout);
     Ok(builder
         .with_credentials(credentials)
         .with_http_connector(to_bucket))
@@ -101,10 +101,10 @@ fn configured(variables: &Variables) -> AmazonS3Builder {
     });
     // Object Lock requires a checksum. SHA-256 is free, because the signature needs it too.
     let wanted = variables.get("AWS_REQUEST_CHECKSUM_CALCULATION");
-    if !wanted.is_some_and(|it| it.eq_ignore_ascii_case("when_required")) {
+    if !wanted.is_some_and(|value| value.eq_ignore_ascii_case("when_required")) {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
-    for (name, value) in variables.of_aws() {
+    for (name, value) in variables.aws_variables() {
         if let Ok(key) = name.to_ascii_lowercase().parse() {
             builder = builder.with_config(key, value);
         }
@@ -126,7 +126,9 @@ fn is_plain(variables: &Variables) -> Result<bool, Error> {
 
 fn roots(variables: &Variables) -> Result<RootCertStore, Error> {
     let named = variables.first(&["AWS_CA_BUNDLE", "SSL_CERT_FILE"]);
-    let file = named.map_or_else(coracle_os::authorities_file, |(_, it)| PathBuf::from(it));
+    let file = named.map_or_else(coracle_os::authorities_file, |(_, path)| {
+        PathBuf::from(path)
+    });
     let roots = crate::read_roots(&file);
     match roots.is_empty() {
         true => Err(Error::NoRoots(file.display().to_string())),

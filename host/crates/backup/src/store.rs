@@ -28,7 +28,7 @@ const MAX_DEPTH: usize = 4;
 
 /// The metadata of a file in a listing.
 #[derive(Debug, Clone)]
-pub(crate) struct Stored {
+pub(crate) struct FileMetadata {
     pub(crate) path: String,
     pub(crate) bytes: u64,
     /// The modification time by the store's clock, in Unix seconds.
@@ -74,7 +74,7 @@ impl Store {
         prefix: &str,
     ) -> Result<Self, Error> {
         let open = |bucket: AmazonS3Builder| {
-            let bucket = bucket.build().map_err(|error| of_s3(location, &error))?;
+            let bucket = bucket.build().map_err(|error| s3_error(location, &error))?;
             Ok::<_, Error>(PrefixStore::new(bucket, key(prefix)?))
         };
         let bucket = Bucket {
@@ -100,21 +100,21 @@ impl Store {
         let read = match &self.kind {
             Kind::Folder(folder) => {
                 let path = path.to_owned();
-                let read = self.in_folder(folder, move |it| Ok(it.read(&path, most)));
+                let read = self.in_folder(folder, move |folder| Ok(folder.read(&path, most)));
                 match read.await? {
                     Ok(read) => read.map(Bytes::from),
-                    Err(error) => return Err(self.unread(file, &error)),
+                    Err(error) => return Err(self.read_error(file, &error)),
                 }
             }
             Kind::S3(bucket) => {
                 let found = bucket.files.get(&key(path)?).await;
-                let found = found.map_err(|error| self.ungot(file.clone(), &error))?;
+                let found = found.map_err(|error| self.get_error(file.clone(), &error))?;
                 match found.meta.size {
                     bytes if bytes > most => Err(bytes),
                     _ => Ok(found
                         .bytes()
                         .await
-                        .map_err(|it| of_s3(&self.location, &it))?),
+                        .map_err(|error| s3_error(&self.location, &error))?),
                 }
             }
         };
@@ -126,18 +126,19 @@ impl Store {
         match &self.kind {
             Kind::Folder(folder) => {
                 let path = path.to_owned();
-                self.in_folder(folder, move |it| it.write(&path, &bytes))
+                self.in_folder(folder, move |folder| folder.write(&path, &bytes))
                     .await
             }
             Kind::S3(bucket) => {
                 let put = bucket.files.put(&key(path)?, bytes.into()).await;
-                put.map(drop).map_err(|it| of_s3(&self.location, &it))
+                put.map(drop)
+                    .map_err(|error| s3_error(&self.location, &error))
             }
         }
     }
 
     /// Recursively lists the files under `below`, including temporary files.
-    pub(crate) fn list(&self, below: &str) -> BoxStream<'_, Result<Stored, Error>> {
+    pub(crate) fn list(&self, below: &str) -> BoxStream<'_, Result<FileMetadata, Error>> {
         self.list_with(below, |_| false)
     }
 
@@ -146,27 +147,32 @@ impl Store {
         &self,
         below: &str,
         is_needed: fn(&str) -> bool,
-    ) -> BoxStream<'_, Result<Stored, Error>> {
+    ) -> BoxStream<'_, Result<FileMetadata, Error>> {
         let folder = match &self.kind {
             Kind::Folder(folder) => folder,
             Kind::S3(bucket) => {
-                let files = bucket.files.list(Some(&below.into())).map_ok(|it| Stored {
-                    path: it.location.to_string(),
-                    bytes: it.size,
-                    written: it.last_modified.timestamp(),
-                });
-                return files.map_err(|it| of_s3(&self.location, &it)).boxed();
+                let files = bucket
+                    .files
+                    .list(Some(&below.into()))
+                    .map_ok(|object| FileMetadata {
+                        path: object.location.to_string(),
+                        bytes: object.size,
+                        written: object.last_modified.timestamp(),
+                    });
+                return files
+                    .map_err(|error| s3_error(&self.location, &error))
+                    .boxed();
             }
         };
         let next = move |mut left: Vec<(String, usize)>| async move {
             let Some((path, depth)) = left.pop() else {
                 return Ok::<_, Error>(None);
             };
-            let entries = self.in_folder(folder, move |it| match it.entries(&path) {
+            let entries = self.in_folder(folder, move |directory| match directory.entries(&path) {
                 Err(error) if depth > 0 && error.kind() == ErrorKind::PermissionDenied => {
                     // Skip the directory: either it is unrelated, or its chunks are reported as missing.
                     Ok(Entries {
-                        unseen: vec![(path, error)],
+                        inaccessible: vec![(path, error)],
                         ..Entries::default()
                     })
                 }
@@ -177,12 +183,18 @@ impl Store {
                 if depth < MAX_DEPTH {
                     left.push((folder, depth + 1));
                 } else {
-                    let words = format!("the path is more than {MAX_DEPTH} directories deep: move it closer to \
-                         the repository's root");
-                    entries.unseen.push((folder, io::Error::other(words)));
+                    let words = format!(
+                        "the path is more than {MAX_DEPTH} directories deep: move it closer to \
+                         the repository's root"
+                    );
+                    entries.inaccessible.push((folder, io::Error::other(words)));
                 }
             }
-            if let Some((path, error)) = entries.unseen.iter().find(|it| is_needed(&it.0)) {
+            if let Some((path, error)) = entries
+                .inaccessible
+                .iter()
+                .find(|entry| is_needed(&entry.0))
+            {
                 let reason = self.with_remedy(error);
                 let words =
                     format!("{path} cannot be read, and may contain backups or a lock: {reason}");
@@ -208,24 +220,27 @@ impl Store {
         while let Some((path, depth)) = left.pop() {
             let listed = path.clone();
             let mut entries = self
-                .in_folder(folder, move |it| it.entries(&listed))
+                .in_folder(folder, move |folder| folder.entries(&listed))
                 .await?;
-            entries.folders.retain(|it| counts(it));
-            let has_files = entries.files.iter().any(|it| counts(&it.path));
+            entries.folders.retain(|path| counts(path));
+            let has_files = entries.files.iter().any(|file| counts(&file.path));
             if depth > 0 && !has_files && entries.folders.is_empty() {
                 return Ok(Some(path));
             }
             if depth < MAX_DEPTH {
-                left.extend(entries.folders.into_iter().map(|it| (it, depth + 1)));
+                left.extend(entries.folders.into_iter().map(|path| (path, depth + 1)));
             }
         }
         Ok(None)
     }
 
     /// Lists the top-level files. Returns none on S3, where an interrupted run leaves no temporary files.
-    pub(crate) async fn list_top(&self) -> Result<Vec<Stored>, Error> {
+    pub(crate) async fn list_top(&self) -> Result<Vec<FileMetadata>, Error> {
         match &self.kind {
-            Kind::Folder(folder) => Ok(self.in_folder(folder, |it| it.entries("")).await?.files),
+            Kind::Folder(folder) => Ok(self
+                .in_folder(folder, |folder| folder.entries(""))
+                .await?
+                .files),
             Kind::S3(_) => Ok(Vec::new()),
         }
     }
@@ -234,15 +249,20 @@ impl Store {
         let bucket = match &self.kind {
             _ if paths.is_empty() => return Ok(()),
             Kind::Folder(folder) => {
-                return self.in_folder(folder, move |it| it.remove(&paths)).await;
+                return self
+                    .in_folder(folder, move |folder| folder.remove(&paths))
+                    .await;
             }
             Kind::S3(bucket) => bucket,
         };
-        let keys: Vec<_> = paths.iter().map(|it| key(it)).collect::<Result<_, _>>()?;
+        let keys: Vec<_> = paths
+            .iter()
+            .map(|path| key(path))
+            .collect::<Result<_, _>>()?;
         let left = self
-            .delete_in(&bucket.files, keys, s3::is_half_done)
+            .delete_in(&bucket.files, keys, s3::is_partial_delete)
             .await?;
-        let singly = self.delete_in(&bucket.without_batches, left, s3::is_gone);
+        let singly = self.delete_in(&bucket.without_batches, left, s3::is_already_deleted);
         singly.await.map(drop)
     }
 
@@ -264,7 +284,7 @@ impl Store {
                 Err(error) if Refusal::of(&error) == Some(Refusal::Denied) => {
                     return Err(Error::MayNotDelete(self.location.clone()));
                 }
-                Err(error) => return Err(of_s3(&self.location, &error)),
+                Err(error) => return Err(s3_error(&self.location, &error)),
             }
         }
         Ok(Vec::from_iter(left))
@@ -275,7 +295,7 @@ impl Store {
         let Kind::Folder(folder) = &self.kind else {
             return None;
         };
-        self.in_folder(folder, move |it| Ok(it.announce(file)))
+        self.in_folder(folder, move |folder| Ok(folder.announce(file)))
             .await
             .ok()?
     }
@@ -285,7 +305,7 @@ impl Store {
         let Kind::Folder(folder) = &self.kind else {
             return false;
         };
-        let asked = self.in_folder(folder, move |it| Ok(it.is_idle(file)));
+        let asked = self.in_folder(folder, move |folder| Ok(folder.is_idle(file)));
         asked.await.unwrap_or(false)
     }
 
@@ -310,7 +330,7 @@ impl Store {
     ) -> Result<T, Error> {
         let folder = Arc::clone(folder);
         let done = tokio::task::spawn_blocking(move || work(&folder)).await;
-        done.map_err(|it| self.failed(it))?
+        done.map_err(|error| self.failed(error))?
             .map_err(|error| match error.kind() {
                 ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
                     Error::Full(self.location.clone())
@@ -334,7 +354,7 @@ impl Store {
         }
     }
 
-    fn unread(&self, file: String, error: &io::Error) -> Error {
+    fn read_error(&self, file: String, error: &io::Error) -> Error {
         let is_bad_block = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
         let reason = self.with_remedy(error);
         match error.kind() {
@@ -347,7 +367,7 @@ impl Store {
         }
     }
 
-    fn ungot(&self, file: String, error: &object_store::Error) -> Error {
+    fn get_error(&self, file: String, error: &object_store::Error) -> Error {
         match (Refusal::of(error), error) {
             (None, object_store::Error::NotFound { .. }) => Error::Missing { file },
             // Access to a single file can be denied if it uses a different server-side encryption key.
@@ -355,7 +375,7 @@ impl Store {
                 let reason = s3::explain(&error.to_string());
                 Error::Unreadable { file, reason }
             }
-            _ => of_s3(&self.location, error),
+            _ => s3_error(&self.location, error),
         }
     }
 }
@@ -364,7 +384,7 @@ fn key(path: &str) -> Result<Path, Error> {
     Path::parse(path).map_err(|_| Error::Location)
 }
 
-fn of_s3(location: &Location, error: &object_store::Error) -> Error {
+fn s3_error(location: &Location, error: &object_store::Error) -> Error {
     match Refusal::of(error) {
         Some(Refusal::Full) => Error::Full(location.clone()),
         _ => failed(location, s3::explain(&error.to_string())),

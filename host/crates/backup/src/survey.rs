@@ -6,11 +6,11 @@ use futures_util::{StreamExt as _, stream};
 
 use crate::findings::Findings;
 use crate::published::Published;
-use crate::repository::{Listed, chunk_path};
+use crate::repository::{ChunkMetadata, chunk_path};
 use crate::{Error, Hash, Manifest, Repository, Trial, marker};
 
 /// The maximum number of manifests read concurrently. Each may be large.
-const IN_FLIGHT: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 
 /// The pattern of generated backup ids, with `0` for a digit and `a` for a hex digit.
 const ID: &str = "00000000T000000.000Z-aaaa";
@@ -26,7 +26,7 @@ pub struct Survey {
     pub(crate) has_renamed: bool,
     /// A manifest that was listed, and was gone when it was read.
     pub(crate) vanished: Option<String>,
-    pub(crate) listed: BTreeMap<Hash, Listed>,
+    pub(crate) listed: BTreeMap<Hash, ChunkMetadata>,
     pub(crate) findings: Findings,
     pub(crate) published: Published,
 }
@@ -52,7 +52,7 @@ pub struct Unread {
 
 impl Survey {
     pub fn get(&self, id: &str) -> Option<&Surveyed> {
-        self.backups.iter().find(|it| it.id == id)
+        self.backups.iter().find(|backup| backup.id == id)
     }
 
     fn add(
@@ -64,9 +64,7 @@ impl Survey {
         let hurt = manifest.chunks().find_map(|id| {
             let how = match self.listed.contains_key(&id) {
                 false => "is missing",
-                true if self.findings.hurt.contains(&id) => {
-                    "is damaged, archived or unreadable"
-                }
+                true if self.findings.hurt.contains(&id) => "is damaged, archived or unreadable",
                 true => return None,
             };
             Some(format!("{} {how}", repository.store.name(&chunk_path(id))))
@@ -116,15 +114,15 @@ impl Repository {
             let this = self.clone();
             async move { (this.manifest_and_checksum(&id).await, id) }
         };
-        let mut manifests = stream::iter(ids).map(read).buffered(IN_FLIGHT).boxed();
+        let mut manifests = stream::iter(ids).map(read).buffered(MAX_IN_FLIGHT).boxed();
         while let Some((manifest, id)) = manifests.next().await {
             match manifest {
                 Ok(read) => survey.add(self, id, read),
                 // The backup was pruned or moved meanwhile.
                 Err(Error::Missing { file }) => survey.vanished = Some(file),
                 Err(Error::Damaged { .. } | Error::TooLarge { .. }) if !is_id(&id) => {
-                    let said = marker::testify(self, &id).await;
-                    survey.has_renamed |= matches!(said, Err(Error::WrongKey(_)));
+                    let key_check = marker::check_manifest_key(self, &id).await;
+                    survey.has_renamed |= matches!(key_check, Err(Error::WrongKey(_)));
                     survey.strays.push(id);
                 }
                 Err(error) if error.is_of_a_file() || matches!(error, Error::Newer { .. }) => {
@@ -139,10 +137,10 @@ impl Repository {
 }
 
 pub(crate) fn is_id(name: &str) -> bool {
-    let fits = |(it, wanted): (char, char)| match wanted {
-        '0' => it.is_ascii_digit(),
-        'a' => it.is_ascii_hexdigit(),
-        _ => it == wanted,
+    let fits = |(character, wanted): (char, char)| match wanted {
+        '0' => character.is_ascii_digit(),
+        'a' => character.is_ascii_hexdigit(),
+        _ => character == wanted,
     };
     name.len() == ID.len() && name.chars().zip(ID.chars()).all(fits)
 }

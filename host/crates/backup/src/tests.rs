@@ -70,12 +70,16 @@ async fn read(repository: &Repository, id: &str) -> Result<String, Error> {
 }
 
 async fn remove(repository: &Repository, ids: &[&str]) -> Result<Pruned, Error> {
-    let ids = Vec::from_iter(ids.iter().map(|it| it.to_string()));
+    let ids = Vec::from_iter(ids.iter().map(|id| id.to_string()));
     repository.remove(Pruning::Real, &|_| ids.clone()).await
 }
 
 fn chunk_files(folder: &Path) -> Vec<PathBuf> {
-    let within = |folder: PathBuf| fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
+    let within = |folder: PathBuf| {
+        fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
     within(folder.join("chunks")).flat_map(within).collect()
 }
 
@@ -199,7 +203,7 @@ async fn what_a_killed_run_has_left_goes_unless_a_backup_is_under_way() {
     drafts
         .iter()
         .chain([&others])
-        .for_each(|it| fs::write(it, "half").unwrap());
+        .for_each(|path| fs::write(path, "half").unwrap());
     let (writer, _) = begin(&repository, &[]).await;
     assert_eq!(remove(&repository, &[]).await.unwrap().freed_bytes, 0);
     age(&drafts[1], 25 * 3600);
@@ -226,7 +230,7 @@ async fn a_backup_writes_a_damaged_chunk_again_and_notes_one_that_it_does_not_ha
     assert_eq!(read(&repository, "1").await.unwrap(), "shared");
     let survey = repository.survey().await.unwrap();
     assert_eq!(
-        Vec::from_iter(survey.backups.iter().map(|it| it.hurt.is_some())),
+        Vec::from_iter(survey.backups.iter().map(|backup| backup.hurt.is_some())),
         [false, true, false]
     );
 }
@@ -248,7 +252,10 @@ async fn no_damage_to_the_marker_closes_a_repository_or_opens_it_to_another_key(
             .map(|(at, bit)| Some([&whole[..at], &[whole[at] ^ bit], &whole[at + 1..]].concat()));
         for damaged in flipped.chain([Some(Vec::new()), None]) {
             damaged
-                .map_or_else(|| fs::remove_file(&marker), |it| fs::write(&marker, it))
+                .map_or_else(
+                    || fs::remove_file(&marker),
+                    |contents| fs::write(&marker, contents),
+                )
                 .unwrap();
             assert!(Repository::create(&place, other.clone()).await.is_err());
             let repository = Repository::open(&place, own.clone()).await.unwrap();
@@ -338,7 +345,7 @@ async fn nothing_is_pruned_while_a_link_to_backups_leads_nowhere() {
         let (folder, share) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let repository = Repository::create(&at(folder.path()), None).await.unwrap();
         back_up(&repository, "yearly/1", &["boat"]).await;
-        let [mounted, away] = ["mounted", "away"].map(|it| share.path().join(it));
+        let [mounted, away] = ["mounted", "away"].map(|name| share.path().join(name));
         fs::rename(folder.path().join(linked), &away).unwrap();
         symlink(&mounted, folder.path().join(linked)).unwrap();
 
@@ -360,7 +367,7 @@ async fn chunks_stay_while_the_folder_of_the_manifests_is_absent_or_empty() {
         let repository = Repository::create(&at(folder.path()), None).await.unwrap();
         back_up(&repository, FIRST, &["boat"]).await;
         age(&chunk_files(folder.path())[0], 25 * 3600);
-        let [backups, away] = ["backups", "away"].map(|it| folder.path().join(it));
+        let [backups, away] = ["backups", "away"].map(|name| folder.path().join(name));
         fs::rename(&backups, &away).unwrap();
         if has_mount_point {
             fs::create_dir(&backups).unwrap();
@@ -390,7 +397,7 @@ async fn nothing_is_pruned_while_the_folder_of_a_verified_backup_is_empty() {
     let survey = repository.survey().await.unwrap();
     let noted = repository.note_trial(survey.get("yearly/1").unwrap(), Trial::Verified);
     noted.await.unwrap();
-    let [yearly, away] = ["backups/yearly", "away"].map(|it| folder.path().join(it));
+    let [yearly, away] = ["backups/yearly", "away"].map(|name| folder.path().join(name));
     fs::rename(&yearly, &away).unwrap();
     fs::create_dir(&yearly).unwrap();
 
@@ -421,7 +428,10 @@ async fn room_is_made_after_an_interrupted_first_backup_and_with_the_last_backup
     interrupt(&repository, folder.path()).await;
     fs::remove_dir_all(folder.path().join("published")).unwrap();
     let refused = remove(&repository, &[]).await.unwrap_err().to_string();
-    assert!(refused.contains("delete its chunks/ directory"), "{refused}");
+    assert!(
+        refused.contains("delete its chunks/ directory"),
+        "{refused}"
+    );
     fs::remove_dir_all(folder.path().join("chunks")).unwrap();
     assert_eq!(remove(&repository, &[]).await.unwrap(), Pruned::default());
 
@@ -462,9 +472,9 @@ async fn new_files_get_the_owner_and_the_mode_of_the_repository() {
         fs::metadata(&backups).unwrap().uid(),
     );
     let made = [&*chunk, chunk.parent().unwrap(), &backups.join("1.backup")]
-        .map(|it| fs::metadata(it).unwrap());
+        .map(|path| fs::metadata(path).unwrap());
     assert_eq!(
-        made.map(|it| (it.uid(), it.mode() & 0o777)),
+        made.map(|metadata| (metadata.uid(), metadata.mode() & 0o777)),
         [(owner, 0o664), (owner, 0o770), (owner, 0o664)]
     );
 }
@@ -528,7 +538,11 @@ async fn a_lock_that_cannot_be_looked_at_does_not_count_as_free() {
 
 #[test]
 fn a_location_holds_no_credentials() {
-    let shown = |text: &str| text.parse::<Location>().map(|it| it.to_string()).ok();
+    let shown = |text: &str| {
+        text.parse::<Location>()
+            .map(|location| location.to_string())
+            .ok()
+    };
     assert_eq!(shown("S3://b/a/b/").as_deref(), Some("s3://b/a/b"));
     assert_eq!(shown("my backups").as_deref(), Some("my backups"));
     for wrong in [
@@ -560,7 +574,7 @@ async fn an_encrypted_manifest_under_another_name_keeps_its_chunks() {
         .unwrap();
     back_up(&repository, FIRST, &["boat"]).await;
     let [own, other] =
-        [FIRST, "before-upgrade"].map(|it| folder.path().join(format!("backups/{it}.backup")));
+        [FIRST, "before-upgrade"].map(|id| folder.path().join(format!("backups/{id}.backup")));
     fs::rename(&own, &other).unwrap();
     remove(&repository, &[]).await.unwrap();
     fs::rename(&other, &own).unwrap();

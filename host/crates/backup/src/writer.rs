@@ -6,12 +6,12 @@ use std::fs::File;
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
-use crate::findings::Notes;
+use crate::findings::FindingsUpdate;
 use crate::key::SEAL_BYTES;
 use crate::manifest::{MAX_MANIFEST_BYTES, envelope};
 use crate::marker::MARKER;
 use crate::published::{COMPLETE, RecordChanges};
-use crate::repository::{IN_FLIGHT, chunk_path, manifest_path};
+use crate::repository::{MAX_IN_FLIGHT, chunk_path, manifest_path};
 use crate::{Error, Hash, MAX_CHUNK_BYTES, Manifest, ReadBack, Repository, Survey, chunk, lock};
 
 /// Whether a chunk is worth compressing.
@@ -56,10 +56,10 @@ impl Writer {
             repository.store.put(COMPLETE, Vec::new()).await?;
         }
         let hurt = repository.read_back(&survey, how).await?;
-        let usable = survey.listed.iter().filter(|it| !hurt.contains(it.0));
+        let usable = survey.listed.iter().filter(|entry| !hurt.contains(entry.0));
         let writer = Self {
             repository: repository.clone(),
-            known: usable.map(|(id, it)| (*id, it.bytes)).collect(),
+            known: usable.map(|(id, chunk)| (*id, chunk.bytes)).collect(),
             hurt,
             added: Vec::new(),
             writing: JoinSet::new(),
@@ -73,7 +73,7 @@ impl Writer {
     /// Starts writing a chunk unless it is already stored. The writer must not be used after an error.
     pub async fn add(&mut self, contents: Bytes, packing: Packing) -> Result<Hash, Error> {
         let repository = self.repository.clone();
-        let packed = self.repository.apart(move || {
+        let packed = self.repository.run_blocking(move || {
             let id = chunk::name(repository.key(), &contents);
             check_size(
                 repository.store.name(&chunk_path(id)),
@@ -87,8 +87,8 @@ impl Writer {
         // Comparing lengths detects a truncated file, which is then rewritten.
         let before = self.known.insert(id, length);
         if before != Some(length) {
-            if let Err(error) = self.wait_until(IN_FLIGHT - 1).await {
-                return Err(self.give_up(error).await);
+            if let Err(error) = self.wait_until(MAX_IN_FLIGHT - 1).await {
+                return Err(self.abort_with(error).await);
             }
             if before.is_none() && !self.hurt.contains(&id) {
                 self.added.push(id);
@@ -117,7 +117,7 @@ impl Writer {
     /// Deletes this writer's chunks if they filled a repository that has no backup, then returns `error`.
     ///
     /// A prune cannot do this, because only the writer knows that no hidden manifest refers to them.
-    async fn give_up(&mut self, error: Error) -> Error {
+    async fn abort_with(&mut self, error: Error) -> Error {
         if !matches!(error, Error::Full(_)) || self.added.is_empty() {
             return error;
         }
@@ -125,7 +125,7 @@ impl Writer {
         while self.writing.join_next().await.is_some() {}
         let (repository, added) = (&self.repository, &self.added);
         // Ignore cleanup errors, because the original error is more useful.
-        let _stay = lock::hold(repository, |_| take_back(repository, added)).await;
+        let _stay = lock::hold(repository, |_| delete_written_chunks(repository, added)).await;
         error
     }
 
@@ -133,7 +133,7 @@ impl Writer {
     pub async fn commit(mut self, id: &str, manifest: &Manifest) -> Result<u64, Error> {
         match self.finish(id, manifest).await {
             Ok(written) => Ok(written),
-            Err(error) => Err(self.give_up(error).await),
+            Err(error) => Err(self.abort_with(error).await),
         }
     }
 
@@ -145,9 +145,9 @@ impl Writer {
         if !chunks.is_empty() {
             // Record the rewritten chunks as intact, or the new backup would be reported as damaged.
             repository
-                .note(Notes {
+                .update_findings(FindingsUpdate {
                     chunks,
-                    ..Notes::default()
+                    ..FindingsUpdate::default()
                 })
                 .await?;
         }
@@ -170,7 +170,7 @@ impl Writer {
 }
 
 /// Deletes the chunks unless a backup exists, since it may now refer to them. The caller holds the lock.
-async fn take_back(repository: &Repository, chunks: &[Hash]) -> Result<(), Error> {
+async fn delete_written_chunks(repository: &Repository, chunks: &[Hash]) -> Result<(), Error> {
     if !repository.backups().await?.is_empty() {
         return Ok(());
     }
@@ -222,7 +222,7 @@ mod tests {
                 let other = with_chunks(&repository, &[]).await;
                 other.commit("1", &manifest).await.unwrap();
             }
-            for _ in 0..IN_FLIGHT {
+            for _ in 0..MAX_IN_FLIGHT {
                 let full = Error::Full(location.clone());
                 writer.writing.spawn(async move { Err(full) });
             }

@@ -122,9 +122,9 @@ pub fn read_outcomes(
         let [status] = reader.array()?;
         let len = reader.u32()?;
         let reply = reader.take(len as usize)?;
-        within(u64::from(len), limits.reply_bytes)?;
+        check_reply_size(u64::from(len), limits.reply_bytes)?;
         total += u64::from(len);
-        within(total, limits.group_reply_bytes)?;
+        check_reply_size(total, limits.group_reply_bytes)?;
         replies.push(match status {
             0 => Reply::Ok(frame.slice_ref(reply)),
             1 => Reply::Refused(frame.slice_ref(reply)),
@@ -135,7 +135,7 @@ pub fn read_outcomes(
     Ok(replies)
 }
 
-pub(crate) fn within(bytes: u64, limit: u64) -> Result<(), FrameError> {
+pub(crate) fn check_reply_size(bytes: u64, limit: u64) -> Result<(), FrameError> {
     if bytes > limit {
         return Err(FrameError::TooLarge { bytes, limit });
     }

@@ -91,27 +91,31 @@ pub struct MessageAnswer {
 
 /// Whether a link may have this name.
 pub fn is_link_name(name: &str) -> bool {
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-.".contains(&it);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
     (1..=MAX_LINK_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
 /// Returns the link's name if `timer` delivers an answer.
 pub fn answered_link(timer: &[u8]) -> Option<&str> {
     let rest = timer[method_of(timer).len()..].strip_prefix(ANSWER_MARK.as_bytes())?;
-    let name = str::from_utf8(rest.split(|it| *it == b'"').next()?).ok()?;
+    let name = str::from_utf8(rest.split(|byte| *byte == b'"').next()?).ok()?;
     is_link_name(name).then_some(name)
 }
 
 /// Returns true if `call` names a timer method. Other kinds cannot take answers, because clients could forge them.
 pub fn takes_answers(schema: Option<&Schema>, call: &[u8]) -> bool {
-    let method = schema.and_then(|it| it.method(method_of(call)));
-    method.is_some_and(|it| it.kind == MethodKind::Timer)
+    let method = schema.and_then(|schema| schema.method(method_of(call)));
+    method.is_some_and(|method| method.kind == MethodKind::Timer)
 }
 
 impl Message {
     /// Returns the size of the command and the callback in bytes.
     pub fn size(&self) -> usize {
-        self.command.len() + self.callback.as_ref().map_or(0, |it| it.command.len())
+        self.command.len()
+            + self
+                .callback
+                .as_ref()
+                .map_or(0, |callback| callback.command.len())
     }
 
     /// Validates the message and returns its link's name. Does not check that the link exists.
@@ -120,16 +124,16 @@ impl Message {
     /// Fails if a machine with this schema cannot send the message.
     pub fn check(&self, schema: Option<&Schema>) -> Result<&str, SendError> {
         let shown = |name: &[u8]| text(name, 2 * MAX_LINK_NAME_BYTES);
-        let callback = self.callback.as_ref().map(|it| &it.command[..]);
+        let callback = self.callback.as_ref().map(|callback| &callback.command[..]);
         let largest = self.command.len().max(callback.map_or(0, <[u8]>::len));
         if largest > MAX_MESSAGE_BYTES {
             return Err(SendError::TooLarge(largest));
         }
-        if let Some(call) = callback.filter(|it| !takes_answers(schema, it)) {
+        if let Some(call) = callback.filter(|call| !takes_answers(schema, call)) {
             return Err(SendError::NoTimerMethod(shown(method_of(call))));
         }
         let name = str::from_utf8(&self.link).ok();
-        name.filter(|it| is_link_name(it))
+        name.filter(|name| is_link_name(name))
             .ok_or_else(|| SendError::NoLink(shown(&self.link)))
     }
 }
@@ -142,7 +146,10 @@ impl Callback {
 
     /// Encodes the timer that delivers an answer. The id keeps two equal callbacks from merging into one timer.
     pub fn timer(&self, link: &str, id: &str, answer: &MessageAnswer) -> Vec<u8> {
-        debug_assert!(is_link_name(link), "a link name must not need JSON escaping");
+        debug_assert!(
+            is_link_name(link),
+            "a link name must not need JSON escaping"
+        );
         let method = method_of(&self.command);
         let arguments = self.command[method.len()..].trim_ascii();
         let rest = arguments.strip_prefix(b"{").unwrap_or(arguments);
@@ -186,10 +193,10 @@ impl MessageAnswer {
             serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
                 && serde_json::from_slice::<Value>(&nested).is_ok()
         };
-        let result = result.filter(|it| is_json(it));
+        let result = result.filter(|json| is_json(json));
         Self {
             truncated: result.is_none(),
-            result: result.map(|it| String::from_utf8_lossy(&it).into_owned()),
+            result: result.map(|json| String::from_utf8_lossy(&json).into_owned()),
             ..Self::default()
         }
     }
@@ -244,8 +251,8 @@ impl MessageAnswer {
     }
 }
 
-fn text(bytes: &[u8], most: usize) -> String {
-    String::from_utf8_lossy(&bytes[..bytes.len().min(most)]).into_owned()
+fn text(bytes: &[u8], max_bytes: usize) -> String {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(max_bytes)]).into_owned()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@
 
 use bytes::Bytes;
 
-use crate::frame::{Reader, within};
+use crate::frame::{Reader, check_reply_size};
 use crate::{Callback, FrameError, Limits, Message};
 
 /// The maximum length of a topic. Part of the semantics.
@@ -151,16 +151,16 @@ pub fn read_returns(
 ) -> Result<Vec<Returned>, FrameError> {
     let mut reader = Reader::new(frame);
     let outcomes = reader.u32()?;
-    let miscounted = FrameError::Count { outcomes, commands };
+    let totals_mismatch = FrameError::Count { outcomes, commands };
     let mut all: Vec<Returned> = Vec::with_capacity(commands);
     for ordinal in 0..outcomes as usize {
-        if ordinal == commands || all.last().is_some_and(|it| it.needs_undo) {
-            return Err(miscounted);
+        if ordinal == commands || all.last().is_some_and(|returned| returned.needs_undo) {
+            return Err(totals_mismatch);
         }
         all.push(read_one(frame, &mut reader, ordinal, limits)?);
     }
-    if all.len() < commands && !all.last().is_some_and(|it| it.needs_undo) {
-        return Err(miscounted);
+    if all.len() < commands && !all.last().is_some_and(|returned| returned.needs_undo) {
+        return Err(totals_mismatch);
     }
     reader.end()?;
     Ok(all)
@@ -174,7 +174,7 @@ fn read_one(
 ) -> Result<Returned, FrameError> {
     let [status] = reader.array()?;
     let bytes = frame.slice_ref(reader.bytes()?);
-    within(bytes.len() as u64, limits.reply_bytes)?;
+    check_reply_size(bytes.len() as u64, limits.reply_bytes)?;
     let (ending, effects) = match (status, status & !UNDO) {
         (0, _) => (
             Ending::Ok(bytes),
@@ -206,7 +206,7 @@ fn read_effects(
     let mut counted = |reader: &mut Reader<'_>, overhead| {
         let bytes = reader.bytes()?;
         total += bytes.len() as u64 + overhead;
-        within(total, limits.reply_bytes).map(|()| frame.slice_ref(bytes))
+        check_reply_size(total, limits.reply_bytes).map(|()| frame.slice_ref(bytes))
     };
     for _ in 0..reader.u32()? {
         effects.push(match reader.array()? {
@@ -277,7 +277,7 @@ mod tests {
         let set = [vec![1], 0u64.to_le_bytes().to_vec(), bytes(b"tick")].concat();
         let cancel = [vec![2], bytes(b"tock")].concat();
         let read = read(&[ok(&[emit(b"a", b"1"), set, cancel])], 1).expect("sound");
-        let text = |it: &'static str| Bytes::from(it);
+        let text = |text: &'static str| Bytes::from(text);
         let (topic, data, command) = (text("a"), text("1"), text("tick"));
         let wanted = [
             Effect::Emit { topic, data },

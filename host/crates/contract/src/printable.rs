@@ -5,12 +5,12 @@ use std::borrow::Cow;
 /// Returns `text` as one line that is safe for terminals and logs. Escapes control characters other than tab, Unicode
 /// line separators, and bidirectional marks.
 pub fn printable(text: &str) -> Cow<'_, str> {
-    if !text.contains(is_more_than_text) {
+    if !text.contains(needs_escaping) {
         return Cow::Borrowed(text);
     }
     let mut shown = String::with_capacity(text.len() + 16);
     for letter in text.chars() {
-        match is_more_than_text(letter) {
+        match needs_escaping(letter) {
             true => shown.extend(letter.escape_default()),
             false => shown.push(letter),
         }
@@ -18,7 +18,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-fn is_more_than_text(letter: char) -> bool {
+fn needs_escaping(letter: char) -> bool {
     const LINE_ENDS: std::ops::RangeInclusive<char> = '\u{2028}'..='\u{2029}';
     const DIRECTIONS: [std::ops::RangeInclusive<char>; 3] = [
         '\u{200e}'..='\u{200f}',

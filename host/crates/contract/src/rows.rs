@@ -18,7 +18,7 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync as Map;
 
 use gaps::Gaps;
-use recent::{Change, Place, Recent};
+use recent::{Change, RecentWrites, TableKey};
 use shadow::MigrationState;
 use table::Table;
 
@@ -56,7 +56,7 @@ pub struct Rows {
     /// The id of the next table. None is used twice, so the rows of a cleared table need not be deleted.
     next_id: u64,
     bytes: u64,
-    recent: Recent,
+    recent: RecentWrites,
     /// The size of the rows deleted since the last flush, which the tree does not reflect yet.
     freed_bytes: u64,
     tree: Option<Arc<dyn Tree>>,
@@ -85,13 +85,13 @@ impl Rows {
 
     /// The sum of the hashes of all rows, which is the same on every replica.
     pub fn sum(&self) -> u64 {
-        let sums = self.tables.values().map(|it| it.sum);
+        let sums = self.tables.values().map(|table| table.sum);
         sums.fold(0, u64::wrapping_add)
     }
 
     /// Returns the totals of each table, or `None` if there are no rows.
     pub fn summary(&self) -> Option<RowsSummary> {
-        let tables = self.tables.iter().map(|(name, it)| it.summary(name));
+        let tables = self.tables.iter().map(|(name, table)| table.summary(name));
         (!self.is_empty()).then(|| RowsSummary {
             tables: tables.collect(),
         })
@@ -169,7 +169,7 @@ impl Rows {
         }
         change.is_new &= !self.spill_if_due()?;
         self.recent.set(place, change);
-        self.set_table(name, Some(table).filter(|it| it.rows() > 0));
+        self.set_table(name, Some(table).filter(|table| table.rows() > 0));
         self.track_write(name, key, false)?;
         Ok(true)
     }
@@ -198,9 +198,10 @@ impl Rows {
         };
         let live = self.live();
         let changes = self.recent.iter().filter(|(place, _)| live.has(place));
-        let changes = changes.map(|(place, it)| (&place[..], it.row.as_ref().map(Row::as_bytes)));
+        let changes =
+            changes.map(|(place, change)| (&place[..], change.row.as_ref().map(Row::as_bytes)));
         self.tree = Some(tree.with(&mut { changes }, &live)?);
-        (self.recent, self.freed_bytes) = (Recent::default(), 0);
+        (self.recent, self.freed_bytes) = (RecentWrites::default(), 0);
         Ok(())
     }
 
@@ -244,7 +245,7 @@ impl Rows {
         }
     }
 
-    fn find(&mut self, place: &Place) -> Result<Change, StoreError> {
+    fn find(&mut self, place: &TableKey) -> Result<Change, StoreError> {
         if let Some(change) = self.recent.get(place) {
             return Ok(change.clone());
         }
@@ -271,7 +272,7 @@ impl Rows {
     fn replace(
         &mut self,
         (name, mut table): (&str, Table),
-        place: Place,
+        place: TableKey,
         old: Change,
         row: Row,
         limit: u64,
@@ -295,11 +296,11 @@ impl Rows {
 
     /// Flushes if needed to bound the memory of a long call. Returns true if it flushed.
     fn spill_if_due(&mut self) -> Result<bool, StoreError> {
-        let most = self
+        let max_bytes = self
             .store
             .as_ref()
-            .map(|it| SPILL_FACTOR * it.flush_bytes());
-        match most.is_some_and(|most| self.recent.bytes() >= most) {
+            .map(|store| SPILL_FACTOR * store.flush_bytes());
+        match max_bytes.is_some_and(|max_bytes| self.recent.bytes() >= max_bytes) {
             true => self.flush().map(|()| true),
             false => Ok(false),
         }
@@ -307,7 +308,7 @@ impl Rows {
 
     fn set_table(&mut self, name: &str, table: Option<Table>) {
         let before = self.table_bytes(name);
-        let after = table.as_ref().map_or(0, |it| it.bytes);
+        let after = table.as_ref().map_or(0, |table| table.bytes);
         let tables = if is_internal(name) {
             &mut self.internal
         } else {

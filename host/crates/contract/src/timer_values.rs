@@ -30,14 +30,14 @@ pub fn is_enabled(spec: &MachineSpec, schema: &Schema) -> bool {
 /// Whether a plugin needs [`CONTRACT`]. A float in a command is too common to be a reason, and seldom names a timer.
 pub fn is_needed(schema: &Schema) -> bool {
     let needs = |method: &Method| match method.kind {
-        MethodKind::Timer => takes(method, has_spellings),
+        MethodKind::Timer => takes(method, has_multiple_encodings),
         MethodKind::Command => takes(method, |shape| Format::of(shape).is_some()),
         MethodKind::Query => false,
     };
     schema.timers_by_value && schema.methods.iter().any(needs)
 }
 
-fn has_spellings(shape: &Type) -> bool {
+fn has_multiple_encodings(shape: &Type) -> bool {
     Format::of(shape).is_some()
         || shape.is_set == Some(true)
         || shape.primitive == Some(Primitive::Number)
@@ -125,7 +125,7 @@ impl TimerIndex {
             .methods
             .iter()
             .enumerate()
-            .filter(|(_, method)| takes(method, has_spellings))
+            .filter(|(_, method)| takes(method, has_multiple_encodings))
             .map(|(position, method)| (method.name.clone().into_bytes(), position));
         let mut index = Self {
             schema: Arc::clone(schema),

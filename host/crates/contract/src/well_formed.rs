@@ -9,7 +9,7 @@ pub fn well_formed(json: &[u8]) -> Cow<'_, [u8]> {
         u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
     };
     let (mut whole, mut at) = (Cow::Borrowed(json), 0);
-    while let Some(found) = json.iter().skip(at).position(|it| *it == b'\\') {
+    while let Some(found) = json.iter().skip(at).position(|byte| *byte == b'\\') {
         at += found;
         at += match (unit(at), unit(at + 6)) {
             (Some(0xd800..0xdc00), Some(0xdc00..0xe000)) => 12,

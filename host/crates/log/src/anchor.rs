@@ -49,7 +49,7 @@ const RECORD_BYTES: usize = 8 + IDENTITY_BYTES + 8 + 32 + 4;
 
 /// Identifies a durable commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Synced {
+pub(crate) struct DurableCommit {
     /// The commit's first key; 0 before the first commit.
     pub(crate) commit: u64,
     pub(crate) digest: Digest,
@@ -59,7 +59,7 @@ pub(crate) struct Synced {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim {
     /// The log must hold this commit.
-    pub(crate) synced: Synced,
+    pub(crate) synced: DurableCommit,
     /// Whether the log must also contain a later commit, because a slot is unreadable.
     pub(crate) later: bool,
 }
@@ -74,13 +74,13 @@ pub(crate) struct Anchor {
     latest: u64,
     /// The last synced slot. It is never overwritten until another slot has been synced.
     durable: u64,
-    synced: Synced,
-    found: Found,
+    synced: DurableCommit,
+    found: SlotDamage,
 }
 
 /// Damage that was found when the file was opened.
 #[derive(Debug, Default, Clone, Copy)]
-struct Found {
+struct SlotDamage {
     /// Whether any record fails its checksum.
     damage: bool,
     /// Whether both records of any slot fail their checksums.
@@ -93,10 +93,10 @@ pub(crate) struct Record {
     /// The sequence number. The record with the highest number is current.
     pub(crate) counter: u64,
     pub(crate) identity: Identity,
-    pub(crate) synced: Synced,
+    pub(crate) synced: DurableCommit,
 }
 
-impl Synced {
+impl DurableCommit {
     pub(crate) fn of(commit: u64, stream: &[u8]) -> Self {
         Self {
             commit,
@@ -127,10 +127,10 @@ impl Anchor {
             counter: 0,
             latest: 0,
             durable: 0,
-            synced: Synced::nothing(),
-            found: Found::default(),
+            synced: DurableCommit::nothing(),
+            found: SlotDamage::default(),
         };
-        anchor.fill(Synced::nothing())?;
+        anchor.fill(DurableCommit::nothing())?;
         disk.rename(temporary, path).map_err(io_error(context))
     }
 
@@ -144,10 +144,10 @@ impl Anchor {
                 "the anchor file has {len} bytes, expected {FILE_BYTES}"
             )));
         }
-        let (mut newest, mut found) = (None, Found::default());
+        let (mut newest, mut found) = (None, SlotDamage::default());
         for slot in 0..SLOTS {
             let mut bytes = [0; SLOT_BYTES];
-            file.read_at(place(slot), &mut bytes)
+            file.read_at(slot_offset(slot), &mut bytes)
                 .map_err(io_error(context))?;
             let sound: Vec<Record> = bytes
                 .chunks(COPY_BYTES)
@@ -180,7 +180,7 @@ impl Anchor {
         self.identity
     }
 
-    pub(crate) fn synced(&self) -> Synced {
+    pub(crate) fn synced(&self) -> DurableCommit {
         self.synced
     }
 
@@ -193,20 +193,20 @@ impl Anchor {
 
     /// Moves the anchor to the last commit found at startup, and overwrites damaged slots. Writes even if the commit is
     /// unchanged, because after a failed sync the record may exist only in the page cache.
-    pub(crate) fn renew(&mut self, last: Synced) -> Result<(), LogError> {
+    pub(crate) fn renew(&mut self, last: DurableCommit) -> Result<(), LogError> {
         match std::mem::take(&mut self.found).damage {
             true => self.fill(last),
             false => self.write(last),
         }
     }
 
-    fn fill(&mut self, synced: Synced) -> Result<(), LogError> {
+    fn fill(&mut self, synced: DurableCommit) -> Result<(), LogError> {
         (0..SLOTS).try_for_each(|_| self.write(synced))
     }
 
     /// Records a durable commit and syncs the anchor.
-    pub(crate) fn write(&mut self, synced: Synced) -> Result<(), LogError> {
-        self.note(synced)?;
+    pub(crate) fn write(&mut self, synced: DurableCommit) -> Result<(), LogError> {
+        self.write_unsynced(synced)?;
         self.file.sync().map_err(io_error("writing the anchor"))?;
         self.durable = self.latest;
         self.synced = synced;
@@ -215,7 +215,7 @@ impl Anchor {
 
     /// Records a durable commit without syncing. The record survives a process crash, but may not survive a power
     /// failure. The last synced slot is left untouched.
-    pub(crate) fn note(&mut self, latest: Synced) -> Result<(), LogError> {
+    pub(crate) fn write_unsynced(&mut self, latest: DurableCommit) -> Result<(), LogError> {
         let counter = self
             .counter
             .checked_add(1)
@@ -232,7 +232,7 @@ impl Anchor {
             true => (next + 1) % SLOTS,
             false => next,
         };
-        let written = self.file.write_at(place(slot), &record.repeat(2));
+        let written = self.file.write_at(slot_offset(slot), &record.repeat(2));
         written.map_err(io_error("writing the anchor"))?;
         (self.counter, self.latest) = (counter, slot);
         Ok(())
@@ -250,12 +250,14 @@ pub(crate) fn format_of(file: &dyn File) -> std::io::Result<Option<u32>> {
     }
     // A later format may use another record layout. Corruption would not put the same small number in every record.
     let mut numbers = copies().filter_map(|copy| Fields(copy.get(8..)?).u32().ok());
-    let first = numbers.next().filter(|it| (1..=MAX_FORMAT).contains(it));
-    Ok(first.filter(|first| numbers.all(|it| it == *first)))
+    let first = numbers
+        .next()
+        .filter(|format| (1..=MAX_FORMAT).contains(format));
+    Ok(first.filter(|first| numbers.all(|format| format == *first)))
 }
 
 /// Returns the file offset of a slot.
-fn place(slot: u64) -> u64 {
+fn slot_offset(slot: u64) -> u64 {
     slot * SLOT_BYTES as u64
 }
 
@@ -280,7 +282,7 @@ impl Record {
             Ok::<_, Malformed>(Self {
                 counter: fields.u64()?,
                 identity: Identity::decode(fields.bytes(IDENTITY_BYTES)?)?,
-                synced: Synced {
+                synced: DurableCommit {
                     commit: fields.u64()?,
                     digest: Digest(fields.array()?),
                 },

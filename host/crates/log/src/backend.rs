@@ -11,7 +11,7 @@ use redb::StorageBackend;
 pub(crate) struct DiskFailure(Arc<OnceLock<(io::ErrorKind, String)>>);
 
 impl DiskFailure {
-    fn note<T>(&self, result: io::Result<T>) -> io::Result<T> {
+    fn record<T>(&self, result: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &result
             && error.kind() != io::ErrorKind::UnexpectedEof
         {
@@ -47,22 +47,22 @@ impl Backend {
 
 impl StorageBackend for Backend {
     fn len(&self) -> io::Result<u64> {
-        self.failure.note(self.file.len())
+        self.failure.record(self.file.len())
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.failure.note(self.file.read_at(offset, out))
+        self.failure.record(self.file.read_at(offset, out))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.failure.note(self.file.set_len(len))
+        self.failure.record(self.file.set_len(len))
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.failure.note(self.file.sync())
+        self.failure.record(self.file.sync())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.failure.note(self.file.write_at(offset, data))
+        self.failure.record(self.file.write_at(offset, data))
     }
 }

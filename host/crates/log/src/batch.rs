@@ -121,7 +121,7 @@ impl<'a> Batch<'a> {
     fn host(&mut self, group: GroupId, floor: &Floor, born: Index) -> Result<(), LogError> {
         let hard_state = match self.staged(group) {
             Staged::Hosted(hosted) if hosted.born == born => {
-                return Err(mistake(
+                return Err(invalid_write(
                     group,
                     format!("the group is hosted already, by a replica added at index {born}"),
                 ));
@@ -133,8 +133,9 @@ impl<'a> Batch<'a> {
                     .get(&group)
                     .is_some_and(|gone| born <= gone.born) =>
             {
-                let reason = format!("the replica added at index {born} was removed from this node");
-                return Err(mistake(group, reason));
+                let reason =
+                    format!("the replica added at index {born} was removed from this node");
+                return Err(invalid_write(group, reason));
             }
             // The new replica inherits the term and vote, so that the node cannot vote twice.
             Staged::Hosted(hosted) => hosted.hard_state,
@@ -145,7 +146,7 @@ impl<'a> Batch<'a> {
                     "cannot host a replica added at index {born}: a replica added at index {removed} was removed \
                      from this node"
                 );
-                return Err(mistake(group, reason));
+                return Err(invalid_write(group, reason));
             }
             Staged::Absent { .. } => HardState::default(),
         };
@@ -176,15 +177,19 @@ impl<'a> Batch<'a> {
         if let Some(entry) = entries.first() {
             let (index, floor, last) = (entry.index, hosted.floor, hosted.last);
             if index <= floor || index > last + 1 {
-                let reason = format!("entry {index} is not contiguous with the log from {floor} to {last}");
-                return Err(mistake(group, reason));
+                let reason =
+                    format!("entry {index} is not contiguous with the log from {floor} to {last}");
+                return Err(invalid_write(group, reason));
             }
             hosted.last = index - 1;
         }
         for entry in entries {
             if entry.index != hosted.last + 1 {
-                let reason = format!("entries are not consecutive: entry {} follows entry {}", entry.index, hosted.last);
-                return Err(mistake(group, reason));
+                let reason = format!(
+                    "entries are not consecutive: entry {} follows entry {}",
+                    entry.index, hosted.last
+                );
+                return Err(invalid_write(group, reason));
             }
             hosted.last = entry.index;
             self.add(Record::Entry {
@@ -204,8 +209,11 @@ impl<'a> Batch<'a> {
             return Ok(());
         }
         if index > hosted.last {
-            let reason = format!("compaction point {index} is above the last entry {}", hosted.last);
-            return Err(mistake(group, reason));
+            let reason = format!(
+                "compaction point {index} is above the last entry {}",
+                hosted.last
+            );
+            return Err(invalid_write(group, reason));
         }
         self.set_state(group, hosted, Cause::Compact, floor)
     }
@@ -219,8 +227,11 @@ impl<'a> Batch<'a> {
         let mut hosted = self.hosted(group)?;
         let index = floor.last.index;
         if index < hosted.floor {
-            let reason = format!("snapshot at {index} is below the compaction point {}", hosted.floor);
-            return Err(mistake(group, reason));
+            let reason = format!(
+                "snapshot at {index} is below the compaction point {}",
+                hosted.floor
+            );
+            return Err(invalid_write(group, reason));
         }
         hosted.hard_state = hard_state.unwrap_or(hosted.hard_state);
         hosted.last = index;
@@ -314,7 +325,10 @@ impl<'a> Batch<'a> {
     fn hosted(&self, group: GroupId) -> Result<Hosted, LogError> {
         match self.staged(group) {
             Staged::Hosted(hosted) => Ok(hosted),
-            Staged::Absent { .. } => Err(mistake(group, "the group is not hosted on this node".to_owned())),
+            Staged::Absent { .. } => Err(invalid_write(
+                group,
+                "the group is not hosted on this node".to_owned(),
+            )),
         }
     }
 
@@ -345,6 +359,6 @@ fn snapshot_index(floor: &Floor) -> Index {
         .map_or(0, |snapshot| snapshot.last.index)
 }
 
-fn mistake(group: GroupId, reason: String) -> LogError {
+fn invalid_write(group: GroupId, reason: String) -> LogError {
     refused("writing the log", format!("{group}: {reason}"))
 }

@@ -81,8 +81,13 @@ impl Collector {
     }
 
     /// Selects the groups whose rewrite, within `room` bytes, shrinks the file most. Returns `None` if the gain is less
-    /// than `least` or less than a slice.
-    pub(crate) fn salvage(&self, index: &LogIndex, room: u64, least: u64) -> Option<Vec<GroupId>> {
+    /// than `min_bytes` or less than a slice.
+    pub(crate) fn select_groups_to_rewrite(
+        &self,
+        index: &LogIndex,
+        room: u64,
+        min_bytes: u64,
+    ) -> Option<Vec<GroupId>> {
         let mut oldest: Vec<_> = index.oldest_commits().collect();
         oldest.sort_unstable();
         let mut seen = BTreeSet::new();
@@ -107,7 +112,7 @@ impl Collector {
         }
         let gain = best.0 + self.peak_bytes.saturating_sub(self.stored_bytes);
         let groups = oldest[..best.1].iter().map(|(_, group)| *group);
-        (gain >= least.max(SLICE_FACTOR * self.garbage_bytes)).then(|| groups.collect())
+        (gain >= min_bytes.max(SLICE_FACTOR * self.garbage_bytes)).then(|| groups.collect())
     }
 
     /// Records a newly stored commit.
@@ -171,7 +176,7 @@ impl Collector {
         // Garbage that only awaits its slice does not justify a rewrite. With low disk space, a second copy of a group
         // may not fit, so leave that case to `salvage`.
         if self.rest == 0 && garbage > live.max(REBASE_FACTOR * self.garbage_bytes) && !is_short() {
-            plan.rebase = self.pinning(index, &oldest, anchored);
+            plan.rebase = self.groups_pinning_old_rows(index, &oldest, anchored);
         }
         self.next_check = match plan == Plan::default() {
             true => self.stored_bytes + self.garbage_bytes.div_ceil(8),
@@ -181,7 +186,12 @@ impl Collector {
     }
 
     /// Groups whose live sets begin in the older half of the rows, the oldest first.
-    fn pinning(&self, index: &LogIndex, oldest: &[(u64, GroupId)], anchored: u64) -> Vec<GroupId> {
+    fn groups_pinning_old_rows(
+        &self,
+        index: &LogIndex,
+        oldest: &[(u64, GroupId)],
+        anchored: u64,
+    ) -> Vec<GroupId> {
         let end = self.middle().min(anchored);
         let mut bytes = 0;
         let mut groups = Vec::new();
@@ -198,10 +208,10 @@ impl Collector {
     /// Returns the first commit after the oldest slice.
     fn slice(&self) -> Option<u64> {
         let newest = self.commits.iter().rev().take(SLICE_COMMITS);
-        let most = SLICE_FACTOR * self.garbage_bytes + newest.map(|(_, own)| own).sum::<u64>();
+        let max_bytes = SLICE_FACTOR * self.garbage_bytes + newest.map(|(_, own)| own).sum::<u64>();
         let mut bytes = 0;
         let end = self.commits.iter().find(|(_, own)| {
-            let is_full = bytes >= most;
+            let is_full = bytes >= max_bytes;
             bytes += own;
             is_full
         });

@@ -36,7 +36,7 @@ pub(crate) fn refused(context: &str, reason: impl Into<String>) -> LogError {
 }
 
 thread_local! {
-    /// The number of panics inside the current [`contained`] call, or `None` outside such a call.
+    /// The number of panics inside the current [`catch_engine_panic`] call, or `None` outside such a call.
     static PANICS: Cell<Option<u32>> = const { Cell::new(None) };
 }
 
@@ -52,7 +52,7 @@ pub fn engine_cannot_unwind() -> bool {
 
 /// Runs a redb operation and converts a panic into an error. redb panics on some corrupt files (measured: 87 of 200
 /// seeds on a disk that ignores syncs).
-pub(crate) fn contained<T>(
+pub(crate) fn catch_engine_panic<T>(
     context: &str,
     work: impl FnOnce() -> Result<T, LogError>,
 ) -> Result<T, LogError> {
@@ -72,7 +72,7 @@ pub(crate) fn contained<T>(
 }
 
 /// Returns the error that a store reports for all calls after `error` has stopped it.
-pub(crate) fn again(error: &LogError) -> LogError {
+pub(crate) fn stopped_error(error: &LogError) -> LogError {
     match error {
         LogError::Io { context, source } => LogError::Io {
             context: format!("stopped by an earlier error: {context}"),

@@ -8,7 +8,7 @@ use coracle_proto::{
     Configuration, Entry, EntryKind, GroupId, HardState, LogId, NodeId, ReplicaId,
 };
 
-use crate::anchor::{self, Synced};
+use crate::anchor::{self, DurableCommit};
 use crate::identity::Identity;
 use crate::journal::Frame;
 use crate::record::{Cause, Record, ReplicaState};
@@ -157,7 +157,7 @@ fn a_frame_of_the_journal_has_its_golden_bytes() {
         &[("seventh", (7, 3, b"a stream of records".to_vec()))],
         |(commit, first, stream)| {
             Frame {
-                synced: Synced::of(*commit, stream),
+                synced: DurableCommit::of(*commit, stream),
                 first: *first,
                 stream,
             }
@@ -181,7 +181,7 @@ fn identity_and_anchor_have_their_golden_bytes() {
     let record = anchor::Record {
         counter: 300,
         identity: identity(),
-        synced: Synced {
+        synced: DurableCommit {
             commit: 77,
             digest: Digest([0xcd; 32]),
         },

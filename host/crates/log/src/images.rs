@@ -207,10 +207,11 @@ impl SnapshotFiles {
 
     /// Returns the header of a complete or partial image, if it has been received.
     pub fn image_header(&self, digest: &Digest) -> Option<Vec<u8>> {
-        let paths = [TEMPORARY_EXTENSION, IMAGE_EXTENSION].map(|it| self.0.image(digest, it));
+        let paths =
+            [TEMPORARY_EXTENSION, IMAGE_EXTENSION].map(|extension| self.0.image(digest, extension));
         let file = paths
             .iter()
-            .find_map(|it| self.0.disk.open(it, false).ok())?;
+            .find_map(|path| self.0.disk.open(path, false).ok())?;
         let mut start = [0; HEADER_START_BYTES];
         file.read_at(0, &mut start).ok()?;
         let mut head = vec![0; Head::encoded_len(&start).ok()?];
@@ -238,7 +239,7 @@ impl SnapshotFiles {
         let temporary = self.0.image(parts, TEMPORARY_EXTENSION);
         let finished = self.verify_image(&temporary, digest).and_then(|found| {
             verified().map_err(io_error("recording", &temporary.display().to_string()))?;
-            self.name_image(&temporary, digest)?;
+            self.publish_image(&temporary, digest)?;
             Ok(found)
         });
         if finished.is_err() {
@@ -248,7 +249,7 @@ impl SnapshotFiles {
         finished
     }
 
-    fn name_image(&self, temporary: &Path, digest: &Digest) -> Result<(), SnapshotError> {
+    fn publish_image(&self, temporary: &Path, digest: &Digest) -> Result<(), SnapshotError> {
         let name = temporary.display().to_string();
         let failed = || io_error("naming", &name);
         let file = self.0.disk.open(temporary, false).map_err(failed())?;
@@ -273,7 +274,7 @@ impl SnapshotFiles {
     pub fn image_layer_headers(&self, digest: &Digest) -> Result<Vec<Vec<u8>>, SnapshotError> {
         let path = self.0.image(digest, IMAGE_EXTENSION);
         let layers = FileReader::open(&*self.0.disk, &path)?.0.into_layers();
-        Ok(layers.iter().map(|it| it.header().to_vec()).collect())
+        Ok(layers.iter().map(|layer| layer.header().to_vec()).collect())
     }
 
     /// Returns the metadata of an image.

@@ -52,7 +52,7 @@ pub(crate) struct Tombstone {
 
 /// The error for a record that contradicts earlier records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Inconsistent {
+pub(crate) struct Inconsistency {
     pub(crate) group: GroupId,
     pub(crate) index: Index,
     pub(crate) reason: String,
@@ -95,7 +95,7 @@ impl LogIndex {
         record: Record,
         at: Location,
         fresh: bool,
-    ) -> Result<(), Inconsistent> {
+    ) -> Result<(), Inconsistency> {
         match record {
             Record::State {
                 group,
@@ -122,7 +122,7 @@ impl LogIndex {
                 let index = entry.index;
                 self.replica(group, at).append(group, &entry, at)?;
                 if fresh {
-                    self.remember(group, index, at.commit, payload);
+                    self.cache_payload(group, index, at.commit, payload);
                 }
             }
             Record::Applied { group, index } => {
@@ -144,7 +144,7 @@ impl LogIndex {
             .or_insert_with(|| Box::new(Replica::unknown(at)))
     }
 
-    fn remember(&mut self, group: GroupId, index: Index, commit: u64, payload: Bytes) {
+    fn cache_payload(&mut self, group: GroupId, index: Index, commit: u64, payload: Bytes) {
         let size = payload.len() + size_of::<Slot>();
         if size > self.recent.limit {
             return;
@@ -188,7 +188,11 @@ impl LogIndex {
     /// Returns the attachments of all groups, and whether each is needed after a restart.
     pub(crate) fn attachments(&self) -> BTreeMap<Attachment, bool> {
         let mut all = BTreeMap::new();
-        for (attachment, needed) in self.replicas.values().flat_map(|it| it.attachments()) {
+        for (attachment, needed) in self
+            .replicas
+            .values()
+            .flat_map(|replica| replica.attachments())
+        {
             *all.entry(attachment).or_default() |= needed;
         }
         all
@@ -196,7 +200,10 @@ impl LogIndex {
 
     /// Bytes of a group's live records.
     pub(crate) fn live_bytes(&self, group: GroupId) -> u64 {
-        let replica = self.replicas.get(&group).map_or(0, |it| it.live_bytes());
+        let replica = self
+            .replicas
+            .get(&group)
+            .map_or(0, |replica| replica.live_bytes());
         let tombstone = self.tombstones.get(&group);
         replica + tombstone.map_or(0, |tombstone| u64::from(tombstone.at.len))
     }
@@ -244,9 +251,9 @@ impl Replica {
         }
     }
 
-    fn append(&mut self, group: GroupId, entry: &Entry, at: Location) -> Result<(), Inconsistent> {
+    fn append(&mut self, group: GroupId, entry: &Entry, at: Location) -> Result<(), Inconsistency> {
         let index = entry.index;
-        let refuse = |reason: String| Inconsistent {
+        let refuse = |reason: String| Inconsistency {
             group,
             index,
             reason,
@@ -255,7 +262,9 @@ impl Replica {
             return Err(refuse("an entry cannot have index 0".to_owned()));
         }
         if self.known && index <= self.state.floor.last.index {
-            return Err(refuse("the entry is at or below the compaction point".to_owned()));
+            return Err(refuse(
+                "the entry is at or below the compaction point".to_owned(),
+            ));
         }
         // During replay, the rows of earlier entries may have been deleted. A later record then truncates the log or
         // raises the floor past the gap, which the final check verifies.

@@ -16,7 +16,7 @@ use std::path::Path;
 use coracle_contract::Digest;
 use coracle_driver::{Disk, File, Hasher, LogError};
 
-use crate::anchor::Synced;
+use crate::anchor::DurableCommit;
 use crate::errors::io_error;
 use crate::fields::Fields;
 use crate::row::row_count;
@@ -26,12 +26,12 @@ const HEAD_BYTES: usize = 8 + 8 + 4 + 32;
 /// The maximum journal size, regardless of the options or the file's length.
 const MAX_BYTES: usize = 8 << 20;
 /// The minimum number of frames that must fit. Larger commits bypass the journal, to avoid writing them twice.
-const FEWEST_FRAMES: usize = 8;
+const MIN_FRAMES: usize = 8;
 
 /// One commit, as stored in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Frame<'a> {
-    pub(crate) synced: Synced,
+    pub(crate) synced: DurableCommit,
     /// The lowest key in the table.
     pub(crate) first: u64,
     pub(crate) stream: &'a [u8],
@@ -76,7 +76,7 @@ impl Journal {
             .read_at(0, &mut bytes)
             .map_err(io_error(context))?;
         for at in (0..bytes.len()).step_by(BLOCK_BYTES) {
-            let block = &bytes[at..bytes.len().min(at + MAX_BYTES / FEWEST_FRAMES)];
+            let block = &bytes[at..bytes.len().min(at + MAX_BYTES / MIN_FRAMES)];
             match Frame::decode(block, &self.store).map(|frame| (frame.synced.commit, frame)) {
                 Some((commit, frame)) if commit == next => {
                     next = next.saturating_add(row_count(frame.stream.len()) as u64);
@@ -111,7 +111,7 @@ impl Journal {
     }
 
     pub(crate) fn has_room_for(&self, frame: Frame<'_>) -> bool {
-        frame.bytes() <= (self.bytes - self.at).min(self.bytes / FEWEST_FRAMES)
+        frame.bytes() <= (self.bytes - self.at).min(self.bytes / MIN_FRAMES)
     }
 
     /// Appends a frame and syncs it. The caller must check that it fits.
@@ -168,9 +168,9 @@ impl<'a> Frame<'a> {
         let stream = fields
             .bytes(length as usize)
             .ok()
-            .filter(|it| !it.is_empty())?;
+            .filter(|stream| !stream.is_empty())?;
         let frame = Self {
-            synced: Synced::of(commit, stream),
+            synced: DurableCommit::of(commit, stream),
             first,
             stream,
         };

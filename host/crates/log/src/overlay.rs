@@ -149,7 +149,7 @@ impl OverlayFile {
     }
 
     /// Reads the underlying file at `offset`, padding with zeros past its visible end.
-    fn look(&self, content: &Content, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read_underlying(&self, content: &Content, offset: u64, out: &mut [u8]) -> io::Result<()> {
         out.fill(0);
         let from_below = content.below_len.saturating_sub(offset);
         let count = out
@@ -173,7 +173,7 @@ impl File for OverlayFile {
         if end.is_none_or(|end| end > content.len) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        self.look(&content, offset, buffer)?;
+        self.read_underlying(&content, offset, buffer)?;
         for (page, start, range) in pieces(offset, buffer.len()) {
             if let Some(bytes) = content.pages.get(&page) {
                 let len = range.len();
@@ -188,7 +188,7 @@ impl File for OverlayFile {
         for (page, start, range) in pieces(offset, data.len()) {
             if !content.pages.contains_key(&page) {
                 let mut bytes = Box::new([0; PAGE_BYTES]);
-                self.look(&content, page * PAGE_BYTES as u64, bytes.as_mut_slice())?;
+                self.read_underlying(&content, page * PAGE_BYTES as u64, bytes.as_mut_slice())?;
                 content.pages.insert(page, bytes);
             }
             if let Some(bytes) = content.pages.get_mut(&page) {

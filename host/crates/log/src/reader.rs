@@ -135,7 +135,7 @@ impl Shared {
 
 /// The identity and location of an entry to read.
 #[derive(Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct EntryLocation {
     group: GroupId,
     index: Index,
     term: Term,
@@ -151,7 +151,7 @@ pub(crate) fn wanted(
     from: Index,
     through: Index,
     max_bytes: usize,
-) -> Vec<Wanted> {
+) -> Vec<EntryLocation> {
     let mut wanted = Vec::new();
     let mut bytes = 0;
     for index in from..=through.min(replica.last()) {
@@ -162,7 +162,7 @@ pub(crate) fn wanted(
         if !wanted.is_empty() && bytes > max_bytes {
             break;
         }
-        wanted.push(Wanted {
+        wanted.push(EntryLocation {
             group,
             index,
             term,
@@ -175,7 +175,10 @@ pub(crate) fn wanted(
 }
 
 /// Reads entries, verifying each record's checksum and identity.
-pub(crate) fn read(view: Option<&View<'_>>, wanted: Vec<Wanted>) -> Result<Vec<Entry>, LogError> {
+pub(crate) fn read(
+    view: Option<&View<'_>>,
+    wanted: Vec<EntryLocation>,
+) -> Result<Vec<Entry>, LogError> {
     let mut stream = view.map(Stream::new);
     wanted
         .into_iter()
@@ -187,12 +190,14 @@ pub(crate) fn read(view: Option<&View<'_>>, wanted: Vec<Wanted>) -> Result<Vec<E
                 payload,
             }),
             (None, Some(stream)) => stream.entry(&entry),
-            (None, None) => Err(entry.damaged("the entry is neither in memory nor in the log file")),
+            (None, None) => {
+                Err(entry.damaged("the entry is neither in memory nor in the log file"))
+            }
         })
         .collect()
 }
 
-impl Wanted {
+impl EntryLocation {
     fn damaged(&self, reason: impl Into<String>) -> LogError {
         LogError::Damaged {
             group: self.group.0,
@@ -218,7 +223,7 @@ impl<'a> Stream<'a> {
         }
     }
 
-    fn entry(&mut self, wanted: &Wanted) -> Result<Entry, LogError> {
+    fn entry(&mut self, wanted: &EntryLocation) -> Result<Entry, LogError> {
         let bytes = self.record(wanted)?;
         let record = Record::decode(&bytes).map_err(|Malformed(reason)| wanted.damaged(reason))?;
         match record {
@@ -233,7 +238,7 @@ impl<'a> Stream<'a> {
         }
     }
 
-    fn record(&mut self, wanted: &Wanted) -> Result<Vec<u8>, LogError> {
+    fn record(&mut self, wanted: &EntryLocation) -> Result<Vec<u8>, LogError> {
         let len = wanted.location.len as usize;
         let mut bytes = Vec::with_capacity(len);
         let mut offset = wanted.location.offset as usize;
@@ -250,7 +255,7 @@ impl<'a> Stream<'a> {
         Ok(bytes)
     }
 
-    fn load(&mut self, wanted: &Wanted, position: u64) -> Result<(), LogError> {
+    fn load(&mut self, wanted: &EntryLocation, position: u64) -> Result<(), LogError> {
         let key = wanted.location.commit + position;
         if self.key == Some(key) {
             return Ok(());
@@ -260,7 +265,9 @@ impl<'a> Stream<'a> {
         let parsed = self.view.row(key, |value| {
             let row = parse(key, value, false)?;
             if u64::from(row.position) != position {
-                return Err(Malformed("the row that stores the entry has the wrong position in its commit"));
+                return Err(Malformed(
+                    "the row that stores the entry has the wrong position in its commit",
+                ));
             }
             body.clear();
             body.extend_from_slice(row.body);

@@ -2,23 +2,23 @@
 
 use coracle_driver::LogError;
 
-use crate::anchor::{Claim, Synced};
+use crate::anchor::{Claim, DurableCommit};
 use crate::collector::Collector;
 use crate::errors::{damaged, lost};
 use crate::fields::Malformed;
 use crate::formats::OtherFormat;
-use crate::index::{Inconsistent, LogIndex};
+use crate::index::{Inconsistency, LogIndex};
 use crate::record::Record;
 use crate::row::{Location, parse, row_count};
 use crate::table::View;
 
 /// The result of a replay.
 #[derive(Debug)]
-pub(crate) struct Replayed {
+pub(crate) struct ReplayResult {
     pub(crate) index: LogIndex,
     pub(crate) collector: Collector,
     /// The last commit.
-    pub(crate) last: Synced,
+    pub(crate) last: DurableCommit,
     /// Key of the next row.
     pub(crate) next: u64,
     /// A description of the lost data, if `accept_loss` allowed the replay to continue.
@@ -41,7 +41,7 @@ struct Replay {
     first: u64,
     anchored: u64,
     /// The anchored commit as found in the table.
-    witness: Option<Synced>,
+    witness: Option<DurableCommit>,
     other: Option<OtherFormat>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn replay(
     collector: Collector,
     accept_loss: bool,
     other: Option<OtherFormat>,
-) -> Result<Replayed, LogError> {
+) -> Result<ReplayResult, LogError> {
     let mut replay = Replay {
         index,
         collector,
@@ -76,12 +76,12 @@ pub(crate) fn replay(
         checked => checked.map(|()| None)?,
     };
     replay.check_replicas()?;
-    Ok(Replayed {
+    Ok(ReplayResult {
         loss,
         next: replay.next.unwrap_or(1),
         index: replay.index,
         collector: replay.collector,
-        last: Synced::of(replay.commit, &replay.stream),
+        last: DurableCommit::of(replay.commit, &replay.stream),
     })
 }
 
@@ -104,7 +104,9 @@ impl Replay {
         }
         let position = self.count - self.lacking;
         if self.lacking == 0 || (row.position, row.count) != (position, self.count) {
-            return Err(damaged(format!("row {key} does not belong to the commit being read")));
+            return Err(damaged(format!(
+                "row {key} does not belong to the commit being read"
+            )));
         }
         self.lacking -= 1;
         self.first = row.first;
@@ -145,7 +147,7 @@ impl Replay {
         }
         self.collector.stored(commit, self.stream.len());
         if commit == self.anchored {
-            self.witness = Some(Synced::of(commit, &self.stream));
+            self.witness = Some(DurableCommit::of(commit, &self.stream));
         }
         Ok(())
     }
@@ -210,7 +212,7 @@ impl Replay {
     }
 }
 
-fn inconsistent(found: Inconsistent) -> LogError {
+fn inconsistent(found: Inconsistency) -> LogError {
     LogError::Damaged {
         group: found.group.0,
         index: found.index,
@@ -238,7 +240,7 @@ mod tests {
     }
 
     /// What a table tells that holds these rows.
-    fn replayed(rows: Vec<(u64, Vec<u8>)>, anchor: Synced) -> Result<Replayed, String> {
+    fn replayed(rows: Vec<(u64, Vec<u8>)>, anchor: DurableCommit) -> Result<ReplayResult, String> {
         let (path, temporary) = (Path::new("log"), Path::new("tmp"));
         let disk = MemoryDisk::new();
         let identity = Identity {
@@ -277,7 +279,7 @@ mod tests {
 
     #[test]
     fn rows_in_order_are_replayed() {
-        let replayed = replayed(three(4), Synced::of(5, &commit(5))).unwrap();
+        let replayed = replayed(three(4), DurableCommit::of(5, &commit(5))).unwrap();
         assert_eq!((replayed.next, replayed.last.commit), (7, 6));
         assert_eq!(replayed.index.tombstones.len(), 3);
     }
@@ -286,20 +288,20 @@ mod tests {
     fn a_row_missing_in_the_middle_is_found() {
         let mut rows = three(1);
         rows.remove(1);
-        let error = replayed(rows, Synced::nothing()).unwrap_err();
+        let error = replayed(rows, DurableCommit::nothing()).unwrap_err();
         assert!(error.contains("row 2 is missing before row 3"), "{error}");
     }
 
     #[test]
     fn rows_missing_at_the_beginning_are_found() {
         let rows = three(1).split_off(2);
-        let error = replayed(rows, Synced::nothing()).unwrap_err();
+        let error = replayed(rows, DurableCommit::nothing()).unwrap_err();
         assert!(error.contains("rows 1..3 are missing"), "{error}");
     }
 
     #[test]
     fn rows_missing_at_the_end_are_lost_if_the_anchor_knows_of_them() {
-        let error = replayed(three(1), Synced::of(4, &commit(4))).unwrap_err();
+        let error = replayed(three(1), DurableCommit::of(4, &commit(4))).unwrap_err();
         assert!(error.contains("commit 4 was made durable"), "{error}");
         assert!(error.contains("ends with commit 3"), "{error}");
     }
@@ -311,15 +313,18 @@ mod tests {
         let mut rows: Vec<_> = rows(1, 1, &stream).collect();
         assert_eq!(rows.len(), 4);
         rows.pop();
-        let error = replayed(rows, Synced::nothing()).unwrap_err();
-        assert!(error.contains("commit 1 is missing its last 1 rows"), "{error}");
+        let error = replayed(rows, DurableCommit::nothing()).unwrap_err();
+        assert!(
+            error.contains("commit 1 is missing its last 1 rows"),
+            "{error}"
+        );
     }
 
     #[test]
     fn rows_that_changed_places_are_found() {
         let mut rows = three(1);
         (rows[0].0, rows[1].0) = (2, 1);
-        let error = replayed(rows, Synced::nothing()).unwrap_err();
+        let error = replayed(rows, DurableCommit::nothing()).unwrap_err();
         assert!(error.contains("under the key of another"), "{error}");
     }
 }

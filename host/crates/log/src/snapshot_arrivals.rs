@@ -13,7 +13,7 @@ use crate::snapshot_writer::SYNC_BYTES;
 
 /// Table files that are received in sequence. They are kept on drop, so that an interrupted transfer can resume.
 #[derive(Debug)]
-pub(crate) struct Arrivals {
+pub(crate) struct IncomingFiles {
     folder: PathBuf,
     lengths: Vec<u64>,
     /// The number of files that are complete.
@@ -22,13 +22,18 @@ pub(crate) struct Arrivals {
     filled: u64,
 }
 
-impl Arrivals {
+impl IncomingFiles {
     /// Resumes after the data that an earlier attempt left in `folder`.
     pub(crate) fn resume(folder: PathBuf, lengths: &[u64]) -> Self {
-        let found = |at| fs::metadata(file(&folder, at)).map(|it| it.len()).ok();
+        let found = |at| {
+            fs::metadata(file(&folder, at))
+                .map(|metadata| metadata.len())
+                .ok()
+        };
         let is_complete = |(at, length): &(usize, &u64)| found(*at) == Some(**length);
         let complete = lengths.iter().enumerate().take_while(is_complete).count();
-        let filled = found(complete).filter(|it| lengths.get(complete).is_some_and(|all| it < all));
+        let filled =
+            found(complete).filter(|length| lengths.get(complete).is_some_and(|all| length < all));
         Self {
             filled: filled.unwrap_or(0),
             lengths: lengths.to_vec(),

@@ -60,7 +60,10 @@ impl SnapshotFiles {
             disk.sync_dir(parent).map_err(failed())?;
         }
         for file in disk.list(folder).map_err(failed())? {
-            if file.extension().is_some_and(|it| it == TEMPORARY_EXTENSION) {
+            if file
+                .extension()
+                .is_some_and(|extension| extension == TEMPORARY_EXTENSION)
+            {
                 disk.remove(&file).map_err(failed())?;
             }
         }
@@ -111,7 +114,7 @@ impl SnapshotFiles {
         let mut reader = other.named(group, last, digest)?;
         let mut copy = Temporary::create(self.0.clone(), self.0.temporary(group))?;
         copy.link(reader.files())?;
-        let start: u64 = reader.files().iter().map(|it| it.bytes).sum();
+        let start: u64 = reader.files().iter().map(|file| file.bytes).sum();
         copy.copy(reader.file_len() - start, |at, piece| {
             reader.read_raw(start + at, piece)
         })?;
@@ -136,7 +139,7 @@ impl SnapshotFiles {
         if !self.0.partials().insert(path.clone()) {
             return Ok((self.receive(group)?, 0));
         }
-        let receiver = self.0.make_room(group, &path).and_then(|()| {
+        let receiver = self.0.evict_partial_files(group, &path).and_then(|()| {
             FileReceiver::resume(self.0.clone(), path.clone(), group, linked_lengths)
         });
         match receiver {
@@ -170,7 +173,10 @@ impl SnapshotFiles {
             group,
             last,
             below,
-            links: files.iter().map(|it| (it.bytes, it.checksum)).collect(),
+            links: files
+                .iter()
+                .map(|file| (file.bytes, file.checksum))
+                .collect(),
             header: header.to_vec(),
         };
         FileWriter::create(self.0.clone(), temporary, head, files)
@@ -247,7 +253,7 @@ impl SnapshotStore for SnapshotFiles {
         below: Option<&SnapshotRef>,
         files: &[TreeFile],
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
-        let below = below.map(|it| (it.last, it.digest));
+        let below = below.map(|base| (base.last, base.digest));
         Ok(Box::new(self.begin(group, last, header, below, files)?))
     }
 
@@ -302,10 +308,10 @@ impl SnapshotStore for SnapshotFiles {
         keep: &[SnapshotRef],
         older: usize,
     ) -> Result<(), SnapshotError> {
-        let named = |it: &SnapshotRef| self.0.named(group, it.last, &it.digest);
+        let named = |snapshot: &SnapshotRef| self.0.named(group, snapshot.last, &snapshot.digest);
         // Use the lowest possible name for each entry: a peer's snapshot of that entry may have arrived since `keep`
         // was computed.
-        let lowest = |it: &SnapshotRef| self.0.named(group, it.last, &Digest([0; 32]));
+        let lowest = |snapshot: &SnapshotRef| self.0.named(group, snapshot.last, &Digest([0; 32]));
         let newest = keep.iter().map(lowest).max();
         let keep: Vec<_> = keep.iter().map(named).collect();
         let name = self.0.path.display().to_string();
@@ -318,13 +324,13 @@ impl SnapshotStore for SnapshotFiles {
         files.retain(|file| superseded(file) && !keep.contains(file));
         files.truncate(files.len().saturating_sub(older));
         // Files that remain as lower layers lose their links too, because only their pages are needed.
-        files.iter().for_each(|it| self.0.links.remove(it));
+        files.iter().for_each(|file| self.0.links.remove(file));
         for file in all.iter().rev() {
             if files.is_empty() || files.contains(file) {
                 continue;
             }
             match FileReader::within(&self.0, file) {
-                Ok((reader, _)) => files.retain(|it| !reader.needs.contains(it)),
+                Ok((reader, _)) => files.retain(|path| !reader.needs.contains(path)),
                 // The error may be transient, so keep every file that this snapshot might need.
                 Err(_) if keep.contains(file) => files.clear(),
                 Err(_) => {}
@@ -376,7 +382,7 @@ impl Folder {
             .disk
             .list(&self.path)
             .map_err(io_error("reading the directory", &name))?;
-        files.retain(|file| file.extension().is_some_and(|it| it == extension));
+        files.retain(|file| file.extension().is_some_and(|found| found == extension));
         files.sort_unstable();
         Ok(files)
     }
@@ -391,7 +397,7 @@ impl Folder {
 
     /// Removes the group's other partial files, and those of other groups above the limit, before a new transfer
     /// starts. Skips files that are being written.
-    fn make_room(&self, group: GroupId, wanted: &Path) -> Result<(), SnapshotError> {
+    fn evict_partial_files(&self, group: GroupId, wanted: &Path) -> Result<(), SnapshotError> {
         let name = self.path.display().to_string();
         let own = self.files_of(group, PARTIAL_EXTENSION)?;
         let mut all = self.files(PARTIAL_EXTENSION)?;

@@ -93,7 +93,7 @@ impl Head {
     pub(crate) fn linked_bytes(&self) -> u64 {
         self.links
             .iter()
-            .map(|it| it.0)
+            .map(|link| link.0)
             .fold(0, u64::saturating_add)
     }
 

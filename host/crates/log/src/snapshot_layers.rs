@@ -20,7 +20,7 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::snapshot_files::Folder;
 use crate::snapshot_format::{Head, io_error};
-use crate::snapshot_links::{Linked, read_at};
+use crate::snapshot_links::{PinnedFiles, read_at};
 use crate::snapshot_reader::Layer;
 
 /// Reads a snapshot whose layers are all present and have valid heads and trailers.
@@ -34,7 +34,7 @@ pub(crate) struct FileReader {
     /// The other files that contain lower layers.
     pub(crate) needs: Vec<PathBuf>,
     /// The table files linked by the top layer. The links of lower layers are ignored.
-    linked: Option<Linked>,
+    linked: Option<PinnedFiles>,
 }
 
 impl FileReader {
@@ -91,7 +91,9 @@ impl FileReader {
                 (end, _) => Layer::ending(Arc::clone(&upper.file), upper.name.clone(), end),
             }?;
             if (lower.head.last, lower.digest) != (last, digest) {
-                return Err(upper.damaged("the base layer does not match the layer that this snapshot refers to"));
+                return Err(upper.damaged(
+                    "the base layer does not match the layer that this snapshot refers to",
+                ));
             }
             below.push(lower);
         }
@@ -143,7 +145,7 @@ impl FileReader {
     /// Verifies the checksums and digests of all layers and linked files.
     pub(crate) fn verify(&mut self) -> Result<(), SnapshotError> {
         self.below.iter_mut().try_for_each(Layer::verify)?;
-        self.linked.iter().try_for_each(Linked::verify)?;
+        self.linked.iter().try_for_each(PinnedFiles::verify)?;
         self.top.verify()
     }
 
@@ -170,12 +172,16 @@ impl SnapshotReader for FileReader {
     }
 
     fn files(&self) -> &[TreeFile] {
-        self.linked.as_ref().map_or(&[], |it| &it.files)
+        self.linked.as_ref().map_or(&[], |linked| &linked.files)
     }
 
     fn file_len(&self) -> u64 {
-        let layers = self.layers().map(|it| it.bytes.end - it.bytes.start);
-        layers.chain(self.files().iter().map(|it| it.bytes)).sum()
+        let layers = self
+            .layers()
+            .map(|layer| layer.bytes.end - layer.bytes.start);
+        layers
+            .chain(self.files().iter().map(|file| file.bytes))
+            .sum()
     }
 
     fn read_raw(&mut self, mut offset: u64, mut buffer: &mut [u8]) -> Result<(), SnapshotError> {

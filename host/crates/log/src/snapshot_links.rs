@@ -44,7 +44,7 @@ struct Readers {
 
 /// Pins the linked files of a snapshot until dropped, because a transfer may outlast many checkpoints.
 #[derive(Debug)]
-pub(crate) struct Linked {
+pub(crate) struct PinnedFiles {
     links: Arc<Links>,
     folder: PathBuf,
     pub(crate) files: Vec<TreeFile>,
@@ -57,7 +57,10 @@ pub(crate) struct Draft(PathBuf);
 impl Links {
     /// Opens the links, and removes the directories that a crash left without a snapshot.
     pub(crate) fn open(parent: Option<PathBuf>) -> io::Result<Arc<Self>> {
-        if let Some(parent) = parent.as_ref().filter(|it| it.join(FOLDER).exists()) {
+        if let Some(parent) = parent
+            .as_ref()
+            .filter(|parent| parent.join(FOLDER).exists())
+        {
             for folder in fs::read_dir(parent.join(FOLDER))? {
                 let folder = folder?;
                 // Snapshot names have an extension, unlike `lost+found` or `.zfs` in a mount point.
@@ -92,7 +95,7 @@ impl Links {
         let (folder, mut readers) = (self.folder_of(snapshot)?, self.readers());
         readers
             .entry(folder.clone())
-            .and_modify(|it| it.is_unwanted = false);
+            .and_modify(|readers| readers.is_unwanted = false);
         drop(readers);
         if folder.try_exists()? {
             for file in fs::read_dir(&draft.0)?.collect::<io::Result<Vec<_>>>()? {
@@ -102,7 +105,7 @@ impl Links {
             fs::rename(&draft.0, &folder)?;
         }
         let mut changed = folder.ancestors().take(3);
-        changed.try_for_each(|it| fs::File::open(it)?.sync_all())
+        changed.try_for_each(|path| fs::File::open(path)?.sync_all())
     }
 
     /// Returns the linked files of a snapshot, and keeps them from being removed.
@@ -110,7 +113,7 @@ impl Links {
         self: &Arc<Self>,
         snapshot: &Path,
         head: &Head,
-    ) -> Result<Linked, SnapshotError> {
+    ) -> Result<PinnedFiles, SnapshotError> {
         let name = snapshot.display().to_string();
         let folder = self
             .folder_of(snapshot)
@@ -118,7 +121,7 @@ impl Links {
         let mut readers = self.readers();
         fs::metadata(&folder).map_err(|error| unreadable(&folder, error))?;
         readers.entry(folder.clone()).or_default().count += 1;
-        Ok(Linked {
+        Ok(PinnedFiles {
             links: Arc::clone(self),
             files: files_in(&folder, head).collect(),
             folder,
@@ -150,14 +153,14 @@ impl Links {
     }
 }
 
-impl Linked {
+impl PinnedFiles {
     /// Verifies the length and checksum of every file.
     pub(crate) fn verify(&self) -> Result<(), SnapshotError> {
         self.files.iter().try_for_each(verify)
     }
 }
 
-impl Drop for Linked {
+impl Drop for PinnedFiles {
     fn drop(&mut self) {
         let mut all = self.links.readers();
         let mut readers = all
@@ -217,7 +220,7 @@ impl Draft {
     pub(crate) fn verify(&self, head: &Head) -> Result<(), SnapshotError> {
         files_in(&self.0, head).try_for_each(|file| {
             verify(&file)?;
-            let synced = fs::File::open(&file.path).and_then(|it| it.sync_all());
+            let synced = fs::File::open(&file.path).and_then(|file| file.sync_all());
             synced.map_err(io_error("syncing", &file.path.display().to_string()))
         })
     }
@@ -236,7 +239,7 @@ pub(crate) fn read_at(
     offset: u64,
     buffer: &mut [u8],
 ) -> Result<(), SnapshotError> {
-    let read = fs::File::open(&file.path).and_then(|it| it.read_exact_at(buffer, offset));
+    let read = fs::File::open(&file.path).and_then(|file| file.read_exact_at(buffer, offset));
     read.map_err(|error| unreadable(&file.path, error))
 }
 

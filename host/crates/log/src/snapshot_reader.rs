@@ -64,17 +64,19 @@ impl Layer {
         let mut trailer = [0; TRAILER_BYTES];
         layer.fill(layer.end, &mut trailer)?;
         let (len, digest) = decode_trailer(&trailer).map_err(damaged(&layer.name))?;
-        let start = end.checked_sub(len).ok_or_else(|| layer.misfit())?;
+        let start = end
+            .checked_sub(len)
+            .ok_or_else(|| layer.length_mismatch())?;
         (layer.bytes.start, layer.digest) = (start, digest);
         layer.read_head()?;
         match layer.head.below {
             // A base layer may be preceded only by its linked files, as it is during a transfer.
-            None if start > 0 && start != layer.head.linked_bytes() => Err(layer.misfit()),
+            None if start > 0 && start != layer.head.linked_bytes() => Err(layer.length_mismatch()),
             _ => Ok(layer),
         }
     }
 
-    fn misfit(&self) -> SnapshotError {
+    fn length_mismatch(&self) -> SnapshotError {
         self.damaged("the file length does not match the length in the trailer")
     }
 

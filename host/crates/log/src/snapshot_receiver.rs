@@ -7,7 +7,7 @@ use coracle_contract::Digest;
 use coracle_driver::{SnapshotError, SnapshotReceiver};
 use coracle_proto::{GroupId, LogId};
 
-use crate::snapshot_arrivals::Arrivals;
+use crate::snapshot_arrivals::IncomingFiles;
 use crate::snapshot_files::Folder;
 use crate::snapshot_format::io_error;
 use crate::snapshot_layers::{FileReader, top};
@@ -20,7 +20,7 @@ pub(crate) struct FileReceiver {
     group: GroupId,
     len: u64,
     /// The linked files, if their lengths were announced. `temporary` then holds only the bytes after them.
-    arrivals: Option<Arrivals>,
+    arrivals: Option<IncomingFiles>,
 }
 
 impl FileReceiver {
@@ -49,13 +49,13 @@ impl FileReceiver {
         let mut arrivals = None;
         if !linked_lengths.is_empty() {
             let folder = temporary.folder.links.create_folder(&temporary.path);
-            let files = Arrivals::resume(folder.map_err(failed())?, linked_lengths);
+            let files = IncomingFiles::resume(folder.map_err(failed())?, linked_lengths);
             if !arrivals.insert(files).is_complete() {
                 temporary.file.set_len(0).map_err(failed())?;
             }
         }
         let len = temporary.file.len().map_err(failed())?;
-        let had = len.saturating_add(arrivals.as_ref().map_or(0, Arrivals::bytes));
+        let had = len.saturating_add(arrivals.as_ref().map_or(0, IncomingFiles::bytes));
         let receiver = Self {
             temporary,
             group,
@@ -92,7 +92,7 @@ impl SnapshotReceiver for FileReceiver {
         let bytes = self
             .arrivals
             .as_mut()
-            .map_or(Ok(bytes), |it| it.write(bytes));
+            .map_or(Ok(bytes), |arrivals| arrivals.write(bytes));
         let bytes = bytes.map_err(io_error("writing the table files of", &self.temporary.name))?;
         self.temporary.write(self.len, bytes)?;
         self.len += bytes.len() as u64;
@@ -129,7 +129,9 @@ impl SnapshotReceiver for FileReceiver {
             let found = head.last;
             return Err(SnapshotError::Damaged {
                 file: self.temporary.name.clone(),
-                reason: format!("received snapshot {digest} at {found}, expected {wanted} at {last}"),
+                reason: format!(
+                    "received snapshot {digest} at {found}, expected {wanted} at {last}"
+                ),
             });
         }
         self.temporary.publish(&head, &digest)?;

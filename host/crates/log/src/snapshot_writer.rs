@@ -37,7 +37,7 @@ pub(crate) struct Temporary {
     pub(crate) file: Box<dyn File>,
     /// The path, formatted for error messages.
     pub(crate) name: String,
-    fate: Fate,
+    on_drop: DropAction,
     is_image: bool,
     /// The linked files to publish with the snapshot.
     pub(crate) draft: Option<Draft>,
@@ -45,7 +45,7 @@ pub(crate) struct Temporary {
 
 /// What happens to a temporary file when it is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum DropAction {
     Removed,
     /// The file is kept, so that an interrupted transfer can resume.
     Kept,
@@ -64,7 +64,7 @@ impl Temporary {
             path,
             file,
             name,
-            fate: Fate::Removed,
+            on_drop: DropAction::Removed,
             is_image: false,
             draft: None,
         })
@@ -73,13 +73,13 @@ impl Temporary {
     /// Opens a file that is kept on drop. The caller must have registered the path with `folder` for exclusive access.
     pub(crate) fn resume(folder: Arc<Folder>, path: PathBuf) -> Result<Self, SnapshotError> {
         let mut temporary = Self::create(folder, path)?;
-        temporary.fate = Fate::Kept;
+        temporary.on_drop = DropAction::Kept;
         Ok(temporary)
     }
 
     /// Marks the file for removal on drop.
     pub(crate) fn discard(&mut self) {
-        self.fate = Fate::Removed;
+        self.on_drop = DropAction::Removed;
     }
 
     pub(crate) fn write(&self, at: u64, bytes: &[u8]) -> Result<(), SnapshotError> {
@@ -135,14 +135,14 @@ impl Temporary {
             published.map_err(io_error("linking the table files of", &self.name))?;
         }
         self.folder.publish(&self.path, &path)?;
-        self.fate = Fate::Published;
+        self.on_drop = DropAction::Published;
         Ok(())
     }
 }
 
 impl Drop for Temporary {
     fn drop(&mut self) {
-        if self.fate == Fate::Removed {
+        if self.on_drop == DropAction::Removed {
             // If the removal fails, the next startup retries it.
             let _ = self.folder.disk.remove(&self.path);
         }

@@ -17,7 +17,7 @@ const BLOCK_BYTES: u64 = 1024 * 1024;
 const LAST_BYTES: u64 = 32 << 20;
 
 /// The divisor for the fraction of the ballast that is reserved for startup.
-const REST: u64 = 8;
+const STARTUP_RESERVE_DIVISOR: u64 = 8;
 
 /// The minimum free space that a node needs to start serving.
 const START_BYTES: u64 = 256 << 10;
@@ -103,7 +103,7 @@ impl Space {
 
     /// Writes the ballast if it fits above the low-water mark. The content is pseudorandom, so that it also reserves
     /// space on file systems that compress or deduplicate.
-    pub(crate) fn take_ballast(&self) -> Result<(), LogError> {
+    pub(crate) fn reserve_ballast(&self) -> Result<(), LogError> {
         let wanted = self.low_water_bytes.saturating_add(self.ballast_bytes);
         if self.ballast_bytes == 0 || self.free() < wanted {
             return Ok(());
@@ -130,7 +130,7 @@ impl Space {
             let len = BLOCK_BYTES.min(self.ballast_bytes - at);
             let mut block = Vec::with_capacity(len as usize + 8);
             for place in (at..at + len).step_by(8) {
-                block.extend_from_slice(&noise(self.seed ^ place).to_le_bytes());
+                block.extend_from_slice(&split_mix(self.seed ^ place).to_le_bytes());
             }
             file.write_at(at, &block[..len as usize])?;
             at += len;
@@ -141,20 +141,22 @@ impl Space {
     /// Releases most of the ballast if the disk is almost full. Keeps a reserve for startup, because another process
     /// may use up the freed space.
     pub(crate) fn drop_ballast(&self) -> Result<(), LogError> {
-        self.cut_ballast(|len, _| len.min(self.ballast_bytes / REST))
+        self.shrink_ballast(|len, _| len.min(self.ballast_bytes / STARTUP_RESERVE_DIVISOR))
     }
 
     /// Releases ballast at startup. Uses half of the reserve if no other space is left.
     pub(crate) fn drop_ballast_to_start(&self) -> Result<(), LogError> {
-        self.cut_ballast(|len, free| match len.min(self.ballast_bytes / REST) {
-            rest if free + len - rest >= rest => rest,
-            rest if rest >= 2 * START_BYTES => rest / 2,
-            _ => 0,
+        self.shrink_ballast(|len, free| {
+            match len.min(self.ballast_bytes / STARTUP_RESERVE_DIVISOR) {
+                rest if free + len - rest >= rest => rest,
+                rest if rest >= 2 * START_BYTES => rest / 2,
+                _ => 0,
+            }
         })
     }
 
     /// Shrinks the ballast if the disk is almost full. `keep` maps its length and the free bytes to the new length.
-    fn cut_ballast(&self, keep: impl FnOnce(u64, u64) -> u64) -> Result<(), LogError> {
+    fn shrink_ballast(&self, keep: impl FnOnce(u64, u64) -> u64) -> Result<(), LogError> {
         let free = self.disk.free_bytes();
         let free = free.map_err(io_error("measuring free disk space"))?;
         let Some(free) = free.filter(|free| *free < self.ballast_bytes) else {
@@ -170,13 +172,15 @@ impl Space {
         });
         match cut {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            cut => cut.map_err(io_error("releasing the disk space reserved in the ballast file")),
+            cut => cut.map_err(io_error(
+                "releasing the disk space reserved in the ballast file",
+            )),
         }
     }
 }
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
-fn noise(place: u64) -> u64 {
+fn split_mix(place: u64) -> u64 {
     let z = place.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);

@@ -37,10 +37,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use coracle_driver::{Disk, Floor, Log, LogError, Recovered, Write, WriteKind};
 use coracle_proto::{GroupId, HardState, Index, NodeId};
 
-use crate::anchor::{Anchor, Synced};
+use crate::anchor::{Anchor, DurableCommit};
 use crate::batch::{Batch, Commit};
 use crate::collector::{Collector, Plan};
-use crate::errors::{again, io_error, lost, refused};
+use crate::errors::{io_error, lost, refused, stopped_error};
 use crate::formats::{LOG_FORMAT, OtherFormat};
 use crate::identity::Identity;
 use crate::index::LogIndex;
@@ -72,7 +72,7 @@ pub struct Store {
     /// Key of the next row.
     next: u64,
     /// The last commit, if the anchor has not been synced since.
-    unanchored: Option<Synced>,
+    unanchored: Option<DurableCommit>,
     unanchored_commits: u64,
     anchor_commits: u64,
     /// Applied indexes that wait for the next commit, at most one per group. They are hints: losing
@@ -129,7 +129,7 @@ impl Store {
         )?;
         let (found, wanted) = (
             table.identity()?.format,
-            other.map_or(LOG_FORMAT, |it| it.number),
+            other.map_or(LOG_FORMAT, |format| format.number),
         );
         if found != wanted {
             let reason = format!("the log has format {found}, expected {wanted}");
@@ -147,7 +147,7 @@ impl Store {
         // After an I/O error in the previous run, the replayed data may exist only in the page cache. Anchoring it
         // makes a later loss detectable.
         anchor.renew(replayed.last)?;
-        space.take_ballast()?;
+        space.reserve_ballast()?;
         let recovered = recovered(&table.view()?, &replayed.index)?;
         let shared = Arc::new(Shared {
             table,
@@ -201,7 +201,7 @@ impl Store {
                 batch.finish()
             };
             let synced = store.write_rows(&commit, &Plan::default())?;
-            store.take_over(commit, synced)
+            store.publish_commit(commit, synced)
         })
     }
 
@@ -222,17 +222,17 @@ impl Store {
         work: impl FnOnce(&mut Self) -> Result<T, LogError>,
     ) -> Result<T, LogError> {
         if let Some(error) = &self.stopped {
-            return Err(again(error));
+            return Err(stopped_error(error));
         }
         let result = work(self);
         if let Err(error) = &result {
-            self.stopped = Some(again(error));
+            self.stopped = Some(stopped_error(error));
         }
         result
     }
 
     fn write(&mut self, writes: &[Write]) -> Result<(), LogError> {
-        if self.only_hints(writes) {
+        if self.buffer_hints(writes) {
             return Ok(());
         }
         let plan = self.plan();
@@ -246,7 +246,7 @@ impl Store {
         }
         self.shared.space.drop_ballast()?;
         let synced = self.write_rows(&commit, plan)?;
-        self.take_over(commit, synced)
+        self.publish_commit(commit, synced)
     }
 
     fn plan(&mut self) -> Plan {
@@ -256,7 +256,7 @@ impl Store {
     }
 
     /// Buffers the applied index hints for the next commit. Returns whether `writes` contains only hints.
-    fn only_hints(&mut self, writes: &[Write]) -> bool {
+    fn buffer_hints(&mut self, writes: &[Write]) -> bool {
         let mut only = true;
         for write in writes {
             match write.kind {
@@ -291,12 +291,12 @@ impl Store {
     }
 
     /// Step 1: makes the commit's rows durable, and deletes old ones in the same transaction.
-    fn write_rows(&mut self, commit: &Commit, plan: &Plan) -> Result<Synced, LogError> {
+    fn write_rows(&mut self, commit: &Commit, plan: &Plan) -> Result<DurableCommit, LogError> {
         let first = match plan.delete_below {
             Some(cut) => cut,
             None => self.collector.first().unwrap_or(self.next),
         };
-        let (synced, stream) = (Synced::of(self.next, &commit.stream), &commit.stream);
+        let (synced, stream) = (DurableCommit::of(self.next, &commit.stream), &commit.stream);
         let (frame, rows) = (
             Frame {
                 synced,
@@ -324,7 +324,7 @@ impl Store {
     }
 
     /// Steps 2 and 3: records a durable commit in the anchor, then makes it visible to readers.
-    fn take_over(&mut self, commit: Commit, synced: Synced) -> Result<(), LogError> {
+    fn publish_commit(&mut self, commit: Commit, synced: DurableCommit) -> Result<(), LogError> {
         self.hints.clear();
         self.unanchored_commits += 1;
         let rows = row_count(commit.stream.len()) as u64;
@@ -333,7 +333,7 @@ impl Store {
         if commit.vital || self.unanchored_commits >= self.anchor_commits {
             self.write_anchor()?;
         } else {
-            self.anchor.note(synced)?;
+            self.anchor.write_unsynced(synced)?;
         }
         let mut index = self
             .shared
@@ -433,8 +433,8 @@ fn open_journal(
 ) -> Result<(Journal, Option<String>), LogError> {
     let journal = Journal::open(disk, Path::new(JOURNAL), table.identity()?.store)?;
     let next = table.view()?.last_key()?.saturating_add(1);
-    match journal.replay(next, |it| {
-        table.hold(rows(it.synced.commit, it.first, it.stream))
+    match journal.replay(next, |frame| {
+        table.hold(rows(frame.synced.commit, frame.first, frame.stream))
     })? {
         Some(gap) if !options.accept_loss => Err(lost(gap)),
         gap => Ok((journal, gap)),

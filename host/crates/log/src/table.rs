@@ -11,7 +11,7 @@ use redb::{
 };
 
 use crate::backend::{Backend, DiskFailure};
-use crate::errors::{contained, damaged, io_error, refused};
+use crate::errors::{catch_engine_panic, damaged, io_error, refused};
 use crate::identity::Identity;
 
 const ROWS: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("rows");
@@ -115,7 +115,7 @@ impl Table {
         let context = "opening the log";
         let failure = DiskFailure::default();
         let backend = Backend::new(Arc::clone(&file), failure.clone());
-        let database = contained(context, || {
+        let database = catch_engine_panic(context, || {
             Database::builder()
                 .set_cache_size(cache_bytes)
                 .create_with_backend(backend)
@@ -153,7 +153,7 @@ impl Table {
 
     pub(crate) fn identity_bytes(&self) -> Result<Vec<u8>, LogError> {
         let context = "reading the log's identity";
-        contained(context, || {
+        catch_engine_panic(context, || {
             self.with_database(|database| {
                 let transaction = database
                     .begin_read()
@@ -226,7 +226,7 @@ impl Table {
         quick_repair: bool,
         work: impl FnOnce(&WriteTransaction) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
-        contained(context, || {
+        catch_engine_panic(context, || {
             self.with_database(|database| {
                 let mut transaction = database
                     .begin_write()
@@ -250,7 +250,7 @@ impl Table {
         // Clone these first, so that a concurrent merge can duplicate rows but cannot hide them.
         let unmerged = self.unmerged().clone();
         let context = "reading the log";
-        contained(context, || {
+        catch_engine_panic(context, || {
             self.with_database(|database| {
                 let transaction = database
                     .begin_read()
@@ -280,7 +280,7 @@ impl Table {
             .database
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        contained(context, || match database.as_mut().map(Database::compact) {
+        catch_engine_panic(context, || match database.as_mut().map(Database::compact) {
             Some(Ok(_)) => Ok(true),
             Some(Err(CompactionError::TransactionInProgress)) | None => Ok(false),
             Some(Err(error)) => Err(self.failed(context, error)),
@@ -298,7 +298,7 @@ impl Table {
                 .unwrap_or_else(PoisonError::into_inner);
             database.take()
         };
-        contained(context, || match database {
+        catch_engine_panic(context, || match database {
             Some(database) => database
                 .close()
                 .map_err(|error| self.failed(context, error)),
@@ -333,7 +333,7 @@ impl Drop for View<'_> {
     /// Ends the read transaction, catching any panic in redb.
     fn drop(&mut self) {
         let rows = self.rows.take();
-        let _ = contained("closing a read transaction on the log", || {
+        let _ = catch_engine_panic("closing a read transaction on the log", || {
             drop(rows);
             Ok(())
         });
@@ -352,7 +352,7 @@ impl View<'_> {
             return Ok(*key);
         }
         let context = "reading the log";
-        contained(context, || {
+        catch_engine_panic(context, || {
             let last = self
                 .rows()?
                 .last()
@@ -371,7 +371,7 @@ impl View<'_> {
             return Ok(Some(work(&self.unmerged[at].1)));
         }
         let context = "reading the log";
-        contained(context, || {
+        catch_engine_panic(context, || {
             let value = self
                 .rows()?
                 .get(key)
@@ -386,7 +386,7 @@ impl View<'_> {
         mut work: impl FnMut(u64, &[u8]) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
         let context = "reading the log";
-        contained(context, || {
+        catch_engine_panic(context, || {
             let rows = self
                 .rows()?
                 .iter()

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// A disk with fewer free inodes counts as full.
-const LEAST_INODES: u64 = 4;
+const MIN_FREE_INODES: u64 = 4;
 
 /// The subdirectories that hold the states of fsms.
 const STATE_FOLDERS: [&str; 3] = ["snapshots", "snapshots/rows", "rows"];
@@ -68,6 +68,6 @@ impl Volumes {
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let stat = rustix::fs::statvfs(path)?;
     // Free bytes are useless without free inodes. Some file systems report no inode count.
-    let has_inodes = stat.f_files == 0 || stat.f_favail >= LEAST_INODES;
+    let has_inodes = stat.f_files == 0 || stat.f_favail >= MIN_FREE_INODES;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize) * u64::from(has_inodes))
 }

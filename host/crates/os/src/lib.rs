@@ -48,13 +48,15 @@ pub fn since_boot() -> Duration {
 
 /// Returns the path of the system's CA bundle, or the most common path if none exists.
 pub fn authorities_file() -> PathBuf {
-    const PLACES: [&str; 5] = [
+    const CA_BUNDLE_PATHS: [&str; 5] = [
         "/etc/ssl/certs/ca-certificates.crt",
         "/etc/pki/tls/certs/ca-bundle.crt",
         "/etc/ssl/ca-bundle.pem",
         "/etc/ssl/cert.pem",
         "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     ];
-    let found = PLACES.into_iter().find(|it| Path::new(it).exists());
-    found.unwrap_or(PLACES[0]).into()
+    let found = CA_BUNDLE_PATHS
+        .into_iter()
+        .find(|path| Path::new(path).exists());
+    found.unwrap_or(CA_BUNDLE_PATHS[0]).into()
 }

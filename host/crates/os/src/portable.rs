@@ -104,7 +104,7 @@ pub fn memory_limit() -> Option<u64> {
 
 pub fn usage() -> Usage {
     Usage {
-        open_files: fs::read_dir("/dev/fd").map_or(0, |it| it.count() as u64),
+        open_files: fs::read_dir("/dev/fd").map_or(0, |entries| entries.count() as u64),
         ..Usage::default()
     }
 }

@@ -22,7 +22,7 @@ pub(crate) const HELPER_STACK_BYTES: usize = 16 << 20;
 pub(crate) const FULL_BYTES: u64 =
     MEMORY_BYTES + (STACK_BYTES + HELPERS * HELPER_STACK_BYTES) as u64;
 /// The minimum memory for compiling even the smallest plugin.
-const LEAST_BYTES: u64 = 48 << 20;
+const MIN_BYTES: u64 = 48 << 20;
 /// The address space for the compiler itself and for one of the plugin's memories.
 const FULL_ADDRESSES: u64 = 8 << 30;
 
@@ -69,8 +69,8 @@ impl Compilers {
             bytes,
             _shares: [own, borrowed],
         };
-        match allowance.lack_of_memory() {
-            Some(lack) if bytes < LEAST_BYTES => Err(lack),
+        match allowance.out_of_memory_error() {
+            Some(lack) if bytes < MIN_BYTES => Err(lack),
             _ => Ok(allowance),
         }
     }
@@ -83,7 +83,7 @@ impl Allowance {
     }
 
     /// Returns the local error to report if the compiler runs out of memory, or `None` if it had the full allowance.
-    pub(crate) fn lack_of_memory(&self) -> Option<StageError> {
+    pub(crate) fn out_of_memory_error(&self) -> Option<StageError> {
         let addresses = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
         let (bytes, of) = if within_hard_limit(Resource::Data, FULL_BYTES) == self.bytes
             && self.bytes < FULL_BYTES
@@ -142,7 +142,7 @@ mod tests {
 
         let first = compilers.allow().expect("there is room");
         assert_eq!(first.bytes, (256 + 300) * MIB);
-        assert!(first.lack_of_memory().is_some());
+        assert!(first.out_of_memory_error().is_some());
         guest.grow(101 * MIB).expect_err("the compiler may need it");
         guest.grow(100 * MIB).expect("a quarter was left");
         assert!(matches!(compilers.allow(), Err(StageError::Lacks(_))));
@@ -157,6 +157,6 @@ mod tests {
         let compilers = Compilers::new(Arc::clone(&guests), 8192 * MIB);
         let allowance = compilers.allow().expect("there is room");
         assert_eq!((allowance.bytes, guests.state().0), (FULL_BYTES, 0));
-        assert_eq!(allowance.lack_of_memory(), None);
+        assert_eq!(allowance.out_of_memory_error(), None);
     }
 }

@@ -76,7 +76,7 @@ impl Cache {
         folder: PathBuf,
         secret: [u8; 32],
         reserve: u64,
-        most_bytes: Option<u64>,
+        max_frame_bytes: Option<u64>,
     ) -> Result<Self, StageError> {
         create_folder(&folder)?;
         let secret = Secret(secret);
@@ -84,8 +84,8 @@ impl Cache {
             folder,
             secret,
             reserve,
-            program: most_bytes.and_then(|_| program()).unwrap_or_default(),
-            capacity: most_bytes.map(|bytes| Capacity {
+            program: max_frame_bytes.and_then(|_| program()).unwrap_or_default(),
+            capacity: max_frame_bytes.map(|bytes| Capacity {
                 bytes,
                 files: MAX_FILES,
                 idle: eviction::MAX_IDLE,
@@ -145,7 +145,7 @@ impl Cache {
             return Ok(());
         }
         let path = self.folder.join(key.file());
-        gone(fs::remove_file(&path)).map_err(|source| failed("remove", &path, &source))
+        ignore_not_found(fs::remove_file(&path)).map_err(|source| failed("remove", &path, &source))
     }
 
     /// Removes all compiled code except the files in `keys`, including unfinished files and those of other engines.
@@ -163,7 +163,8 @@ impl Cache {
             {
                 let path = entry.path();
                 tracing::info!(path = %path.display(), "removing unused compiled code from the cache");
-                gone(fs::remove_file(&path)).map_err(|e| failed("remove", &path, &e))?;
+                ignore_not_found(fs::remove_file(&path))
+                    .map_err(|e| failed("remove", &path, &e))?;
             }
         }
         Ok(())
@@ -243,7 +244,7 @@ fn is_code(name: &str) -> bool {
 }
 
 /// Treats a missing file as successfully removed.
-fn gone(removed: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,

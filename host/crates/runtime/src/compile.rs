@@ -28,7 +28,7 @@ pub(crate) const STACK_BYTES: usize = 256 << 20;
 
 /// The options for one compilation.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Order {
+pub(crate) struct CompileOptions {
     pub(crate) epoch: Epoch,
     pub(crate) caps: Caps,
     pub(crate) optimiser: bool,
@@ -71,22 +71,24 @@ impl Compiled {
 
 /// Compiles a component on a thread with `stack_bytes` of stack, reusing the code cached in `functions`.
 pub(crate) fn compile(
-    order: &Order,
+    order: &CompileOptions,
     bytes: &[u8],
     functions: Option<Arc<Functions>>,
     stack_bytes: usize,
 ) -> Result<Compiled, StageError> {
     thread::scope(|scope| {
         let compiler = thread::Builder::new().stack_size(stack_bytes);
-        let compiler = compiler.spawn_scoped(scope, || compile_here(order, bytes, functions));
+        let compiler =
+            compiler.spawn_scoped(scope, || compile_on_this_thread(order, bytes, functions));
         let failed = |error| StageError::Compiler(format!("cannot start a thread: {error}"));
         let compiled = compiler.map_err(failed)?.join();
-        compiled.unwrap_or_else(|_| Err(StageError::Compiler("the compiler thread panicked".into())))
+        compiled
+            .unwrap_or_else(|_| Err(StageError::Compiler("the compiler thread panicked".into())))
     })
 }
 
-fn compile_here(
-    order: &Order,
+fn compile_on_this_thread(
+    order: &CompileOptions,
     bytes: &[u8],
     functions: Option<Arc<Functions>>,
 ) -> Result<Compiled, StageError> {
@@ -108,7 +110,7 @@ fn compile_here(
     config.generate_address_map(!lines.is_empty());
     if let Some(functions) = functions.clone() {
         let kept = config.enable_incremental_compilation(functions);
-        kept.map_err(not_compiled)?;
+        kept.map_err(compile_error)?;
     }
     // Split only imaged plugins, which need no adapter code between components, and only without line tables, whose
     // offsets refer to the whole component.
@@ -116,7 +118,7 @@ fn compile_here(
     let parts = functions.filter(|_| may_split).and_then(|functions| {
         let split = split(&instrumented, inspection.core_imports())?;
         // On failure, compile the whole component, so that the result matches a node without a cache.
-        in_parts(&order.epoch, &split, &inspection, &config, &functions).ok()?
+        compile_in_parts(&order.epoch, &split, &inspection, &config, &functions).ok()?
     });
     let (component, libraries, loaded) = match parts {
         Some(parts) => parts,
@@ -137,8 +139,8 @@ fn compile_here(
         globals,
     )?;
     let (Description { name, version }, schema) = guest.describe(&Limits::default())?;
-    let code = component.serialize().map_err(not_compiled)?;
-    if converts_strings(&code) || libraries.codes.iter().any(|it| converts_strings(it)) {
+    let code = component.serialize().map_err(compile_error)?;
+    if converts_strings(&code) || libraries.codes.iter().any(|code| converts_strings(code)) {
         return Err(StageError::Composed);
     }
     let compiled = Compiled {
@@ -156,7 +158,7 @@ fn compile_here(
 }
 
 /// Compiles each library and then the rest, with the optimiser. Returns `None` if a frame exceeds its estimate.
-fn in_parts(
+fn compile_in_parts(
     epoch: &Epoch,
     split: &Split<'_>,
     inspection: &Inspection,
@@ -169,14 +171,20 @@ fn in_parts(
         functions.library(library.bytes, || engine.precompile_module(library.bytes))
     });
     let libraries = Libraries {
-        codes: codes.collect::<Result<Vec<_>, _>>().map_err(not_compiled)?,
+        codes: codes
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(compile_error)?,
         memories: inspection.memories(),
     };
     let component = machine_code(config.clone(), &split.component, OptLevel::Speed)?;
     let loaded = libraries.load(component.engine())?;
     let (mut fits, mut within) = (true, Vec::new());
     for (number, facts) in inspection.modules.iter().enumerate() {
-        match split.libraries.iter().position(|it| it.number == number) {
+        match split
+            .libraries
+            .iter()
+            .position(|library| library.number == number)
+        {
             Some(index) => fits &= frames::fit_library(&loaded.modules[index], facts),
             None => within.push(facts),
         }
@@ -187,7 +195,7 @@ fn in_parts(
 
 /// Compiles with the optimiser, and falls back to unoptimised code if a stack frame exceeds its estimate.
 fn native(
-    order: &Order,
+    order: &CompileOptions,
     inspection: &Inspection,
     machine_code: impl Fn(OptLevel) -> Result<Component, StageError>,
 ) -> Result<Component, StageError> {
@@ -214,7 +222,7 @@ fn machine_code(
     level: OptLevel,
 ) -> Result<Component, StageError> {
     config.cranelift_opt_level(level);
-    Component::from_binary(&new_engine(&config)?, bytes).map_err(not_compiled)
+    Component::from_binary(&new_engine(&config)?, bytes).map_err(compile_error)
 }
 
 fn new_engine(config: &Config) -> Result<wasmtime::Engine, StageError> {
@@ -228,7 +236,7 @@ fn converts_strings(code: &[u8]) -> bool {
     code.windows(NAME.len()).any(|name| name == NAME)
 }
 
-fn not_compiled(error: wasmtime::Error) -> StageError {
+fn compile_error(error: wasmtime::Error) -> StageError {
     StageError::Compile(format!("{error:#}"))
 }
 

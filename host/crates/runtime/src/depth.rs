@@ -43,12 +43,21 @@ pub(crate) fn instrument(
     epoch: &Epoch,
 ) -> Result<Vec<u8>, StageError> {
     let modules = inspection.modules.iter();
-    let counted: Vec<Vec<bool>> = modules.map(|it| counted_functions(it, epoch)).collect();
+    let counted: Vec<Vec<bool>> = modules
+        .map(|module| counted_functions(module, epoch))
+        .collect();
     let is_counted = |module: &Option<usize>| {
-        module.is_none_or(|module| counted.get(module).is_none_or(|it| it.contains(&true)))
+        module.is_none_or(|module| {
+            counted
+                .get(module)
+                .is_none_or(|functions| functions.contains(&true))
+        })
     };
     // Each instance has a counter of its own, and they may call each other: they share the budget.
-    let instances = inspection.instances.iter().filter(|it| is_counted(it));
+    let instances = inspection
+        .instances
+        .iter()
+        .filter(|module| is_counted(module));
     let instances = instances.count() as u64;
     let pass = Pass {
         epoch,

@@ -15,12 +15,12 @@ use wasmtime::{Config, Inlining, OperatorCost, OptLevel, RegallocAlgorithm, Stra
 use crate::allowance::Compilers;
 use crate::budget::{Budgets, Share};
 use crate::cache::{Cache, CacheKey};
-use crate::compile::{self, Compiled, Order, compile};
+use crate::compile::{self, CompileOptions, Compiled, compile};
 use crate::costs::fair;
 use crate::epoch::{EPOCHS, Epoch};
 use crate::exports::Guest;
 use crate::functions::{Functions, MIN_COMPONENT_BYTES, Store};
-use crate::image::{Arena, Creator, Paging};
+use crate::image::{Arena, MemoryAllocator, Paging};
 use crate::process::Compiler;
 use crate::stage::{Caps, Plugin, StageError};
 
@@ -159,7 +159,8 @@ impl Engine {
             _ => None,
         };
         let arena = Arena::new(options.paging);
-        let arena = arena.map_err(|error| StageError::Engine(format!("cannot set up memory images: {error}")))?;
+        let arena = arena
+            .map_err(|error| StageError::Engine(format!("cannot set up memory images: {error}")))?;
         let budgets = Budgets::new(options.guest_memory_bytes, Some(arena));
         let compiler = options.compiler.map(|program| Compiler {
             program,
@@ -270,7 +271,9 @@ impl Engine {
         tenant: Option<&str>,
     ) -> Result<Plugin, StageError> {
         let Some((epoch, engine)) = self.epoch(epoch) else {
-            return Err(StageError::Engine(format!("this node does not support engine epoch {epoch}")));
+            return Err(StageError::Engine(format!(
+                "this node does not support engine epoch {epoch}"
+            )));
         };
         let digest: [u8; 32] = Sha256::digest(bytes).into();
         let key = CacheKey::new(digest, epoch.number, engine);
@@ -283,7 +286,7 @@ impl Engine {
                 return loaded;
             }
         }
-        let order = Order {
+        let order = CompileOptions {
             epoch: *epoch,
             caps: self.caps,
             optimiser: self.optimiser,
@@ -363,8 +366,9 @@ fn load(
     // from a file that carries a MAC over these very bytes under a secret of this node.
     #[allow(unsafe_code, reason = "the engine's only way to load compiled code")]
     let component = unsafe { Component::deserialize(engine, &compiled.code) };
-    let component = component
-        .map_err(|error| StageError::Compiler(format!("cannot load the compiled code: {error:#}")))?;
+    let component = component.map_err(|error| {
+        StageError::Compiler(format!("cannot load the compiled code: {error:#}"))
+    })?;
     let schema = compiled.schema(&epoch)?;
     let mut guest = Guest::link(
         epoch,
@@ -416,7 +420,7 @@ pub(crate) fn deterministic_config(epoch: &Epoch) -> Config {
         .memory_may_move(false)
         .signals_based_traps(true);
     if epoch.images {
-        config.with_host_memory(Arc::new(Creator));
+        config.with_host_memory(Arc::new(MemoryAllocator));
     }
     config
         .strategy(Strategy::Cranelift)

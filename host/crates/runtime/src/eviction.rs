@@ -68,7 +68,7 @@ mod tests {
         let left = |bytes, files| {
             trim(
                 folder.path(),
-                |it| it != "notes",
+                |name| name != "notes",
                 Capacity {
                     bytes,
                     files,

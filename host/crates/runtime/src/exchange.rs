@@ -115,7 +115,7 @@ pub(crate) fn with_sink<T: Send>(
         limit,
         left: limit,
     };
-    beside(
+    run_concurrently(
         move || call(port),
         move || {
             arriving
@@ -138,14 +138,16 @@ pub(crate) fn with_source<T: Send>(
         ended: false,
     };
     let port = SourcePort(BufReader::with_capacity(CHUNK_BYTES, incoming));
-    beside(
+    run_concurrently(
         move || call(port),
         move || {
-            for most in asked {
-                let chunk = source.read(most)?;
-                if chunk.len() > most {
+            for max_bytes in asked {
+                let chunk = source.read(max_bytes)?;
+                if chunk.len() > max_bytes {
                     let given = chunk.len();
-                    return Err(format!("the snapshot source returned {given} bytes, expected at most {most}"));
+                    return Err(format!(
+                        "the snapshot source returned {given} bytes, expected at most {max_bytes}"
+                    ));
                 }
                 if sender.send(chunk).is_err() {
                     break;
@@ -158,7 +160,7 @@ pub(crate) fn with_source<T: Send>(
 
 /// Runs `call` on a new thread and `serve` on this one. An error from `serve` is the root cause, so it takes
 /// precedence.
-fn beside<T: Send>(
+fn run_concurrently<T: Send>(
     call: impl FnOnce() -> Result<T, Fault> + Send,
     serve: impl FnOnce() -> Result<(), String>,
 ) -> Result<T, Fault> {

@@ -10,7 +10,6 @@ use wasmtime::component::{
 use wasmtime::{AsContextMut, Module, Store};
 
 use crate::budget::{Budgets, Share};
-use crate::chatter::{Chatter, Speaker, Voice};
 use crate::engine::MEMORY_RESERVATION;
 use crate::epoch::Epoch;
 use crate::fault::classify;
@@ -19,6 +18,7 @@ use crate::imports::{SinkHandle, SourceHandle, linker};
 use crate::inspect::{CALLER, MACHINE, METHODS, ROWS, STORE};
 use crate::libraries::Loaded;
 use crate::lines::Lines;
+use crate::log_limiter::{LogHandle, LogLimiter, Speaker};
 use crate::stage::StageError;
 use crate::store::{Data, Settings};
 use crate::timer_log::TimerLog;
@@ -30,10 +30,10 @@ const DESCRIPTION_BYTES: usize = 4 << 10;
 pub(crate) const MAX_HANDLES: usize = 100_000;
 
 /// Types of the functions as the engine checks them.
-pub(crate) type Described = (Description,);
-pub(crate) type Started = (Result<(), Vec<u8>>,);
-pub(crate) type Applied = (Vec<u8>,);
-pub(crate) type Answered = (Result<Vec<u8>, Vec<u8>>,);
+pub(crate) type DescribeResult = (Description,);
+pub(crate) type StartResult = (Result<(), Vec<u8>>,);
+pub(crate) type ApplyResult = (Vec<u8>,);
+pub(crate) type QueryResult = (Result<Vec<u8>, Vec<u8>>,);
 
 /// A plugin's name and version, as returned by `describe`.
 #[derive(ComponentType, Lift)]
@@ -104,15 +104,15 @@ impl Functions {
     }
 
     fn check(&self, store: &Store<Data>) -> wasmtime::Result<()> {
-        self.describe.typed::<(), Described>(store)?;
-        self.init.typed::<(), Started>(store)?;
-        self.apply.typed::<(&[u8],), Applied>(store)?;
-        self.query.typed::<(&[u8],), Answered>(store)?;
+        self.describe.typed::<(), DescribeResult>(store)?;
+        self.init.typed::<(), StartResult>(store)?;
+        self.apply.typed::<(&[u8],), ApplyResult>(store)?;
+        self.query.typed::<(&[u8],), QueryResult>(store)?;
         if let Some(snapshot) = self.snapshot {
-            snapshot.typed::<(Resource<SinkHandle>,), Started>(store)?;
+            snapshot.typed::<(Resource<SinkHandle>,), StartResult>(store)?;
         }
         if let Some(restore) = self.restore {
-            restore.typed::<(Resource<SourceHandle>,), Started>(store)?;
+            restore.typed::<(Resource<SourceHandle>,), StartResult>(store)?;
         }
         Ok(())
     }
@@ -140,7 +140,7 @@ pub(crate) struct Guest {
     addresses: u64,
     /// The memory per instance, excluding linear memories and tables.
     instance_bytes: u64,
-    chatter: Arc<Chatter>,
+    log_limiter: Arc<LogLimiter>,
     pub(crate) timer_log: TimerLog,
     lines: Arc<Lines>,
     /// The memory that the machine code takes.
@@ -188,7 +188,7 @@ impl Guest {
             budgets: budgets.clone(),
             addresses: memories * MEMORY_RESERVATION,
             instance_bytes,
-            chatter: Arc::default(),
+            log_limiter: Arc::default(),
             timer_log: TimerLog::default(),
             lines: Arc::new(lines),
             _code: code,
@@ -213,12 +213,15 @@ impl Guest {
         let mut own = self.budgets.memory.share();
         own.grow(self.instance_bytes)
             .map_err(|none| Fault::NoRoom(none.to_string()))?;
-        let voice = Voice {
-            chatter: Arc::clone(&self.chatter),
+        let log_handle = LogHandle {
+            log_limiter: Arc::clone(&self.log_limiter),
             speaker,
             is_silent,
         };
-        let mut store = Store::new(engine, self.data(limits, settings, [addresses, own], voice));
+        let mut store = Store::new(
+            engine,
+            self.data(limits, settings, [addresses, own], log_handle),
+        );
         if is_frozen && self.globals.is_ok() {
             store.data_mut().limiter.count_images();
         }
@@ -230,17 +233,29 @@ impl Guest {
             .map_err(|error| Fault::Host(format!("{error:#}")))?;
         let (bound, memories) = with_memories(left, || self.pre.instantiate(&mut store))
             .map_err(|error| classify(&error, store.data_mut()))?;
-        let functions = Functions::bind(&self.exports, &bound, &mut store)
-            .ok_or_else(|| Fault::Host("an exported function that was found when the plugin was compiled is missing".into()))?;
+        let functions = Functions::bind(&self.exports, &bound, &mut store).ok_or_else(|| {
+            Fault::Host(
+                "an exported function that was found when the plugin was compiled is missing"
+                    .into(),
+            )
+        })?;
         let body = self
             .globals
             .map(|globals| Body::new(bound, memories, globals));
         Ok((store, functions, body.ok()))
     }
 
-    fn data(&self, limits: &Limits, settings: Settings, taken: [Share; 2], voice: Voice) -> Data {
+    fn data(
+        &self,
+        limits: &Limits,
+        settings: Settings,
+        taken: [Share; 2],
+        log_handle: LogHandle,
+    ) -> Data {
         let (memory, lines) = (self.budgets.memory.share(), Arc::clone(&self.lines));
-        Data::new(self.epoch, limits, settings, memory, taken, voice, lines)
+        Data::new(
+            self.epoch, limits, settings, memory, taken, log_handle, lines,
+        )
     }
 
     /// Checks the exports' types, and calls `describe` to get the plugin's name, version and optional schema.
@@ -266,12 +281,12 @@ impl Guest {
         store.data_mut().declared = Some(Vec::new());
         let described = functions
             .describe
-            .typed::<(), Described>(&store)
+            .typed::<(), DescribeResult>(&store)
             .and_then(|describe| describe.call(store.as_context_mut(), ()));
         match described {
             Ok((description,)) => {
                 let schema = store.data_mut().declared.take();
-                Ok((description, schema.filter(|it| !it.is_empty())))
+                Ok((description, schema.filter(|schema| !schema.is_empty())))
             }
             Err(error) => {
                 let fault = classify(&error, store.data_mut());

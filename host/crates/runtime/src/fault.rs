@@ -97,9 +97,10 @@ fn hit(error: &wasmtime::Error, class: FailureClass, data: &Data) -> Option<HitL
 
 /// Returns the engine's error message without the backtrace.
 fn cause(error: &wasmtime::Error) -> String {
-    let said = error.chain().map(ToString::to_string);
-    let said = said.filter(|text| !text.starts_with("error while executing at wasm backtrace"));
-    said.collect::<Vec<_>>().join(": ")
+    let messages = error.chain().map(ToString::to_string);
+    let messages =
+        messages.filter(|text| !text.starts_with("error while executing at wasm backtrace"));
+    messages.collect::<Vec<_>>().join(": ")
 }
 
 /// Returns the guest's named stack frames, innermost first. A guest that was not `silent` may have printed its own.
@@ -110,7 +111,10 @@ fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
     }
     let trace = error.downcast_ref::<WasmBacktrace>();
     let frames = trace.map_or(&[][..], WasmBacktrace::frames);
-    let mut lines: Vec<_> = frames.iter().filter_map(|it| frame(it, source)).collect();
+    let mut lines: Vec<_> = frames
+        .iter()
+        .filter_map(|info| frame(info, source))
+        .collect();
     // Hide the dozen frames of Rust's panic machinery.
     let panic = lines
         .iter()
@@ -119,7 +123,10 @@ fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
     // Collapse the repeated frames of a recursion.
     lines.dedup();
     match silent && lines.is_empty() && !frames.is_empty() {
-        true => vec!["no stack trace is available, because the plugin was built without function names".into()],
+        true => vec![
+            "no stack trace is available, because the plugin was built without function names"
+                .into(),
+        ],
         false => lines,
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use coracle_contract::rows::{Rows, StoreError};
 
 /// The backoff after a flush fails for lack of space. Otherwise each failed command's image would retry it.
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 
 /// The flush backoff, which all instances of an engine share because they share a disk.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Flusher {
             return Ok(());
         }
         match rows.flush() {
-            Err(error) if error.is_lack() => *paused_until() = Some(now() + PAUSE),
+            Err(error) if error.is_lack() => *paused_until() = Some(now() + BACKOFF),
             flushed => flushed?,
         }
         Ok(())
@@ -65,7 +65,11 @@ mod tests {
         let (mut rows, value) = (Rows::new(Some(Arc::new(store))), vec![7; 20_000]);
         rows.put("t", b"a", Row::new(0, &value), u64::MAX).unwrap();
         let (flusher, began) = (Flusher::default(), Instant::now());
-        for (after, is_due) in [(Duration::ZERO, true), (PAUSE / 2, true), (PAUSE, false)] {
+        for (after, is_due) in [
+            (Duration::ZERO, true),
+            (BACKOFF / 2, true),
+            (BACKOFF, false),
+        ] {
             flusher.try_flush(&mut rows, || began + after).unwrap();
             assert_eq!(rows.is_flush_due(), is_due, "{after:?}");
             assert_eq!(rows.get("t", b"a").unwrap().unwrap().value(), &value[..]);

@@ -43,7 +43,7 @@ pub(crate) fn fit(component: &Component, modules: &[&ModuleFacts]) -> Result<boo
     let between: BTreeSet<usize> = component
         .functions()
         .filter(own)
-        .map(|it| it.offset)
+        .map(|function| function.offset)
         .collect();
     let mut fits = true;
     for function in component.functions() {
@@ -52,7 +52,7 @@ pub(crate) fn fit(component: &Component, modules: &[&ModuleFacts]) -> Result<boo
             return Err(StageError::Composed);
         }
         let module = modules.get(function.module.as_u32() as usize);
-        fits &= native_frame(code) <= most_bytes(&function, module.copied());
+        fits &= native_frame(code) <= max_frame_bytes(&function, module.copied());
     }
     Ok(fits)
 }
@@ -61,11 +61,11 @@ pub(crate) fn fit(component: &Component, modules: &[&ModuleFacts]) -> Result<boo
 pub(crate) fn fit_library(library: &Module, facts: &ModuleFacts) -> bool {
     library.functions().all(|function| {
         let code = &library.text()[function.offset..][..function.len];
-        native_frame(code) <= most_bytes(&function, Some(facts))
+        native_frame(code) <= max_frame_bytes(&function, Some(facts))
     })
 }
 
-fn most_bytes(function: &ModuleFunction, module: Option<&ModuleFacts>) -> u64 {
+fn max_frame_bytes(function: &ModuleFunction, module: Option<&ModuleFacts>) -> u64 {
     let estimate = module.and_then(|module| {
         let own = function
             .index

@@ -76,7 +76,7 @@ impl Functions {
     }
 
     /// The processor time that this process would have used by now with an empty store.
-    pub(crate) fn time_afresh(&self) -> Duration {
+    pub(crate) fn uncached_cpu_time(&self) -> Duration {
         let saved = Duration::from_micros(self.saved_micros.load(Ordering::Relaxed));
         processor_time(ClockId::ProcessCPUTime) + saved
     }

@@ -7,7 +7,7 @@ use wasmparser::{
 };
 
 use crate::engine::{CONTRACTS, FEATURES};
-use crate::sections::plausible;
+use crate::sections::check_item_count;
 use crate::stage::{Caps, StageError};
 use crate::structure::Structure;
 
@@ -170,19 +170,20 @@ fn reader() -> (Parser, Validator) {
 impl Inspection {
     /// Returns the number of memories in all instances.
     pub(crate) fn memories(&self) -> u64 {
-        self.over_instances(|it| it.memories)
+        self.over_instances(|module| module.memories)
     }
 
     /// Returns the number of imports of all instances.
     pub(crate) fn core_imports(&self) -> u64 {
-        self.over_instances(|it| it.imports)
+        self.over_instances(|module| module.imports)
     }
 
     /// Sums a value over all core instances. An instance of an unknown module counts as the maximum.
     fn over_instances(&self, of: fn(&ModuleFacts) -> u64) -> u64 {
-        let most = self.modules.iter().map(of).max().unwrap_or(0);
+        let largest = self.modules.iter().map(of).max().unwrap_or(0);
         let instances = self.instances.iter();
-        let each = instances.map(|module| module.map_or(most, |module| of(&self.modules[module])));
+        let each =
+            instances.map(|module| module.map_or(largest, |module| of(&self.modules[module])));
         each.sum()
     }
 }
@@ -243,7 +244,7 @@ impl<'a> Walk<'a> {
         let mut allocations = FuncValidatorAllocations::default();
         for payload in parser.parse_all(bytes) {
             let payload = payload?;
-            plausible(&payload)?;
+            check_item_count(&payload)?;
             match validator.payload(&payload)? {
                 ValidPayload::Func(function, body) => {
                     self.caps.check(
@@ -258,8 +259,11 @@ impl<'a> Walk<'a> {
                     facts.shadow = facts
                         .shadow
                         .filter(|f| module.stack_pointers[f.pointer as usize]);
-                    self.caps
-                        .check("bytes in a stack frame", facts.frame, self.caps.frame_bytes)?;
+                    self.caps.check(
+                        "bytes in a stack frame",
+                        facts.frame,
+                        self.caps.frame_bytes,
+                    )?;
                     self.module()?.functions.push(facts);
                     allocations = function.into_allocations();
                 }
@@ -412,7 +416,9 @@ fn is_known_import(name: &str) -> bool {
             .is_some_and(|patch| patch.parse::<u32>().is_ok())
     };
     let on_tracks = || {
-        let mut tracks = CONTRACTS.iter().filter_map(|it| it.rsplit_once('.'));
+        let mut tracks = CONTRACTS
+            .iter()
+            .filter_map(|contract| contract.rsplit_once('.'));
         tracks.any(|(track, _)| on_track(track))
     };
     (CONTRACT_IMPORTS.contains(&interface) && on_tracks())

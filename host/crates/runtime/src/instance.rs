@@ -15,12 +15,12 @@ use coracle_os::page_faults;
 use wasmtime::Store;
 use wasmtime::component::TypedFunc;
 
-use crate::chatter::Speaker;
 use crate::exchange::{with_sink, with_source};
-use crate::exports::{Answered, Applied, Functions, Guest, Started, copied_bytes};
+use crate::exports::{ApplyResult, Functions, Guest, QueryResult, StartResult, copied_bytes};
 use crate::fault::{classify, failed};
-use crate::image::{Body, Frozen, Kind, Memory, Undone};
+use crate::image::{Body, InstanceImage, Kind, Memory, UndoOutcome};
 use crate::imports::{SinkHandle, SourceHandle};
+use crate::log_limiter::Speaker;
 use crate::random::{CONSTANT, Call, Random};
 use crate::stage::Plugin;
 use crate::store::{Data, StateFuel};
@@ -129,17 +129,17 @@ impl Plugin {
         image: &dyn Image,
         slack: bool,
     ) -> Result<Instance, Fault> {
-        let image = Frozen::of(image)?;
+        let image = InstanceImage::of(image)?;
         let tables = Tables::of(&self.guest, image.rows(), slack)?;
-        let (left, legacy) = match slack {
+        let (left, inheritance) = match slack {
             true => Default::default(),
             false => image.inherit(),
         };
         let mut instance = self.instantiate(spec, (slack, true), left)?;
         let body = instance.body.as_mut().ok_or_else(not_imaged)?;
-        body.take_on(&mut instance.store, image, legacy)?;
+        body.load_image(&mut instance.store, image, inheritance)?;
         if slack {
-            body.begin_to_mark(image, &self.guest.budgets);
+            body.enable_query_undo(image, &self.guest.budgets);
         }
         instance.store.data_mut().tables = tables;
         instance.last = image.last;
@@ -161,7 +161,7 @@ impl Plugin {
             )));
         }
         let limits = match slack {
-            true => slackened(&spec.limits),
+            true => relax_limits(&spec.limits),
             false => spec.limits,
         };
         let settings = spec.config.iter().cloned();
@@ -199,7 +199,7 @@ pub struct Instance {
     store: Store<Data>,
     functions: Functions,
     /// The cached `query` function. Checking its type takes a twentieth of a short query's time.
-    query: Option<TypedFunc<(Vec<u8>,), Answered>>,
+    query: Option<TypedFunc<(Vec<u8>,), QueryResult>>,
     /// The parts needed for images, or `None` if the plugin is not imaged.
     body: Option<Body>,
     guest: Arc<Guest>,
@@ -227,7 +227,8 @@ impl Instance {
         )?;
         self.allow_writes();
         let init = self.functions.init;
-        let (result,) = self.finish(|store| init.typed::<(), Started>(&*store)?.call(store, ()))?;
+        let (result,) =
+            self.finish(|store| init.typed::<(), StartResult>(&*store)?.call(store, ()))?;
         result.map_err(Fault::Refused)
     }
 
@@ -240,10 +241,18 @@ impl Instance {
             self.limits().reply_bytes,
         )?;
         self.allow_writes();
-        let restore = self.functions.restore.ok_or_else(|| lacks("restore"))?;
+        let restore = self
+            .functions
+            .restore
+            .ok_or_else(|| missing_export("restore"))?;
         let (result,) = self.finish_with_state(|store| {
-            let source = store.data_mut().handles.give::<SourceHandle>(Kind::Source);
-            restore.typed::<_, Started>(&*store)?.call(store, (source,))
+            let source = store
+                .data_mut()
+                .handles
+                .allocate::<SourceHandle>(Kind::Source);
+            restore
+                .typed::<_, StartResult>(&*store)?
+                .call(store, (source,))
         })?;
         result.map_err(Fault::Refused)
     }
@@ -279,7 +288,7 @@ impl Instance {
         let apply = self.functions.apply;
         let called = self.finish(|store| {
             apply
-                .typed::<(&[u8],), Applied>(&*store)?
+                .typed::<(&[u8],), ApplyResult>(&*store)?
                 .call(store, (frame,))
         });
         self.fuel_used += fuel - self.store.get_fuel().map_err(host)?.min(fuel);
@@ -293,7 +302,7 @@ impl Instance {
     }
 
     /// Makes a call that applies commands, and counts the pages that it touches.
-    fn counting<T>(
+    fn with_page_count<T>(
         &mut self,
         call: impl FnOnce(&mut Self) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
@@ -314,13 +323,18 @@ impl Instance {
         self.usable()?;
         let body = self.body.as_mut().ok_or_else(not_imaged)?;
         match body.undo_queries(&mut self.store)? {
-            Undone::InPlace => Ok(true),
-            Undone::Impossible => Ok(false),
-            Undone::Grown => {
-                let (data, voice) = (self.store.data(), (self.speaker.clone(), true));
+            UndoOutcome::InPlace => Ok(true),
+            UndoOutcome::Impossible => Ok(false),
+            UndoOutcome::Grown => {
+                let (data, log_handle) = (self.store.data(), (self.speaker.clone(), true));
                 let settings = Arc::clone(&data.settings);
-                let (mut store, functions, fresh) =
-                    (self.guest).instantiate(&data.limits, settings, false, Vec::new(), voice)?;
+                let (mut store, functions, fresh) = (self.guest).instantiate(
+                    &data.limits,
+                    settings,
+                    false,
+                    Vec::new(),
+                    log_handle,
+                )?;
                 let mut fresh = fresh.ok_or_else(not_imaged)?;
                 let is_undone = fresh.take_over(&mut store, body)?;
                 store.data_mut().tables = self.store.data_mut().tables.take();
@@ -341,10 +355,15 @@ impl Instance {
             // The sink enforces the exact limit.
             self.limits().snapshot_bytes.max(MIN_COPIED_BYTES),
         )?;
-        let snapshot = self.functions.snapshot.ok_or_else(|| lacks("snapshot"))?;
+        let snapshot = self
+            .functions
+            .snapshot
+            .ok_or_else(|| missing_export("snapshot"))?;
         let (result,) = self.finish_with_state(|store| {
-            let sink = store.data_mut().handles.give::<SinkHandle>(Kind::Sink);
-            snapshot.typed::<_, Started>(&*store)?.call(store, (sink,))
+            let sink = store.data_mut().handles.allocate::<SinkHandle>(Kind::Sink);
+            snapshot
+                .typed::<_, StartResult>(&*store)?
+                .call(store, (sink,))
         })?;
         result.map_err(Fault::Refused)
     }
@@ -380,11 +399,11 @@ impl Instance {
             .begin_call(environment, random, fuel_from);
         // No argument is larger than the guest's memory, but the engine expands each byte to forty when it calls the
         // stub of an unsupported function.
-        let most = self
+        let max_bytes = self
             .limits()
             .memory_bytes
             .clamp(MIN_COPIED_BYTES, MAX_COPIED_BYTES);
-        let copied = copied.min(most);
+        let copied = copied.min(max_bytes);
         self.store.set_hostcall_fuel(copied_bytes(copied));
         self.store.set_fuel(fuel).map_err(host)
     }
@@ -394,11 +413,11 @@ impl Instance {
         if let Some(tables) = &mut self.store.data_mut().tables {
             tables.is_writable = true;
         }
-        self.make_room_for_rows();
+        self.raise_copy_budget();
     }
 
     /// Raises the current call's copy budget to fit the largest keys and rows, regardless of the reply limit.
-    fn make_room_for_rows(&mut self) {
+    fn raise_copy_budget(&mut self) {
         if self.store.data().tables.is_some() {
             let copied = self.store.hostcall_fuel().max(2 * MAX_VALUE_BYTES);
             self.store.set_hostcall_fuel(copied);
@@ -433,7 +452,9 @@ impl Instance {
 
 impl Machine for Instance {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
-        self.counting(|it| it.call_apply(environment, frame, None, read_outcomes))
+        self.with_page_count(|instance| {
+            instance.call_apply(environment, frame, None, read_outcomes)
+        })
     }
 
     fn schema(&self) -> Option<Arc<Schema>> {
@@ -446,26 +467,27 @@ impl Machine for Instance {
         frame: &[u8],
         origin: Origin,
     ) -> Result<Vec<Returned>, Fault> {
-        let group = self.speaker.as_ref().map(|it| it.group());
+        let group = self.speaker.as_ref().map(|speaker| speaker.group());
         let is_silent = self
             .store
             .data()
             .output
             .as_ref()
-            .is_none_or(|it| it.is_silent());
+            .is_none_or(|output| output.is_silent());
         let logged = group.filter(|_| !self.slack && !is_silent && timer_log::is_wanted());
         let logged = logged.map(|group| (group, origin.clone()));
-        let returned =
-            self.counting(|it| it.call_apply(environment, frame, Some(origin), read_returns));
+        let returned = self.with_page_count(|instance| {
+            instance.call_apply(environment, frame, Some(origin), read_returns)
+        });
         if let Some((group, origin)) = logged {
             let call = (environment, &origin, frame);
-            self.guest.timer_log.tell(group, call, &returned);
+            self.guest.timer_log.log_call(group, call, &returned);
         }
         returned
     }
 
     fn rows(&self) -> Option<&Rows> {
-        self.store.data().tables.as_ref().map(|it| &it.rows)
+        self.store.data().tables.as_ref().map(|tables| &tables.rows)
     }
 
     fn replace_rows(&mut self, rows: Rows) -> Result<(), Fault> {
@@ -498,7 +520,7 @@ impl Machine for Instance {
             ("query_fuel", query_fuel),
             self.limits().reply_bytes,
         )?;
-        self.make_room_for_rows();
+        self.raise_copy_budget();
         if self.guest.schema.is_some() {
             let data = self.store.data_mut();
             data.origin = Origin::of_clients(0, [data.caller.as_deref()]);
@@ -628,7 +650,7 @@ fn bad_outcomes(error: &FrameError, limits: &Limits) -> Fault {
 }
 
 /// Returns the refusal for an optional function that the plugin does not export.
-fn lacks(function: &str) -> Fault {
+fn missing_export(function: &str) -> Fault {
     Fault::Refused(format!("the plugin has no `{function}`").into_bytes())
 }
 
@@ -642,7 +664,7 @@ fn host(error: wasmtime::Error) -> Fault {
 
 /// Relaxes the limits for a query instance, so that it never fails where the live instance did not. The limits of
 /// queries themselves do not change.
-fn slackened(limits: &Limits) -> Limits {
+fn relax_limits(limits: &Limits) -> Limits {
     Limits {
         memory_bytes: limits.memory_bytes.saturating_mul(SLACK),
         table_elements: limits.table_elements.saturating_mul(SLACK),

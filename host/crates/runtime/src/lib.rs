@@ -7,7 +7,6 @@
 mod allowance;
 mod budget;
 mod cache;
-mod chatter;
 mod compile;
 mod costs;
 mod depth;
@@ -30,6 +29,7 @@ mod instance;
 mod libraries;
 mod limiter;
 mod lines;
+mod log_limiter;
 mod output;
 mod process;
 mod random;
@@ -45,7 +45,7 @@ mod timer_log;
 mod urgency;
 
 pub use budget::Share;
-pub use chatter::Speaker;
+pub use log_limiter::Speaker;
 // Re-exported for compatibility with the first release.
 #[doc(hidden)]
 pub use coracle_contract::{

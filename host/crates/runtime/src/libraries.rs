@@ -118,7 +118,7 @@ pub(crate) fn split(bytes: &[u8], core_imports: u64) -> Option<Split<'_>> {
 fn is_library(module: &[u8]) -> bool {
     let first = Parser::new(0).parse_all(module).nth(1);
     module.len() >= MIN_LIBRARY_BYTES
-        && matches!(first, Some(Ok(Payload::CustomSection(it))) if it.name() == MARK)
+        && matches!(first, Some(Ok(Payload::CustomSection(section))) if section.name() == MARK)
 }
 
 /// The libraries of the outer component, with their types.
@@ -135,7 +135,7 @@ fn find(component: &[u8], mut lookups: u64) -> Option<Vec<(Library<'_>, ModuleTy
                 unchecked_range, ..
             } => {
                 let bytes = component.get(unchecked_range);
-                let bytes = bytes.filter(|it| depth == 1 && is_library(it));
+                let bytes = bytes.filter(|module| depth == 1 && is_library(module));
                 open = bytes.map(|bytes| Library { number, bytes });
                 number += 1;
             }

@@ -106,11 +106,11 @@ fn modules(component: &[u8]) -> wasmparser::Result<Vec<Module<'_>>> {
         match payload? {
             Payload::CodeSectionStart { range, .. } => module.code = range.start,
             Payload::CodeSectionEntry(body) => module.bodies.push(body),
-            Payload::CustomSection(it) if it.name() == ".debug_line" => {
-                module.dwarf.debug_line = DebugLine::new(it.data(), LittleEndian);
+            Payload::CustomSection(custom) if custom.name() == ".debug_line" => {
+                module.dwarf.debug_line = DebugLine::new(custom.data(), LittleEndian);
             }
-            Payload::CustomSection(it) if it.name() == ".debug_line_str" => {
-                module.dwarf.debug_line_str = DebugLineStr::new(it.data(), LittleEndian);
+            Payload::CustomSection(custom) if custom.name() == ".debug_line_str" => {
+                module.dwarf.debug_line_str = DebugLineStr::new(custom.data(), LittleEndian);
             }
             Payload::End(_) => modules.push(std::mem::take(&mut module)),
             _ => {}

@@ -2,7 +2,7 @@
 
 use coracle_contract::printable;
 
-use crate::chatter::Voice;
+use crate::log_limiter::LogHandle;
 
 /// The size of the retained tail of a call's output, which holds any panic message.
 const KEPT_BYTES: usize = 8 << 10;
@@ -13,7 +13,7 @@ const LINE_BYTES: usize = 8 << 10;
 /// The output of one instance. The guest cannot observe its state.
 #[derive(Debug)]
 pub(crate) struct Output {
-    voice: Voice,
+    log_handle: LogHandle,
     /// The remaining log budget of the current call, in bytes.
     left: u64,
     /// The current unfinished line, whose level is `level`.
@@ -24,9 +24,9 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    pub(crate) fn new(voice: Voice, log_bytes: u64) -> Self {
+    pub(crate) fn new(log_handle: LogHandle, log_bytes: u64) -> Self {
         Self {
-            voice,
+            log_handle,
             left: log_bytes,
             line: Vec::new(),
             level: 0,
@@ -35,12 +35,12 @@ impl Output {
     }
 
     pub(crate) fn is_silent(&self) -> bool {
-        self.voice.is_silent
+        self.log_handle.is_silent
     }
 
     pub(crate) fn set_silent(&mut self, is_silent: bool) {
         self.flush();
-        self.voice.is_silent = is_silent;
+        self.log_handle.is_silent = is_silent;
     }
 
     pub(crate) fn begin_call(&mut self, log_bytes: u64) {
@@ -52,15 +52,15 @@ impl Output {
     /// Writes text that may end in the middle of a line.
     pub(crate) fn write(&mut self, level: u8, text: &[u8]) {
         self.keep(text);
-        if self.voice.is_silent {
+        if self.log_handle.is_silent {
             return;
         }
         if level != self.level {
             self.flush();
             self.level = level;
         }
-        let most = usize::try_from(self.left).unwrap_or(usize::MAX);
-        let text = &text[..text.len().min(most)];
+        let max_bytes = usize::try_from(self.left).unwrap_or(usize::MAX);
+        let text = &text[..text.len().min(max_bytes)];
         self.left -= text.len() as u64;
         for piece in text.split_inclusive(|byte| *byte == b'\n') {
             let room = LINE_BYTES.saturating_sub(self.line.len());
@@ -91,9 +91,9 @@ impl Output {
     /// Logs the current line, even if unfinished. Returns false if the rate limit dropped it.
     pub(crate) fn flush(&mut self) -> bool {
         let line = self.line.trim_ascii_end();
-        let shown = line.is_empty() || self.voice.admits(line.len());
+        let shown = line.is_empty() || self.log_handle.admits(line.len());
         if shown && !line.is_empty() {
-            self.voice
+            self.log_handle
                 .log(self.level, &printable(&String::from_utf8_lossy(line)));
         }
         self.line.clear();
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     fn output() -> Output {
-        Output::new(Voice::default(), 1 << 20)
+        Output::new(LogHandle::default(), 1 << 20)
     }
 
     #[test]
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn the_end_is_kept_of_what_is_too_long_for_the_log() {
-        let mut output = Output::new(Voice::default(), 9);
+        let mut output = Output::new(LogHandle::default(), 9);
         for number in 0..100_000 {
             output.write(2, format!("{number}\n").as_bytes());
         }

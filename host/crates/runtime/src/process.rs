@@ -23,7 +23,7 @@ use crate::allowance::{
     Allowance, Compilers, FULL_BYTES, HELPER_STACK_BYTES, MEMORY_BYTES, PROCESSOR_SECONDS,
     processor_seconds, stack_bytes, within_hard_limit,
 };
-use crate::compile::{Compiled, Order, compile};
+use crate::compile::{CompileOptions, Compiled, compile};
 use crate::functions::{self, Functions, Pipe, Store};
 use crate::stage::StageError;
 
@@ -31,23 +31,23 @@ use crate::stage::StageError;
 pub const COMPILE: &str = "compile-plugin";
 
 /// The wall-clock timeout of a compilation.
-const TIME: Duration = Duration::from_secs(180);
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(180);
 /// The exit code of a compiler that has timed out.
-const LATE: u8 = 75;
+const TIMEOUT_EXIT_CODE: u8 = 75;
 /// The environment variables for the memory limit and for running without seccomp. Both apply before any input is read.
 const MEMORY_VARIABLE: &str = "COMPILER_BYTES";
 const UNCONFINED_VARIABLE: &str = "COMPILER_UNCONFINED";
 /// The stack size of the watchdog thread.
 const WATCH_STACK_BYTES: usize = 256 << 10;
 /// The maximum size of an encoded request.
-const MAX_ORDER_BYTES: usize = 64 << 10;
+const MAX_OPTIONS_BYTES: usize = 64 << 10;
 /// The maximum size of the machine code that a node accepts.
 const MAX_CODE_BYTES: u64 = 256 << 20;
 
 /// The header that precedes the component.
 #[derive(Serialize, Deserialize)]
 struct Request {
-    order: Order,
+    order: CompileOptions,
     component_bytes: usize,
     /// Whether the node keeps functions for this plugin's tenant.
     has_functions: bool,
@@ -65,12 +65,14 @@ pub(crate) struct Compiler {
 impl Compiler {
     pub(crate) fn compile(
         &self,
-        order: &Order,
+        order: &CompileOptions,
         bytes: &[u8],
         store: Option<&dyn Store>,
     ) -> Result<Compiled, StageError> {
         let allowance = self.memory.allow()?;
-        let failed = |error: io::Error| StageError::Compiler(format!("cannot run the compiler process: {error}"));
+        let failed = |error: io::Error| {
+            StageError::Compiler(format!("cannot run the compiler process: {error}"))
+        };
         let mut child = Command::new(&self.program)
             .arg(COMPILE)
             .env_clear()
@@ -84,16 +86,16 @@ impl Compiler {
             .stderr(Stdio::null())
             .spawn()
             .map_err(failed)?;
-        let answer = talk(&mut child, order, bytes, store);
+        let answer = communicate(&mut child, order, bytes, store);
         // The process may still be running if its answer was too long.
         let _ended = child.kill();
         let status = child.wait().map_err(failed)?;
         match answer.ok().and_then(|answer| read_answer(&answer)) {
             Some(Err(error)) if may_lack_memory(&error) => {
-                Err(allowance.lack_of_memory().unwrap_or(error))
+                Err(allowance.out_of_memory_error().unwrap_or(error))
             }
             Some(answer) => answer,
-            None => Err(why_ended(status, &allowance)),
+            None => Err(exit_error(status, &allowance)),
         }
     }
 }
@@ -107,31 +109,31 @@ fn may_lack_memory(error: &StageError) -> bool {
 }
 
 /// Explains why a compiler exited without an answer. The plugin is blamed only if it used the full allowance.
-fn why_ended(status: ExitStatus, allowance: &Allowance) -> StageError {
+fn exit_error(status: ExitStatus, allowance: &Allowance) -> StageError {
     match (status.signal(), processor_seconds()) {
         // These signals indicate a failed allocation or a stack overflow.
         (Some(libc::SIGABRT | libc::SIGSEGV), _) => allowance
-            .lack_of_memory()
-            .unwrap_or_else(|| too_dear("memory", format!("{} MiB", MEMORY_BYTES >> 20))),
+            .out_of_memory_error()
+            .unwrap_or_else(|| limit_exceeded("memory", format!("{} MiB", MEMORY_BYTES >> 20))),
         (Some(libc::SIGXCPU), PROCESSOR_SECONDS) => too_slow(),
         (Some(libc::SIGXCPU), seconds) => StageError::Lacks(format!(
             "has {seconds} s of CPU time (ulimit -t) for compiling, which is too little"
         )),
-        _ if status.code() == Some(i32::from(LATE)) => StageError::Lacks(format!(
+        _ if status.code() == Some(i32::from(TIMEOUT_EXIT_CODE)) => StageError::Lacks(format!(
             "is too busy: compilation timed out after {} s without using up its CPU time limit",
-            TIME.as_secs()
+            COMPILE_TIMEOUT.as_secs()
         )),
         _ => StageError::Compiler(format!("the process exited without a result ({status})")),
     }
 }
 
-fn too_dear(what: &str, limit: String) -> StageError {
+fn limit_exceeded(what: &str, limit: String) -> StageError {
     let what = what.into();
     StageError::TooDear { what, limit }
 }
 
 fn too_slow() -> StageError {
-    too_dear("processor time", format!("{PROCESSOR_SECONDS} s"))
+    limit_exceeded("processor time", format!("{PROCESSOR_SECONDS} s"))
 }
 
 /// Decodes an answer. It is untrusted, because a plugin may have compromised the compiler.
@@ -140,9 +142,9 @@ pub(crate) fn read_answer(bytes: &[u8]) -> Option<Result<Compiled, StageError>> 
 }
 
 /// Sends the request, serves the function cache, and reads the answer.
-fn talk(
+fn communicate(
     child: &mut Child,
-    order: &Order,
+    order: &CompileOptions,
     bytes: &[u8],
     store: Option<&dyn Store>,
 ) -> io::Result<Vec<u8>> {
@@ -155,11 +157,11 @@ fn talk(
     let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
     let mut to = child.stdin.take().ok_or_else(gone)?;
     let length = (order.len() as u32).to_le_bytes();
-    let told = [&length, &order[..], bytes]
+    let sent = [&length, &order[..], bytes]
         .into_iter()
         .try_for_each(|part| to.write_all(part));
     // A compiler that exits before reading all input may still have written an error.
-    let _gone = told;
+    let _ignored = sent;
     let mut answer = Vec::new();
     let mut from = BufReader::new(child.stdout.take().ok_or_else(gone)?);
     if let Some(store) = store {
@@ -172,10 +174,10 @@ fn talk(
 
 /// The entry point for [`COMPILE`]. Compiles the component on standard input.
 pub fn serve_compiler() -> ExitCode {
-    let told = std::env::var(MEMORY_VARIABLE)
+    let configured = std::env::var(MEMORY_VARIABLE)
         .ok()
-        .and_then(|it| it.parse().ok());
-    let memory = told.unwrap_or(FULL_BYTES);
+        .and_then(|value| value.parse().ok());
+    let memory = configured.unwrap_or(FULL_BYTES);
     let answer = match restrict(memory) {
         Ok(()) => answer(stack_bytes(memory)),
         // The kernel is too old, or the container forbids these restrictions.
@@ -198,7 +200,7 @@ fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
     let mut from = io::stdin();
     let mut length = [0; 4];
     from.read_exact(&mut length)?;
-    let mut order = vec![0; (u32::from_le_bytes(length) as usize).min(MAX_ORDER_BYTES)];
+    let mut order = vec![0; (u32::from_le_bytes(length) as usize).min(MAX_OPTIONS_BYTES)];
     from.read_exact(&mut order)?;
     let request: Request = postcard::from_bytes(&order).map_err(io::Error::other)?;
     let mut bytes = vec![0; request.component_bytes];
@@ -206,23 +208,24 @@ fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
     thread::Builder::new()
         .stack_size(WATCH_STACK_BYTES)
         .spawn(|| {
-            thread::sleep(TIME);
-            std::process::exit(i32::from(LATE));
+            thread::sleep(COMPILE_TIMEOUT);
+            std::process::exit(i32::from(TIMEOUT_EXIT_CODE));
         })?;
     let pipe = || Functions::new(Arc::new(Pipe::new(from, io::stdout())));
     let functions = request.has_functions.then(pipe);
     let compiled = compile(&request.order, &bytes, functions.clone(), stack_bytes);
     // Count the time that the cache saved. Otherwise a plugin could grow gradually until no new node can compile it.
-    let is_too_slow = functions.is_some_and(|it| it.time_afresh().as_secs() >= PROCESSOR_SECONDS);
-    encoded(&compiled.and_then(|it| (!is_too_slow).then_some(it).ok_or_else(too_slow)))
+    let is_too_slow = functions
+        .is_some_and(|functions| functions.uncached_cpu_time().as_secs() >= PROCESSOR_SECONDS);
+    encoded(&compiled.and_then(|compiled| (!is_too_slow).then_some(compiled).ok_or_else(too_slow)))
 }
 
 /// Applies resource limits, and drops all privileges that compiling does not need.
 fn restrict(memory_bytes: u64) -> io::Result<()> {
-    let limit = |resource, most: u64| {
+    let limit = |resource, soft_limit: u64| {
         // Keep the hard limit higher, because it kills the process without a diagnostic.
-        let [current, maximum] =
-            [most, most + most.div_ceil(8)].map(|it| Some(within_hard_limit(resource, it)));
+        let [current, maximum] = [soft_limit, soft_limit + soft_limit.div_ceil(8)]
+            .map(|value| Some(within_hard_limit(resource, value)));
         setrlimit(resource, Rlimit { current, maximum })
     };
     // Only the thread that started this process reads the answer, so the process need not outlive it.

@@ -6,8 +6,8 @@ use crate::stage::StageError;
 
 /// Rejects a section with more items than bytes. The validator preallocates for the declared count, up to 128 MiB for a
 /// four-byte section.
-pub(crate) fn plausible(payload: &Payload<'_>) -> Result<(), StageError> {
-    let Some((items, bytes)) = announced(payload) else {
+pub(crate) fn check_item_count(payload: &Payload<'_>) -> Result<(), StageError> {
+    let Some((items, bytes)) = declared_size(payload) else {
         return Ok(());
     };
     if items as usize > bytes {
@@ -18,7 +18,7 @@ pub(crate) fn plausible(payload: &Payload<'_>) -> Result<(), StageError> {
     Ok(())
 }
 
-fn announced(payload: &Payload<'_>) -> Option<(u32, usize)> {
+fn declared_size(payload: &Payload<'_>) -> Option<(u32, usize)> {
     Some(match payload {
         Payload::TypeSection(section) => size(section),
         Payload::ImportSection(section) => size(section),
@@ -59,7 +59,7 @@ mod tests {
         bytes.extend([id, body.len() as u8]);
         bytes.extend(body);
         for payload in Parser::new(0).parse_all(&bytes) {
-            plausible(&payload.expect("the section is read"))?;
+            check_item_count(&payload.expect("the section is read"))?;
         }
         Ok(())
     }

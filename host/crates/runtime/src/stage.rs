@@ -7,10 +7,10 @@ use coracle_contract::{Fault, Schema};
 use serde::{Deserialize, Serialize};
 use wasmparser::WasmFeatures;
 
-use crate::chatter::Speaker;
 use crate::exports::Guest;
 use crate::image::Obstacle;
 use crate::inspect::MACHINE;
+use crate::log_limiter::Speaker;
 
 /// The maximum length of a plugin's name or version.
 pub(crate) const MAX_LABEL: usize = 256;
@@ -113,7 +113,9 @@ pub enum StageError {
     )]
     Composed,
     /// A function's native stack frame exceeds the estimate from its locals and operands.
-    #[error("a function's compiled stack frame exceeds the size estimated from its locals and operands")]
+    #[error(
+        "a function's compiled stack frame exceeds the size estimated from its locals and operands"
+    )]
     Frames,
     /// The compilation exceeded a resource limit.
     #[error("compiling it needs more than {limit} of {what}")]
@@ -136,7 +138,9 @@ pub enum StageError {
     #[error("describe failed: {0}")]
     Describe(String),
     /// `describe` returned an invalid name or version.
-    #[error("`describe` returned an invalid {field}: expected printable text of 1 to {MAX_LABEL} bytes")]
+    #[error(
+        "`describe` returned an invalid {field}: expected printable text of 1 to {MAX_LABEL} bytes"
+    )]
     Label {
         /// The invalid field: `name` or `version`.
         field: String,

@@ -7,12 +7,12 @@ use coracle_contract::{Environment, Limits, Origin};
 use wasmtime::{Result, StoreContextMut, Trap};
 
 use crate::budget::{NoMemory, Share};
-use crate::chatter::Voice;
 use crate::epoch::Epoch;
 use crate::exchange::{SinkPort, SourcePort};
 use crate::image::Handles;
 use crate::limiter::Limiter;
 use crate::lines::Lines;
+use crate::log_limiter::LogHandle;
 use crate::output::Output;
 use crate::random::{CONSTANT, Call, Random};
 use crate::tables::Tables;
@@ -60,13 +60,13 @@ impl Data {
         settings: Settings,
         memory: Share,
         taken: [Share; 2],
-        voice: Voice,
+        log_handle: LogHandle,
         lines: Arc<Lines>,
     ) -> Self {
         Self {
             limits: *limits,
             limiter: Limiter::new(limits, memory),
-            output: Some(Output::new(voice, limits.log_bytes)),
+            output: Some(Output::new(log_handle, limits.log_bytes)),
             lines,
             settings,
             environment: CONSTANT,
@@ -93,7 +93,7 @@ impl Data {
 
     /// Updates the memory reservation after the rows have changed.
     pub(crate) fn count_rows(&mut self) -> Result<(), NoMemory> {
-        self.tables.as_mut().map_or(Ok(()), |it| it.count())
+        self.tables.as_mut().map_or(Ok(()), |tables| tables.count())
     }
 
     /// Sets what the guest can see during a call.

@@ -26,14 +26,14 @@ pub(crate) struct Structure {
 struct Scope {
     modules: Vec<Module>,
     /// The instances that each nested component creates when instantiated.
-    components: Vec<Made>,
+    components: Vec<Instantiation>,
     /// The instances that this component creates.
-    made: Made,
+    made: Instantiation,
 }
 
 /// The instances created by instantiating a component.
 #[derive(Debug, Clone, Default)]
-struct Made {
+struct Instantiation {
     instances: Vec<Module>,
     /// The number of component instances, including empty ones.
     components: u64,
@@ -89,7 +89,7 @@ impl Structure {
             Payload::ComponentExportSection(section) => {
                 for export in section.clone() {
                     let export = export?;
-                    scope.again(export.kind, export.index as usize);
+                    scope.record_export(export.kind, export.index as usize);
                 }
             }
             Payload::InstanceSection(section) => {
@@ -108,7 +108,7 @@ impl Structure {
                     } = instance?
                     {
                         let made = scope.components.get(component_index as usize);
-                        let Made {
+                        let Instantiation {
                             instances,
                             components,
                         } = made.cloned().unwrap_or_default();
@@ -124,7 +124,7 @@ impl Structure {
     }
 }
 
-impl Made {
+impl Instantiation {
     fn check(&self, caps: &Caps) -> Result<(), StageError> {
         let instances = self.instances.len() as u64;
         caps.check("instances of core modules", instances, caps.instances)?;
@@ -171,7 +171,7 @@ impl Scope {
     }
 
     /// Records the new index that an export gives to its item.
-    fn again(&mut self, kind: ComponentExternalKind, index: usize) {
+    fn record_export(&mut self, kind: ComponentExternalKind, index: usize) {
         match kind {
             ComponentExternalKind::Module => {
                 let module = self.modules.get(index).copied().flatten();

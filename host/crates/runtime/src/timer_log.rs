@@ -13,7 +13,7 @@ use tracing::Level;
 const MAX_FSMS: usize = 1024;
 
 /// The maximum length of a logged command or reason.
-const SHOWN: usize = 400;
+const MAX_LOGGED_LENGTH: usize = 400;
 
 /// The last logged position of each group, so that calls repeated after an undo are not logged twice.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(crate) fn is_wanted() -> bool {
 
 impl TimerLog {
     /// Logs the timer activity of one call.
-    pub(crate) fn tell(
+    pub(crate) fn log_call(
         &self,
         group: u64,
         (environment, origin, frame): (&Environment, &Origin, &[u8]),
@@ -41,7 +41,10 @@ impl TimerLog {
             return;
         }
         // The host set this timer, so the author needs to see only its failures.
-        let is_ok = |all: &Vec<Returned>| all.iter().all(|it| matches!(it.ending, Ending::Ok(_)));
+        let is_ok = |all: &Vec<Returned>| {
+            all.iter()
+                .all(|returned| matches!(returned.ending, Ending::Ok(_)))
+        };
         if timer == Some(FILL_INDEXES.as_bytes()) && returned.as_ref().is_ok_and(is_ok) {
             return;
         }
@@ -58,20 +61,20 @@ impl TimerLog {
                 say(format!("{timer} fires{}", ending(&one.ending)));
             }
             let lines = one.effects.iter();
-            let lines = lines.filter_map(|it| effect(it, environment.time));
+            let lines = lines.filter_map(|item| effect(item, environment.time));
             lines.for_each(say);
         }
     }
 
     fn is_new(&self, group: u64, place: (u64, usize)) -> bool {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.get(&group).is_some_and(|last| place <= *last) {
+        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged.get(&group).is_some_and(|last| place <= *last) {
             return false;
         }
-        if told.len() >= MAX_FSMS {
-            told.pop_first();
+        if logged.len() >= MAX_FSMS {
+            logged.pop_first();
         }
-        told.insert(group, place);
+        logged.insert(group, place);
         true
     }
 }
@@ -92,17 +95,20 @@ fn effect(effect: &Effect, now: u64) -> Option<String> {
             Some(format!("{} is set, due in {seconds} s", shown(command)))
         }
         Effect::Cancel { command } => Some(format!("{} is cancelled", shown(command))),
-        Effect::Send(it) => Some(format!(
+        Effect::Send(message) => Some(format!(
             "{} is sent on {}",
-            shown(&it.command),
-            shown(&it.link)
+            shown(&message.command),
+            shown(&message.link)
         )),
         Effect::Emit { .. } => None,
     }
 }
 
 fn shown(bytes: &[u8]) -> String {
-    printable(&String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN)])).into_owned()
+    printable(&String::from_utf8_lossy(
+        &bytes[..bytes.len().min(MAX_LOGGED_LENGTH)],
+    ))
+    .into_owned()
 }
 
 #[cfg(test)]
@@ -113,7 +119,7 @@ mod tests {
     fn a_call_that_is_repeated_is_told_once() {
         let log = TimerLog::default();
         let calls = [(1, 7, 0), (1, 7, 1), (1, 7, 0), (2, 7, 0), (1, 8, 0)];
-        let told = calls.map(|(group, index, at)| log.is_new(group, (index, at)));
-        assert_eq!(told, [true, true, false, true, true]);
+        let logged = calls.map(|(group, index, at)| log.is_new(group, (index, at)));
+        assert_eq!(logged, [true, true, false, true, true]);
     }
 }

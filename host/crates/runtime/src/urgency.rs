@@ -33,7 +33,7 @@ impl Urgency {
     }
 
     /// Returns the time slice, or zero for the default.
-    fn turn(self) -> Duration {
+    fn time_slice(self) -> Duration {
         match self {
             Self::Node | Self::Guest | Self::Background => Duration::ZERO,
             Self::Patient => Duration::from_millis(100),
@@ -46,7 +46,7 @@ impl Urgency {
     /// Returns the operating system's error, in which case nothing has changed.
     pub fn apply(self) -> io::Result<()> {
         // The niceness is relative to the main thread, which always has the node's priority.
-        coracle_os::schedule(self.niceness(), self.turn())
+        coracle_os::schedule(self.niceness(), self.time_slice())
     }
 }
 

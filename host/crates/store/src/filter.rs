@@ -16,26 +16,26 @@ use crate::{Room, locked};
 const STEP_BYTES: u64 = 1 << 20;
 
 /// A weak reference to the newest tree of a folder.
-pub(crate) type Newest = Arc<Mutex<Weak<Slot>>>;
+pub(crate) type NewestTree = Arc<Mutex<Weak<Slot>>>;
 
 /// A write budget that checks for disk space once per `STEP_BYTES`.
-pub(crate) struct Allowance {
+pub(crate) struct WriteBudget {
     room: Room,
     left: u64,
 }
 
 pub(crate) struct Filters {
-    pub(crate) newest: Newest,
+    pub(crate) newest: NewestTree,
     pub(crate) room: AssertUnwindSafe<Room>,
 }
 
 struct Filter {
-    newest: Newest,
+    newest: NewestTree,
     live: Arc<Live>,
-    allowance: Allowance,
+    allowance: WriteBudget,
 }
 
-impl Allowance {
+impl WriteBudget {
     pub(crate) fn new(room: &Room) -> Self {
         Self {
             room: Arc::clone(room),
@@ -64,9 +64,9 @@ impl Factory for Filters {
         Box::new(Filter {
             newest: Arc::clone(&self.newest),
             live: slot
-                .map(|it| Arc::clone(&locked(&it).live))
+                .map(|slot| Arc::clone(&locked(&slot).live))
                 .unwrap_or_default(),
-            allowance: Allowance::new(&self.room),
+            allowance: WriteBudget::new(&self.room),
         })
     }
 }

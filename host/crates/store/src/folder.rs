@@ -14,10 +14,10 @@ use lsm_tree::file::TABLES_FOLDER;
 use lsm_tree::{AbstractTree as _, AnyTree, Config, SeqNo, SequenceNumberCounter, Table};
 use tempfile::TempDir;
 
-use crate::filter::{Allowance, Filters, Newest};
+use crate::filter::{Filters, NewestTree, WriteBudget};
 use crate::tree::{DiskTree, Slot};
 use crate::verify::verified_checksum;
-use crate::version::{Checksums, Version, file_of, lay_out};
+use crate::version::{Checksums, Version, file_of, populate_directory};
 use crate::{Shared, failed, locked};
 
 /// The number of unmerged flushes at which the next flush merges first, because each slows every read.
@@ -25,7 +25,7 @@ const MAX_UNMERGED: usize = 20;
 
 /// The maximum number of unmerged flushes while merges lack disk space. The extra flushes may contain deletions that
 /// free space.
-const MAX_UNMERGED_WITHOUT_ROOM: usize = 128;
+const MAX_UNMERGED_ON_FULL_DISK: usize = 128;
 
 /// The minimum number of flushes that an fsm with too much garbage may make before it must merge synchronously.
 const MIN_WASTEFUL_FLUSHES: u64 = 8;
@@ -46,7 +46,7 @@ const DELETION_BYTES: u64 = 64;
 pub(crate) struct Folder {
     pub(crate) shared: Arc<Shared>,
     lsm: AnyTree,
-    newest: Newest,
+    newest: NewestTree,
     /// Held during a merge, and taken before `writing`.
     merging: Mutex<()>,
     /// The versions that may be in use. Locked during a flush and while a version is captured.
@@ -72,10 +72,11 @@ impl Folder {
             .prefix("rows-")
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(&shared.options.folder)?;
-        let saved = saved
-            .map(|(manifest, files)| lay_out(path.path(), manifest, files, &shared.options.room));
+        let saved = saved.map(|(manifest, files)| {
+            populate_directory(path.path(), manifest, files, &shared.options.room)
+        });
         let (live, trusted) = saved.transpose()?.unwrap_or_default();
-        let (counter, newest) = (SequenceNumberCounter::default(), Newest::default());
+        let (counter, newest) = (SequenceNumberCounter::default(), NewestTree::default());
         let filters = Filters {
             newest: Arc::clone(&newest),
             room: AssertUnwindSafe(Arc::clone(&shared.options.room)),
@@ -120,7 +121,7 @@ impl Folder {
         if is_newest() {
             self.merge_while(|| self.lsm.l0_run_count() >= MAX_UNMERGED)?;
             let flushed = Arc::clone(&locked(slot).live);
-            self.merge_if_outrun(&flushed)?;
+            self.merge_if_behind(&flushed)?;
         }
         let mut versions = locked(&self.writing);
         if !is_newest() {
@@ -156,7 +157,7 @@ impl Folder {
         }
         let (mut file, mut allowance) = (
             self.lsm.ingestion()?,
-            Allowance::new(&self.shared.options.room),
+            WriteBudget::new(&self.shared.options.room),
         );
         for (place, bytes) in changes {
             allowance.take(place.len() + bytes.map_or(0, <[u8]>::len))?;
@@ -185,10 +186,10 @@ impl Folder {
         live: Arc<Live>,
     ) -> Result<Arc<Version>, StoreError> {
         let version = Arc::new(Version::of(&self.lsm, live).map_err(failed)?);
-        versions.retain(|it| it.strong_count() > 0);
+        versions.retain(|version| version.strong_count() > 0);
         versions.push(Arc::downgrade(&version));
         let used = Vec::from_iter(versions.iter().filter_map(Weak::upgrade));
-        let tables = used.iter().flat_map(|it| it.tables());
+        let tables = used.iter().flat_map(|version| version.tables());
         let ids: BTreeSet<_> = tables.map(Table::id).collect();
         locked(&self.trusted).retain(|id, _| ids.contains(id));
         Ok(version)
@@ -206,7 +207,7 @@ impl Folder {
             if locked(&self.trusted).contains_key(&table.id()) {
                 continue;
             }
-            let checksum = verified_checksum(table).map_err(|error| self.remember(error))?;
+            let checksum = verified_checksum(table).map_err(|error| self.record_failure(error))?;
             locked(&self.trusted).insert(table.id(), checksum);
         }
         Ok(())
@@ -238,7 +239,7 @@ impl Folder {
     /// Makes an fsm wait for its own merges if it adds dead bytes faster than the shared thread drops them.
     ///
     /// The fsm may first write a quarter of its rows, so that one large deletion delays nothing.
-    fn merge_if_outrun(&self, live: &Live) -> Result<(), StoreError> {
+    fn merge_if_behind(&self, live: &Live) -> Result<(), StoreError> {
         if !self.is_wasteful(live) {
             self.wasteful_flushes.store(0, Ordering::Relaxed);
             return Ok(());
@@ -254,8 +255,8 @@ impl Folder {
 
     fn is_wasteful(&self, live: &Live) -> bool {
         let file_bytes = FILE_FLUSHES * self.shared.options.flush_bytes;
-        let most = (live.bytes / 4).saturating_mul(7);
-        self.lsm.disk_space() > most.saturating_add(file_bytes)
+        let max_bytes = (live.bytes / 4).saturating_mul(7);
+        self.lsm.disk_space() > max_bytes.saturating_add(file_bytes)
             || self.lsm.tombstone_count() > live.rows.saturating_add(file_bytes / DELETION_BYTES)
     }
 
@@ -265,7 +266,7 @@ impl Folder {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(error)
-                    if error.is_lack() && self.lsm.l0_run_count() < MAX_UNMERGED_WITHOUT_ROOM =>
+                    if error.is_lack() && self.lsm.l0_run_count() < MAX_UNMERGED_ON_FULL_DISK =>
                 {
                     break;
                 }
@@ -389,12 +390,12 @@ impl Folder {
         let used = Vec::from_iter(versions.iter().filter_map(Weak::upgrade));
         let used = used
             .iter()
-            .flat_map(|it| it.tables())
+            .flat_map(|version| version.tables())
             .chain(current.iter_tables());
         let used: BTreeSet<_> = used.map(Table::id).collect();
         let files = fs::read_dir(self.path.path().join(TABLES_FOLDER));
         for file in files.into_iter().flatten().flatten() {
-            let id = file.file_name().to_str().and_then(|it| it.parse().ok());
+            let id = file.file_name().to_str().and_then(|name| name.parse().ok());
             if id.is_some_and(|id| !used.contains(&id)) {
                 // If the removal fails, the file is deleted with the directory.
                 let _kept = fs::remove_file(file.path());
@@ -403,11 +404,11 @@ impl Folder {
     }
 
     pub(crate) fn failed(&self, error: lsm_tree::Error) -> StoreError {
-        self.remember(failed(error))
+        self.record_failure(failed(error))
     }
 
     /// Records a permanent failure, so that the replica learns of corruption found by a query or merge.
-    pub(crate) fn remember(&self, error: StoreError) -> StoreError {
+    pub(crate) fn record_failure(&self, error: StoreError) -> StoreError {
         match &error {
             StoreError::Damaged(reason) => drop(self.damage.set(reason.clone())),
             StoreError::Io(cause) if !error.is_lack() => drop(self.damage.set(cause.to_string())),

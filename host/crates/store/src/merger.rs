@@ -24,8 +24,8 @@ struct Queue {
 impl Merger {
     pub(crate) fn add(self: &Arc<Self>, folder: &Arc<Folder>) {
         let (mut queue, folder) = (locked(&self.0), Arc::downgrade(folder));
-        queue.waiting.retain(|it| it.strong_count() > 0);
-        if !queue.waiting.iter().any(|it| it.ptr_eq(&folder)) {
+        queue.waiting.retain(|queued| queued.strong_count() > 0);
+        if !queue.waiting.iter().any(|queued| queued.ptr_eq(&folder)) {
             queue.waiting.push_back(folder);
         }
         if !queue.has_thread {
@@ -45,10 +45,10 @@ impl Merger {
     }
 
     fn run(self: Arc<Self>) {
-        for folder in std::iter::from_fn(|| self.next()).filter_map(|it| it.upgrade()) {
+        for folder in std::iter::from_fn(|| self.next()).filter_map(|folder| folder.upgrade()) {
             // A panic in the library halts one replica, and must not end the merges of the other fsms.
             let merged = catch_unwind(AssertUnwindSafe(|| folder.merge())).unwrap_or_else(|_| {
-                Err(folder.remember(StoreError::Damaged("a merge panicked".into())))
+                Err(folder.record_failure(StoreError::Damaged("a merge panicked".into())))
             });
             match merged {
                 Ok(true) => self.add(&folder),

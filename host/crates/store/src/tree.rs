@@ -8,7 +8,7 @@ use coracle_contract::rows::{Changes, Compaction, Entries, Live, StoreError, Tre
 
 use crate::folder::Folder;
 use crate::locked;
-use crate::version::{Version, check_end};
+use crate::version::{Version, check_trailer};
 
 /// The files of a tree. While the tree is its folder's newest, merges replace them with equivalent files.
 pub(crate) type Slot = Mutex<Arc<Version>>;
@@ -64,7 +64,7 @@ impl Tree for DiskTree {
             .map(|table| self.folder.file(table))
             .collect::<Result<Vec<_>, _>>()?;
         // A snapshot of these files lets the log be compacted, and the log may be the last intact copy.
-        files.iter().try_for_each(check_end)?;
+        files.iter().try_for_each(check_trailer)?;
         Ok(TreeFiles {
             manifest: version.manifest(),
             files,

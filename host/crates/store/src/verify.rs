@@ -13,7 +13,7 @@ use lsm_tree::table::filter::standard_bloom::Builder;
 use lsm_tree::{Cache, Checksum, SeqNo, Table};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::version::{check_end, file_of};
+use crate::version::{check_trailer, file_of};
 
 /// The size of the private cache through which a suspect file is read.
 const CACHE_BYTES: u64 = 4 << 20;
@@ -24,7 +24,7 @@ pub(crate) fn verified_checksum(table: &Table) -> Result<u128, StoreError> {
     match file.verify() {
         Ok(()) => Ok(file.checksum),
         Err(StoreError::Damaged(_))
-            if check_end(&file).is_ok() && has_intact_blocks(table).unwrap_or(false) =>
+            if check_trailer(&file).is_ok() && has_intact_blocks(table).unwrap_or(false) =>
         {
             Ok(checksum_of(&file.path)?)
         }

@@ -76,8 +76,9 @@ impl Version {
     pub(crate) fn get(&self, place: &[u8]) -> lsm_tree::Result<Option<Bytes>> {
         let hash = Builder::get_hash(place);
         for run in &self.runs {
-            let table = run.get(run.partition_point(|it| &**it.metadata.key_range.max() < place));
-            if let Some(table) = table.filter(|it| &**it.metadata.key_range.min() <= place)
+            let table =
+                run.get(run.partition_point(|table| &**table.metadata.key_range.max() < place));
+            if let Some(table) = table.filter(|table| &**table.metadata.key_range.min() <= place)
                 && let Some(found) = table.get(place, SeqNo::MAX, hash)?
             {
                 return Ok(bytes_of(&found));
@@ -93,14 +94,15 @@ impl Version {
     ) -> impl DoubleEndedIterator<Item = lsm_tree::Result<(Bytes, Option<Bytes>)>> + use<> {
         let bounds = (Included(Slice::from(start)), Excluded(Slice::from(end)));
         let runs = self.runs.iter().map(|run| {
-            let first = run.partition_point(|it| &**it.metadata.key_range.max() < start);
-            let behind = run.partition_point(|it| &**it.metadata.key_range.min() < end);
+            let first = run.partition_point(|table| &**table.metadata.key_range.max() < start);
+            let behind = run.partition_point(|table| &**table.metadata.key_range.min() < end);
             let (run, bounds) = (Arc::clone(run), bounds.clone());
             (first..behind).flat_map(move |at| run[at].range(bounds.clone()))
         });
         let newest = MvccStream::new(Merger::new(runs.collect()));
-        newest
-            .map(|found| found.map(|it| (Bytes::copy_from_slice(&it.key.user_key), bytes_of(&it))))
+        newest.map(|found| {
+            found.map(|item| (Bytes::copy_from_slice(&item.key.user_key), bytes_of(&item)))
+        })
     }
 
     pub(crate) fn manifest(&self) -> Vec<u8> {
@@ -147,7 +149,7 @@ pub(crate) fn file_of(table: &Table) -> Result<TreeFile, StoreError> {
 }
 
 /// Populates an empty directory so that `lsm-tree` can open it. Returns the live rows and each file's checksum.
-pub(crate) fn lay_out(
+pub(crate) fn populate_directory(
     folder: &Path,
     manifest: &[u8],
     files: &[TreeFile],
@@ -157,14 +159,14 @@ pub(crate) fn lay_out(
         .split_last_chunk()
         .filter(|(bytes, checksum)| xxh3_128(bytes).to_le_bytes() == **checksum)
         .and_then(|(bytes, _)| bytes.strip_prefix(&[FORMAT]))
-        .and_then(|it| postcard::from_bytes::<Manifest>(it).ok());
-    let manifest = manifest.filter(|it| it.files.len() == files.len());
+        .and_then(|bytes| postcard::from_bytes::<Manifest>(bytes).ok());
+    let manifest = manifest.filter(|manifest| manifest.files.len() == files.len());
     let manifest =
         manifest.ok_or_else(|| StoreError::Damaged("the manifest is malformed".into()))?;
     let tables = folder.join(TABLES_FOLDER);
     fs::create_dir(&tables)?;
     for (id, file) in manifest.files.iter().zip(files) {
-        check_end(file)?;
+        check_trailer(file)?;
         let target = tables.join(id.to_string());
         if fs::hard_link(&file.path, &target).is_err() {
             // A file from another file system is copied.
@@ -185,7 +187,7 @@ pub(crate) fn lay_out(
 
 /// Verifies a file's table of contents. `lsm-tree` allocates from its values before verifying them, so corruption could
 /// abort the process.
-pub(crate) fn check_end(file: &TreeFile) -> Result<(), StoreError> {
+pub(crate) fn check_trailer(file: &TreeFile) -> Result<(), StoreError> {
     let (opened, start) = (
         fs::File::open(&file.path)?,
         file.bytes.saturating_sub(END_BYTES),

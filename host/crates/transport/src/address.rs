@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{LOOKUP_TIMEOUT, MAX_HOST_BYTES, MAX_LOOKED_UP};
+use crate::limits::{LOOKUP_TIMEOUT, MAX_HOST_BYTES, MAX_RESOLVED_ADDRESSES};
 
 /// The maximum length of a DNS label (RFC 1035).
 const MAX_LABEL_BYTES: usize = 63;
@@ -25,7 +25,9 @@ enum Kind {
 
 /// The error for a string that is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a valid address: expected HOST:PORT, such as db1:7400, 10.0.0.4:7400 or [fd00::4]:7400")]
+#[error(
+    "{text:?} is not a valid address: expected HOST:PORT, such as db1:7400, 10.0.0.4:7400 or [fd00::4]:7400"
+)]
 pub struct InvalidAddress {
     text: String,
 }
@@ -118,7 +120,7 @@ impl Address {
             .await
             .map_err(|_| unresolved(format!("the lookup timed out after {LOOKUP_TIMEOUT:?}")))?
             .map_err(|error| unresolved(error.to_string()))?;
-        let found: Vec<_> = found.take(MAX_LOOKED_UP).collect();
+        let found: Vec<_> = found.take(MAX_RESOLVED_ADDRESSES).collect();
         match found.is_empty() {
             true => Err(unresolved("the lookup returned no addresses".to_owned())),
             false => Ok(found),

@@ -37,7 +37,8 @@ pub fn carry(work: impl FnOnce()) {
     for task in std::iter::from_fn(next).take(MAX_CARRIED_POLLS) {
         task.poll_here();
         // A task that woke itself has more work, so leave it to the runtime.
-        if with_load(|load| load.woken.iter().any(|it| Arc::ptr_eq(it, &task))) == Some(true) {
+        if with_load(|load| load.woken.iter().any(|woken| Arc::ptr_eq(woken, &task))) == Some(true)
+        {
             break;
         }
     }
@@ -80,7 +81,7 @@ struct Scope(Option<Load>);
 impl Drop for Scope {
     fn drop(&mut self) {
         for task in LOAD.replace(self.0.take()).unwrap_or_default().woken {
-            task.hand_on();
+            task.defer_to_runtime();
         }
     }
 }
@@ -105,7 +106,7 @@ impl Task {
         self.owner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn hand_on(&self) {
+    fn defer_to_runtime(&self) {
         // A runtime that shuts down may drop the task when it is woken, so no lock is held then.
         let waker = self.owner().waker.clone();
         waker.wake();
@@ -119,7 +120,7 @@ impl Task {
         // Once the cooperative budget is spent, Tokio would defer the wakeup behind the other tasks of the carrier's
         // runtime.
         if !is_pending || !has_budget_remaining() || self.owner().was_turned_away {
-            self.hand_on();
+            self.defer_to_runtime();
         }
     }
 
@@ -136,7 +137,7 @@ impl Task {
 impl Wake for Task {
     fn wake(self: Arc<Self>) {
         if with_load(|load| load.woken.push_back(Arc::clone(&self))).is_none() {
-            self.hand_on();
+            self.defer_to_runtime();
         }
     }
 }

@@ -9,16 +9,16 @@ use tokio::task::JoinSet;
 
 use crate::address::Address;
 use crate::failure::PeerFailure;
-use crate::hello::{Greeted, HelloError};
+use crate::hello::{HelloError, PeerHello};
 use crate::limits::DIAL_STAGGER;
 use crate::quic::{self, close};
 use crate::shared::Shared;
 use crate::tls::SERVER_NAME;
 
 /// A connection to a node whose certificate has been checked.
-pub(crate) struct Dialled {
+pub(crate) struct DialedConnection {
     pub(crate) connection: Connection,
-    pub(crate) greeted: Greeted,
+    pub(crate) greeted: PeerHello,
     /// The address that connected.
     pub(crate) address: Address,
 }
@@ -29,8 +29,8 @@ pub(crate) async fn dial(
     node: NodeId,
     addresses: Vec<Address>,
     alpn: &'static [u8],
-) -> Result<Dialled, PeerFailure> {
-    let dialler = Dialler {
+) -> Result<DialedConnection, PeerFailure> {
+    let dialer = Dialer {
         config: quic::client(&shared.tls(), &shared.limits, node, alpn)
             .map_err(PeerFailure::network)?,
         endpoint: shared
@@ -38,25 +38,27 @@ pub(crate) async fn dial(
             .ok_or_else(|| PeerFailure::network(ConnectError::EndpointStopping))?,
         limit: shared.limits.dial_timeout,
     };
-    let attempts = addresses.into_iter().map(|it| dialler.clone().reach(it));
+    let attempts = addresses
+        .into_iter()
+        .map(|address| dialer.clone().reach(address));
     // Send the hello only on the winning connection, because the peer would treat a second one as its replacement.
     let (connection, address) = race(attempts.collect()).await?;
-    let greeted = tokio::time::timeout(dialler.limit, greet(shared, node, &connection)).await;
-    Ok(Dialled {
-        greeted: greeted.unwrap_or(Err(PeerFailure::Timeout(dialler.limit)))?,
+    let greeted = tokio::time::timeout(dialer.limit, greet(shared, node, &connection)).await;
+    Ok(DialedConnection {
+        greeted: greeted.unwrap_or(Err(PeerFailure::Timeout(dialer.limit)))?,
         connection,
         address,
     })
 }
 
 #[derive(Clone)]
-struct Dialler {
+struct Dialer {
     endpoint: Endpoint,
     config: ClientConfig,
     limit: Duration,
 }
 
-impl Dialler {
+impl Dialer {
     async fn reach(self, address: Address) -> Result<(Connection, Address), PeerFailure> {
         let own = self.endpoint.local_addr().map_err(PeerFailure::network)?;
         let mut found = address.resolve().await.map_err(PeerFailure::network)?;
@@ -68,11 +70,13 @@ impl Dialler {
                  use both IPv4 and IPv6"
             )));
         }
-        let attempts = found.into_iter().map(|it| self.clone().shake_hands(it));
+        let attempts = found
+            .into_iter()
+            .map(|address| self.clone().handshake(address));
         Ok((race(attempts.collect()).await?, address))
     }
 
-    async fn shake_hands(self, address: SocketAddr) -> Result<Connection, PeerFailure> {
+    async fn handshake(self, address: SocketAddr) -> Result<Connection, PeerFailure> {
         let connecting = self
             .endpoint
             .connect_with(self.config, address, SERVER_NAME)
@@ -110,11 +114,15 @@ async fn greet(
     shared: &Shared,
     node: NodeId,
     connection: &Connection,
-) -> Result<Greeted, PeerFailure> {
-    let greeted = shared.hello.greet(connection, node).await.and_then(|it| {
-        it.hello.check_features(&shared.required.borrow())?;
-        Ok(it)
-    });
+) -> Result<PeerHello, PeerFailure> {
+    let greeted = shared
+        .hello
+        .greet(connection, node)
+        .await
+        .and_then(|greeted| {
+            greeted.hello.check_features(&shared.required.borrow())?;
+            Ok(greeted)
+        });
     greeted.map_err(|error| {
         if error.is_refusal() {
             quic::close_connection(connection, close::REFUSED, &error.to_string());

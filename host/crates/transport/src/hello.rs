@@ -31,7 +31,7 @@ pub(crate) struct Hello {
 /// The postcard wire form of a hello, which is followed by the [`Introduction`]. It is read before version negotiation,
 /// so new fields may only be appended to the message. Older nodes ignore them.
 #[derive(Serialize, Deserialize)]
-struct Sent {
+struct WireHello {
     min_version: u16,
     max_version: u16,
     cluster: String,
@@ -42,7 +42,7 @@ struct Sent {
 
 /// A peer's hello and the negotiated wire version.
 #[derive(Debug, Clone)]
-pub(crate) struct Greeted {
+pub(crate) struct PeerHello {
     pub(crate) hello: Hello,
     pub(crate) version: u16,
 }
@@ -52,8 +52,8 @@ pub(crate) struct Greeted {
 pub(crate) enum HelloError {
     #[error("peer belongs to cluster {found:?}, but this node belongs to cluster {own:?}")]
     ForeignCluster { found: String, own: String },
-    #[error("peer claims to be {said}, but its certificate was issued to {certified}")]
-    OtherNode { said: NodeId, certified: NodeId },
+    #[error("peer claims to be {claimed}, but its certificate was issued to {certified}")]
+    OtherNode { claimed: NodeId, certified: NodeId },
     #[error(transparent)]
     Versions(#[from] VersionMismatch),
     #[error(transparent)]
@@ -95,44 +95,44 @@ impl Hello {
         &self,
         connection: &Connection,
         certified: NodeId,
-    ) -> Result<Greeted, HelloError> {
+    ) -> Result<PeerHello, HelloError> {
         let (mut send, mut recv) = connection.open_bi().await?;
         frame::write(&mut send, self.encode()?).await?;
         let answer = Self::decode(&frame::read(&mut recv, MAX_HELLO_BYTES).await?)?;
         let version = self.check(&answer, certified)?;
-        Ok(Greeted {
+        Ok(PeerHello {
             hello: answer,
             version,
         })
     }
 
-    /// Waits for the dialler's hello, checks it and answers. It must name the `required` features.
+    /// Waits for the dialer's hello, checks it and answers. It must name the `required` features.
     pub(crate) async fn answer(
         &self,
         connection: &Connection,
         certified: NodeId,
         required: &BTreeSet<String>,
-    ) -> Result<Greeted, HelloError> {
+    ) -> Result<PeerHello, HelloError> {
         let (mut send, mut recv) = connection.accept_bi().await?;
         let greeting = Self::decode(&frame::read(&mut recv, MAX_HELLO_BYTES).await?)?;
         let version = match self.check(&greeting, certified) {
             Ok(version) => version,
             Err(error @ HelloError::Versions(_)) => {
-                self.part(send).await?;
+                self.reply_incompatible(send).await?;
                 return Err(error);
             }
             Err(error) => return Err(error),
         };
         greeting.check_features(required)?;
         frame::write(&mut send, self.encode()?).await?;
-        Ok(Greeted {
+        Ok(PeerHello {
             hello: greeting,
             version,
         })
     }
 
-    /// Answers a dialler with which no version is shared, so that both ends can name both ranges.
-    async fn part(&self, mut send: SendStream) -> Result<(), HelloError> {
+    /// Answers a dialer with which no version is shared, so that both ends can name both ranges.
+    async fn reply_incompatible(&self, mut send: SendStream) -> Result<(), HelloError> {
         frame::write(&mut send, self.encode()?).await?;
         let _ = send.finish();
         // Completes when the peer acknowledges the hello or disconnects.
@@ -148,8 +148,8 @@ impl Hello {
             });
         }
         if peer.node != certified {
-            let said = peer.node;
-            return Err(HelloError::OtherNode { said, certified });
+            let claimed = peer.node;
+            return Err(HelloError::OtherNode { claimed, certified });
         }
         if peer.is_outdated() {
             return Err(ReleaseMismatch::Outdated(certified).into());
@@ -174,7 +174,10 @@ impl Hello {
         &self,
         required: &BTreeSet<String>,
     ) -> Result<(), ReleaseMismatch> {
-        let named = self.introduction.as_ref().map(|it| &it.features);
+        let named = self
+            .introduction
+            .as_ref()
+            .map(|introduction| &introduction.features);
         let lacks = |feature: &&String| !named.is_some_and(|named| named.contains(*feature));
         match required.iter().find(lacks) {
             Some(feature) => Err(ReleaseMismatch::Lacks {
@@ -186,7 +189,7 @@ impl Hello {
     }
 
     pub(crate) fn encode(&self) -> Result<Bytes, HelloError> {
-        let sent = Sent {
+        let sent = WireHello {
             min_version: self.versions.oldest,
             max_version: self.versions.newest,
             cluster: self.cluster.clone(),
@@ -206,7 +209,7 @@ impl Hello {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
-        let (sent, rest) = postcard::take_from_bytes::<Sent>(bytes)?;
+        let (sent, rest) = postcard::take_from_bytes::<WireHello>(bytes)?;
         let introduction = match rest {
             [] => None,
             rest => Some(read_introduction(rest)?),
@@ -269,7 +272,7 @@ mod tests {
     }
 
     fn names(features: &[&str]) -> BTreeSet<String> {
-        features.iter().map(|&it| it.to_owned()).collect()
+        features.iter().map(|&feature| feature.to_owned()).collect()
     }
 
     #[test]

@@ -203,8 +203,8 @@ async fn a_hello_of_another_cluster_node_or_version_is_refused_with_both_values(
             }
         };
         // A peer may learn of its refusal before that is counted.
-        let in_time = tokio::time::timeout(DEADLINE, counted).await;
-        assert!(in_time.is_ok(), "{:?}", arena.victim.stats());
+        let with_stall_timeout = tokio::time::timeout(DEADLINE, counted).await;
+        assert!(with_stall_timeout.is_ok(), "{:?}", arena.victim.stats());
     }
 }
 

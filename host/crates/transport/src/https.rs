@@ -21,7 +21,7 @@ use crate::tls::tls_error;
 use crate::{Calendar, TransportError};
 
 /// The age at which a server certificate is renewed.
-const RENEWAL: Duration = Duration::from_secs(30 * 24 * 3600);
+const RENEWAL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The ALPN id of HTTP/2.
 const HTTP2: &[u8] = b"h2";
@@ -105,7 +105,10 @@ impl Https {
     fn acceptor(&self) -> Result<TlsAcceptor, TransportError> {
         let trusted = self.certificates.authorities()?;
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(last) = current.as_ref().filter(|it| it.authorities == trusted) {
+        if let Some(last) = current
+            .as_ref()
+            .filter(|acceptor| acceptor.authorities == trusted)
+        {
             return Ok(last.tls.clone());
         }
         let mut roots = RootCertStore::empty();
@@ -175,11 +178,11 @@ struct Certificates {
     names: Vec<String>,
     calendar: Calendar,
     own: OnceLock<(PathBuf, PathBuf)>,
-    current: Mutex<Option<Shown>>,
+    current: Mutex<Option<ServerCertificate>>,
 }
 
 #[derive(Debug)]
-struct Shown {
+struct ServerCertificate {
     made: SystemTime,
     is_disputed: bool,
     /// The certificate of the issuing authority, in PEM.
@@ -187,7 +190,7 @@ struct Shown {
     key: Arc<CertifiedKey>,
 }
 
-impl Shown {
+impl ServerCertificate {
     /// Returns whether the certificate's age is below `than`. Returns `false` if the clock was set back past its
     /// creation.
     fn is_younger(&self, than: Duration, now: SystemTime) -> bool {
@@ -202,7 +205,7 @@ impl Certificates {
         authorities(&self.read(&self.files.cert)?)
     }
 
-    fn make(
+    fn issue_certificate(
         &self,
         authority: &str,
         now: SystemTime,
@@ -216,20 +219,22 @@ impl Certificates {
         CertifiedKey::from_der(vec![certificate], key, &provider).map_err(|error| invalid(&error))
     }
 
-    fn show(&self) -> Result<Arc<CertifiedKey>, IdentityError> {
+    fn current_certificate(&self) -> Result<Arc<CertifiedKey>, IdentityError> {
         let authorities = self.authorities()?;
         let by = authorities.first().map_or("", String::as_str);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let (now, is_disputed) = (self.calendar.now(), self.calendar.is_disputed());
         let last = current.as_ref().filter(|last| last.by == by);
-        let will_do = |it: &&Shown| it.is_younger(RENEWAL, now) && it.is_disputed == is_disputed;
-        if let Some(last) = last.filter(will_do) {
+        let is_reusable = |certificate: &&ServerCertificate| {
+            certificate.is_younger(RENEWAL_AGE, now) && certificate.is_disputed == is_disputed
+        };
+        if let Some(last) = last.filter(is_reusable) {
             return Ok(Arc::clone(&last.key));
         }
-        match self.make(by, now, is_disputed) {
+        match self.issue_certificate(by, now, is_disputed) {
             Ok(key) => {
                 let key = Arc::new(key);
-                *current = Some(Shown {
+                *current = Some(ServerCertificate {
                     made: now,
                     is_disputed,
                     by: by.to_owned(),
@@ -269,7 +274,7 @@ fn invalid(error: &dyn std::fmt::Display) -> IdentityError {
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let shown = self.show().or_else(|error| self.own(error));
+        let shown = self.current_certificate().or_else(|error| self.own(error));
         let failed = |error: &_| tracing::debug!(%error, "no TLS certificate is available for client connections");
         shown.inspect_err(failed).ok()
     }
@@ -347,7 +352,9 @@ mod tests {
             (SystemTime::UNIX_EPOCH, false, true),
         ] {
             let calendar = Calendar::new(move || date).disputed_while(move || is_disputed);
-            let (names, read) = (vec!["db".to_owned()], |it: &Path| fs::read_to_string(it));
+            let (names, read) = (vec!["db".to_owned()], |path: &Path| {
+                fs::read_to_string(path)
+            });
             let https = Https::with_reader(files.clone(), names, read, calendar);
             let reached = reach(&https, &own, "db").await;
             assert_eq!(reached.is_ok(), is_reached, "{date:?}");

@@ -12,7 +12,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::codec::{self, CodecError};
 use crate::frame::{self, FrameError};
 use crate::handler::Refusal;
-use crate::hello::{Greeted, HelloError};
+use crate::hello::{HelloError, PeerHello};
 use crate::limits::{
     HANDSHAKE_TIMEOUT, MAX_FRAME_BYTES, MAX_INBOUND_CONNECTIONS, VALIDATE_ADDRESS_ABOVE,
 };
@@ -54,29 +54,29 @@ impl AdmitError {
 }
 
 /// An admitted connection, by purpose.
-enum Admitted {
-    Peer(Arrived),
+enum AdmittedConnection {
+    Peer(PeerConnection),
     Join(Connection),
 }
 
 /// A peer's connection.
-pub(crate) struct Arrived {
+pub(crate) struct PeerConnection {
     pub(crate) connection: Connection,
     pub(crate) node: NodeId,
-    pub(crate) greeted: Greeted,
+    pub(crate) greeted: PeerHello,
     bulk: bool,
 }
 
 /// Keeps a connection in the list of incoming ones until it is dropped.
-struct Registered<'a> {
+struct Registration<'a> {
     shared: &'a Shared,
     id: usize,
 }
 
-impl<'a> Registered<'a> {
+impl<'a> Registration<'a> {
     /// Registers the connection, then checks membership again, because a concurrent removal could have missed it.
     /// Returns `None` if the node is now refused.
-    fn new(shared: &'a Shared, peer: &Arrived) -> Option<Self> {
+    fn new(shared: &'a Shared, peer: &PeerConnection) -> Option<Self> {
         let id = peer.connection.stable_id();
         let entry = (peer.node, peer.connection.clone());
         shared.arrived().insert(id, entry);
@@ -84,14 +84,14 @@ impl<'a> Registered<'a> {
         match shared.handler.accepts(peer.node) {
             Ok(()) => Some(registered),
             Err(refusal) => {
-                quic::turn_away(&peer.connection, peer.node, refusal);
+                quic::reject_connection(&peer.connection, peer.node, refusal);
                 None
             }
         }
     }
 }
 
-impl Drop for Registered<'_> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.shared.arrived().remove(&self.id);
     }
@@ -101,7 +101,7 @@ impl Drop for Registered<'_> {
 pub(crate) async fn accept_all(shared: Arc<Shared>, endpoint: Endpoint) {
     while let Some(incoming) = endpoint.accept().await {
         let Ok(slot) = Arc::clone(&shared.inbound_slots).try_acquire_owned() else {
-            shared.counters.connections_refused.one();
+            shared.counters.connections_refused.increment();
             incoming.refuse();
             continue;
         };
@@ -121,9 +121,9 @@ async fn handle(shared: Arc<Shared>, incoming: Incoming, _slot: OwnedSemaphorePe
         .await
         .unwrap_or(Err(AdmitError::Timeout));
     match admitted {
-        Ok(Admitted::Join(connection)) => join::serve(&shared, &connection).await,
-        Ok(Admitted::Peer(peer)) => {
-            let Some(_registered) = Registered::new(&shared, &peer) else {
+        Ok(AdmittedConnection::Join(connection)) => join::serve(&shared, &connection).await,
+        Ok(AdmittedConnection::Peer(peer)) => {
+            let Some(_registered) = Registration::new(&shared, &peer) else {
                 return;
             };
             shared.mismatches().remove(&peer.node);
@@ -135,11 +135,11 @@ async fn handle(shared: Arc<Shared>, incoming: Incoming, _slot: OwnedSemaphorePe
             });
             tokio::select! {
                 () = &mut served => {}
-                _ = shared.close_once_lacking(&peer.connection, &peer.greeted.hello) => served.await,
+                _ = shared.close_on_missing_feature(&peer.connection, &peer.greeted.hello) => served.await,
             }
         }
         Err(AdmitError::Hello(HelloError::Release(mismatch))) => {
-            shared.counters.connections_refused.one();
+            shared.counters.connections_refused.increment();
             // The peer keeps redialling until it is upgraded, so log each mismatch only once.
             let before = shared
                 .mismatches()
@@ -149,17 +149,17 @@ async fn handle(shared: Arc<Shared>, incoming: Incoming, _slot: OwnedSemaphorePe
             }
         }
         Err(error) => {
-            shared.counters.connections_refused.one();
+            shared.counters.connections_refused.increment();
             tracing::warn!(%remote, "connection refused: {error}");
         }
     }
 }
 
-async fn admit(shared: &Shared, incoming: Incoming) -> Result<Admitted, AdmitError> {
+async fn admit(shared: &Shared, incoming: Incoming) -> Result<AdmittedConnection, AdmitError> {
     let connection = incoming.await?;
     let purpose = alpn(&connection);
     if purpose.as_deref() == Some(ALPN_JOIN) {
-        return Ok(Admitted::Join(connection));
+        return Ok(AdmittedConnection::Join(connection));
     }
     let refuse = |error: AdmitError| {
         quic::close_connection(&connection, error.code(), &error.to_string());
@@ -170,13 +170,13 @@ async fn admit(shared: &Shared, incoming: Incoming) -> Result<Admitted, AdmitErr
     let node =
         tls::node_of(shared.tls().cluster(), &certificate).map_err(|error| refuse(error.into()))?;
     if let Err(refusal) = shared.handler.accepts(node) {
-        quic::turn_away(&connection, node, refusal);
+        quic::reject_connection(&connection, node, refusal);
         return Err(AdmitError::NotAccepted(node, refusal));
     }
     let required = shared.required.borrow().clone();
     let greeted = shared.hello.answer(&connection, node, &required).await;
     let greeted = greeted.map_err(|error| refuse(error.into()))?;
-    Ok(Admitted::Peer(Arrived {
+    Ok(AdmittedConnection::Peer(PeerConnection {
         connection,
         node,
         greeted,
@@ -196,8 +196,8 @@ fn alpn(connection: &Connection) -> Option<Vec<u8>> {
 }
 
 /// Reads a raft connection until it ends.
-async fn serve(shared: &Arc<Shared>, peer: &Arrived) {
-    let Arrived {
+async fn serve(shared: &Arc<Shared>, peer: &PeerConnection) {
+    let PeerConnection {
         connection,
         node,
         greeted,
@@ -209,7 +209,7 @@ async fn serve(shared: &Arc<Shared>, peer: &Arrived) {
         quic::close_connection(&older, close::SUPERSEDED, "connected again");
     }
     if let Some(outgoing) = shared.peer(node) {
-        outgoing.heard_from(greeted);
+        outgoing.on_incoming_connection(greeted);
     }
     tokio::join!(
         read_lanes(shared, node, connection),
@@ -238,7 +238,7 @@ async fn read_lanes(shared: &Arc<Shared>, node: NodeId, connection: &Connection)
                 LaneError::Spoofed { .. } => close::SPOOFED,
                 _ => close::MALFORMED,
             };
-            shared.counters.frames_refused.one();
+            shared.counters.frames_refused.increment();
             tracing::warn!(peer = %node, "frame refused: {error}");
             quic::close_connection(&connection, code, &error.to_string());
         });
@@ -270,7 +270,7 @@ async fn read_lane(shared: &Shared, node: NodeId, mut stream: RecvStream) -> Res
     while let Some(frame) = frame::read_next(&mut stream, MAX_FRAME_BYTES).await? {
         let bytes = frame.len();
         let envelopes = open_frame(node, frame)?;
-        shared.counters.frames_received.one();
+        shared.counters.frames_received.increment();
         shared.counters.bytes_received.add(bytes);
         shared.counters.envelopes_received.add(envelopes.len());
         shared.handler.received(node, envelopes);

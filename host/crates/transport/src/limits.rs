@@ -7,7 +7,7 @@ use quinn::VarInt;
 /// The maximum length of a host name, which leaves space for a scheme and port in the cluster directory.
 pub(crate) const MAX_HOST_BYTES: usize = 240;
 /// The maximum number of addresses tried per host name.
-pub(crate) const MAX_LOOKED_UP: usize = 8;
+pub(crate) const MAX_RESOLVED_ADDRESSES: usize = 8;
 /// The DNS lookup timeout. The C library tries its next server after five seconds.
 pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
 /// The delay between connection attempts to successive addresses of a peer.

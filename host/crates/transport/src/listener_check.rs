@@ -23,9 +23,9 @@ pub(crate) trait ListenerCheck: Debug + Send + Sync {
 
 /// Adapts a `ListenerCheck` to rustls's `ServerCertVerifier`.
 #[derive(Debug)]
-pub(crate) struct Checked<C>(pub(crate) C);
+pub(crate) struct VerifierAdapter<C>(pub(crate) C);
 
-impl<C: ListenerCheck> ServerCertVerifier for Checked<C> {
+impl<C: ListenerCheck> ServerCertVerifier for VerifierAdapter<C> {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use crate::address::Address;
 use crate::config::TransportOptions;
-use crate::dial::{Dialled, dial};
+use crate::dial::{DialedConnection, dial};
 use crate::failure::PeerFailure;
 use crate::handler::Refusal;
-use crate::hello::Greeted;
+use crate::hello::PeerHello;
 use crate::lane::{Dropped, Lane, LaneQueue};
 use crate::limits::{APPEND_LANES, MIN_BACKOFF};
 use crate::peer_stats::PeerCounters;
@@ -57,7 +57,7 @@ pub(crate) struct Peer {
 
 #[derive(Debug)]
 struct Link {
-    up: Option<(Connection, Greeted)>,
+    up: Option<(Connection, PeerHello)>,
     epochs: Vec<u32>,
     last_error: Option<PeerFailure>,
 }
@@ -96,7 +96,7 @@ impl Peer {
     }
 
     /// Returns the addresses to dial for an additional connection.
-    pub(crate) fn whereabouts(&self) -> Vec<Address> {
+    pub(crate) fn dial_addresses(&self) -> Vec<Address> {
         match self.connection() {
             Some(up) => vec![up.remote_address().into()],
             None => self.addresses.borrow().clone(),
@@ -109,7 +109,7 @@ impl Peer {
     }
 
     pub(crate) fn state(&self) -> PeerState {
-        let known = self.whereabouts().iter().find_map(Address::socket);
+        let known = self.dial_addresses().iter().find_map(Address::socket);
         let link = self.link();
         PeerState {
             addr: known.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into()),
@@ -130,7 +130,7 @@ impl Peer {
     }
 
     /// Waits until `address` is removed from the peer's addresses.
-    async fn has_left(&self, address: &Address) {
+    async fn wait_for_address_removal(&self, address: &Address) {
         let mut addresses = self.addresses.subscribe();
         // The sender lives as long as `self`.
         let _ = addresses.wait_for(|all| !all.contains(address)).await;
@@ -138,7 +138,7 @@ impl Peer {
 
     /// Handles an incoming connection from the peer. Closes the outgoing connection if the peer has restarted, and
     /// redials immediately if needed.
-    pub(crate) fn heard_from(&self, peer: &Greeted) {
+    pub(crate) fn on_incoming_connection(&self, peer: &PeerHello) {
         let mut link = self.link();
         link.epochs.clone_from(&peer.hello.epochs);
         match &link.up {
@@ -151,9 +151,9 @@ impl Peer {
     }
 
     /// Ends the task and the connection, without flushing.
-    pub(crate) fn cut(&self, refusal: Refusal) {
+    pub(crate) fn abort_connection(&self, refusal: Refusal) {
         if let Some(up) = self.connection() {
-            quic::turn_away(&up, self.node, refusal);
+            quic::reject_connection(&up, self.node, refusal);
         }
         self.stop();
     }
@@ -163,7 +163,7 @@ impl Peer {
         self.stop.send_replace(true);
     }
 
-    fn set_up(&self, connection: &Connection, peer: Greeted) {
+    fn set_up(&self, connection: &Connection, peer: PeerHello) {
         let mut link = self.link();
         link.epochs.clone_from(&peer.hello.epochs);
         link.up = Some((connection.clone(), peer));
@@ -208,11 +208,11 @@ pub(crate) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
         };
         match attempt {
             Ok(dialled) => {
-                shared.counters.connections_made.one();
-                peer.counters.connections_made.one();
+                shared.counters.connections_made.increment();
+                peer.counters.connections_made.increment();
                 if std::mem::replace(&mut connected_before, true) {
-                    shared.counters.reconnects.one();
-                    peer.counters.reconnects.one();
+                    shared.counters.reconnects.increment();
+                    peer.counters.reconnects.increment();
                 }
                 let began = Instant::now();
                 serve(&shared, &peer, dialled, &mut stop).await;
@@ -239,10 +239,10 @@ pub(crate) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
 async fn serve(
     shared: &Arc<Shared>,
     peer: &Arc<Peer>,
-    dialled: Dialled,
+    dialled: DialedConnection,
     stop: &mut watch::Receiver<bool>,
 ) {
-    let Dialled {
+    let DialedConnection {
         connection,
         greeted,
         address,
@@ -251,14 +251,17 @@ async fn serve(
     tracing::info!(peer = %peer.node, addr = %connection.remote_address(), "connected");
     let hello = greeted.hello.clone();
     peer.set_up(connection, greeted);
-    let zone = hello.introduction.as_ref().and_then(|it| it.zone.clone());
+    let zone = hello
+        .introduction
+        .as_ref()
+        .and_then(|introduction| introduction.zone.clone());
     shared.handler.peer_zone(peer.node, zone);
     shared.handler.peer_up(peer.node);
     let writers = writer::spawn_all(shared, peer, connection, stop);
     let why = tokio::select! {
         why = connection.closed() => why.into(),
-        mismatch = shared.close_once_lacking(connection, &hello) => mismatch.into(),
-        () = peer.has_left(&address) => {
+        mismatch = shared.close_on_missing_feature(connection, &hello) => mismatch.into(),
+        () = peer.wait_for_address_removal(&address) => {
             quic::close_connection(connection, close::STALE, "the peer's address changed");
             PeerFailure::network("the peer's address changed")
         }

@@ -120,11 +120,11 @@ impl PeerCounters {
     }
 
     pub(crate) fn handshake_failed(&self, failure: &PeerFailure) {
-        self.handshakes[failure.kind() as usize].one();
+        self.handshakes[failure.kind() as usize].increment();
     }
 
     pub(crate) fn lost(&self, failure: &PeerFailure) {
-        self.losses[failure.kind() as usize].one();
+        self.losses[failure.kind() as usize].increment();
     }
 
     /// Adds the traffic of a closed connection to the totals.
@@ -137,10 +137,7 @@ impl PeerCounters {
 
     /// Returns the statistics, including the traffic of the open connections.
     pub(crate) fn read(&self, out: Option<&Connection>, inbound: Option<&Connection>) -> PeerStats {
-        let mut traffic = *self
-            .ended
-            .lock()
-            .expect("the mutex is not poisoned");
+        let mut traffic = *self.ended.lock().expect("the mutex is not poisoned");
         for connection in out.into_iter().chain(inbound) {
             traffic.add(connection);
         }

@@ -150,7 +150,7 @@ fn transport(
 }
 
 /// Closes a non-member's connection with the code for `refusal`.
-pub(crate) fn turn_away(connection: &quinn::Connection, node: NodeId, refusal: Refusal) {
+pub(crate) fn reject_connection(connection: &quinn::Connection, node: NodeId, refusal: Refusal) {
     let code = match refusal {
         Refusal::Removed => close::REMOVED,
         Refusal::Unknown => close::UNKNOWN_NODE,

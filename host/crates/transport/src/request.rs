@@ -21,7 +21,7 @@ const ANSWERED: u8 = 0;
 const BUSY: u8 = 1;
 
 /// The reset code for a stream that its sender abandoned.
-const GIVEN_UP: VarInt = VarInt::from_u32(1);
+const ABANDONED: VarInt = VarInt::from_u32(1);
 
 /// A failed request. Only `NotSent` is safe to retry, because after `Unknown` the request may have been handled.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -88,7 +88,7 @@ pub(crate) async fn request(
         Ok(Ok(())) => {}
         Ok(Err(error)) => return Err(not_sent(error)),
         Err(_) => {
-            let _ = send.reset(GIVEN_UP);
+            let _ = send.reset(ABANDONED);
             return Err(not_sent("timed out while sending"));
         }
     }
@@ -112,12 +112,12 @@ async fn read_reply(recv: &mut RecvStream) -> Result<Bytes, RequestError> {
 }
 
 /// The request capacity reserved for one peer, which that peer can therefore allocate as it chooses.
-pub(crate) struct Intake {
+pub(crate) struct RequestQuota {
     slots: Semaphore,
     bytes: Semaphore,
 }
 
-impl Default for Intake {
+impl Default for RequestQuota {
     fn default() -> Self {
         Self {
             slots: Semaphore::new(MAX_INBOUND_REQUESTS),
@@ -129,11 +129,11 @@ impl Default for Intake {
 /// Serves a peer's requests until its connection closes.
 pub(crate) async fn serve_all(shared: &Arc<Shared>, from: NodeId, connection: &Connection) {
     connection.set_max_concurrent_bi_streams(MAX_REQUEST_STREAMS);
-    let intake = shared.intake(from);
+    let request_quota = shared.request_quota(from);
     while let Ok((send, recv)) = connection.accept_bi().await {
-        let (shared, intake) = (Arc::clone(shared), Arc::clone(&intake));
+        let (shared, request_quota) = (Arc::clone(shared), Arc::clone(&request_quota));
         tokio::spawn(async move {
-            if let Err(error) = serve(&shared, &intake, from, send, recv).await {
+            if let Err(error) = serve(&shared, &request_quota, from, send, recv).await {
                 tracing::debug!(peer = %from, "request dropped: {error}");
             }
         });
@@ -155,21 +155,23 @@ enum ServeError {
 
 async fn serve(
     shared: &Shared,
-    intake: &Intake,
+    request_quota: &RequestQuota,
     from: NodeId,
     mut send: SendStream,
     mut recv: RecvStream,
 ) -> Result<(), ServeError> {
-    let Ok(_slot) = intake.slots.try_acquire() else {
-        shared.counters.requests_refused.one();
+    let Ok(_slot) = request_quota.slots.try_acquire() else {
+        shared.counters.requests_refused.increment();
         send.write_all(&[BUSY]).await?;
         return Ok(());
     };
     let read = async {
         let length = frame::read_length(&mut recv, MAX_REQUEST_BYTES).await?;
-        let permits = u32::try_from(length).expect("invariant: the length was checked against the request size \
-             limit");
-        let memory = intake.bytes.acquire_many(permits).await;
+        let permits = u32::try_from(length).expect(
+            "invariant: the length was checked against the request size \
+             limit",
+        );
+        let memory = request_quota.bytes.acquire_many(permits).await;
         let body = frame::read_body(&mut recv, length).await?;
         Ok::<_, FrameError>((memory, body))
     };
@@ -177,10 +179,10 @@ async fn serve(
         .await
         .map_err(|_| ServeError::Slow)??;
     let reply = shared.handler.request(from, body).await;
-    shared.counters.requests_served.one();
+    shared.counters.requests_served.increment();
     if reply.len() > MAX_REQUEST_BYTES {
         let length = reply.len();
-        let _ = send.reset(GIVEN_UP);
+        let _ = send.reset(ABANDONED);
         return Err(ServeError::ReplyTooLarge { length });
     }
     send.write_all(&[ANSWERED]).await?;

@@ -12,12 +12,12 @@ use crate::config::TransportOptions;
 use crate::handler::{Handler, Refusal};
 use crate::hello::Hello;
 use crate::inbound::certificate_of;
-use crate::join::Joins;
+use crate::join::JoinLimiter;
 use crate::limits::{MAX_INBOUND_BULK, MAX_INBOUND_CONNECTIONS, MAX_OUTBOUND_BULK};
 use crate::peer::Peer;
 use crate::quic;
 use crate::release::ReleaseMismatch;
-use crate::request::Intake;
+use crate::request::RequestQuota;
 use crate::stats::Counters;
 use crate::tls::Tls;
 
@@ -31,8 +31,8 @@ pub(crate) struct Shared {
     pub(crate) counters: Counters,
     pub(crate) inbound_slots: Arc<Semaphore>,
     /// The request capacity of each authenticated node. Like requests, it outlives connections.
-    intakes: Mutex<BTreeMap<NodeId, Arc<Intake>>>,
-    pub(crate) joins: Joins,
+    request_quotas: Mutex<BTreeMap<NodeId, Arc<RequestQuota>>>,
+    pub(crate) joins: JoinLimiter,
     pub(crate) throttle: Throttle,
     pub(crate) inbound_bulk_slots: Semaphore,
     pub(crate) outbound_bulk_slots: Arc<Semaphore>,
@@ -60,8 +60,8 @@ impl Shared {
             required: watch::Sender::default(),
             counters: Counters::default(),
             inbound_slots: Arc::new(Semaphore::new(MAX_INBOUND_CONNECTIONS)),
-            intakes: Mutex::default(),
-            joins: Joins::new(),
+            request_quotas: Mutex::default(),
+            joins: JoinLimiter::new(),
             throttle: Throttle::new(limits.bulk_rate),
             limits,
             inbound_bulk_slots: Semaphore::new(MAX_INBOUND_BULK),
@@ -95,17 +95,15 @@ impl Shared {
     }
 
     fn lock_endpoint(&self) -> MutexGuard<'_, Option<Endpoint>> {
-        self.endpoint
-            .lock()
-            .expect("the mutex is not poisoned")
+        self.endpoint.lock().expect("the mutex is not poisoned")
     }
 
-    pub(crate) fn intake(&self, node: NodeId) -> Arc<Intake> {
-        let mut intakes = self
-            .intakes
+    pub(crate) fn request_quota(&self, node: NodeId) -> Arc<RequestQuota> {
+        let mut request_quotas = self
+            .request_quotas
             .lock()
             .expect("the mutex is not poisoned");
-        Arc::clone(intakes.entry(node).or_default())
+        Arc::clone(request_quotas.entry(node).or_default())
     }
 
     pub(crate) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
@@ -118,13 +116,11 @@ impl Shared {
 
     /// Locks the map of all incoming peer connections, keyed by local connection id.
     pub(crate) fn arrived(&self) -> MutexGuard<'_, BTreeMap<usize, (NodeId, Connection)>> {
-        self.arrived
-            .lock()
-            .expect("the mutex is not poisoned")
+        self.arrived.lock().expect("the mutex is not poisoned")
     }
 
     /// Waits until a feature that `hello` lacks becomes required, then closes the connection.
-    pub(crate) async fn close_once_lacking(
+    pub(crate) async fn close_on_missing_feature(
         &self,
         connection: &Connection,
         hello: &Hello,
@@ -142,23 +138,21 @@ impl Shared {
     }
 
     pub(crate) fn mismatches(&self) -> MutexGuard<'_, BTreeMap<NodeId, ReleaseMismatch>> {
-        self.mismatches
-            .lock()
-            .expect("the mutex is not poisoned")
+        self.mismatches.lock().expect("the mutex is not poisoned")
     }
 
     /// Closes all connections that a node made to us.
-    pub(crate) fn cut_inbound(&self, node: NodeId, refusal: Refusal) {
+    pub(crate) fn close_inbound(&self, node: NodeId, refusal: Refusal) {
         for (from, connection) in self.arrived().values() {
             if *from == node {
-                quic::turn_away(connection, node, refusal);
+                quic::reject_connection(connection, node, refusal);
             }
         }
     }
 
     /// Closes incoming connections whose certificates are no longer trusted. Peers with a new certificate redial
     /// immediately.
-    pub(crate) fn cut_untrusted(&self) {
+    pub(crate) fn close_untrusted(&self) {
         let tls = self.tls();
         for (node, connection) in self.arrived().values() {
             let certificate = certificate_of(connection);
@@ -172,8 +166,6 @@ impl Shared {
 
     /// The connections over which peers send to us, at most one per node.
     pub(crate) fn inbound(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
-        self.inbound
-            .lock()
-            .expect("the mutex is not poisoned")
+        self.inbound.lock().expect("the mutex is not poisoned")
     }
 }

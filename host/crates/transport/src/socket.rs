@@ -104,7 +104,7 @@ impl UdpPoller for WritePoller {
     fn poll_writable(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.watched.is_none() && self.socket.is_full.swap(false, Ordering::Relaxed) {
             let second = self.socket.udp.get_ref().try_clone();
-            self.watched = second.and_then(|it| watch(it, Interest::WRITABLE)).ok();
+            self.watched = second.and_then(|udp| watch(udp, Interest::WRITABLE)).ok();
             // No descriptor is available, so yield and retry.
             if self.watched.is_none() {
                 context.waker().wake_by_ref();
@@ -143,7 +143,7 @@ mod tests {
                 .is_pending()
         );
         assert!(poller.watched.is_some());
-        std::future::poll_fn(|it| Pin::new(&mut poller).poll_writable(it))
+        std::future::poll_fn(|context| Pin::new(&mut poller).poll_writable(context))
             .await
             .unwrap();
         assert!(poller.watched.is_none());

@@ -36,7 +36,7 @@ impl Counter {
         self.0.load(Relaxed)
     }
 
-    pub(crate) fn one(&self) {
+    pub(crate) fn increment(&self) {
         self.add(1);
     }
 }

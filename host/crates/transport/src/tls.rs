@@ -18,7 +18,7 @@ use rustls::{
 use crate::Calendar;
 use crate::config::{Config, TransportError};
 use crate::identity::{self, ClusterName, Credentials, IdentityError, Name, Subject};
-use crate::listener_check::{Checked, ListenerCheck};
+use crate::listener_check::{ListenerCheck, VerifierAdapter};
 
 /// Returns the crypto provider for all connections and certificates.
 #[expect(
@@ -51,7 +51,9 @@ pub(crate) enum PeerRefused {
     NoNode { found: Name },
     #[error("peer's certificate is not from the authority of cluster {own}: {reason}")]
     Untrusted { own: ClusterName, reason: Error },
-    #[error("peer's certificate is expired or not yet valid according to this node's clock; check both clocks: {0}")]
+    #[error(
+        "peer's certificate is expired or not yet valid according to this node's clock; check both clocks: {0}"
+    )]
     Undated(Error),
     #[error(transparent)]
     Unreadable(#[from] IdentityError),
@@ -111,7 +113,7 @@ impl Tls {
         authorities.sort_by_key(|authority| {
             !identity::is_signed_by(identity.cert_pem(), authority).unwrap_or(false)
         });
-        let trusted = authorities.iter().map(|it| Ok(identity::trusted(it)?.1));
+        let trusted = authorities.iter().map(|pem| Ok(identity::trusted(pem)?.1));
         let trusted: Result<Vec<_>, IdentityError> = trusted.collect();
         Self::assemble(cluster, identity, trusted?)
     }
@@ -199,7 +201,7 @@ impl Tls {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls_error)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Checked(verifier)))
+            .with_custom_certificate_verifier(Arc::new(VerifierAdapter(verifier)))
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
             .map_err(tls_error)?;
         config.alpn_protocols = vec![alpn.to_vec()];
@@ -324,7 +326,7 @@ struct ListenerVerifier {
 }
 
 impl ListenerVerifier {
-    fn judge(
+    fn verify_chain(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -360,7 +362,8 @@ impl ListenerCheck for ListenerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.judge(end_entity, intermediates, now).map_err(refuse)
+        self.verify_chain(end_entity, intermediates, now)
+            .map_err(refuse)
     }
 
     fn provider(&self) -> &CryptoProvider {

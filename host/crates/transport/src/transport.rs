@@ -120,10 +120,10 @@ impl Transport {
     /// `Removed`, so that the node cannot reconnect.
     pub fn drop_peer(&self, node: NodeId) {
         if let Some(peer) = self.shared.peers().remove(&node) {
-            peer.cut(Refusal::Removed);
+            peer.abort_connection(Refusal::Removed);
             self.tasks().peers.remove(&node);
         }
-        self.shared.cut_inbound(node, Refusal::Removed);
+        self.shared.close_inbound(node, Refusal::Removed);
     }
 
     /// Returns the release information that this node advertises.
@@ -219,7 +219,7 @@ impl Transport {
         if let Some(endpoint) = self.shared.endpoint() {
             endpoint.set_server_config(Some(server));
         }
-        self.shared.cut_untrusted();
+        self.shared.close_untrusted();
         tracing::info!(node = %self.node, "node certificate replaced");
         Ok(())
     }
@@ -293,12 +293,12 @@ impl Transport {
         // A peer that is gone does not acknowledge the close.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, endpoint.wait_idle()).await;
         drop(endpoint);
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.released()).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.wait_for_socket_close()).await;
     }
 
     /// Waits until the socket is closed. quinn's tasks do not report when they exit, so this polls by binding the
     /// address.
-    async fn released(&self) {
+    async fn wait_for_socket_close(&self) {
         while UdpSocket::bind(self.local_addr).is_err() {
             tokio::time::sleep(RELEASE_POLL).await;
         }

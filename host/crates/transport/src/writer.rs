@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::carry::{self, Carriable};
-use crate::codec::{self, Saver};
+use crate::codec::{self, Compressor};
 use crate::frame::{self, PREFIX_BYTES};
 use crate::lane::{Lane, LaneQueue};
 use crate::limits::{APPEND_FRAME_BYTES, FLUSH_TIMEOUT, MAX_FRAME_BYTES};
@@ -89,14 +89,14 @@ async fn write_lane(
 struct Frames<'a> {
     shared: &'a Shared,
     /// The compressor, or `None` if compression is disabled.
-    saver: Option<Saver>,
+    compressor: Option<Compressor>,
 }
 
 impl<'a> Frames<'a> {
     fn new(shared: &'a Shared) -> Self {
         Self {
             shared,
-            saver: shared.limits.compress.then(Saver::default),
+            compressor: shared.limits.compress.then(Compressor::default),
         }
     }
 
@@ -116,7 +116,7 @@ impl<'a> Frames<'a> {
         frame[..PREFIX_BYTES].copy_from_slice(&prefix);
         let bytes = frame.len();
         stream.write_chunk(frame.freeze()).await?;
-        counters.frames_sent.one();
+        counters.frames_sent.increment();
         counters.envelopes_sent.add(batch.len());
         counters.bytes_sent.add(bytes);
         Ok(())
@@ -124,12 +124,12 @@ impl<'a> Frames<'a> {
 
     /// Compresses the frame's batch if the saving is worthwhile.
     fn compressed(&mut self, frame: BytesMut) -> BytesMut {
-        let Some(saver) = &mut self.saver else {
+        let Some(compressor) = &mut self.compressor else {
             return frame;
         };
         let mut packed = BytesMut::new();
         packed.extend_from_slice(&[0; PREFIX_BYTES]);
-        if !saver.pack(&frame[PREFIX_BYTES..], &mut packed) {
+        if !compressor.pack(&frame[PREFIX_BYTES..], &mut packed) {
             return frame;
         }
         let saved = frame.len() - packed.len();

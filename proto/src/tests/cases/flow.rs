@@ -139,7 +139,10 @@ fn uncommitted_entry_limit() {
         assert!(accepted(&step(&mut raft, propose("12345"))));
     }
     let refused = step(&mut raft, propose("6"));
-    assert_eq!(refused, ["refused p1: too much is uncommitted"]);
+    assert_eq!(
+        refused,
+        ["refused p1: the leader has too much uncommitted data"]
+    );
     assert!(accepted(&step(&mut raft, propose(""))), "costs nothing");
     durable(&mut raft);
     step(&mut raft, from(2, 1, matched(4)));

@@ -38,7 +38,7 @@ macro_rules! mutants_with_consensus {
         CheckQuorumNever "check-quorum-never"
             "A leader that hears no quorum leads on."
             "proto/src/leader.rs":
-                "heard && !hangs" => "true"
+                "has_quorum && !disk_stalled" => "true"
         TimeoutNowOfOldTerm "timeout-now-of-old-term"
             "An order to campaign is obeyed although its term is over."
             "proto/src/receive.rs":
@@ -52,7 +52,7 @@ macro_rules! mutants_with_consensus {
         LowerTermUnanswered "lower-term-unanswered"
             "A sender whose term is lower is not told the higher one (etcd#8243)."
             "proto/src/receive.rs":
-                "self.answer_stale(from, &message);" => ""
+                "self.reply_to_stale_term(from, &message);" => ""
         RefusalTermIgnored "refusal-term-ignored"
             "The higher term of a refused pre-vote is not taken over (openraft#1796)."
             "proto/src/receive.rs":
@@ -66,7 +66,7 @@ macro_rules! mutants_with_consensus {
         TransferAsksFirst "transfer-asks-first"
             "The target of a transfer asks for pre-votes first (dragonboat#223)."
             "proto/src/transfer.rs":
-                "self.ask_votes(VoteKind::Transfer);" => "return self.campaign(0);"
+                "self.start_election(VoteKind::Transfer);" => "return self.campaign(0);"
     }
     Replication {
         CommitOldTermByCount "commit-old-term-by-count"
@@ -101,8 +101,8 @@ macro_rules! mutants_with_consensus {
         AckWholeLog "ack-whole-log"
             "A follower acknowledges its whole log, not what was checked of it."
             "proto/src/follower.rs":
-                "self.answer_matched(from, matched);"
-                    => "self.answer_matched(from, self.log.last().index);"
+                "self.reply_matched(from, matched);"
+                    => "self.reply_matched(from, self.log.last().index);"
         PrevNotChecked "prev-not-checked"
             "Entries are appended whatever stands before them."
             "proto/src/follower.rs":
@@ -126,8 +126,8 @@ macro_rules! mutants_with_consensus {
         ProbeAsMatch "probe-as-match"
             "The index that a leader probes is taken for one that matches (CCF#5325)."
             "proto/src/progress.rs":
-                "self.feed = Feed::Probe { paused: false };"
-                    => "self.feed = Feed::Probe { paused: false }; self.matched = self.next - 1;"
+                "self.mode = ReplicationMode::Probe { paused: false };"
+                    => "self.mode = ReplicationMode::Probe { paused: false }; self.matched = self.next - 1;"
         WitnessFirst "witness-first"
             "A witness is sent entries that no full voter has on its disk."
             "proto/src/replication.rs":
@@ -142,8 +142,8 @@ macro_rules! mutants_with_consensus {
         ReadWithoutRound "read-without-round"
             "A leader answers a read without asking whether it still leads."
             "proto/src/read_index.rs":
-                "self.reads.knows(reader)"
-                    => "match self.has_committed_in_term(core) { true => return core.grant(reader, core.commit), false => self.reads.knows(reader) }"
+                "self.reads.is_duplicate(reader)"
+                    => "match self.has_committed_in_term(core) { true => return core.grant(reader, core.commit), false => self.reads.is_duplicate(reader) }"
         ReadStaleEcho "read-stale-echo"
             "An echo of an older round confirms the newest (etcd#20418)."
             "proto/src/replication.rs":
@@ -160,7 +160,7 @@ macro_rules! mutants_with_consensus {
         LeaseKeptOnTransfer "lease-kept-on-transfer"
             "A leader reads by its lease after it told somebody to campaign (etcd-io/raft#99)."
             "proto/src/lease.rs":
-                "!let_go" => "true"
+                "!lease_revoked" => "true"
         ReadRefusalDropped "read-refusal-dropped"
             "A read that is refused gets no answer (openraft#1816)."
             "proto/src/read_index.rs":

@@ -45,7 +45,7 @@ macro_rules! mutants_with_node {
         SyncSkipped "sync-skipped"
             "A commit does not wait for the disk."
             "host/crates/log/src/backend.rs":
-                "self.failure.note(self.file.sync())" => "Ok(())"
+                "self.failure.record(self.file.sync())" => "Ok(())"
             "host/crates/log/src/journal.rs":
                 "self.file.sync().map_err(io_error(context))?;" => ""
     }
@@ -240,7 +240,7 @@ macro_rules! mutants_with_node {
         DebtForgotten "debt-forgotten"
             "A tenant gets full buckets by having its fsm leave the node."
             "host/crates/driver/src/shares/mod.rs":
-                "!account.is_at_rest() || has_fsm(tenant)" => "has_fsm(tenant)"
+                "!account.is_idle() || has_fsm(tenant)" => "has_fsm(tenant)"
         WaitsOnIdleNode "waits-on-idle-node"
             "A tenant that has used more than its share waits although processors are free."
             "host/crates/driver/src/shares/mod.rs":
@@ -264,7 +264,7 @@ macro_rules! mutants_with_node {
         LogNotShared "log-not-shared"
             "What a tenant writes to the log does not count towards its share."
             "host/crates/driver/src/shares/mod.rs":
-                "account.note_use(Resource::Log, log_bytes.unwrap_or(0) as u64);" => ""
+                "account.record_use(Resource::Log, log_bytes.unwrap_or(0) as u64);" => ""
     }
     } };
 }

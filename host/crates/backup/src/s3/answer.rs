@@ -5,22 +5,22 @@ use http::header::LAST_MODIFIED;
 use http::{Method, StatusCode};
 use object_store::client::HttpRequest;
 
-pub(super) type Answer = http::Response<Bytes>;
+pub(super) type BufferedResponse = http::Response<Bytes>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum RetryClass {
     /// A success or a permanent error.
     Final,
     /// A transient server error, which is retried until the timeout.
-    Passing,
+    Transient,
     /// A possibly spurious failure, which is retried a few times.
-    Doubtful,
+    PossiblyTransient,
     /// The credentials expired, so the request is retried a few times with fresh ones.
     Expired,
 }
 
 /// The error codes that are transient regardless of the HTTP status.
-const PASSING: &[&str] = &[
+const TRANSIENT_CODES: &[&str] = &[
     "BandwidthLimitExceeded",
     "ConditionalRequestConflict",
     "EC2ThrottledException",
@@ -45,7 +45,7 @@ const PASSING: &[&str] = &[
     "TransactionInProgressException",
 ];
 
-const DOUBTFUL: &[&str] = &[
+const POSSIBLY_TRANSIENT_CODES: &[&str] = &[
     "BadDigest",
     "IncompleteBody",
     "InvalidIdentityToken",
@@ -63,11 +63,11 @@ pub(super) const EXPIRED: &[&str] = &[
 ];
 
 /// The status assigned to a bulk delete that failed for some of its files.
-const HALF_DONE: StatusCode = StatusCode::PRECONDITION_FAILED;
+const PARTIAL_DELETE: StatusCode = StatusCode::PRECONDITION_FAILED;
 
 /// Classifies a response. Rewrites the status of an error sent with status 200, which `object_store` would treat as a
 /// success.
-pub(super) fn judge(request: &HttpRequest, answer: &mut Answer) -> Verdict {
+pub(super) fn classify(request: &HttpRequest, answer: &mut BufferedResponse) -> RetryClass {
     if !answer.status().is_success() {
         let by_code = element(xml(answer), "Code").and_then(by_code);
         return by_code.unwrap_or_else(|| by_status(answer.status()));
@@ -76,7 +76,7 @@ pub(super) fn judge(request: &HttpRequest, answer: &mut Answer) -> Verdict {
     // A downloaded file may contain anything, including text that looks like an error.
     if !wants_xml && request.method() == Method::GET && answer.headers().contains_key(LAST_MODIFIED)
     {
-        return Verdict::Final;
+        return RetryClass::Final;
     }
     let text = xml(answer);
     let failure = match root(text) {
@@ -85,15 +85,15 @@ pub(super) fn judge(request: &HttpRequest, answer: &mut Answer) -> Verdict {
         _ => None,
     };
     let (status, verdict) = match failure {
-        Some("AccessDenied") => (StatusCode::FORBIDDEN, Verdict::Final),
+        Some("AccessDenied") => (StatusCode::FORBIDDEN, RetryClass::Final),
         // Do not retry: some servers reject already deleted files, each with a different code.
-        Some(_) if root(text) == Some("DeleteResult") => (HALF_DONE, Verdict::Final),
+        Some(_) if root(text) == Some("DeleteResult") => (PARTIAL_DELETE, RetryClass::Final),
         Some(code) => (
             StatusCode::INTERNAL_SERVER_ERROR,
-            by_code(code).unwrap_or(Verdict::Doubtful),
+            by_code(code).unwrap_or(RetryClass::PossiblyTransient),
         ),
-        None if wants_xml && !is_whole(text) => return Verdict::Doubtful,
-        None => return Verdict::Final,
+        None if wants_xml && !is_complete_xml(text) => return RetryClass::PossiblyTransient,
+        None => return RetryClass::Final,
     };
     *answer.status_mut() = status;
     verdict
@@ -101,30 +101,30 @@ pub(super) fn judge(request: &HttpRequest, answer: &mut Answer) -> Verdict {
 
 pub(super) fn is_listing(request: &HttpRequest) -> bool {
     let query = request.uri().query().unwrap_or_default();
-    query.split('&').any(|it| it == "list-type=2")
+    query.split('&').any(|pair| pair == "list-type=2")
 }
 
-fn by_code(code: &str) -> Option<Verdict> {
+fn by_code(code: &str) -> Option<RetryClass> {
     let lists = [
-        (PASSING, Verdict::Passing),
-        (DOUBTFUL, Verdict::Doubtful),
-        (EXPIRED, Verdict::Expired),
+        (TRANSIENT_CODES, RetryClass::Transient),
+        (POSSIBLY_TRANSIENT_CODES, RetryClass::PossiblyTransient),
+        (EXPIRED, RetryClass::Expired),
     ];
     let list = lists.iter().find(|(codes, _)| codes.contains(&code));
     list.map(|(_, verdict)| *verdict)
 }
 
-fn by_status(status: StatusCode) -> Verdict {
+fn by_status(status: StatusCode) -> RetryClass {
     match status.as_u16() {
         // The operation is unsupported, or the storage is full.
-        501 | 505 | 507 => Verdict::Final,
-        408 | 429 | 500..=599 => Verdict::Passing,
-        _ => Verdict::Final,
+        501 | 505 | 507 => RetryClass::Final,
+        408 | 429 | 500..=599 => RetryClass::Transient,
+        _ => RetryClass::Final,
     }
 }
 
 /// The body, if it looks like XML.
-pub(super) fn xml(answer: &Answer) -> &str {
+pub(super) fn xml(answer: &BufferedResponse) -> &str {
     let body = answer.body().trim_ascii();
     match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body) {
         body @ [b'<', ..] => str::from_utf8(body).unwrap_or_default(),
@@ -134,12 +134,12 @@ pub(super) fn xml(answer: &Answer) -> &str {
 
 pub(super) fn root(text: &str) -> Option<&str> {
     let mut tags = text.split('<').skip(1);
-    let tag = tags.find(|it| !it.starts_with(['?', '!']))?;
+    let tag = tags.find(|tag| !tag.starts_with(['?', '!']))?;
     tag.split(['>', '/', ' ', '\t', '\r', '\n']).next()
 }
 
 /// Returns whether the XML root element is closed. Without a content length, this is the only way to detect truncation.
-pub(super) fn is_whole(text: &str) -> bool {
+pub(super) fn is_complete_xml(text: &str) -> bool {
     let last = text.rsplit('<').next().unwrap_or_default();
     root(text).is_some_and(|root| {
         text.contains(&format!("</{root}>")) || (last.starts_with(root) && last.ends_with("/>"))

@@ -5,15 +5,17 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::answer::{Answer, element, is_whole, root, xml};
+use super::answer::{BufferedResponse, element, is_complete_xml, root, xml};
 
 /// The reason that a listing is incomplete.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Flaw {
+pub(super) enum ListingError {
     #[error("the server's response is not a complete bucket listing")]
     NoListing,
-    #[error("the server truncated the listing without a continuation token: use a server that supports \
-         ListObjectsV2")]
+    #[error(
+        "the server truncated the listing without a continuation token: use a server that supports \
+         ListObjectsV2"
+    )]
     NoNextPage,
 }
 
@@ -21,16 +23,16 @@ pub(super) enum Flaw {
 ///
 /// An escaped key cannot be fetched. A manifest with such a key therefore stops a prune, and other such files are
 /// ignored.
-pub(super) fn prepare(answer: &mut Answer) -> Result<(), Flaw> {
+pub(super) fn prepare(answer: &mut BufferedResponse) -> Result<(), ListingError> {
     let text = xml(answer);
     // The exact name of the root element varies between servers.
     let is_page = |root: &str| root.contains("ListBucket") || root.contains("ListObjects");
-    if !root(text).is_some_and(is_page) || !is_whole(text) {
-        return Err(Flaw::NoListing);
+    if !root(text).is_some_and(is_page) || !is_complete_xml(text) {
+        return Err(ListingError::NoListing);
     }
-    let has_token = element(text, "NextContinuationToken").is_some_and(|it| !it.is_empty());
+    let has_token = element(text, "NextContinuationToken").is_some_and(|token| !token.is_empty());
     if element(text, "IsTruncated") == Some("true") && !has_token {
-        return Err(Flaw::NoNextPage);
+        return Err(ListingError::NoNextPage);
     }
     let mut parts = text.split("<Key>");
     let mut page = parts.next().unwrap_or_default().to_owned();
@@ -62,5 +64,7 @@ fn has_control(text: &str) -> bool {
             None => number.parse::<u8>().ok(),
         }
     });
-    text.bytes().chain(numbered).any(|it| it.is_ascii_control())
+    text.bytes()
+        .chain(numbered)
+        .any(|byte| byte.is_ascii_control())
 }

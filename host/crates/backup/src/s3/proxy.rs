@@ -16,7 +16,7 @@ const FOR_HTTP: [&str; 5] = ["AWS_PROXY_URL", "http_proxy", "HTTP_PROXY", "all_p
 const FOR_HTTPS: [&str; 5] = ["AWS_PROXY_URL", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
 
 /// The variables that list hosts to reach directly. Their lists are combined.
-const EXCEPTIONS: [&str; 3] = ["AWS_PROXY_EXCLUDES", "no_proxy", "NO_PROXY"];
+const NO_PROXY_VARIABLES: [&str; 3] = ["AWS_PROXY_EXCLUDES", "no_proxy", "NO_PROXY"];
 
 const SOCKS_PORT: u16 = 1080;
 
@@ -71,9 +71,11 @@ impl Proxies {
         };
         let host = target.host().unwrap_or_default().to_ascii_lowercase();
         let port = target.port_u16().unwrap_or(usual_port);
-        let lists = EXCEPTIONS.iter().filter_map(|it| self.variables.get(it));
-        let mut exceptions = lists.flat_map(|it| it.split([',', ' ']));
-        if exceptions.any(|it| covers(&it.to_ascii_lowercase(), &host, port)) {
+        let lists = NO_PROXY_VARIABLES
+            .iter()
+            .filter_map(|name| self.variables.get(name));
+        let mut exceptions = lists.flat_map(|list| list.split([',', ' ']));
+        if exceptions.any(|entry| covers(&entry.to_ascii_lowercase(), &host, port)) {
             return Ok(None);
         }
         let named = self.variables.first(names);
@@ -100,8 +102,8 @@ impl Proxy {
         let (host, port) = split_port(place.split('/').next()?);
         let port: u16 = port.map_or(Ok(usual_port), str::parse).ok()?;
         let address: Uri = format!("{scheme}://{host}:{port}").parse().ok()?;
-        let decode = |it: &str| percent_decode_str(it).decode_utf8_lossy().into_owned();
-        let login = login.map(|it| it.split_once(':').unwrap_or((it, "")));
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let login = login.map(|login| login.split_once(':').unwrap_or((login, "")));
         (!host.is_empty()).then(|| Self {
             variable,
             protocol,
@@ -126,7 +128,10 @@ impl Proxy {
 
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = self.address.authority().map_or("", |it| it.as_str());
+        let place = self
+            .address
+            .authority()
+            .map_or("", |authority| authority.as_str());
         write!(f, "the proxy {place} from {}", self.variable)
     }
 }
@@ -147,7 +152,7 @@ fn split_port(place: &str) -> (&str, Option<&str>) {
 /// port.
 fn covers(entry: &str, host: &str, port: u16) -> bool {
     let (entry, only_port) = split_port(entry);
-    if only_port.is_some_and(|it| it.parse() != Ok(port)) {
+    if only_port.is_some_and(|text| text.parse() != Ok(port)) {
         return false;
     }
     if entry == "*" {
@@ -158,7 +163,7 @@ fn covers(entry: &str, host: &str, port: u16) -> bool {
     }
     let domain = entry.trim_start_matches(['*', '.']);
     let below = host.strip_suffix(domain).filter(|_| !domain.is_empty());
-    below.is_some_and(|it| it.is_empty() || it.ends_with('.'))
+    below.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
 fn ip_address(text: &str) -> Option<IpAddr> {

@@ -12,22 +12,22 @@ use object_store::client::{
 use object_store::{ClientOptions, CredentialProvider as _};
 use tokio::time::{Instant, sleep};
 
-use super::answer::{Answer, Verdict, is_listing, judge};
+use super::answer::{BufferedResponse, RetryClass, classify, is_listing};
 use super::listing;
 use super::proxy::is_plain;
 use super::signature::{Corrections, Credentials};
 use super::transport::Transport;
 use crate::key::random;
 
-/// The initial backoff, which doubles up to `MAX_PAUSE`.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The initial backoff, which doubles up to `MAX_BACKOFF`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The maximum number of doubtful, expired or corrective responses per request. The last one is returned.
-pub(super) const MAX_DOUBTS: usize = 6;
+pub(super) const MAX_SPURIOUS_RETRIES: usize = 6;
 
 #[derive(Clone)]
-pub(super) struct Retrying {
+pub(super) struct RetryClient {
     transport: Transport,
     /// The signing credentials, or `None` for the unsigned requests that fetch credentials.
     credentials: Option<Arc<Credentials>>,
@@ -35,7 +35,7 @@ pub(super) struct Retrying {
     timeout: Duration,
 }
 
-impl Retrying {
+impl RetryClient {
     pub(super) fn new(
         transport: Transport,
         credentials: Option<Arc<Credentials>>,
@@ -55,36 +55,39 @@ impl Retrying {
     }
 
     /// Makes one attempt. Updates `request` if the server redirects it.
-    async fn attempt(&self, request: &mut HttpRequest) -> (Result<Answer, HttpError>, Verdict) {
+    async fn attempt(
+        &self,
+        request: &mut HttpRequest,
+    ) -> (Result<BufferedResponse, HttpError>, RetryClass) {
         let (mut sent, used) = (request.clone(), self.corrections().clone());
         if let Some(credentials) = &self.credentials {
             match credentials.get_credential().await {
                 Ok(credential) => used.sign_again(&mut sent, &credential),
-                Err(error) => return (Err(failed(error)), Verdict::Final),
+                Err(error) => return (Err(failed(error)), RetryClass::Final),
             }
         }
         let mut answer = match self.transport.send(sent.clone()).await {
             Ok(answer) => answer,
-            Err(fault) if fault.may_pass => return (Err(failed(fault)), Verdict::Passing),
-            Err(fault) => return (Err(failed(fault)), Verdict::Final),
+            Err(fault) if fault.may_pass => return (Err(failed(fault)), RetryClass::Transient),
+            Err(fault) => return (Err(failed(fault)), RetryClass::Final),
         };
-        let mut verdict = judge(&sent, &mut answer);
+        let mut verdict = classify(&sent, &mut answer);
         if answer.status().is_success()
             && is_listing(&sent)
             && let Err(flaw) = listing::prepare(&mut answer)
         {
-            return (Err(failed(flaw)), Verdict::Doubtful);
+            return (Err(failed(flaw)), RetryClass::PossiblyTransient);
         }
         if let Some(credentials) = &self.credentials {
-            if verdict == Verdict::Expired {
+            if verdict == RetryClass::Expired {
                 credentials.forget();
             }
             if let Some(better) = used.after(&sent, &answer) {
                 *self.corrections() = better;
-                verdict = Verdict::Doubtful;
+                verdict = RetryClass::PossiblyTransient;
             } else if let Some(target) = redirection(sent.uri(), &answer) {
                 *request.uri_mut() = target;
-                verdict = Verdict::Doubtful;
+                verdict = RetryClass::PossiblyTransient;
             }
         }
         (Ok(answer), verdict)
@@ -92,7 +95,7 @@ impl Retrying {
 }
 
 /// Returns the target of a redirect, as AWS sends for a new bucket. Never downgrades from TLS to plain HTTP.
-pub(super) fn redirection(from: &Uri, answer: &Answer) -> Option<Uri> {
+pub(super) fn redirection(from: &Uri, answer: &BufferedResponse) -> Option<Uri> {
     let keeps_method = matches!(
         answer.status(),
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
@@ -107,33 +110,39 @@ fn failed(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
 }
 
 #[async_trait::async_trait]
-impl HttpService for Retrying {
+impl HttpService for RetryClient {
     /// Sends a request with retries, which is safe because all repository requests are idempotent.
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let deadline = Instant::now() + self.timeout;
-        let (mut pause, mut doubts) = (FIRST_PAUSE, 0);
+        let (mut pause, mut doubts) = (INITIAL_BACKOFF, 0);
         loop {
             let (result, verdict) = self.attempt(&mut request).await;
-            doubts += usize::from(matches!(verdict, Verdict::Doubtful | Verdict::Expired));
-            if verdict == Verdict::Final || doubts == MAX_DOUBTS || Instant::now() >= deadline {
+            doubts += usize::from(matches!(
+                verdict,
+                RetryClass::PossiblyTransient | RetryClass::Expired
+            ));
+            if verdict == RetryClass::Final
+                || doubts == MAX_SPURIOUS_RETRIES
+                || Instant::now() >= deadline
+            {
                 return result.map(|answer| answer.map(Into::into));
             }
             // Add jitter, so that requests rejected together do not retry together.
             let [lot] = random().unwrap_or([u8::MAX]);
             sleep(pause / 2 + pause * u32::from(lot) / 512).await;
-            pause = MAX_PAUSE.min(pause * 2);
+            pause = MAX_BACKOFF.min(pause * 2);
         }
     }
 }
 
-impl HttpConnector for Retrying {
+impl HttpConnector for RetryClient {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
     }
 }
 
 // Omits the fields, which hold credentials.
-impl fmt::Debug for Retrying {
+impl fmt::Debug for RetryClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Retrying").finish_non_exhaustive()
     }

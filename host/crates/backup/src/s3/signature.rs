@@ -17,7 +17,7 @@ use object_store::client::HttpRequest;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ring::{digest, hmac};
 
-use super::answer::{Answer, element, xml};
+use super::answer::{BufferedResponse, element, xml};
 use super::proxy::is_plain;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -49,15 +49,15 @@ impl Credentials {
     }
 
     pub(super) fn forget(&self) {
-        *self.kept() = None;
+        *self.cached_provider() = None;
     }
 
-    fn kept(&self) -> MutexGuard<'_, Option<AwsCredentialProvider>> {
+    fn cached_provider(&self) -> MutexGuard<'_, Option<AwsCredentialProvider>> {
         self.source.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn source(&self) -> object_store::Result<AwsCredentialProvider> {
-        let mut kept = self.kept();
+        let mut kept = self.cached_provider();
         let source = match kept.take() {
             Some(source) => source,
             None => Arc::clone(self.settings.clone().build()?.credentials()),
@@ -97,7 +97,7 @@ impl Corrections {
     }
 
     /// Returns updated corrections if the response reveals a wrong region, clock skew or unsupported checksums.
-    pub(super) fn after(&self, sent: &HttpRequest, answer: &Answer) -> Option<Self> {
+    pub(super) fn after(&self, sent: &HttpRequest, answer: &BufferedResponse) -> Option<Self> {
         let status = answer.status().as_u16();
         if !matches!(status, 301 | 302 | 307 | 400 | 403 | 501) {
             return None;
@@ -105,13 +105,18 @@ impl Corrections {
         let (signed_for, body) = (signed_region(sent)?, xml(answer));
         let region = text(answer.headers(), "x-amz-bucket-region");
         let region = region.or_else(|| element(body, "Region"));
-        let is_name = |it: &str| it.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
-        let region = region.filter(|it| !it.is_empty() && *it != signed_for && is_name(it));
+        let is_name = |name: &str| {
+            name.chars()
+                .all(|character| character.is_ascii_alphanumeric() || character == '-')
+        };
+        let region =
+            region.filter(|region| !region.is_empty() && *region != signed_for && is_name(region));
 
         let time = text(answer.headers(), DATE.as_str());
-        let time = time.and_then(|it| httpdate::parse_http_date(it).ok());
+        let time = time.and_then(|date| httpdate::parse_http_date(date).ok());
         let skew = |time: &SystemTime| time.duration_since(self.now());
-        let time = time.filter(|it| skew(it).unwrap_or_else(|behind| behind.duration()) > MAX_SKEW);
+        let time =
+            time.filter(|time| skew(time).unwrap_or_else(|behind| behind.duration()) > MAX_SKEW);
 
         let has_checksum = sent.method() == Method::PUT && sent.headers().contains_key(CHECKSUM);
         let is_unknown = matches!(
@@ -121,7 +126,7 @@ impl Corrections {
         let refuses = has_checksum && (status == 501 || (is_unknown && body.contains(CHECKSUM)));
 
         (region.is_some() || time.is_some() || refuses).then(|| Self {
-            clock: time.map(|it| (it, Instant::now())).or(self.clock),
+            clock: time.map(|time| (time, Instant::now())).or(self.clock),
             region: region.map(str::to_owned).or_else(|| self.region.clone()),
             refuses_checksums: self.refuses_checksums || refuses,
         })
@@ -141,7 +146,7 @@ impl Corrections {
         let configured = signed_region(&request)?.to_owned();
         let region = self.region.as_deref().unwrap_or(&configured);
         if region != configured {
-            let [from, to] = [&*configured, region].map(|it| format!(".{it}.amazonaws.com/"));
+            let [from, to] = [&*configured, region].map(|name| format!(".{name}.amazonaws.com/"));
             *request.uri_mut() = request
                 .uri()
                 .to_string()
@@ -216,7 +221,7 @@ pub(super) fn sign(
 
 fn host(target: &Uri) -> Option<String> {
     let usual = if is_plain(target) { 80 } else { 443 };
-    Some(match target.port_u16().filter(|it| *it != usual) {
+    Some(match target.port_u16().filter(|port| *port != usual) {
         Some(port) => format!("{}:{port}", target.host()?),
         None => target.host()?.to_owned(),
     })
@@ -230,11 +235,13 @@ fn canonical(request: &HttpRequest) -> Option<(String, String)> {
         utf8_percent_encode(&part, RESERVED).to_string()
     };
     let pairs = request.uri().query().into_iter();
-    let pairs = pairs.flat_map(|it| it.split('&'));
-    let pairs = pairs.map(|it| it.split_once('=').unwrap_or((it, "")));
-    let mut query: Vec<_> = pairs.map(|(key, it)| [encode(key), encode(it)]).collect();
+    let pairs = pairs.flat_map(|query| query.split('&'));
+    let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let mut query: Vec<_> = pairs
+        .map(|(key, value)| [encode(key), encode(value)])
+        .collect();
     query.sort_unstable();
-    let query = Vec::from_iter(query.iter().map(|it| it.join("="))).join("&");
+    let query = Vec::from_iter(query.iter().map(|pair| pair.join("="))).join("&");
 
     let mut headers = BTreeMap::new();
     for (name, value) in request.headers() {

@@ -11,7 +11,7 @@ use object_store::client::{HttpRequest, HttpRequestBody};
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
 
 use self::server::{LISTING, STORED, Server, answer, error, refusal};
-use super::retry::MAX_DOUBTS;
+use super::retry::MAX_SPURIOUS_RETRIES;
 use super::signature::Corrections;
 use super::*;
 
@@ -19,7 +19,7 @@ fn variables(pairs: &[(&str, &str)]) -> Variables {
     Variables::new(
         pairs
             .iter()
-            .map(|(name, it)| ((*name).into(), (*it).into())),
+            .map(|(name, value)| ((*name).into(), (*value).into())),
     )
 }
 
@@ -33,7 +33,7 @@ fn builder(
         ("AWS_SECRET_ACCESS_KEY", "secret"),
         ("AWS_ENDPOINT_URL", endpoint),
     ];
-    bucket_by(&variables(&[&usual[..], more].concat()), "bucket", timeout)
+    bucket_from_variables(&variables(&[&usual[..], more].concat()), "bucket", timeout)
 }
 
 fn store(endpoint: &str, more: &[(&str, &str)]) -> AmazonS3 {
@@ -104,7 +104,8 @@ async fn a_server_that_knows_no_checksums_is_sent_one_only() {
 
 #[tokio::test]
 async fn what_amazons_libraries_repeat_is_repeated() {
-    let by_status = [408, 429, 500, 502, 503, 504, 509].map(|it| answer(it, "", "<html></html>"));
+    let by_status =
+        [408, 429, 500, 502, 503, 504, 509].map(|status| answer(status, "", "<html></html>"));
     let by_code = [
         (400, "RequestTimeout"),
         (400, "Throttling"),
@@ -128,7 +129,11 @@ async fn what_amazons_libraries_repeat_is_repeated() {
     ];
     let all = [&by_status[..], &by_code[..], &broken[..]].concat();
     for step in STEPS {
-        join_all(all.iter().map(|it| succeeds_after(it.clone(), step))).await;
+        join_all(
+            all.iter()
+                .map(|response| succeeds_after(response.clone(), step)),
+        )
+        .await;
     }
 }
 
@@ -171,10 +176,10 @@ async fn a_refusal_comes_at_once_and_names_the_right_that_is_missing() {
     for (step, bad, remedy) in [
         (Step::Put, denied.clone(), "s3:PutObject"),
         (Step::Get, denied.clone(), "s3:GetObject"),
-        (Step::List, denied.clone(), "right s3:ListBucket"),
+        (Step::List, denied.clone(), "permission s3:ListBucket"),
         (Step::Delete, denied, "s3:DeleteObject"),
         (Step::Delete, undeleted("AccessDenied"), "s3:DeleteObject"),
-        (Step::Get, answer(403, "", &named), "right kms:Decrypt"),
+        (Step::Get, answer(403, "", &named), "permission kms:Decrypt"),
         (Step::Get, refusal(403, "InvalidObjectState"), "archived"),
         (Step::Get, answer(403, "", "<p>token</p>"), "a proxy"),
     ] {
@@ -200,7 +205,7 @@ async fn tries_end_and_the_last_answer_is_a_failure() {
         let server = Server::start(move |_, _| Some(refusal(status, code)));
         let said = complaint(&store(&server.url(), &[]), Step::Put).await;
         assert!(said.contains(code), "{said}");
-        assert_eq!(server.seen().len(), MAX_DOUBTS);
+        assert_eq!(server.seen().len(), MAX_SPURIOUS_RETRIES);
     });
     let busy = async {
         let server = Server::start(|_, _| Some(refusal(503, "SlowDown")));

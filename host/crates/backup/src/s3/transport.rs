@@ -22,7 +22,7 @@ use rustls::{AlertDescription, ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tower_service::Service;
 
-use super::answer::Answer;
+use super::answer::BufferedResponse;
 use super::progress::{Progress, Upload};
 use super::proxy::{BadProxy, Protocol, Proxies, Proxy};
 use crate::manifest::MAX_MANIFEST_BYTES;
@@ -31,7 +31,7 @@ use crate::manifest::MAX_MANIFEST_BYTES;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// The prefix of every [`Fault`] message.
-pub(super) const NO_ANSWER: &str = "no response from ";
+pub(super) const NO_RESPONSE: &str = "no response from ";
 
 type Cause = Box<dyn Error + Send + Sync>;
 
@@ -48,7 +48,7 @@ pub(super) struct Transport {
 
 /// The error for an attempt that received no response.
 #[derive(Debug, thiserror::Error)]
-#[error("{NO_ANSWER}{route} ({cause}): {remedy}")]
+#[error("{NO_RESPONSE}{route} ({cause}): {remedy}")]
 pub(super) struct Fault {
     route: String,
     cause: String,
@@ -83,7 +83,7 @@ impl Transport {
         }
     }
 
-    pub(super) async fn send(&self, request: HttpRequest) -> Result<Answer, Fault> {
+    pub(super) async fn send(&self, request: HttpRequest) -> Result<BufferedResponse, Fault> {
         let target = request.uri().clone();
         let proxy = self.proxies.to(&target);
         let proxy = proxy.map_err(|error| Fault::new(&target, None, &error))?;
@@ -100,8 +100,8 @@ impl Transport {
         mut request: HttpRequest,
         proxy: Option<&Proxy>,
         progress: &Progress,
-    ) -> Result<Answer, Cause> {
-        let forwarder = proxy.filter(|it| it.forwards(request.uri()));
+    ) -> Result<BufferedResponse, Cause> {
+        let forwarder = proxy.filter(|proxy| proxy.forwards(request.uri()));
         if let Some(login) = forwarder.and_then(Proxy::authorization) {
             request.headers_mut().insert(PROXY_AUTHORIZATION, login);
         }
@@ -117,19 +117,19 @@ impl Transport {
         // `object_store` requires a length, which a proxy may remove. The final chunk also proves that the body is
         // complete.
         let encoding = parts.headers.get(TRANSFER_ENCODING);
-        if encoding.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+        if encoding.is_some_and(|encoding| encoding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
             let length = HeaderValue::from(body.len());
             parts.headers.insert(CONTENT_LENGTH, length);
         }
-        Ok(Answer::from_parts(parts, body))
+        Ok(BufferedResponse::from_parts(parts, body))
     }
 }
 
 impl Fault {
     fn new(target: &Uri, proxy: Option<&Proxy>, error: &(dyn Error + 'static)) -> Self {
-        let chain = || iter::successors(Some(error), |it| deeper(*it));
-        let lasting = chain().find_map(lasting_remedy);
-        let port = target.port_u16().map(|it| format!(":{it}"));
+        let chain = || iter::successors(Some(error), |error| next_source(*error));
+        let lasting = chain().find_map(permanent_error_remedy);
+        let port = target.port_u16().map(|port| format!(":{port}"));
         let host = target.host().unwrap_or_default().to_owned() + &port.unwrap_or_default();
         let (route, usual) = match proxy {
             Some(proxy) => (
@@ -152,10 +152,10 @@ impl Fault {
 }
 
 /// Returns the next error in the chain, including a wrapped error that `io::Error::source` would skip.
-fn deeper<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
+fn next_source<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
     match error
         .downcast_ref::<io::Error>()
-        .and_then(|it| it.get_ref())
+        .and_then(|error| error.get_ref())
     {
         Some(wrapped) => Some(wrapped),
         None => error.source(),
@@ -163,10 +163,12 @@ fn deeper<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'stat
 }
 
 /// Returns the remedy for a permanent error, or `None` if a retry may succeed.
-fn lasting_remedy(error: &(dyn Error + 'static)) -> Option<&'static str> {
+fn permanent_error_remedy(error: &(dyn Error + 'static)) -> Option<&'static str> {
     use rustls::{CertificateError, Error as Tls};
     if error.is::<BadProxy>() {
-        return Some("expected http://HOST:PORT, or a URL with the scheme https, socks5 or socks5h");
+        return Some(
+            "expected http://HOST:PORT, or a URL with the scheme https, socks5 or socks5h",
+        );
     }
     if error.is::<LengthLimitError>() {
         return Some("the response exceeds the maximum size of a backup file");
@@ -184,7 +186,9 @@ fn lasting_remedy(error: &(dyn Error + 'static)) -> Option<&'static str> {
         Tls::PeerIncompatible(_) | Tls::AlertReceived(AlertDescription::ProtocolVersion) => {
             Some("enable TLS 1.2 or 1.3 on the server")
         }
-        Tls::InvalidMessage(_) => Some("if the server does not use TLS, begin its address with http://"),
+        Tls::InvalidMessage(_) => {
+            Some("if the server does not use TLS, begin its address with http://")
+        }
         _ => None,
     }
 }
@@ -198,15 +202,15 @@ struct Dialer {
 }
 
 impl Dialer {
-    async fn dial(mut self, target: Uri) -> Result<Way, Cause> {
+    async fn dial(mut self, target: Uri) -> Result<DialedConnection, Cause> {
         let proxy = self.proxies.to(&target)?;
-        let is_forwarded = proxy.as_ref().is_some_and(|it| it.forwards(&target));
+        let is_forwarded = proxy.as_ref().is_some_and(|proxy| proxy.forwards(&target));
         let stream = match proxy {
             None => MaybeHttpsStream::Http(self.tcp.call(target).await?),
             Some(proxy) if is_forwarded => self.to_proxy.call(proxy.address).await?,
             Some(proxy) => self.tunnel(proxy, target).await?,
         };
-        Ok(Way {
+        Ok(DialedConnection {
             stream,
             is_forwarded,
         })
@@ -234,9 +238,9 @@ impl Dialer {
 }
 
 impl Service<Uri> for Dialer {
-    type Response = Way;
+    type Response = DialedConnection;
     type Error = Cause;
-    type Future = BoxFuture<'static, Result<Way, Cause>>;
+    type Future = BoxFuture<'static, Result<DialedConnection, Cause>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Cause>> {
         Poll::Ready(Ok(()))
@@ -250,18 +254,18 @@ impl Service<Uri> for Dialer {
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
 
 /// A connection that reports whether requests need absolute URIs, as a forwarding proxy requires.
-struct Way {
+struct DialedConnection {
     stream: Stream,
     is_forwarded: bool,
 }
 
-impl Connection for Way {
+impl Connection for DialedConnection {
     fn connected(&self) -> Connected {
         self.stream.connected().proxy(self.is_forwarded)
     }
 }
 
-impl Read for Way {
+impl Read for DialedConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -271,7 +275,7 @@ impl Read for Way {
     }
 }
 
-impl Write for Way {
+impl Write for DialedConnection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

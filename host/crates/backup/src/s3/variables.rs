@@ -9,8 +9,8 @@ use std::sync::Arc;
 pub(super) struct Variables(Arc<BTreeMap<String, String>>);
 
 impl Variables {
-    pub(super) fn of_process() -> Self {
-        let text = |it: std::ffi::OsString| it.to_string_lossy().into_owned();
+    pub(super) fn from_env() -> Self {
+        let text = |value: std::ffi::OsString| value.to_string_lossy().into_owned();
         Self::new(env::vars_os().map(|(name, value)| (text(name), text(value))))
     }
 
@@ -31,7 +31,7 @@ impl Variables {
         names.iter().find_map(|name| Some((*name, self.get(name)?)))
     }
 
-    pub(super) fn of_aws(&self) -> impl Iterator<Item = (&String, &String)> {
+    pub(super) fn aws_variables(&self) -> impl Iterator<Item = (&String, &String)> {
         self.0.iter().filter(|(name, _)| name.starts_with("AWS_"))
     }
 }

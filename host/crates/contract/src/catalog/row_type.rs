@@ -20,7 +20,7 @@ const CHANGED_DEFAULT: &str =
     "has a different default, which would change the rows that omit the field";
 
 /// Members of a type that only people and generated clients read.
-const REMARKS: [&str; 4] = ["title", "doc", "description", "x-enum-varnames"];
+const ANNOTATIONS: [&str; 4] = ["title", "doc", "description", "x-enum-varnames"];
 
 /// Limits the work of a comparison, which is quadratic in the number of a union's alternatives.
 const MAX_STEPS: usize = 4_000_000;
@@ -29,7 +29,7 @@ const BYTES_PER_STEP: usize = 64;
 /// Compares two types, ignoring titles, documentation, and the order of fields and enum values.
 pub(super) fn are_equal(a: &Value, b: &Value) -> bool {
     let mut normalize = |members: &mut Map<String, Value>| {
-        members.retain(|name, _| !REMARKS.contains(&name.as_str()));
+        members.retain(|name, _| !ANNOTATIONS.contains(&name.as_str()));
         for name in ["required", "enum"] {
             if let Some(Value::Array(set)) = members.get_mut(name) {
                 set.sort_by_cached_key(Value::to_string);

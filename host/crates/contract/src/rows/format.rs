@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{RowsError, StoreError};
 use super::scan::Range;
-use super::table::{ID_BYTES, Row, Table, miscounted};
+use super::table::{ID_BYTES, Row, Table, totals_mismatch};
 use super::tree::{Store, TreeFile, TreeFiles};
 use super::{
     Change, MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES, MigrationState, Rows, is_internal,
@@ -198,7 +198,10 @@ impl Rows {
             ..Self::new(Some(store))
         };
         // If a merge was due when the rows were saved, the next flush triggers it.
-        let on_disk = files.iter().map(|it| it.bytes).fold(0, u64::saturating_add);
+        let on_disk = files
+            .iter()
+            .map(|file| file.bytes)
+            .fold(0, u64::saturating_add);
         rows.freed_bytes = on_disk.saturating_sub(rows.stored_bytes());
         while let Some(tag) = input.tag()? {
             let place = Bytes::from(input.bytes(ID_BYTES + MAX_KEY_BYTES)?);
@@ -242,7 +245,7 @@ impl PlainRows {
         match next {
             Some(next) => self.progress = Some((next, seen)),
             None if is_sound && seen == *table => self.rows.clear(name),
-            None => return Err(miscounted(name)),
+            None => return Err(totals_mismatch(name)),
         }
         Ok(chunk)
     }
@@ -300,8 +303,8 @@ impl Input<'_> {
         self.fill(&mut bytes).map(|()| u32::from_le_bytes(bytes))
     }
 
-    fn bytes(&mut self, most: usize) -> Result<Vec<u8>, RowsError> {
-        let len = Some(self.number()? as usize).filter(|len| *len <= most);
+    fn bytes(&mut self, max_bytes: usize) -> Result<Vec<u8>, RowsError> {
+        let len = Some(self.number()? as usize).filter(|len| *len <= max_bytes);
         let mut bytes =
             vec![0; len.ok_or(RowsError::Malformed("a name, key or value is too long"))?];
         self.fill(&mut bytes).map(|()| bytes)

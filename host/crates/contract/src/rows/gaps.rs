@@ -52,14 +52,14 @@ impl Gaps {
         self.0.size() as u64 * GAP_BYTES
     }
 
-    pub(super) fn around(&self, place: &[u8]) -> Option<&Gap> {
+    pub(super) fn containing(&self, place: &[u8]) -> Option<&Gap> {
         self.last_from(place).filter(|gap| place < &gap.end[..])
     }
 
     pub(super) fn add(&mut self, mut gap: Gap) {
         while let Some(met) = self
             .last_from(&gap.end)
-            .filter(|it| it.end >= gap.start)
+            .filter(|other| other.end >= gap.start)
             .cloned()
         {
             self.0.remove_mut(&met.start);
@@ -68,17 +68,17 @@ impl Gaps {
                 ..gap.join(met)
             };
         }
-        self.make_room();
+        self.evict();
         self.0.insert_mut(gap.start.clone(), gap);
     }
 
     /// Splits the gap that contains `place`, where a row has been inserted.
     pub(super) fn fill(&mut self, place: &Bytes) {
-        let Some(gap) = self.around(place).cloned() else {
+        let Some(gap) = self.containing(place).cloned() else {
             return;
         };
         self.0.remove_mut(&gap.start);
-        self.make_room();
+        self.evict();
         // Both parts stay, because either may have nearly all the deleted rows.
         let deleted = gap.deleted.div_ceil(2);
         for (start, end) in [(gap.start, place.clone()), (after(place), gap.end)] {
@@ -95,10 +95,10 @@ impl Gaps {
         }
     }
 
-    fn make_room(&mut self) {
+    fn evict(&mut self) {
         if self.0.size() >= MAX_GAPS {
             let mut all = Vec::from_iter(self.0.values().cloned());
-            all.sort_by_key(|it| it.deleted);
+            all.sort_by_key(|gap| gap.deleted);
             for gap in &all[..MAX_GAPS / 2] {
                 self.0.remove_mut(&gap.start);
             }

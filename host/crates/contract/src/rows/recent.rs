@@ -14,8 +14,8 @@ const CHANGE_OVERHEAD: u64 = 192;
 const PREFIX_WORDS: usize = 3;
 
 #[derive(Clone, Default)]
-pub(super) struct Recent {
-    changes: Map<Place, Change>,
+pub(super) struct RecentWrites {
+    changes: Map<TableKey, Change>,
     bytes: u64,
 }
 
@@ -30,25 +30,25 @@ pub(super) struct Change {
 
 /// A table id and key, ordered bytewise. Most comparisons end in the inline prefix, which avoids a cache miss.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct TableKey {
     /// The leading bytes, big-endian and zero-padded.
     prefix: [u64; PREFIX_WORDS],
     bytes: Bytes,
 }
 
-impl Recent {
+impl RecentWrites {
     /// Returns the memory that the writes take.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub(super) fn get(&self, place: &Place) -> Option<&Change> {
+    pub(super) fn get(&self, place: &TableKey) -> Option<&Change> {
         self.changes.get(place)
     }
 
-    pub(super) fn set(&mut self, place: Place, change: Change) {
-        let size = |it: &Change| {
-            let row = it.row.as_ref().map_or(0, |row| row.as_bytes().len());
+    pub(super) fn set(&mut self, place: TableKey, change: Change) {
+        let size = |change: &Change| {
+            let row = change.row.as_ref().map_or(0, |row| row.as_bytes().len());
             CHANGE_OVERHEAD + (place.len() + row) as u64
         };
         self.bytes -= self.changes.get(&place).map_or(0, size);
@@ -61,7 +61,9 @@ impl Recent {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Change)> {
-        self.changes.iter().map(|(place, it)| (&place.bytes, it))
+        self.changes
+            .iter()
+            .map(|(place, change)| (&place.bytes, change))
     }
 
     pub(super) fn range(
@@ -69,14 +71,14 @@ impl Recent {
         start: &Bytes,
         end: &Bytes,
     ) -> impl DoubleEndedIterator<Item = (&Bytes, &Change)> + use<'_> {
-        let range = Place::from(start.clone())..Place::from(end.clone());
+        let range = TableKey::from(start.clone())..TableKey::from(end.clone());
         self.changes
             .range(range)
-            .map(|(place, it)| (&place.bytes, it))
+            .map(|(place, change)| (&place.bytes, change))
     }
 }
 
-impl From<Bytes> for Place {
+impl From<Bytes> for TableKey {
     fn from(bytes: Bytes) -> Self {
         let mut words = [[0; size_of::<u64>()]; PREFIX_WORDS];
         let prefix = words.as_flattened_mut();
@@ -87,7 +89,7 @@ impl From<Bytes> for Place {
     }
 }
 
-impl Deref for Place {
+impl Deref for TableKey {
     type Target = Bytes;
 
     fn deref(&self) -> &Bytes {
@@ -106,7 +108,7 @@ mod tests {
             [0, 7, 8, 22, 23, 24].map(|start| ends.map(|end| [&vec![1; start], end].concat()));
         for a in all.as_flattened() {
             for b in all.as_flattened() {
-                let [first, second] = [a, b].map(|it| Place::from(Bytes::from(it.clone())));
+                let [first, second] = [a, b].map(|key| TableKey::from(Bytes::from(key.clone())));
                 assert_eq!(first.cmp(&second), a.cmp(b), "{a:?} and {b:?}");
             }
         }

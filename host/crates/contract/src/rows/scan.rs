@@ -13,7 +13,7 @@ use super::{MAX_KEY_BYTES, Rows};
 use crate::catalog::key::skip_parts;
 
 /// The minimum number of adjacent tombstones for a gap. A seek costs about as much as stepping over this many.
-const LEAST_DELETED: u64 = 32;
+const MIN_GAP_TOMBSTONES: u64 = 32;
 
 /// The key range `start..end`. The default is all keys, ascending.
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,7 +51,7 @@ impl Rows {
                 Some((place, Some(row))) => Some((place, row)),
                 None => None,
                 Some((place, None)) => {
-                    let gap = gaps.around(&place);
+                    let gap = gaps.containing(&place);
                     let here = gap.cloned().unwrap_or_else(|| Gap::at(place));
                     passed = Some(passed.into_iter().fold(here, Gap::join));
                     match gap {
@@ -62,7 +62,10 @@ impl Rows {
                     continue;
                 }
             };
-            if let Some(gap) = passed.take().filter(|it| it.deleted >= LEAST_DELETED) {
+            if let Some(gap) = passed
+                .take()
+                .filter(|gap| gap.deleted >= MIN_GAP_TOMBSTONES)
+            {
                 gaps.add(gap);
             }
             if !next.is_some_and(|(place, row)| take(key_of(&place), &row)) {
@@ -106,7 +109,7 @@ impl Rows {
 
     /// Looks for gaps around a sample of the deleted keys. Queries scan a copy, so the gaps that they find are lost.
     pub(super) fn look_for_gaps(&mut self, table: &str, key: &[u8]) -> Result<(), StoreError> {
-        if !xxh3_64(key).is_multiple_of(LEAST_DELETED) {
+        if !xxh3_64(key).is_multiple_of(MIN_GAP_TOMBSTONES) {
             return Ok(());
         }
         let below = Range {
@@ -141,7 +144,7 @@ impl Rows {
         let stored = self
             .tree
             .as_ref()
-            .map(|it| it.range(start, end, is_reverse));
+            .map(|tree| tree.range(start, end, is_reverse));
         let mut stored = stored.into_iter().flatten().peekable();
         Box::new(iter::from_fn(move || {
             let order = match (recent.peek(), stored.peek()) {
@@ -154,7 +157,7 @@ impl Rows {
             if order.is_le() {
                 return recent
                     .next()
-                    .map(|(place, it)| Ok((place.clone(), it.row.clone())));
+                    .map(|(place, change)| Ok((place.clone(), change.row.clone())));
             }
             Some(old?.and_then(|(place, bytes)| Ok((place, bytes.map(Row::stored).transpose()?))))
         }))

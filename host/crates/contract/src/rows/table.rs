@@ -120,7 +120,7 @@ impl Table {
     pub(super) fn subtract(&mut self, name: &str, key: &[u8], row: &Row) -> Result<(), StoreError> {
         let count = self.versions.remove(&row.version());
         let left = count.zip(self.bytes.checked_sub(row.size(key)));
-        let (count, bytes) = left.ok_or_else(|| miscounted(name))?;
+        let (count, bytes) = left.ok_or_else(|| totals_mismatch(name))?;
         self.versions
             .extend((count > 1).then(|| (row.version(), count - 1)));
         (self.bytes, self.sum) = (bytes, self.sum.wrapping_sub(row.hash(name, key)));
@@ -142,13 +142,15 @@ impl RowsSummary {
     pub fn bytes(&self) -> u64 {
         self.tables
             .iter()
-            .map(|it| it.bytes)
+            .map(|table| table.bytes)
             .fold(0, u64::saturating_add)
     }
 
     /// Iterates over the tables, excluding the SDKs' metadata tables.
     pub fn visible(&self) -> impl Iterator<Item = &TableSummary> {
-        self.tables.iter().filter(|it| !it.name.starts_with('.'))
+        self.tables
+            .iter()
+            .filter(|table| !table.name.starts_with('.'))
     }
 }
 
@@ -162,8 +164,10 @@ pub(super) fn key_of(place: &[u8]) -> &[u8] {
     place.get(ID_BYTES..).unwrap_or_default()
 }
 
-pub(super) fn miscounted(name: &str) -> StoreError {
-    StoreError::Damaged(format!("the rows of `{name}` do not match the table's recorded totals"))
+pub(super) fn totals_mismatch(name: &str) -> StoreError {
+    StoreError::Damaged(format!(
+        "the rows of `{name}` do not match the table's recorded totals"
+    ))
 }
 
 pub(crate) fn check_name(name: &str) -> Result<(), RowsError> {

@@ -32,7 +32,7 @@ impl Schema {
     pub fn outline(&self) -> Outline {
         let (mut names, mut outline) = (Names::default(), Outline::default());
         for method in &self.methods {
-            let signature = method.signature(&mut |it| names.of(it));
+            let signature = method.signature(&mut |nested| names.of(nested));
             outline.methods.push(signature);
         }
         for event in &self.events {
@@ -66,9 +66,13 @@ impl Names {
     /// The name of a type, or its notation if it has none.
     fn of(&mut self, shape: &Type) -> String {
         let mut fields = BTreeMap::new();
-        let notation = shape.notation(&mut |it| self.of(it), &mut fields);
+        let notation = shape.notation(&mut |nested| self.of(nested), &mut fields);
         let is_long = !(fields.is_empty() && shape.values.is_empty() && shape.any_of.is_empty());
-        let Some(title) = shape.title.as_ref().filter(|it| is_long && !it.is_empty()) else {
+        let Some(title) = shape
+            .title
+            .as_ref()
+            .filter(|title| is_long && !title.is_empty())
+        else {
             return notation;
         };
         let namesakes = self.given.entry(title.clone()).or_default();
@@ -105,7 +109,9 @@ mod tests {
         assert_eq!(outline.methods, ["order(lines: list<Line>) -> Line#2"]);
         assert_eq!(outline.events, ["sold: Line"]);
         let types = outline.types.iter();
-        let types = Vec::from_iter(types.map(|(name, it)| format!("{name} = {}", it.notation)));
+        let types = Vec::from_iter(
+            types.map(|(name, definition)| format!("{name} = {}", definition.notation)),
+        );
         let wanted = [
             "Line = {size: Size}",
             "Line#2 = {n?: integer}",

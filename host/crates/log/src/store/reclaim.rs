@@ -14,21 +14,21 @@ use crate::space::Level;
 pub(super) const MAX_REWRITTEN_BYTES: u64 = 64 << 20;
 
 /// The maximum number of rounds at startup. Each round may free the space that the next one needs.
-const ROUNDS: usize = 4;
+const MAX_ROUNDS: usize = 4;
 
 /// The divisor for the fraction of stored bytes that must be reclaimable to compact at startup.
-const PART_AT_START: u64 = 8;
+const STARTUP_RECLAIM_DIVISOR: u64 = 8;
 
 impl Store {
     /// Reclaims disk space if the gain is significant. Call this at startup, before any reads.
     pub fn shrink(&mut self) -> Result<(), LogError> {
         self.guarded(|store| {
-            for _ in 0..ROUNDS {
-                if !store.give_back(store.collector.stored_bytes() / PART_AT_START)? {
+            for _ in 0..MAX_ROUNDS {
+                if !store.reclaim_space(store.collector.stored_bytes() / STARTUP_RECLAIM_DIVISOR)? {
                     break;
                 }
             }
-            store.shared.space.take_ballast()
+            store.shared.space.reserve_ballast()
         })
     }
 
@@ -38,19 +38,22 @@ impl Store {
             match store.shared.space.level() {
                 Level::Ample => false,
                 // Commands are still being served, so block them only if much is garbage and compaction is quick.
-                Level::Tight => store.give_back(store.collector.stored_bytes() / 2)?,
-                Level::Low | Level::Exhausted => store.give_back(0)?,
+                Level::Tight => store.reclaim_space(store.collector.stored_bytes() / 2)?,
+                Level::Low | Level::Exhausted => store.reclaim_space(0)?,
             };
             // Another process may have used the space. The failure is harmless, and the next call retries.
-            let _ = store.shared.space.take_ballast();
+            let _ = store.shared.space.reserve_ballast();
             Ok(())
         })
     }
 
-    /// Reclaims disk space if at least `least` bytes can be freed, and returns whether that was the case.
-    fn give_back(&mut self, least: u64) -> Result<bool, LogError> {
+    /// Reclaims disk space if at least `min_bytes` bytes can be freed, and returns whether that was the case.
+    fn reclaim_space(&mut self, min_bytes: u64) -> Result<bool, LogError> {
         let room = (self.shared.space.free() / 2).min(MAX_REWRITTEN_BYTES);
-        let Some(rebase) = self.collector.salvage(&self.shared.index(), room, least) else {
+        let Some(rebase) =
+            self.collector
+                .select_groups_to_rewrite(&self.shared.index(), room, min_bytes)
+        else {
             return Ok(false);
         };
         self.shared.space.drop_ballast()?;

@@ -75,18 +75,26 @@ impl Node {
         }
     }
 
-    fn open(&self, it: &SnapshotRef) -> Box<dyn SnapshotReader> {
-        self.files.open(G, it.last, &it.digest).unwrap()
+    fn open(&self, snapshot: &SnapshotRef) -> Box<dyn SnapshotReader> {
+        self.files.open(G, snapshot.last, &snapshot.digest).unwrap()
     }
 
-    fn receive(&self, it: &SnapshotRef, sent: &[u8]) -> Result<(), SnapshotError> {
+    fn receive(&self, snapshot: &SnapshotRef, sent: &[u8]) -> Result<(), SnapshotError> {
         let mut receiver = self.files.receive(G)?;
         receiver.write(sent)?;
-        receiver.finish(Some((it.last, it.digest))).map(drop)
+        receiver
+            .finish(Some((snapshot.last, snapshot.digest)))
+            .map(drop)
     }
 
-    fn resume(&self, it: &SnapshotRef, announced: &[u64]) -> (Box<dyn SnapshotReceiver>, u64) {
-        let resumed = self.files.resume_linked(G, it.last, &it.digest, announced);
+    fn resume(
+        &self,
+        snapshot: &SnapshotRef,
+        announced: &[u64],
+    ) -> (Box<dyn SnapshotReceiver>, u64) {
+        let resumed = self
+            .files
+            .resume_linked(G, snapshot.last, &snapshot.digest, announced);
         resumed.unwrap()
     }
 
@@ -96,22 +104,27 @@ impl Node {
         all.next().unwrap().unwrap().path()
     }
 
-    fn assert_has(&self, it: &SnapshotRef, pages: &[u8], lens: &[usize]) {
-        self.files.verify(G, it.last, &it.digest).unwrap();
-        let mut reader = self.open(it);
+    fn assert_has(&self, snapshot: &SnapshotRef, pages: &[u8], lens: &[usize]) {
+        self.files
+            .verify(G, snapshot.last, &snapshot.digest)
+            .unwrap();
+        let mut reader = self.open(snapshot);
         assert_eq!(
             section(&mut *reader, Section::Rows).unwrap(),
-            [it.last.index as u8]
+            [snapshot.last.index as u8]
         );
         assert_eq!(section(&mut *reader, Section::Pages).unwrap(), pages);
-        let linked = reader.files().iter().map(|it| fs::read(&it.path).unwrap());
+        let linked = reader
+            .files()
+            .iter()
+            .map(|file| fs::read(&file.path).unwrap());
         assert!(linked.eq(lens.iter().copied().map(bytes)));
     }
 
-    fn path(&self, it: &SnapshotRef) -> PathBuf {
+    fn path(&self, snapshot: &SnapshotRef) -> PathBuf {
         self.folder
             .path()
-            .join(self.files.path(G, it.last, &it.digest))
+            .join(self.files.path(G, snapshot.last, &snapshot.digest))
     }
 
     /// Of snapshot files, finished or not, and of folders with links.
@@ -121,7 +134,7 @@ impl Node {
                 .into_iter()
                 .flatten()
                 .flatten();
-            all.filter(|it| it.file_name() != "rows").count()
+            all.filter(|entry| entry.file_name() != "rows").count()
         })
     }
 }
@@ -140,7 +153,7 @@ fn only_the_top_layer_keeps_and_sends_its_links() {
         assert!(
             layers
                 .iter()
-                .map(|it| it.files().len())
+                .map(|layer| layer.files().len())
                 .eq([0, upper.len()])
         );
 
@@ -154,21 +167,23 @@ fn only_the_top_layer_keeps_and_sends_its_links() {
 fn a_transfer_goes_on_after_restarts_in_and_between_its_files() {
     for announced in [&[][..], &[100, 1_100_000]] {
         let (here, mut there, lens) = (Node::new(), Node::new(), [100, 1_100_000]);
-        let it = here.write(1, None, &lens);
-        let (mut reader, mut sent) = (here.open(&it), 0);
+        let snapshot = here.write(1, None, &lens);
+        let (mut reader, mut sent) = (here.open(&snapshot), 0);
         for end in [50, 100, 5000, 1_100_100, 1_100_110, reader.file_len()] {
             there.restart();
-            let (mut receiver, had) = there.resume(&it, announced);
+            let (mut receiver, had) = there.resume(&snapshot, announced);
             assert_eq!(had, sent);
             let mut piece = vec![0; (end - had) as usize];
             reader.read_raw(had, &mut piece).unwrap();
             receiver.write(&piece).unwrap();
             sent = end;
             if sent == reader.file_len() {
-                receiver.finish(Some((it.last, it.digest))).unwrap();
+                receiver
+                    .finish(Some((snapshot.last, snapshot.digest)))
+                    .unwrap();
             }
         }
-        there.assert_has(&it, &[1], &lens);
+        there.assert_has(&snapshot, &[1], &lens);
         assert_eq!(there.counts(), [1, 1]);
     }
 }
@@ -176,43 +191,51 @@ fn a_transfer_goes_on_after_restarts_in_and_between_its_files() {
 #[test]
 fn announced_files_are_written_where_they_stay() {
     let (here, there) = (Node::new(), Node::new());
-    let it = here.write(2, Some(&here.write(1, None, &[5])), &[10, 20]);
-    let (mut receiver, _) = there.resume(&it, &[10, 20]);
-    receiver.write(&raw(&mut *here.open(&it))).unwrap();
+    let snapshot = here.write(2, Some(&here.write(1, None, &[5])), &[10, 20]);
+    let (mut receiver, _) = there.resume(&snapshot, &[10, 20]);
+    receiver.write(&raw(&mut *here.open(&snapshot))).unwrap();
     let inode = |path: &Path| fs::metadata(path).unwrap().ino();
     let arrived = inode(&there.arriving().join("1"));
-    receiver.finish(Some((it.last, it.digest))).unwrap();
-    there.assert_has(&it, &[1, 2], &[10, 20]);
-    assert_eq!(inode(&there.open(&it).files()[1].path), arrived);
+    receiver
+        .finish(Some((snapshot.last, snapshot.digest)))
+        .unwrap();
+    there.assert_has(&snapshot, &[1, 2], &[10, 20]);
+    assert_eq!(inode(&there.open(&snapshot).files()[1].path), arrived);
 }
 
 #[test]
 fn a_transfer_whose_announced_file_was_lost_goes_on_from_that_file() {
     let (here, there) = (Node::new(), Node::new());
-    let it = here.write(1, None, &[10, 20, 30]);
-    let sent = raw(&mut *here.open(&it));
-    there.resume(&it, &[10, 20, 30]).0.write(&sent).unwrap();
+    let snapshot = here.write(1, None, &[10, 20, 30]);
+    let sent = raw(&mut *here.open(&snapshot));
+    there
+        .resume(&snapshot, &[10, 20, 30])
+        .0
+        .write(&sent)
+        .unwrap();
     fs::remove_file(there.arriving().join("1")).unwrap();
-    let (mut receiver, had) = there.resume(&it, &[10, 20, 30]);
+    let (mut receiver, had) = there.resume(&snapshot, &[10, 20, 30]);
     assert_eq!(had, 10);
     receiver.write(&sent[10..]).unwrap();
-    receiver.finish(Some((it.last, it.digest))).unwrap();
-    there.assert_has(&it, &[1], &[10, 20, 30]);
+    receiver
+        .finish(Some((snapshot.last, snapshot.digest)))
+        .unwrap();
+    there.assert_has(&snapshot, &[1], &[10, 20, 30]);
 }
 
 #[test]
 fn wrong_lengths_or_bytes_of_announced_files_are_refused_and_leave_nothing() {
     let (here, there) = (Node::new(), Node::new());
-    let it = here.write(1, None, &[10, 20]);
-    let sent = raw(&mut *here.open(&it));
+    let snapshot = here.write(1, None, &[10, 20]);
+    let sent = raw(&mut *here.open(&snapshot));
     let mut flipped = sent.clone();
     flipped[15] ^= 4;
     let lengths: [&[u64]; 5] = [&[20, 10], &[30], &[10], &[10, 20, 5], &[u64::MAX; 2]];
     let wrong = lengths.map(|lengths| (lengths, &sent));
     for (lengths, sent) in wrong.into_iter().chain([(&[10, 20][..], &flipped)]) {
-        let (mut receiver, _) = there.resume(&it, lengths);
+        let (mut receiver, _) = there.resume(&snapshot, lengths);
         receiver.write(sent).unwrap();
-        let ended = receiver.finish(Some((it.last, it.digest)));
+        let ended = receiver.finish(Some((snapshot.last, snapshot.digest)));
         assert!(ended.is_err(), "{lengths:?}");
         assert_eq!(there.counts(), [0, 0]);
     }
@@ -222,8 +245,8 @@ fn wrong_lengths_or_bytes_of_announced_files_are_refused_and_leave_nothing() {
 fn announced_files_go_with_a_transfer_that_is_superseded() {
     let (here, there) = (Node::new(), Node::new());
     for index in [1, 2] {
-        let it = here.write(index, None, &[10]);
-        there.resume(&it, &[10]).0.write(&bytes(10)).unwrap();
+        let snapshot = here.write(index, None, &[10]);
+        there.resume(&snapshot, &[10]).0.write(&bytes(10)).unwrap();
         assert_eq!(there.counts(), [1, 1]);
     }
     let newer = there.write(3, None, &[]);
@@ -234,13 +257,13 @@ fn announced_files_go_with_a_transfer_that_is_superseded() {
 #[test]
 fn a_transfer_with_a_wrong_or_missing_byte_is_refused_and_leaves_nothing() {
     let (here, there) = (Node::new(), Node::new());
-    let it = here.write(2, Some(&here.write(1, None, &[5])), &[10, 20]);
-    let sent = raw(&mut *here.open(&it));
+    let snapshot = here.write(2, Some(&here.write(1, None, &[5])), &[10, 20]);
+    let sent = raw(&mut *here.open(&snapshot));
     for at in (0..sent.len()).step_by(5) {
         let mut flipped = sent.clone();
         flipped[at] ^= 4;
         for wrong in [&flipped[..], &sent[..at], &sent[at + 1..]] {
-            let error = there.receive(&it, wrong).unwrap_err();
+            let error = there.receive(&snapshot, wrong).unwrap_err();
             assert!(
                 matches!(error, SnapshotError::Damaged { .. }),
                 "{at}: {error}"
@@ -253,23 +276,26 @@ fn a_transfer_with_a_wrong_or_missing_byte_is_refused_and_leaves_nothing() {
 #[test]
 fn a_damaged_or_lost_file_is_named_and_a_transfer_replaces_it() {
     let node = Node::new();
-    let it = node.write(1, None, &[10, 20]);
+    let snapshot = node.write(1, None, &[10, 20]);
     let (sent, path) = (
-        raw(&mut *node.open(&it)),
-        node.open(&it).files()[1].path.clone(),
+        raw(&mut *node.open(&snapshot)),
+        node.open(&snapshot).files()[1].path.clone(),
     );
     for left in [Some(vec![0; 20]), Some(bytes(19)), Some(bytes(21)), None] {
         match left {
             Some(left) => fs::write(&path, left).unwrap(),
             None => fs::remove_file(&path).unwrap(),
         }
-        let error = node.files.verify(G, it.last, &it.digest).unwrap_err();
+        let error = node
+            .files
+            .verify(G, snapshot.last, &snapshot.digest)
+            .unwrap_err();
         assert!(
             error.to_string().contains(path.to_str().unwrap()),
             "{error}"
         );
-        node.receive(&it, &sent).unwrap();
-        node.assert_has(&it, &[1], &[10, 20]);
+        node.receive(&snapshot, &sent).unwrap();
+        node.assert_has(&snapshot, &[1], &[10, 20]);
     }
 }
 
@@ -277,8 +303,8 @@ fn a_damaged_or_lost_file_is_named_and_a_transfer_replaces_it() {
 fn links_go_with_their_last_reader_unless_the_snapshot_has_come_back() {
     for comes_back in [false, true] {
         let node = Node::new();
-        let it = node.write(1, None, &[10]);
-        let (mut first, mut second) = (node.open(&it), node.open(&it));
+        let snapshot = node.write(1, None, &[10]);
+        let (mut first, mut second) = (node.open(&snapshot), node.open(&snapshot));
         let sent = raw(&mut *first);
         node.files
             .retain(G, &[node.write(2, None, &[20])], 0)
@@ -287,7 +313,7 @@ fn links_go_with_their_last_reader_unless_the_snapshot_has_come_back() {
         assert_eq!(node.counts(), [1, 2]);
         assert_eq!(raw(&mut *second), sent);
         if comes_back {
-            node.receive(&it, &sent).unwrap();
+            node.receive(&snapshot, &sent).unwrap();
         }
         drop(second);
         assert_eq!(node.counts(), [1 + usize::from(comes_back); 2]);
@@ -320,10 +346,16 @@ fn a_start_removes_the_links_that_a_crash_has_left() {
 #[test]
 fn an_upload_with_links_is_refused_with_or_without_their_files() {
     let (here, there) = (Node::new(), Node::new());
-    let it = here.write(1, None, &[10]);
-    for upload in [raw(&mut *here.open(&it)), fs::read(here.path(&it)).unwrap()] {
-        there.files.add_to_image(&it.digest, 0, &upload).unwrap();
-        let error = there.files.finish_image(&it.digest).unwrap_err();
+    let snapshot = here.write(1, None, &[10]);
+    for upload in [
+        raw(&mut *here.open(&snapshot)),
+        fs::read(here.path(&snapshot)).unwrap(),
+    ] {
+        there
+            .files
+            .add_to_image(&snapshot.digest, 0, &upload)
+            .unwrap();
+        let error = there.files.finish_image(&snapshot.digest).unwrap_err();
         assert!(
             error.to_string().contains("coracle snapshot save"),
             "{error}"
@@ -335,16 +367,22 @@ fn an_upload_with_links_is_refused_with_or_without_their_files() {
 #[test]
 fn a_copy_joins_the_layers_shares_the_files_and_outlives_its_source() {
     let (here, there) = (Node::new(), Node::new());
-    let it = here.write(2, Some(&here.write(1, None, &[5])), &[10, 20]);
+    let snapshot = here.write(2, Some(&here.write(1, None, &[5])), &[10, 20]);
     for _ in 0..2 {
         there
             .files
-            .copy_from(&here.files, G, it.last, &it.digest)
+            .copy_from(&here.files, G, snapshot.last, &snapshot.digest)
             .unwrap();
     }
-    let inode = |node: &Node| node.open(&it).files()[0].path.metadata().unwrap().ino();
+    let inode = |node: &Node| {
+        node.open(&snapshot).files()[0]
+            .path
+            .metadata()
+            .unwrap()
+            .ino()
+    };
     assert_eq!(inode(&here), inode(&there));
     drop(here);
-    there.assert_has(&it, &[1, 2], &[10, 20]);
+    there.assert_has(&snapshot, &[1, 2], &[10, 20]);
     assert_eq!(there.counts(), [1, 1]);
 }

@@ -231,7 +231,7 @@ fn as_many_older_files_stay_as_are_asked_for_and_none_of_a_group_that_is_not_hos
     };
     let left = || {
         let found = files.list(G).unwrap();
-        found.iter().map(|it| it.last.index).collect::<Vec<_>>()
+        found.iter().map(|info| info.last.index).collect::<Vec<_>>()
     };
 
     files.retain(G, std::slice::from_ref(&newest), 2).unwrap();
@@ -363,7 +363,9 @@ fn partial(files: &SnapshotFiles, group: u64, index: u64, digest: &Digest, bytes
 
 fn partials(disk: &MemoryDisk) -> usize {
     let kept = listed(disk);
-    kept.iter().filter(|it| it.ends_with(".partial")).count()
+    kept.iter()
+        .filter(|name| name.ends_with(".partial"))
+        .count()
 }
 
 #[test]
@@ -452,7 +454,7 @@ fn layer(
 
 fn sections(files: &SnapshotFiles, snapshot: &SnapshotRef) -> [Vec<u8>; 2] {
     let mut reader = files.open(G, snapshot.last, &snapshot.digest).unwrap();
-    [Section::Sessions, Section::Pages].map(|it| section(&mut *reader, it).unwrap())
+    [Section::Sessions, Section::Pages].map(|kind| section(&mut *reader, kind).unwrap())
 }
 
 #[test]

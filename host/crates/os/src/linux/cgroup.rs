@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use super::field;
 
 /// The standard cgroup mount points, which are checked regardless of the mount table.
-const USUAL_MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/memory"];
+const DEFAULT_MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/memory"];
 
 /// The limit files of cgroup v2 and v1. `memory.high` counts because exceeding it causes severe throttling.
 const LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
 /// Returns the lowest applicable memory limit in bytes, if any is known.
 pub fn memory_limit() -> Option<u64> {
-    least(&|path| fs::read_to_string(path).unwrap_or_default())
+    lowest_limit(&|path| fs::read_to_string(path).unwrap_or_default())
 }
 
 /// Computes the lowest limit. `read` must return an empty string for a missing file.
-fn least(read: &dyn Fn(&Path) -> String) -> Option<u64> {
+fn lowest_limit(read: &dyn Fn(&Path) -> String) -> Option<u64> {
     let physical =
         field(&read("/proc/meminfo".as_ref()), "MemTotal:").and_then(|kib| kib.checked_mul(1024));
     let limits = folders(read).into_iter().flat_map(|folder| {
@@ -39,15 +39,19 @@ fn folders(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
         read("/proc/self/mountinfo".as_ref()),
         read("/proc/self/cgroup".as_ref()),
     );
-    let usual = USUAL_MOUNTS.map(|point| ("/", point));
-    let mut folders = USUAL_MOUNTS.map(PathBuf::from).to_vec();
+    let usual = DEFAULT_MOUNTS.map(|point| ("/", point));
+    let mut folders = DEFAULT_MOUNTS.map(PathBuf::from).to_vec();
     for (root, point) in table.lines().filter_map(mount).chain(usual) {
         for cgroup in own.lines().filter_map(membership) {
             // A container may have only its own part of the tree mounted.
             let below = Path::new(cgroup)
                 .strip_prefix(root)
                 .unwrap_or(Path::new(""));
-            folders.extend(below.ancestors().map(|it| Path::new(point).join(it)));
+            folders.extend(
+                below
+                    .ancestors()
+                    .map(|ancestor| Path::new(point).join(ancestor)),
+            );
         }
     }
     folders
@@ -66,7 +70,10 @@ fn mount(line: &str) -> Option<(&str, &str)> {
 /// Parses the memory cgroup from a line such as `0::/system.slice/coracle.service` or `4:memory:/docker/1f3a`.
 fn membership(line: &str) -> Option<&str> {
     let (controllers, cgroup) = line.split_once(':')?.1.split_once(':')?;
-    let has_memory = controllers.is_empty() || controllers.split(',').any(|it| it == "memory");
+    let has_memory = controllers.is_empty()
+        || controllers
+            .split(',')
+            .any(|controller| controller == "memory");
     has_memory.then_some(cgroup)
 }
 
@@ -80,7 +87,7 @@ mod tests {
             ("/proc/self/cgroup", cgroup),
             ("/proc/self/mountinfo", mounts),
         ];
-        least(&|path| {
+        lowest_limit(&|path| {
             let found = proc
                 .iter()
                 .chain(files)

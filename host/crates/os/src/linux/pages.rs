@@ -13,7 +13,7 @@ pub fn memory_file(name: &str, len: u64) -> io::Result<File> {
     // Exceeding the file size limit would kill the process with `SIGXFSZ`.
     if getrlimit(Resource::Fsize)
         .current
-        .is_some_and(|it| it < len)
+        .is_some_and(|limit| limit < len)
     {
         let remedy = "the process's file size limit is too low; run `ulimit -f unlimited` first";
         return Err(io::Error::other(remedy));

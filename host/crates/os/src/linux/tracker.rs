@@ -24,7 +24,7 @@ const UFFDIO_WRITEPROTECT: u32 = 0xc018_aa06;
 const UFFDIO_WRITEPROTECT_MODE_WP: u64 = 1;
 
 /// The maximum number of dirty ranges returned per scan.
-const ASKED_RUNS: usize = 512;
+const MAX_RANGES_PER_SCAN: usize = 512;
 
 #[derive(Debug)]
 pub struct Tracker {
@@ -44,7 +44,7 @@ impl Tracker {
             ioctls: 0,
         };
         // SAFETY: this is the argument of that request.
-        unsafe { ask(&faults, UFFDIO_API, &mut api) }?;
+        unsafe { call_ioctl(&faults, UFFDIO_API, &mut api) }?;
         Ok(Self { faults, pagemap })
     }
 
@@ -62,14 +62,14 @@ impl Tracker {
             ioctls: 0,
         };
         // SAFETY: this is the argument of that request, which changes no byte.
-        unsafe { ask(&self.faults, UFFDIO_REGISTER, &mut register) }?;
+        unsafe { call_ioctl(&self.faults, UFFDIO_REGISTER, &mut register) }?;
         // A scan could also protect the pages, but older kernels skip ranges that have no page table yet.
         let mut protect = uffdio_writeprotect {
             range: register.range,
             mode: UFFDIO_WRITEPROTECT_MODE_WP,
         };
         // SAFETY: this is the argument of that request, which changes no byte.
-        unsafe { ask(&self.faults, UFFDIO_WRITEPROTECT, &mut protect) }.map(drop)
+        unsafe { call_ioctl(&self.faults, UFFDIO_WRITEPROTECT, &mut protect) }.map(drop)
     }
 
     /// Returns the dirty address ranges in ascending order. With `forget`, also marks them clean.
@@ -79,7 +79,7 @@ impl Tracker {
             end: 0,
             categories: 0,
         };
-        let (mut runs, mut found) = (Vec::new(), [none; ASKED_RUNS]);
+        let (mut runs, mut found) = (Vec::new(), [none; MAX_RANGES_PER_SCAN]);
         let mut start = addresses.start as u64;
         let end = start + addresses.len() as u64;
         while start < end {
@@ -91,7 +91,7 @@ impl Tracker {
                 end,
                 walk_end: 0,
                 vec: found.as_mut_ptr().expose_provenance() as u64,
-                vec_len: ASKED_RUNS as u64,
+                vec_len: MAX_RANGES_PER_SCAN as u64,
                 max_pages: 0,
                 category_inverted: 0,
                 category_mask: PAGE_IS_WRITTEN.into(),
@@ -99,11 +99,11 @@ impl Tracker {
                 return_mask: PAGE_IS_WRITTEN.into(),
             };
             // SAFETY: this is the argument of that request, and it points to as many regions as it says.
-            let count = unsafe { ask(&self.pagemap, PAGEMAP_SCAN, &mut scan) }?;
+            let count = unsafe { call_ioctl(&self.pagemap, PAGEMAP_SCAN, &mut scan) }?;
             runs.extend(
                 found[..count]
                     .iter()
-                    .map(|it| it.start as usize..it.end as usize),
+                    .map(|region| region.start as usize..region.end as usize),
             );
             start = scan.walk_end;
         }
@@ -115,7 +115,7 @@ impl Tracker {
 ///
 /// # Safety
 /// `argument` must be the structure that the kernel expects for `request`.
-unsafe fn ask<T>(file: impl AsFd, request: u32, argument: &mut T) -> io::Result<usize> {
+unsafe fn call_ioctl<T>(file: impl AsFd, request: u32, argument: &mut T) -> io::Result<usize> {
     let (file, argument) = (file.as_fd().as_raw_fd(), std::ptr::from_mut(argument));
     // SAFETY: the caller has promised it.
     let result = unsafe { libc::ioctl(file, request as libc::Ioctl, argument) };

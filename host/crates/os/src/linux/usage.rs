@@ -20,20 +20,22 @@ pub fn usage() -> Usage {
     // RSS counts only the mapped pages of memory-backed files, once per mapping, so count those files separately.
     let own = number("VmRSS:").saturating_sub(number("RssShmem:")) * 1024;
     Usage {
-        memory_bytes: own + in_memory(&files),
+        memory_bytes: own + memory_file_bytes(&files),
         threads: number("Threads:"),
         open_files: files.len() as u64,
     }
 }
 
 /// Returns the bytes allocated to open memory-backed files. One such file holds the images of fsms.
-fn in_memory(files: &[fs::DirEntry]) -> u64 {
+fn memory_file_bytes(files: &[fs::DirEntry]) -> u64 {
     let is_one = |path: &PathBuf| {
         fs::read_link(path).is_ok_and(|to| to.as_os_str().as_bytes().starts_with(b"/memfd:"))
     };
     let files = files.iter().map(fs::DirEntry::path).filter(is_one);
     let files = files.filter_map(|path| fs::metadata(path).ok());
-    let blocks: BTreeMap<_, _> = files.map(|it| (it.ino(), it.blocks())).collect();
+    let blocks: BTreeMap<_, _> = files
+        .map(|metadata| (metadata.ino(), metadata.blocks()))
+        .collect();
     blocks.values().sum::<u64>() * BLOCK_BYTES
 }
 
@@ -51,11 +53,11 @@ mod tests {
         file.write_all(&vec![1; 2 << 20]).unwrap();
         file.set_len(1 << 40).unwrap();
         let twin = file.try_clone().unwrap();
-        let numbers = [&file, &twin].map(|it| std::os::fd::AsRawFd::as_raw_fd(it).to_string());
+        let numbers = [&file, &twin].map(|file| std::os::fd::AsRawFd::as_raw_fd(file).to_string());
         let open = fs::read_dir("/proc/self/fd").unwrap().flatten();
         let open: Vec<_> = open
-            .filter(|it| numbers.iter().any(|number| it.file_name() == **number))
+            .filter(|entry| numbers.iter().any(|number| entry.file_name() == **number))
             .collect();
-        assert_eq!((open.len(), in_memory(&open)), (2, 2 << 20));
+        assert_eq!((open.len(), memory_file_bytes(&open)), (2, 2 << 20));
     }
 }

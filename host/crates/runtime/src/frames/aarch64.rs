@@ -21,7 +21,7 @@ impl Word {
 
     /// Returns true for `b`, `bl`, `br`, `blr`, `ret` and `udf`. These never occur in a prologue, and precede any
     /// constants.
-    fn leaves(self) -> bool {
+    fn is_control_transfer(self) -> bool {
         self.is(0x7c00_0000, 0x1400_0000)
             || self.is(0xfe00_0000, 0xd600_0000)
             || self.is(0xffff_0000, 0)
@@ -47,7 +47,7 @@ impl Word {
     }
 
     /// Returns the stack bytes that this instruction allocates, or a negative number if it frees some.
-    fn takes(self, x16: i64) -> i64 {
+    fn allocated_bytes(self, x16: i64) -> i64 {
         let sign = 2 * self.bits(30, 1) - 1;
         if self.is(0xbf80_03ff, 0x9100_03ff) {
             // sub or add sp, sp, a number
@@ -76,16 +76,17 @@ fn words(code: &[u8]) -> impl Iterator<Item = Word> {
 pub(super) fn calls(code: &[u8], offset: usize, functions: &BTreeSet<usize>) -> bool {
     words(code).zip((offset..).step_by(4)).any(|(word, at)| {
         let called = at.checked_add_signed(4 * word.signed(0, 26) as isize);
-        word.is(0xfc00_0000, 0x9400_0000) && called.is_some_and(|it| functions.contains(&it))
+        word.is(0xfc00_0000, 0x9400_0000)
+            && called.is_some_and(|target| functions.contains(&target))
     })
 }
 
 /// Returns a function's peak stack use before its first jump, call or return.
 pub(super) fn native_frame(code: &[u8]) -> u64 {
     let (mut x16, mut taken, mut most) = (0, 0_i64, 0);
-    for word in words(code).take_while(|word| !word.leaves()) {
+    for word in words(code).take_while(|word| !word.is_control_transfer()) {
         x16 = word.x16(x16);
-        taken = taken.saturating_add(word.takes(x16));
+        taken = taken.saturating_add(word.allocated_bytes(x16));
         most = taken.max(most);
     }
     most.cast_unsigned()

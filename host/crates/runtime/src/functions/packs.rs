@@ -159,7 +159,11 @@ impl Packs {
                 eviction::touch(&pack.file);
             }
         }
-        if let Some(draft) = self.draft().take().filter(|it| it.bytes >= MIN_PACK_BYTES) {
+        if let Some(draft) = self
+            .draft()
+            .take()
+            .filter(|draft| draft.bytes >= MIN_PACK_BYTES)
+        {
             draft.finish()?;
         }
         trim(&self.folder, &self.prefix, FINISHED, SCOPE_CAPACITY);

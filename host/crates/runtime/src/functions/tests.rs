@@ -135,7 +135,7 @@ fn a_compiler_is_charged_for_each_function_that_it_is_given() {
         assert_eq!(found, [Some(1), Some(1), None]);
         assert!(functions.insert(&[2; 32], function(2, 0).code));
         to_node.write_all(b"\0the answer").unwrap();
-        functions.time_afresh()
+        functions.uncached_cpu_time()
     });
     let (packs, mut requests) = (open(folder.path(), ""), BufReader::new(requests));
     serve(&packs, &mut requests, &mut replies).unwrap();

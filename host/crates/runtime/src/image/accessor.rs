@@ -88,7 +88,7 @@ impl<'a> Accessor<'a> {
     fn pass_as<T: 'static>(&mut self, name: &str, kind: Kind, out_of: Option<u32>) -> Result<()> {
         let Some(slot) = out_of else {
             let put = self.function::<(Resource<T>,), ()>(&format!("{PUT}-{name}"))?;
-            let resource = self.store.data_mut().handles.give(kind);
+            let resource = self.store.data_mut().handles.allocate(kind);
             return put.call(&mut *self.store, (resource,));
         };
         let take = self.function::<(u32,), (Resource<T>,)>(&format!("{TAKE}-{name}"))?;

@@ -16,21 +16,21 @@ use coracle_os::Tracker;
 use super::lineage::bytes;
 use super::mapping::Memory;
 
-/// The size of a plot, which fits a component's largest memories. Only written pages use physical memory.
-const PLOT_BYTES: u64 = 64 << 30;
+/// The size of a region, which fits a component's largest memories. Only written pages use physical memory.
+const REGION_BYTES: u64 = 64 << 30;
 
-/// The number of plots in the arena.
-const PLOTS: u64 = 1 << 20;
+/// The number of regions in the arena.
+const REGIONS: u64 = 1 << 20;
 
 /// The size of each hole punched in the file. Punching blocks all writers.
 const CLEARED_BYTES: u64 = 4 << 20;
 
 /// The number of pagemap entries read at once.
-const ASKED_PAGES: usize = 8192;
+const PAGEMAP_BATCH: usize = 8192;
 
 /// Bits of an entry of the pagemap: in memory or swapped out, and a page of a file.
-const THERE: u64 = 0b11 << 62;
-const OF_FILE: u64 = 1 << 61;
+const PRESENT_OR_SWAPPED: u64 = 0b11 << 62;
+const FILE_BACKED: u64 = 1 << 61;
 
 /// How images and instances share pages, from slowest to fastest. The modes differ only in speed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,23 +51,23 @@ pub(crate) struct Arena {
     pagemap: Option<File>,
     /// The write tracker. Without it, written pages are found in the pagemap.
     tracker: Option<Tracker>,
-    /// The number of plots ever allocated, and the free list.
+    /// The number of regions ever allocated, and the free list.
     plots: Mutex<(u64, Vec<u64>)>,
 }
 
 /// The region of the arena for one instance and its forks. It is initially zero.
 #[derive(Debug)]
-pub(super) struct Plot {
+pub(super) struct Region {
     arena: Arc<Arena>,
     number: u64,
-    /// The plot's pages, if the arena cannot share pages.
+    /// The region's pages, if the arena cannot share pages.
     own: Mutex<BTreeMap<u32, Box<Page>>>,
 }
 
 impl Arena {
     /// Creates an arena with the fastest paging that the kernel supports, up to `best`.
     pub(crate) fn new(best: Paging) -> io::Result<Self> {
-        let file = match coracle_os::memory_file("coracle-images", PLOTS * PLOT_BYTES) {
+        let file = match coracle_os::memory_file("coracle-images", REGIONS * REGION_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => None,
             file => Some(file?),
         };
@@ -75,16 +75,16 @@ impl Arena {
             file,
             pagemap: coracle_os::pagemap().ok(),
             tracker: None,
-            // Plot 0 is reserved for the feature probes.
+            // Region 0 is reserved for the feature probes.
             plots: Mutex::new((1, Vec::new())),
         };
-        if best < Paging::Shared || !arena.passes_trial().unwrap_or(false) {
+        if best < Paging::Shared || !arena.probe_sharing().unwrap_or(false) {
             arena.pagemap = None;
         }
         if arena.shares() && best >= Paging::Tracked {
             arena.tracker = Tracker::new().ok();
         }
-        if arena.tracker.is_some() && !arena.tracker_passes_trial().unwrap_or(false) {
+        if arena.tracker.is_some() && !arena.probe_tracker().unwrap_or(false) {
             arena.tracker = None;
         }
         Ok(arena)
@@ -92,10 +92,10 @@ impl Arena {
 
     /// Probes the features that sharing needs: Linux 5.14, 4 KiB pages, `/proc`, and hole punching. gVisor lacks the
     /// last, so the file's memory would never be freed.
-    fn passes_trial(&self) -> io::Result<bool> {
+    fn probe_sharing(&self) -> io::Result<bool> {
         self.punch(0)?;
         let page = |number: usize| number * PAGE_BYTES..(number + 1) * PAGE_BYTES;
-        let mut memory = Memory::alone(4 * PAGE_BYTES)?;
+        let mut memory = Memory::standalone(4 * PAGE_BYTES)?;
         memory.map(0..4 * PAGE_BYTES, self.file()?, 0)?;
         let zero = std::hint::black_box(memory.bytes(page(0))[0]);
         memory.bytes(page(1))[0] = zero + 1;
@@ -104,8 +104,8 @@ impl Arena {
     }
 
     /// Probes write tracking. Page 0 is read, 1 is a rewritten copy, 2 is an unchanged copy, and 3 is detached.
-    fn tracker_passes_trial(&self) -> io::Result<bool> {
-        let (mut memory, all) = (Memory::alone(4 * PAGE_BYTES)?, 0..4);
+    fn probe_tracker(&self) -> io::Result<bool> {
+        let (mut memory, all) = (Memory::standalone(4 * PAGE_BYTES)?, 0..4);
         memory.map(bytes(&all), self.file()?, 0)?;
         memory.bytes(bytes(&(1..3))).fill(1);
         self.track(&memory, &all)?;
@@ -121,7 +121,7 @@ impl Arena {
         let tracked = self
             .tracker
             .as_ref()
-            .map(|it| it.track(memory.addresses(bytes(pages))));
+            .map(|tracker| tracker.track(memory.addresses(bytes(pages))));
         Ok(tracked.transpose()?.is_some())
     }
 
@@ -139,7 +139,7 @@ impl Arena {
         let page = |address| (address - memory.address()) / PAGE_BYTES;
         Ok(runs
             .iter()
-            .flat_map(|it| page(it.start)..page(it.end))
+            .flat_map(|run| page(run.start)..page(run.end))
             .collect())
     }
 
@@ -172,37 +172,37 @@ impl Arena {
         let Some(pagemap) = &self.pagemap else {
             return Ok(pages.clone().collect());
         };
-        let (mut own, mut entries) = (Vec::new(), vec![[0; 8]; pages.len().min(ASKED_PAGES)]);
-        for first in pages.clone().step_by(ASKED_PAGES) {
-            let entries = &mut entries[..ASKED_PAGES.min(pages.end - first)];
+        let (mut own, mut entries) = (Vec::new(), vec![[0; 8]; pages.len().min(PAGEMAP_BATCH)]);
+        for first in pages.clone().step_by(PAGEMAP_BATCH) {
+            let entries = &mut entries[..PAGEMAP_BATCH.min(pages.end - first)];
             let at = (memory.address() / PAGE_BYTES + first) * 8;
             pagemap.read_exact_at(entries.as_flattened_mut(), at as u64)?;
             let entries = entries.iter().map(|entry| u64::from_ne_bytes(*entry));
-            let is_own = |entry| entry & THERE != 0 && entry & OF_FILE == 0;
+            let is_own = |entry| entry & PRESENT_OR_SWAPPED != 0 && entry & FILE_BACKED == 0;
             own.extend(
                 (first..)
                     .zip(entries)
-                    .filter(|it| is_own(it.1))
-                    .map(|it| it.0),
+                    .filter(|entry| is_own(entry.1))
+                    .map(|entry| entry.0),
             );
         }
         Ok(own)
     }
 
-    pub(super) fn plot(self: &Arc<Self>) -> io::Result<Plot> {
+    pub(super) fn region(self: &Arc<Self>) -> io::Result<Region> {
         let (given, free) = &mut *self.plots.lock().unwrap_or_else(PoisonError::into_inner);
         let number = match free.pop() {
             Some(number) => number,
-            None if *given < PLOTS => std::mem::replace(given, *given + 1),
+            None if *given < REGIONS => std::mem::replace(given, *given + 1),
             None => return Err(io::ErrorKind::OutOfMemory.into()),
         };
         let arena = Arc::clone(self);
         let own = Mutex::default();
-        Ok(Plot { arena, number, own })
+        Ok(Region { arena, number, own })
     }
 }
 
-impl Plot {
+impl Region {
     pub(super) fn arena(&self) -> &Arena {
         &self.arena
     }
@@ -212,7 +212,9 @@ impl Plot {
             return self.arena.file()?.read_exact_at(into, self.offset(page));
         };
         for (into, page) in into.as_chunks_mut().0.iter_mut().zip(page..) {
-            *into = own.get(&page).map_or([0; PAGE_BYTES], |it| **it);
+            *into = own
+                .get(&page)
+                .map_or([0; PAGE_BYTES], |contents| **contents);
         }
         Ok(())
     }
@@ -231,7 +233,7 @@ impl Plot {
         (!self.arena.shares()).then(|| self.own.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Maps the plot, starting at `page`, over `bytes` of a memory.
+    /// Maps the region, starting at `page`, over `bytes` of a memory.
     pub(super) fn map(
         &self,
         page: u32,
@@ -241,8 +243,8 @@ impl Plot {
         memory.map(bytes, self.arena.file()?, self.offset(page))
     }
 
-    /// Frees the plot. `used` must cover all pages ever used. A plot that cannot be cleared is never reused.
-    pub(super) fn give_back(&self, used: impl Iterator<Item = Range<u32>>) -> io::Result<()> {
+    /// Frees the region. `used` must cover all pages ever used. A region that cannot be cleared is never reused.
+    pub(super) fn deallocate(&self, used: impl Iterator<Item = Range<u32>>) -> io::Result<()> {
         for pages in used.filter(|_| self.arena.shares()) {
             let bytes = self.offset(pages.start)..self.offset(pages.end);
             for at in bytes.step_by(CLEARED_BYTES as usize) {
@@ -258,6 +260,6 @@ impl Plot {
     }
 
     fn offset(&self, page: u32) -> u64 {
-        self.number * PLOT_BYTES + u64::from(page) * PAGE_BYTES as u64
+        self.number * REGION_BYTES + u64::from(page) * PAGE_BYTES as u64
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct Handles {
 
 impl Handles {
     /// Allocates a resource, which must be passed to the guest immediately.
-    pub(crate) fn give<T: 'static>(&mut self, kind: Kind) -> Resource<T> {
+    pub(crate) fn allocate<T: 'static>(&mut self, kind: Kind) -> Resource<T> {
         let slot = self.next();
         match self.free.pop() {
             Some(_) => self.slots[slot as usize] = kind,
@@ -60,7 +60,7 @@ impl Handles {
             std::mem::take(is_used.get_mut(*slot as usize)?).then_some(())?;
         }
         let slots = (0..).zip(is_used);
-        Some(slots.filter(|it| it.1).map(|it| it.0).collect())
+        Some(slots.filter(|slot| slot.1).map(|slot| slot.0).collect())
     }
 }
 

@@ -1,16 +1,16 @@
 //! A lineage: the pages that an instance, its images and their forks have in common.
 //!
-//! Its plot of the arena holds the newest image. Instances map that, and the kernel copies a page when they write to it.
-//! A freeze writes the pages that have changed into the plot. Each user of the old contents gets a copy first:
+//! Its region of the arena holds the newest image. Instances map the region, and the kernel copies pages on write.
+//! A freeze writes the pages that have changed into the region. Each user of the old contents gets a copy first:
 //!
 //! ```text
-//!                 plot   older image   fork that runs   instance
-//! after a write    a     (the plot's)   (the plot's)       b
+//!                 region   older image   fork that runs   instance
+//! after a write    a     (the region's)   (the region's)       b
 //! after a freeze   b          a              a             b
 //! ```
 
 mod copies;
-mod legacy;
+mod inheritance;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,13 +21,13 @@ use std::time::Instant;
 
 use coracle_contract::{Generation, PAGE_BYTES, Page};
 
-use super::arena::{Arena, Plot};
-use super::mapping::{Memory, Watch};
+use super::arena::{Arena, Region};
+use super::mapping::{Memory, WeakMemory};
 use crate::budget::Share;
 
 use copies::Copies;
 
-pub(crate) use legacy::Legacy;
+pub(crate) use inheritance::Inheritance;
 
 /// The number of page numbers reserved for each memory.
 pub(super) const MEMORY_PAGES: u32 = 1 << 20;
@@ -40,7 +40,7 @@ static NEWEST: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Debug)]
 pub(super) struct Lineage {
-    plot: Plot,
+    region: Region,
     users: Mutex<Users>,
 }
 
@@ -54,7 +54,7 @@ struct Users {
     generation: Generation,
     /// The memories of an instance that has failed since the last freeze, kept for reuse.
     left: Vec<Memory>,
-    /// A handle to the budget for preserved pages. The live instance's reservation covers the plot itself.
+    /// A handle to the budget for preserved pages. The live instance's reservation covers the region itself.
     share: Share,
 }
 
@@ -63,8 +63,8 @@ struct Users {
 struct View {
     memory: usize,
     address: usize,
-    watch: Watch,
-    /// The memory's size in pages at its last fork or freeze. These pages map the plot.
+    watch: WeakMemory,
+    /// The memory's size in pages at its last fork or freeze. These pages map the region.
     pages: usize,
     /// The pages that were private copies at that time, or `None` if writes are not tracked.
     copies: Option<Copies>,
@@ -77,13 +77,13 @@ pub(super) struct Version {
     pub(super) generation: Generation,
     /// The size of each memory, in pages.
     sizes: Vec<usize>,
-    /// The pages that have been overwritten in the plot, and the reservation for them.
+    /// The pages that have been overwritten in the region, and the reservation for them.
     kept: Mutex<(BTreeMap<u32, Box<Page>>, Share)>,
 }
 
 /// One freeze of one memory.
 struct Freeze<'a> {
-    plot: &'a Plot,
+    region: &'a Region,
     users: &'a mut Users,
     images: &'a [Arc<Version>],
     generation: Generation,
@@ -92,7 +92,7 @@ struct Freeze<'a> {
 }
 
 impl Lineage {
-    pub(super) fn new(plot: Plot, share: Share) -> Arc<Self> {
+    pub(super) fn new(region: Region, share: Share) -> Arc<Self> {
         let users = Mutex::new(Users {
             written: Vec::new(),
             images: Vec::new(),
@@ -101,11 +101,11 @@ impl Lineage {
             left: Vec::new(),
             share,
         });
-        Arc::new(Self { plot, users })
+        Arc::new(Self { region, users })
     }
 
     pub(super) fn arena(&self) -> &Arena {
-        self.plot.arena()
+        self.region.arena()
     }
 
     /// Creates the lineage's first image from the pages that `fill` writes. Writing an out-of-range page returns false.
@@ -121,12 +121,12 @@ impl Lineage {
             let Some(written) = users
                 .written
                 .get_mut(memory)
-                .and_then(|it| Arc::make_mut(it).get_mut(page))
+                .and_then(|generations| Arc::make_mut(generations).get_mut(page))
             else {
                 return Ok(false);
             };
             *written = generation;
-            self.plot.write(number, bytes).map(|()| true)
+            self.region.write(number, bytes).map(|()| true)
         })?;
         Ok(self.version(&mut users, generation, sizes))
     }
@@ -138,7 +138,10 @@ impl Lineage {
         self: &Arc<Self>,
         memories: &mut [Memory],
     ) -> io::Result<(Arc<Version>, usize)> {
-        let sizes: Vec<_> = memories.iter().map(|it| it.len() / PAGE_BYTES).collect();
+        let sizes: Vec<_> = memories
+            .iter()
+            .map(|memory| memory.len() / PAGE_BYTES)
+            .collect();
         let mut users = self.users();
         users.left.clear();
         users.cover(&sizes);
@@ -148,7 +151,7 @@ impl Lineage {
         let mut rewritten = 0;
         for (number, memory) in memories.iter_mut().enumerate() {
             let freeze = Freeze {
-                plot: &self.plot,
+                region: &self.region,
                 users: &mut users,
                 images: &images,
                 generation,
@@ -190,7 +193,7 @@ impl Drop for Lineage {
         let users = self.users();
         let memories = users.written.iter().enumerate();
         let used = memories.map(|(memory, pages)| number(memory, 0)..number(memory, pages.len()));
-        if let Err(error) = self.plot.give_back(used) {
+        if let Err(error) = self.region.deallocate(used) {
             tracing::warn!(%error, "cannot free the pages of a memory image");
         }
     }
@@ -205,7 +208,7 @@ impl Users {
     }
 
     /// Notes that a memory was just forked or frozen.
-    fn note_view(&mut self, number: usize, memory: &Memory, copies: Option<Copies>) {
+    fn record_view(&mut self, number: usize, memory: &Memory, copies: Option<Copies>) {
         self.views.retain(|view| view.address != memory.address());
         self.views.push(View {
             memory: number,
@@ -220,12 +223,16 @@ impl Users {
 impl Freeze<'_> {
     fn run(mut self) -> io::Result<usize> {
         let (address, size) = (self.memory.address(), self.memory.len() / PAGE_BYTES);
-        let view = self.users.views.iter_mut().find(|it| it.address == address);
-        let (had, copies) = view.map_or((0, None), |it| (it.pages, it.copies.take()));
-        let (arena, tracked) = (self.plot.arena(), copies.as_ref().map_or(0, |_| had));
+        let view = self
+            .users
+            .views
+            .iter_mut()
+            .find(|view| view.address == address);
+        let (had, copies) = view.map_or((0, None), |view| (view.pages, view.copies.take()));
+        let (arena, tracked) = (self.region.arena(), copies.as_ref().map_or(0, |_| had));
         let mut own = arena.written_pages(self.memory, &(0..tracked), true)?;
         own.extend(arena.own_pages(self.memory, &(tracked..size))?);
-        // After an undo, the plot may have stale pages beyond the end of this memory's image. Replace them, and count
+        // After an undo, the region may have stale pages beyond the end of this memory's image. Replace them, and count
         // them as changed even if their bytes are equal.
         let written = Arc::make_mut(&mut self.users.written[self.number]);
         for (page, written) in written.iter_mut().enumerate().take(size).skip(had) {
@@ -252,16 +259,16 @@ impl Freeze<'_> {
                 self.memory.discard(bytes(&pages))?;
             }
             let first = number(self.number, had);
-            self.plot.map(first, self.memory, bytes(&(had..size)))?;
+            self.region.map(first, self.memory, bytes(&(had..size)))?;
         }
         let copies = arena
             .track(self.memory, &(tracked..size))?
             .then_some(copies);
-        self.users.note_view(self.number, self.memory, copies);
+        self.users.record_view(self.number, self.memory, copies);
         Ok(rewritten)
     }
 
-    /// Writes the changed `pages` to the plot, and returns the unchanged ones. Pages below `tracked` are listed only if
+    /// Writes the changed `pages` to the region, and returns the others. Pages below `tracked` are listed only if
     /// they were written.
     fn store(&mut self, pages: &[usize], tracked: usize) -> io::Result<Vec<usize>> {
         let mut same = Vec::new();
@@ -272,7 +279,7 @@ impl Freeze<'_> {
             // Comparing costs as much as writing, and few writes leave a page unchanged.
             let skips_reading = run.end <= tracked && self.images.is_empty();
             if !skips_reading {
-                self.plot.read(first, old.as_flattened_mut())?;
+                self.region.read(first, old.as_flattened_mut())?;
             }
             let new = self.memory.bytes(bytes(&run)).as_chunks().0;
             let differs = |at: &usize| skips_reading || new[at - run.start] != old[at - run.start];
@@ -283,13 +290,14 @@ impl Freeze<'_> {
                 let written = Arc::make_mut(&mut self.users.written[self.number]);
                 written[changed.clone()].fill(self.generation);
                 let first = number(self.number, changed.start);
-                self.plot.write(first, self.memory.bytes(bytes(&changed)))?;
+                self.region
+                    .write(first, self.memory.bytes(bytes(&changed)))?;
             }
         }
         Ok(same)
     }
 
-    /// Gives older images and other instances private copies of `pages`, before the plot is overwritten.
+    /// Gives older images and other instances private copies of `pages`, before the region is overwritten.
     fn protect(&self, pages: &Range<usize>, old: &[Page]) -> io::Result<()> {
         let within = |size: usize| pages.start.min(size)..pages.end.min(size);
         for image in self.images {
@@ -300,10 +308,11 @@ impl Freeze<'_> {
             }
             share.set((kept.len() * PAGE_BYTES) as u64);
         }
-        if !self.plot.arena().shares() {
+        if !self.region.arena().shares() {
             return Ok(());
         }
-        let is_other = |it: &&View| it.memory == self.number && it.address != self.memory.address();
+        let is_other =
+            |view: &&View| view.memory == self.number && view.address != self.memory.address();
         let mut others = self.users.views.iter().filter(is_other);
         others.try_for_each(|view| view.watch.detach(bytes(&within(view.pages))))
     }
@@ -316,13 +325,17 @@ impl Version {
     }
 
     /// Loads this image into fresh memories, which must already have the image's sizes.
-    pub(super) fn fork_into(&self, memories: &mut [Memory], mut legacy: Legacy) -> io::Result<()> {
+    pub(super) fn fork_into(
+        &self,
+        memories: &mut [Memory],
+        mut inheritance: Inheritance,
+    ) -> io::Result<()> {
         let mut users = self.lineage.users();
         for (at, memory) in memories.iter_mut().enumerate() {
-            let copies = self
-                .lineage
-                .show_plot((at, memory), &mut legacy, users.generation)?;
-            users.note_view(at, memory, copies);
+            let copies =
+                self.lineage
+                    .sync_with_region((at, memory), &mut inheritance, users.generation)?;
+            users.record_view(at, memory, copies);
         }
         for (number, kept) in &self.kept().0 {
             let (memory, page) = place(*number);
@@ -344,10 +357,10 @@ impl Version {
         changed
     }
 
-    /// Reads a page without waiting for a freeze. A freeze preserves each page before overwriting it, so the plot's
+    /// Reads a page without waiting for a freeze. A freeze preserves each page before overwriting it, so the region's
     /// data is valid unless a preserved copy exists after the read.
     pub(super) fn read(&self, number: u32, into: &mut Page) -> io::Result<()> {
-        self.lineage.plot.read(number, into)?;
+        self.lineage.region.read(number, into)?;
         if let Some(kept) = self.kept().0.get(&number) {
             *into = **kept;
         }
@@ -377,9 +390,9 @@ pub(super) fn bytes(pages: &Range<usize>) -> Range<usize> {
     pages.start * PAGE_BYTES..pages.end * PAGE_BYTES
 }
 
-/// Groups ascending pages into contiguous ranges of at most `most` pages.
-fn runs(pages: &[usize], most: usize) -> impl Iterator<Item = Range<usize>> {
+/// Groups ascending pages into contiguous ranges of at most `max_pages` pages.
+fn runs(pages: &[usize], max_pages: usize) -> impl Iterator<Item = Range<usize>> {
     let neighbours = pages.chunk_by(|one, next| one + 1 == *next);
-    let runs = neighbours.flat_map(move |run| run.chunks(most));
+    let runs = neighbours.flat_map(move |run| run.chunks(max_pages));
     runs.map(|run| run[0]..run[0] + run.len())
 }

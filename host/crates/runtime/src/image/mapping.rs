@@ -13,7 +13,7 @@
 //!    gone beyond `len`, or there would have been no former instance.
 //! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance, and a
 //!    call into the guest borrows the whole instance, so the guest is not running meanwhile.
-//! 4. Other threads have a [`Watch`]. It can do one thing, which changes no byte, so the guest may run meanwhile.
+//! 4. Other threads have a [`WeakMemory`]. It can do one thing, which changes no byte, so the guest may run meanwhile.
 
 #![allow(
     unsafe_code,
@@ -65,19 +65,19 @@ pub(crate) struct Memory(Arc<Mapping>);
 
 /// A weak handle to a linear memory, for other threads.
 #[derive(Debug)]
-pub(super) struct Watch(Weak<Mapping>);
+pub(super) struct WeakMemory(Weak<Mapping>);
 
 /// The engine's handle to a linear memory.
 struct Linear(Arc<Mapping>);
 
 /// Allocates linear memories for the engine.
-pub(crate) struct Creator;
+pub(crate) struct MemoryAllocator;
 
 /// Runs `instantiate`, and returns the instance's memories in creation order. An allocation error takes precedence,
 /// because the engine reports it as plain text, which would be blamed on the guest.
 ///
 /// `left` holds the memories of a former instance of the same plugin. They read as zero until the new instance [keeps
-/// the rest](Memory::keep_the_rest).
+/// the rest](Memory::stop_zeroing).
 pub(crate) fn with_memories<T>(
     left: Vec<Memory>,
     instantiate: impl FnOnce() -> wasmtime::Result<T>,
@@ -116,10 +116,16 @@ impl Mapping {
 
     /// Zeroes bytes beyond `len`.
     fn clear(&self, bytes: Range<usize>, access: ProtFlags) -> rustix::io::Result<()> {
-        assert!(self.len() <= bytes.start, "invariant: only bytes beyond the memory's length are cleared");
+        assert!(
+            self.len() <= bytes.start,
+            "invariant: only bytes beyond the memory's length are cleared"
+        );
         let (start, flags) = (self.at(bytes.start), PRIVATE | MapFlags::FIXED);
         if !bytes.is_empty() {
-            assert!(bytes.end <= self.capacity, "invariant: the range is within the mapping");
+            assert!(
+                bytes.end <= self.capacity,
+                "invariant: the range is within the mapping"
+            );
             // SAFETY: these addresses are its own (1), and nobody uses them (2).
             unsafe { mm::mmap_anonymous(start, bytes.len(), access, flags) }?;
         }
@@ -132,7 +138,10 @@ impl Mapping {
 
     fn grow_to(&self, len: usize) -> rustix::io::Result<()> {
         let old = self.len();
-        assert!(old <= len && len <= self.capacity, "invariant: a memory only grows, and only within its mapping");
+        assert!(
+            old <= len && len <= self.capacity,
+            "invariant: a memory only grows, and only within its mapping"
+        );
         if self.clears.load(Ordering::Acquire) {
             self.clear(old..len, READ_WRITE)?;
             self.cleared.store(len, Ordering::Release);
@@ -172,7 +181,7 @@ impl Drop for Mapping {
 
 impl Memory {
     /// Creates a memory that belongs to no instance.
-    pub(super) fn alone(len: usize) -> io::Result<Self> {
+    pub(super) fn standalone(len: usize) -> io::Result<Self> {
         let mapping = Mapping::reserve(len, 0)?;
         mapping.grow_to(len)?;
         Ok(Self(Arc::new(mapping)))
@@ -194,7 +203,7 @@ impl Memory {
     }
 
     /// Stops zeroing, so that further growth exposes the bytes of the former instance, if any.
-    pub(super) fn keep_the_rest(&mut self) {
+    pub(super) fn stop_zeroing(&mut self) {
         self.0.clears.store(false, Ordering::Release);
     }
 
@@ -205,8 +214,8 @@ impl Memory {
         Ok(self.0.cleared.load(Ordering::Acquire)..inherited.min(self.len()))
     }
 
-    pub(super) fn watch(&self) -> Watch {
-        Watch(Arc::downgrade(&self.0))
+    pub(super) fn watch(&self) -> WeakMemory {
+        WeakMemory(Arc::downgrade(&self.0))
     }
 
     pub(super) fn bytes(&mut self, bytes: Range<usize>) -> &mut [u8] {
@@ -234,7 +243,7 @@ impl Memory {
     }
 }
 
-impl Watch {
+impl WeakMemory {
     pub(super) fn is_alive(&self) -> bool {
         self.0.strong_count() > 0
     }
@@ -270,7 +279,7 @@ unsafe impl LinearMemory for Linear {
 }
 
 // SAFETY: a new memory has zeros, all the addresses that are asked for, and a guard at both ends.
-unsafe impl MemoryCreator for Creator {
+unsafe impl MemoryCreator for MemoryAllocator {
     fn new_memory(
         &self,
         _: MemoryType,
@@ -285,6 +294,8 @@ unsafe impl MemoryCreator for Creator {
         let grown = reserved.and_then(|mapping| mapping.grow_to(minimum).map(|()| mapping));
         let mapping = grown.map(Arc::new);
         MADE.with_borrow_mut(|made| made.push(mapping.clone().map(Memory)));
-        Ok(Box::new(Linear(mapping.map_err(|it| it.to_string())?)))
+        Ok(Box::new(Linear(
+            mapping.map_err(|error| error.to_string())?,
+        )))
     }
 }

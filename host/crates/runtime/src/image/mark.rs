@@ -21,7 +21,7 @@ use crate::budget::Share;
 pub(super) struct Mark {
     /// The fork's image. The reference is weak, because every freeze would have to copy pages for a retained image.
     image: Weak<Version>,
-    memories: Vec<Marked>,
+    memories: Vec<MarkedMemory>,
     /// Commands were called since the pages were last copied.
     is_outdated: bool,
     /// Whether to track writes. Tracking slows each page's first read, so it stays off until the first undo.
@@ -30,7 +30,7 @@ pub(super) struct Mark {
 }
 
 #[derive(Debug, Default)]
-struct Marked {
+struct MarkedMemory {
     /// Copies of the pages that may differ from the image.
     pages: BTreeMap<usize, Box<Page>>,
     /// The number of pages for which the kernel tracks writes.
@@ -42,7 +42,7 @@ impl Mark {
     pub(super) fn new(image: &Arc<Version>, memories: usize, share: Share) -> Self {
         Self {
             image: Arc::downgrade(image),
-            memories: (0..memories).map(|_| Marked::default()).collect(),
+            memories: (0..memories).map(|_| MarkedMemory::default()).collect(),
             is_outdated: false,
             tracks: false,
             share,
@@ -55,7 +55,7 @@ impl Mark {
     }
 
     /// Records that a command is about to run.
-    pub(super) fn outdate(&mut self) {
+    pub(super) fn invalidate(&mut self) {
         self.is_outdated = true;
     }
 
@@ -83,7 +83,11 @@ impl Mark {
     }
 
     /// Restores the pages written since the mark was set. The memories must not have grown.
-    pub(super) fn put_back(&mut self, image: &Version, memories: &mut [Memory]) -> io::Result<()> {
+    pub(super) fn restore_pages(
+        &mut self,
+        image: &Version,
+        memories: &mut [Memory],
+    ) -> io::Result<()> {
         for (at, (marked, memory)) in self.memories.iter_mut().zip(memories).enumerate() {
             for page in marked.written(image.lineage.arena(), memory, false)? {
                 let now = memory.bytes(bytes(&(page..page + 1)));
@@ -110,12 +114,12 @@ impl Mark {
     }
 
     fn count(&mut self) {
-        let pages: usize = self.memories.iter().map(|it| it.pages.len()).sum();
+        let pages: usize = self.memories.iter().map(|memory| memory.pages.len()).sum();
         self.share.set((pages * PAGE_BYTES) as u64);
     }
 }
 
-impl Marked {
+impl MarkedMemory {
     /// Returns the saved copy of a page, or `None` if there is none and `now` equals the image. Some kernels cannot
     /// report written pages, and copying every page would double the memory.
     fn copy(

@@ -30,15 +30,15 @@ use crate::fault::{classify, failed};
 use crate::stage::Plugin;
 use crate::store::Data;
 use accessor::Accessor;
-use lineage::{Legacy, Lineage, Version};
+use lineage::{Inheritance, Lineage, Version};
 use mark::Mark;
-use outline::{Outline, WASM_PAGE_BYTES, unfit};
+use outline::{Outline, WASM_PAGE_BYTES, image_mismatch};
 
 pub(crate) use arena::Arena;
 pub use arena::Paging;
 pub(crate) use handles::{Handles, Kind, release};
 pub(crate) use instrument::instrument;
-pub(crate) use mapping::{Creator, Memory, with_memories};
+pub(crate) use mapping::{Memory, MemoryAllocator, with_memories};
 pub use survey::Obstacle;
 
 /// The maximum number of pages in a file, as a multiple of its image's size. Nodes write at most twice that size.
@@ -46,7 +46,7 @@ const MAX_REPEATS: u64 = 4;
 
 /// An image of a sandboxed instance.
 #[derive(Debug)]
-pub(crate) struct Frozen {
+pub(crate) struct InstanceImage {
     outline: Outline,
     pages: Arc<Version>,
     rows: Option<Box<Rows>>,
@@ -72,7 +72,7 @@ pub(crate) struct Body {
 }
 
 /// The result of an attempt to undo queries in place.
-pub(crate) enum Undone {
+pub(crate) enum UndoOutcome {
     InPlace,
     /// A memory grew or the handle table changed, so a fresh instance must [take over](Body::take_over).
     Grown,
@@ -110,14 +110,14 @@ impl Plugin {
         let pages = lineage.load(outline.pages().collect(), |write| {
             while let Some((number, page)) = pages.next()? {
                 let fewer = left.checked_sub(PAGE_BYTES as u64);
-                left = fewer.ok_or_else(|| unfit("the image repeats too many pages"))?;
+                left = fewer.ok_or_else(|| image_mismatch("the image repeats too many pages"))?;
                 if !write(number, page).map_err(fault)? {
-                    return Err(unfit("a page lies outside the image's memories"));
+                    return Err(image_mismatch("a page lies outside the image's memories"));
                 }
             }
             Ok(())
         })?;
-        Ok(Arc::new(Frozen {
+        Ok(Arc::new(InstanceImage {
             outline,
             pages,
             rows,
@@ -141,9 +141,10 @@ impl Body {
     }
 
     fn outline(&self, store: &mut Store<Data>) -> Result<Outline, Fault> {
-        let globals = Accessor::new(store, self.bound).and_then(|mut it| it.globals(self.globals));
+        let globals = Accessor::new(store, self.bound)
+            .and_then(|mut accessor| accessor.globals(self.globals));
         Ok(Outline {
-            memories: self.memories.iter().map(steps).collect(),
+            memories: self.memories.iter().map(wasm_pages).collect(),
             globals: globals.map_err(|error| Fault::Host(format!("{error:#}")))?,
             handles: store.data().handles.clone(),
         })
@@ -154,9 +155,9 @@ impl Body {
         store: &mut Store<Data>,
         budgets: &Budgets,
         last: (u64, u32),
-    ) -> Result<Frozen, Fault> {
+    ) -> Result<InstanceImage, Fault> {
         let tables = store.data_mut().tables.as_mut();
-        let rows = tables.map(|it| it.freeze(&budgets.flusher).map(Box::new));
+        let rows = tables.map(|tables| tables.freeze(&budgets.flusher).map(Box::new));
         let rows = rows.transpose()?;
         let outline = self.outline(store)?;
         let lineage = match &self.lineage {
@@ -165,7 +166,7 @@ impl Body {
         };
         let (pages, rewritten) = lineage.freeze(&mut self.memories).map_err(fault)?;
         (self.faults, self.rewritten) = (0, rewritten as u64);
-        Ok(Frozen {
+        Ok(InstanceImage {
             outline,
             pages,
             rows,
@@ -187,19 +188,21 @@ impl Body {
     }
 
     /// Loads `image` into a fresh instance.
-    pub(crate) fn take_on(
+    pub(crate) fn load_image(
         &mut self,
         store: &mut Store<Data>,
-        image: &Frozen,
-        legacy: Legacy,
+        image: &InstanceImage,
+        inheritance: Inheritance,
     ) -> Result<(), Fault> {
-        self.memories.iter_mut().for_each(Memory::keep_the_rest);
+        self.memories.iter_mut().for_each(Memory::stop_zeroing);
         let outline = &image.outline;
         let sizes = outline.memories.iter().zip(&self.memories);
-        let growth: Option<Vec<_>> = sizes.map(|(it, has)| it.checked_sub(steps(has))).collect();
+        let growth: Option<Vec<_>> = sizes
+            .map(|(size, has)| size.checked_sub(wasm_pages(has)))
+            .collect();
         let counts = (outline.memories.len(), outline.globals.len());
         let growth = growth.filter(|_| counts == (self.memories.len(), self.globals as usize));
-        let growth = growth.ok_or_else(|| unfit("the memories or globals differ"))?;
+        let growth = growth.ok_or_else(|| image_mismatch("the memories or globals differ"))?;
         let taken = Accessor::new(store, self.bound).and_then(|mut accessor| {
             let mut growth = (0..).zip(growth);
             growth.try_for_each(|(memory, pages)| accessor.grow(memory, pages))?;
@@ -215,12 +218,12 @@ impl Body {
         self.lineage = Some(Arc::clone(&image.pages.lineage));
         image
             .pages
-            .fork_into(&mut self.memories, legacy)
+            .fork_into(&mut self.memories, inheritance)
             .map_err(fault)
     }
 
     /// Prepares a fresh fork of this image to have its queries undone.
-    pub(crate) fn begin_to_mark(&mut self, image: &Frozen, budgets: &Budgets) {
+    pub(crate) fn enable_query_undo(&mut self, image: &InstanceImage, budgets: &Budgets) {
         let share = budgets.memory.share();
         self.mark = Some(Mark::new(&image.pages, self.memories.len(), share));
     }
@@ -230,7 +233,7 @@ impl Body {
         if self.unqueried.take().is_some() {
             self.mark = None;
         }
-        self.mark.iter_mut().for_each(Mark::outdate);
+        self.mark.iter_mut().for_each(Mark::invalidate);
     }
 
     pub(crate) fn before_query(&mut self, store: &mut Store<Data>) -> Result<(), Fault> {
@@ -241,24 +244,25 @@ impl Body {
         Ok(())
     }
 
-    pub(crate) fn undo_queries(&mut self, store: &mut Store<Data>) -> Result<Undone, Fault> {
+    pub(crate) fn undo_queries(&mut self, store: &mut Store<Data>) -> Result<UndoOutcome, Fault> {
         let image = self.mark.as_ref().and_then(Mark::image);
         let (Some(mark), Some(image)) = (&mut self.mark, image) else {
-            return Ok(Undone::Impossible);
+            return Ok(UndoOutcome::Impossible);
         };
         let Some(outline) = &self.unqueried else {
-            return Ok(Undone::InPlace);
+            return Ok(UndoOutcome::InPlace);
         };
-        let sizes = self.memories.iter().map(steps);
+        let sizes = self.memories.iter().map(wasm_pages);
         if !sizes.eq(outline.memories.iter().copied()) || outline.handles != store.data().handles {
-            return Ok(Undone::Grown);
+            return Ok(UndoOutcome::Grown);
         }
-        mark.put_back(&image, &mut self.memories).map_err(fault)?;
+        mark.restore_pages(&image, &mut self.memories)
+            .map_err(fault)?;
         let accessor = Accessor::new(store, self.bound);
-        let set = accessor.and_then(|mut it| it.set_globals(&outline.globals));
+        let set = accessor.and_then(|mut accessor| accessor.set_globals(&outline.globals));
         set.map_err(|error| classify(&error, store.data_mut()))?;
         self.unqueried = None;
-        Ok(Undone::InPlace)
+        Ok(UndoOutcome::InPlace)
     }
 
     /// Loads the state that `other` had before its queries into a fresh instance. Returns false if that is unavailable.
@@ -273,17 +277,17 @@ impl Body {
         else {
             return Ok(false);
         };
-        // Fork at the image's size and grow afterwards, because the plot may hold a newer image's pages beyond it.
+        // Fork at the image's size and grow afterwards, because the region may hold a newer image's pages beyond it.
         let sizes = pages.sizes().iter();
         let sizes = sizes.map(|pages| (pages * PAGE_BYTES / WASM_PAGE_BYTES) as u32);
         let wanted = std::mem::replace(&mut outline.memories, sizes.collect());
-        let image = Frozen {
+        let image = InstanceImage {
             outline,
             pages,
             rows: None,
             last: (0, 0),
         };
-        self.take_on(store, &image, Legacy::default())?;
+        self.load_image(store, &image, Inheritance::default())?;
         let growth = wanted.iter().zip(&image.outline.memories);
         let grown = Accessor::new(store, self.bound).and_then(|mut accessor| {
             let mut growth = (0..).zip(growth);
@@ -296,19 +300,21 @@ impl Body {
     }
 }
 
-impl Frozen {
+impl InstanceImage {
     pub(crate) fn of(image: &dyn Image) -> Result<&Self, Fault> {
         let frozen = (image as &dyn Any).downcast_ref();
-        frozen.ok_or_else(|| Fault::Host("the memory image was not taken from a WebAssembly instance".into()))
+        frozen.ok_or_else(|| {
+            Fault::Host("the memory image was not taken from a WebAssembly instance".into())
+        })
     }
 
     /// Takes the memories that a failed instance left for reuse.
-    pub(crate) fn inherit(&self) -> (Vec<Memory>, Legacy) {
+    pub(crate) fn inherit(&self) -> (Vec<Memory>, Inheritance) {
         self.pages.lineage.inherit()
     }
 }
 
-impl Image for Frozen {
+impl Image for InstanceImage {
     fn outline(&self) -> Vec<u8> {
         self.outline.encode()
     }
@@ -332,14 +338,16 @@ impl Image for Frozen {
 
 fn lineage(budgets: &Budgets) -> Result<Arc<Lineage>, Fault> {
     let Some(arena) = &budgets.arena else {
-        return Err(Fault::Host("this engine does not support memory images".into()));
+        return Err(Fault::Host(
+            "this engine does not support memory images".into(),
+        ));
     };
     let share = budgets.memory.share();
-    Ok(Lineage::new(arena.plot().map_err(fault)?, share))
+    Ok(Lineage::new(arena.region().map_err(fault)?, share))
 }
 
 /// Returns a memory's size in WebAssembly pages.
-fn steps(memory: &Memory) -> u32 {
+fn wasm_pages(memory: &Memory) -> u32 {
     (memory.len() / WASM_PAGE_BYTES) as u32
 }
 

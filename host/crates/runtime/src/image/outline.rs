@@ -13,7 +13,7 @@ const VERSION: u8 = 1;
 /// The size of a WebAssembly page.
 pub(super) const WASM_PAGE_BYTES: usize = 64 << 10;
 
-/// The maximum number of memories that fit in a plot of the arena.
+/// The maximum number of memories that fit in a region of the arena.
 const MAX_MEMORIES: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,16 +33,17 @@ impl Outline {
     /// Decodes and fully validates an outline, which may come from an upload.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         let Some((&VERSION, rest)) = bytes.split_first() else {
-            return Err(unfit("the image metadata has an unknown version"));
+            return Err(image_mismatch("the image metadata has an unknown version"));
         };
-        let outline: Self = postcard::from_bytes(rest).map_err(|it| unfit(&it.to_string()))?;
+        let outline: Self =
+            postcard::from_bytes(rest).map_err(|error| image_mismatch(&error.to_string()))?;
         let is_sound = outline.memories.len() <= MAX_MEMORIES
             && outline.pages().all(|pages| pages <= MEMORY_PAGES as usize)
             && outline.handles.slots.len() <= MAX_HANDLES
             && outline.handles.used().is_some();
         match is_sound {
             true => Ok(outline),
-            false => Err(unfit("the image metadata is invalid")),
+            false => Err(image_mismatch("the image metadata is invalid")),
         }
     }
 
@@ -54,7 +55,7 @@ impl Outline {
 }
 
 /// Returns the deterministic failure for an image that this plugin cannot have produced.
-pub(super) fn unfit(reason: &str) -> Fault {
+pub(super) fn image_mismatch(reason: &str) -> Fault {
     let line = format!("the memory image does not match the plugin: {reason}");
     failed(FailureClass::BadResult, line.as_str().into())
 }

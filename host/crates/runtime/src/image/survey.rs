@@ -209,16 +209,17 @@ impl Walk {
         let instances = self
             .imported
             .iter()
-            .map(|it| types.component_instance_at(*it));
-        let mut imports = instances.flat_map(|it| types[it].exports.values());
+            .map(|index| types.component_instance_at(*index));
+        let mut imports = instances.flat_map(|instance| types[instance].exports.values());
         let mut lifted = self
             .lifted
             .iter()
-            .map(|it| types.component_any_type_at(*it));
+            .map(|index| types.component_any_type_at(*index));
         let is_own = |ty: &_| matches!(ty, &ComponentDefinedType::Own(_));
         let is_lent = |ty: &_| matches!(ty, &ComponentDefinedType::Borrow(_));
-        imports.any(|it| matches!(it.ty, ComponentEntityType::Func(it) if takes(it, is_own)))
-            || lifted.any(|it| matches!(it, ComponentAnyTypeId::Func(it) if takes(it, is_lent)))
+        imports
+            .any(|item| matches!(item.ty, ComponentEntityType::Func(item) if takes(item, is_own)))
+            || lifted.any(|ty| matches!(ty, ComponentAnyTypeId::Func(ty) if takes(ty, is_lent)))
     }
 
     fn end(&mut self, types: TypesRef<'_>) {

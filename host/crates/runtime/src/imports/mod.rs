@@ -31,7 +31,7 @@ pub(crate) fn linker(component: &Component) -> Result<Linker<Data>> {
     linker.allow_shadowing(true);
     for (name, import) in component.component_type().imports(engine) {
         if let ComponentItem::ComponentInstance(instance) = import.ty {
-            if wasi::is_whole(name) || name.starts_with("coracle:") {
+            if wasi::is_fully_defined(name) || name.starts_with("coracle:") {
                 continue;
             }
             let mut target = linker.instance(name)?;

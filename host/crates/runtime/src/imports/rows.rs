@@ -7,8 +7,8 @@ use wasmtime::Result;
 use wasmtime::component::{ComponentType, Lift, Linker};
 
 use super::tables::{
-    CALL_FUEL, SCAN_BYTES, SCANNED_ROW_FUEL, WRITTEN_BYTE_FUEL, append_row, put_row, remove_row,
-    table_name, to_read_table,
+    CALL_FUEL, SCAN_BYTES, SCANNED_ROW_FUEL, WRITTEN_BYTE_FUEL, append_row, put_row,
+    readable_table, remove_row, table_name,
 };
 use crate::fault::GuestError;
 use crate::store::{Context, Data, charge};
@@ -71,7 +71,7 @@ fn get_text(
 ) -> Result<(Option<String>,)> {
     charge(&mut store, CALL_FUEL + name_fuel(&table))?;
     let (table, key) = (table_name(&table), key_bytes(&mut store, key)?);
-    let Some(row) = to_read_table(store.data_mut(), table)?.get(table, &key)? else {
+    let Some(row) = readable_table(store.data_mut(), table)?.get(table, &key)? else {
         return Ok((None,));
     };
     charge(&mut store, TEXT_VALUE_BYTE_FUEL * row.value().len() as u64)?;
@@ -152,8 +152,8 @@ impl Scan {
         )?;
         let available = store.get_fuel()?;
         let (table, index_name) = (table_name(&self.table), table_name(index_name));
-        to_read_table(store.data_mut(), index_name)?;
-        let rows = to_read_table(store.data_mut(), table)?;
+        readable_table(store.data_mut(), index_name)?;
+        let rows = readable_table(store.data_mut(), table)?;
         let range = Range {
             start: &self.start,
             end: Some(&self.end[..]).filter(|end| !end.is_empty()),

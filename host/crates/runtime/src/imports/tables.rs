@@ -31,10 +31,10 @@ pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
 fn get(mut store: Context<'_>, (table, key): (List, List)) -> Result<(Vec<u8>,)> {
     let table = begin(&mut store, &table, key.len() as u64)?;
     let key = key.as_le_slice(&store).to_vec();
-    let row = to_read_table(store.data_mut(), &table)?.get(&table, &key)?;
+    let row = readable_table(store.data_mut(), &table)?.get(&table, &key)?;
     answer(
         &mut store,
-        row.map_or_else(Vec::new, |it| it.as_bytes().to_vec()),
+        row.map_or_else(Vec::new, |row| row.as_bytes().to_vec()),
         0,
     )
 }
@@ -52,7 +52,7 @@ fn put(
 
 pub(super) fn put_row(data: &mut Data, table: &str, key: &[u8], row: Row) -> Result<()> {
     let limit = data.limits.store_bytes;
-    match to_write(data)?.put(table, key, row, limit) {
+    match writable_rows(data)?.put(table, key, row, limit) {
         Ok(()) => Ok(data.count_rows()?),
         Err(RowsError::Store(error)) => Err(error.into()),
         Err(error @ RowsError::Full { .. }) => Err(error.into()),
@@ -67,7 +67,7 @@ fn remove(mut store: Context<'_>, (table, key): (List, List)) -> Result<(bool,)>
 }
 
 pub(super) fn remove_row(data: &mut Data, table: &str, key: &[u8]) -> Result<bool> {
-    let was_there = to_write(data)?.remove(table, key)?;
+    let was_there = writable_rows(data)?.remove(table, key)?;
     data.count_rows()?;
     Ok(was_there)
 }
@@ -77,13 +77,13 @@ fn scan(
     (table, start, end, is_reverse, most): (List, List, List, bool, u32),
 ) -> Result<(Vec<u8>,)> {
     let table = begin(&mut store, &table, start.len() as u64 + end.len() as u64)?;
-    let [start, end] = [start, end].map(|it| it.as_le_slice(&store).to_vec());
+    let [start, end] = [start, end].map(|bound| bound.as_le_slice(&store).to_vec());
     let range = Range {
         start: &start,
-        end: Some(&end[..]).filter(|it| !it.is_empty()),
+        end: Some(&end[..]).filter(|end| !end.is_empty()),
         is_reverse,
     };
-    let (rows, mut bytes, mut count) = (to_read_table(store.data_mut(), &table)?, Vec::new(), 0);
+    let (rows, mut bytes, mut count) = (readable_table(store.data_mut(), &table)?, Vec::new(), 0);
     if most > 0 {
         rows.scan(&table, range, &mut |key, row| {
             append_row(&mut bytes, key, row);
@@ -96,19 +96,21 @@ fn scan(
 
 fn count(mut store: Context<'_>, (table,): (List,)) -> Result<(u64,)> {
     let table = begin(&mut store, &table, 0)?;
-    Ok((to_read_table(store.data_mut(), &table)?.count(&table),))
+    Ok((readable_table(store.data_mut(), &table)?.count(&table),))
 }
 
 fn clear(mut store: Context<'_>, (table,): (List,)) -> Result<()> {
     let table = begin(&mut store, &table, 0)?;
-    to_write(store.data_mut())?.clear(&table);
+    writable_rows(store.data_mut())?.clear(&table);
     Ok(store.data_mut().count_rows()?)
 }
 
 fn tables(mut store: Context<'_>, (): ()) -> Result<(Vec<u8>,)> {
     charge(&mut store, CALL_FUEL)?;
     let (summary, mut bytes) = (
-        to_read(store.data_mut())?.summary().unwrap_or_default(),
+        readable_rows(store.data_mut())?
+            .summary()
+            .unwrap_or_default(),
         Vec::new(),
     );
     for table in &summary.tables {
@@ -125,7 +127,7 @@ fn tables(mut store: Context<'_>, (): ()) -> Result<(Vec<u8>,)> {
 /// Charges for a call and returns its table's name. An invalid name becomes empty, which matches no table.
 fn begin(store: &mut Context<'_>, table: &List, fuel: u64) -> Result<String> {
     charge(store, CALL_FUEL + fuel)?;
-    let name = Some(table.as_le_slice(&*store)).filter(|it| it.len() <= MAX_NAME_BYTES);
+    let name = Some(table.as_le_slice(&*store)).filter(|name| name.len() <= MAX_NAME_BYTES);
     let name = name.and_then(|name| str::from_utf8(name).ok());
     Ok(table_name(name.unwrap_or_default()).to_owned())
 }
@@ -154,8 +156,8 @@ fn append(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend(bytes);
 }
 
-fn to_read(data: &mut Data) -> Result<&mut Rows, GuestError> {
-    let tables = data.tables.as_mut().map(|it| &mut it.rows);
+fn readable_rows(data: &mut Data) -> Result<&mut Rows, GuestError> {
+    let tables = data.tables.as_mut().map(|tables| &mut tables.rows);
     tables.ok_or_else(|| {
         GuestError::trap(
             "only a machine with methods has tables, and not before `init` or `restore`",
@@ -163,11 +165,11 @@ fn to_read(data: &mut Data) -> Result<&mut Rows, GuestError> {
     })
 }
 
-pub(super) fn to_read_table<'a>(
+pub(super) fn readable_table<'a>(
     data: &'a mut Data,
     table: &str,
 ) -> Result<&'a mut Rows, GuestError> {
-    let rows = to_read(data)?;
+    let rows = readable_rows(data)?;
     match rows.is_unavailable(table) {
         true => Err(GuestError::trap(format!(
             "a migration cannot read `{table}`, because the same upgrade rebuilds it: split the change into two upgrades"
@@ -176,11 +178,15 @@ pub(super) fn to_read_table<'a>(
     }
 }
 
-fn to_write(data: &mut Data) -> Result<&mut Rows, GuestError> {
-    match data.tables.as_ref().is_some_and(|it| !it.is_writable) {
+fn writable_rows(data: &mut Data) -> Result<&mut Rows, GuestError> {
+    match data
+        .tables
+        .as_ref()
+        .is_some_and(|tables| !tables.is_writable)
+    {
         true => Err(GuestError::trap(
             "a query or a snapshot cannot change a table: use a command",
         )),
-        false => to_read(data),
+        false => readable_rows(data),
     }
 }

@@ -58,7 +58,7 @@ pub(super) fn shared_resource(item: &str) -> Option<ResourceType> {
 
 /// Whether all of the interface is defined here. Functions of the others trap when they are called:
 /// toolchains link them although no state machine needs them.
-pub(super) fn is_whole(import: &str) -> bool {
+pub(super) fn is_fully_defined(import: &str) -> bool {
     import.starts_with("wasi:")
         && !import.starts_with("wasi:filesystem/types@")
         && !import.starts_with("wasi:sockets/")
@@ -93,15 +93,24 @@ fn process(linker: &mut Linker<Data>) -> Result<()> {
     )?;
     let mut stdin = linker.instance("wasi:cli/stdin@0.2.0")?;
     answer(&mut stdin, "get-stdin", |store| {
-        Ok(store.data_mut().handles.give::<InputStream>(Kind::Stdin))
+        Ok(store
+            .data_mut()
+            .handles
+            .allocate::<InputStream>(Kind::Stdin))
     })?;
     let mut stdout = linker.instance("wasi:cli/stdout@0.2.0")?;
     answer(&mut stdout, "get-stdout", |store| {
-        Ok(store.data_mut().handles.give::<OutputStream>(Kind::Stdout))
+        Ok(store
+            .data_mut()
+            .handles
+            .allocate::<OutputStream>(Kind::Stdout))
     })?;
     let mut stderr = linker.instance("wasi:cli/stderr@0.2.0")?;
     answer(&mut stderr, "get-stderr", |store| {
-        Ok(store.data_mut().handles.give::<OutputStream>(Kind::Stderr))
+        Ok(store
+            .data_mut()
+            .handles
+            .allocate::<OutputStream>(Kind::Stderr))
     })?;
     let mut preopens = linker.instance("wasi:filesystem/preopens@0.2.0")?;
     answer(&mut preopens, "get-directories", |_| {
@@ -186,7 +195,10 @@ fn input(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
         )?;
     }
     on::<InputStream, _>(streams, "[method]input-stream.subscribe", |store| {
-        Ok(store.data_mut().handles.give::<Pollable>(Kind::Pollable))
+        Ok(store
+            .data_mut()
+            .handles
+            .allocate::<Pollable>(Kind::Pollable))
     })
 }
 
@@ -245,7 +257,10 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
         )?;
     }
     on::<OutputStream, _>(streams, "[method]output-stream.subscribe", |store| {
-        Ok(store.data_mut().handles.give::<Pollable>(Kind::Pollable))
+        Ok(store
+            .data_mut()
+            .handles
+            .allocate::<Pollable>(Kind::Pollable))
     })
 }
 
@@ -276,7 +291,10 @@ fn clocks(linker: &mut Linker<Data>) -> Result<()> {
     for name in ["subscribe-instant", "subscribe-duration"] {
         monotonic.func_wrap(name, |mut store: Context<'_>, _: (u64,)| {
             charge(&mut store, 0)?;
-            Ok((store.data_mut().handles.give::<Pollable>(Kind::Pollable),))
+            Ok((store
+                .data_mut()
+                .handles
+                .allocate::<Pollable>(Kind::Pollable),))
         })?;
     }
     Ok(())
@@ -299,7 +317,10 @@ fn randoms(linker: &mut Linker<Data>) -> Result<()> {
         instance.func_wrap(bytes, |mut store: Context<'_>, (len,): (u64,)| {
             if len > MAX_RANDOM {
                 charge(&mut store, 0)?;
-                return Err(GuestError::trap(format!("too many random bytes requested in one call: {len}")).into());
+                return Err(GuestError::trap(format!(
+                    "too many random bytes requested in one call: {len}"
+                ))
+                .into());
             }
             Ok((random(&mut store, len as u32)?,))
         })?;

@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{MARK, MAX_LOOKUPS, MAX_NAME_BYTES, MIN_LIBRARY_BYTES, split};
-use crate::compile::{Compiled, Order, STACK_BYTES, compile};
+use crate::compile::{CompileOptions, Compiled, STACK_BYTES, compile};
 use crate::epoch::EPOCHS;
 use crate::functions::{self, Function, Functions, Key, Store};
 use crate::stage::Caps;
@@ -21,7 +21,13 @@ fn taken(content: &str) -> Option<Vec<usize>> {
     let text = format!("(component {})", content.replace("MARK", &mark()));
     let bytes = wat::parse_str(text).unwrap();
     wasmparser::validate(&bytes).unwrap();
-    split(&bytes, MAX_LOOKUPS).map(|split| split.libraries.iter().map(|it| it.number).collect())
+    split(&bytes, MAX_LOOKUPS).map(|split| {
+        split
+            .libraries
+            .iter()
+            .map(|library| library.number)
+            .collect()
+    })
 }
 
 #[test]
@@ -78,7 +84,7 @@ impl Store for Hours {
 fn compiled(text: &str, store: &Arc<Hours>) -> (Compiled, bool) {
     let main = "(core module $Main";
     let bytes = wat::parse_str(text.replace(main, &format!("{main} {}", mark()))).unwrap();
-    let order = Order {
+    let order = CompileOptions {
         epoch: *EPOCHS.last().unwrap(),
         caps: Caps::default(),
         optimiser: true,
@@ -86,7 +92,10 @@ fn compiled(text: &str, store: &Arc<Hours>) -> (Compiled, bool) {
     };
     let functions = Functions::new(Arc::<Hours>::clone(store));
     let compiled = compile(&order, &bytes, Some(Arc::clone(&functions)), STACK_BYTES).unwrap();
-    (compiled, functions.time_afresh() >= Duration::from_hours(1))
+    (
+        compiled,
+        functions.uncached_cpu_time() >= Duration::from_hours(1),
+    )
 }
 
 #[test]

@@ -206,7 +206,9 @@ fn a_page_that_a_lost_instance_had_written_counts_as_changed_when_it_is_written_
         let commands = [*b"g\0\0\0", *b"w\x01\0\x01"];
         let small = after(&plugin, &[]).freeze().unwrap();
         let grow = |instance: &mut Instance| {
-            commands.iter().for_each(|it| _ = apply(instance, it));
+            commands
+                .iter()
+                .for_each(|command| _ = apply(instance, command));
             instance.freeze().unwrap()
         };
         grow(&mut fork(&plugin, &small));
@@ -326,7 +328,10 @@ fn only_the_pages_that_were_written_have_changed() {
 fn an_engine_tracks_writes_where_the_kernel_lets_it() {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let release = read("/proc/sys/kernel/osrelease");
-    let release: Vec<u32> = release.split('.').map_while(|it| it.parse().ok()).collect();
+    let release: Vec<u32> = release
+        .split('.')
+        .map_while(|part| part.parse().ok())
+        .collect();
     let can_track = release[..] >= [6, 7][..]
         && cfg!(target_arch = "x86_64")
         && !read("/proc/sys/vm/unprivileged_userfaultfd").is_empty()
@@ -371,12 +376,12 @@ fn an_image_that_a_user_has_made_up_is_a_failure_that_every_replica_finds() {
         let foreign = Saved::of(&*start("").unwrap().freeze().unwrap());
         assert_eq!(class(started(&foreign)), FailureClass::BadResult);
         for (at, byte) in
-            (0..sound.outline.len()).flat_map(|at| [0, 1, 2, 9, 127, 255].map(|it| (at, it)))
+            (0..sound.outline.len()).flat_map(|at| [0, 1, 2, 9, 127, 255].map(|byte| (at, byte)))
         {
             let mut changed = sound.clone();
             changed.outline[at] = byte;
             let applied = started(&changed)
-                .and_then(|mut it| it.apply(&ENVIRONMENT, &frame(&[b"h\x01\0\0"])));
+                .and_then(|mut instance| instance.apply(&ENVIRONMENT, &frame(&[b"h\x01\0\0"])));
             assert!(
                 matches!(applied, Ok(_) | Err(Fault::Failed { .. })),
                 "{at}: {applied:?}"
@@ -429,7 +434,7 @@ fn a_plugin_with_state_that_an_image_would_miss_is_logical() {
     }
     for (text, obstacle) in inside
         .into_iter()
-        .chain(beside.map(|(text, it)| (text.to_owned(), it)))
+        .chain(beside.map(|(text, obstacle)| (text.to_owned(), obstacle)))
     {
         let text = MACHINE.replacen(
             "(core module $Heap",

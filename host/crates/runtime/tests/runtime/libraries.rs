@@ -19,9 +19,9 @@ pub(super) fn with_libraries(text: &str, modules: &[&str]) -> [Plugin; 2] {
     let plugins = [(); 2].map(|()| engine.stage(&bytes).unwrap());
     let import = format!("library{}", modules.len() - 1);
     let files = std::fs::read_dir(folder.path()).unwrap();
-    let mut files = files.filter_map(|it| std::fs::read(it.unwrap().path()).ok());
+    let mut files = files.filter_map(|entry| std::fs::read(entry.unwrap().path()).ok());
     assert!(
-        files.any(|it| String::from_utf8_lossy(&it).contains(&import)),
+        files.any(|bytes| String::from_utf8_lossy(&bytes).contains(&import)),
         "it is split"
     );
     plugins

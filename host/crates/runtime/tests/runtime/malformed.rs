@@ -10,7 +10,7 @@ fn failure(text: &str) -> Result<(FailureClass, String), String> {
     on_guest_stack(move || {
         let plugin = engine().stage(&bytes).map_err(|error| error.to_string())?;
         let started = plugin.start(&spec(NEWEST), &ENVIRONMENT, None, false);
-        match started.and_then(|mut it| it.apply(&ENVIRONMENT, &frame(&[b"r"]))) {
+        match started.and_then(|mut instance| instance.apply(&ENVIRONMENT, &frame(&[b"r"]))) {
             Err(Fault::Failed { class, detail }) => Ok((class, detail.to_string())),
             other => Err(format!("no failure of the guest: {other:?}")),
         }

@@ -92,7 +92,7 @@ fn random_recursions_end_alike_with_and_without_the_optimiser() {
         let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let functions = 1 + dice.roll(4);
         let all: String = (0..functions)
-            .map(|it| dice.function(it, functions))
+            .map(|index| dice.function(index, functions))
             .collect();
         let text = with(&all, "(drop (call $f0 (i64.const 1)))");
         for outcome in outcomes(&text) {
@@ -107,7 +107,7 @@ fn random_recursions_end_alike_with_and_without_the_optimiser() {
 /// A machine whose command `r` passes a variant of so many cases between two components within it.
 fn composed(cases: usize) -> String {
     let cases: String = (0..cases)
-        .map(|it| format!("(case \"c{it}\" u32)"))
+        .map(|index| format!("(case \"c{index}\" u32)"))
         .collect();
     let parts = format!(
         r#"(component $A

@@ -78,9 +78,15 @@ fn live_with(lacking: &str) {
         ..EngineOptions::default()
     });
     let plugin = engine.unwrap().stage(&component(MACHINE)).unwrap();
-    let (_, resource, line) = LIMITED.into_iter().find(|it| it.0 == words[1]).unwrap();
+    let (_, resource, line) = LIMITED
+        .into_iter()
+        .find(|limit| limit.0 == words[1])
+        .unwrap();
     let status = fs::read_to_string("/proc/self/status").unwrap();
-    let used = status.lines().find_map(|it| it.strip_prefix(line)).unwrap();
+    let used = status
+        .lines()
+        .find_map(|text| text.strip_prefix(line))
+        .unwrap();
     let used: u64 = used.trim().trim_end_matches(" kB").parse().unwrap();
     let most = (used << 10) + (words[2].parse::<u64>().unwrap() << 20);
     let most = Rlimit {
@@ -90,7 +96,7 @@ fn live_with(lacking: &str) {
     setrlimit(resource, most).unwrap();
 
     let started = plugin.start(&spec(NEWEST), &ENVIRONMENT, None, false);
-    match started.and_then(|mut it| it.apply(&ENVIRONMENT, &frame(&[b"m"]))) {
+    match started.and_then(|mut instance| instance.apply(&ENVIRONMENT, &frame(&[b"m"]))) {
         Err(Fault::NoRoom(_)) => println!("{STARVED}"),
         outcome => assert_eq!(class(outcome), FailureClass::Memory),
     }

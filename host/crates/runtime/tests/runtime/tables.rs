@@ -163,7 +163,8 @@ fn forks_do_not_see_each_others_rows() {
             done(&mut first, &remove(0, count));
             done(&mut second, &fill(2000, count));
 
-            let seen = |it: &mut Instance| [0, 1000, 2000].map(|from| intact(it, from, count));
+            let seen =
+                |instance: &mut Instance| [0, 1000, 2000].map(|from| intact(instance, from, count));
             assert_eq!(seen(&mut first), [0, count, 0]);
             assert_eq!(seen(&mut second), [count, 0, count]);
             assert_eq!([&first, &second].map(has_files), [is_on_disk; 2]);
@@ -241,8 +242,8 @@ fn the_largest_row_fits_however_small_replies_must_be() {
         let row = |method: &str, bytes: usize| {
             format!(r#"{method} {{"table":"t","from":0,"count":1,"bytes":{bytes}}}"#)
         };
-        let mut live = begin(&limited(|it| {
-            (it.reply_bytes, it.group_reply_bytes) = (1024, 1024)
+        let mut live = begin(&limited(|limits| {
+            (limits.reply_bytes, limits.group_reply_bytes) = (1024, 1024)
         }));
         done(&mut live, &row("fill", MAX_VALUE_BYTES));
         assert_eq!(
@@ -260,7 +261,7 @@ fn the_largest_row_fits_however_small_replies_must_be() {
 #[test]
 fn reply_bytes_limits_the_answer_of_a_query_and_not_the_keys_that_it_reads() {
     on_guest_stack(|| {
-        let spec = limited(|it| it.reply_bytes = 100);
+        let spec = limited(|limits| limits.reply_bytes = 100);
         let (name, key) = ("n".repeat(MAX_NAME_BYTES), "k".repeat(MAX_KEY_BYTES));
         let mut live = begin(&spec);
         done(&mut live, &put(&name, &key));
@@ -301,7 +302,7 @@ fn clearing_the_last_table_gives_its_memory_back() {
 #[test]
 fn growth_beyond_store_bytes_fails_as_memory() {
     on_guest_stack(|| {
-        let spec = limited(|it| it.store_bytes = 100 * ROW_BYTES);
+        let spec = limited(|limits| limits.store_bytes = 100 * ROW_BYTES);
         let mut live = begin(&spec);
         done(&mut live, &fill(0, 100));
         let Err(Fault::Failed { class, detail }) = call(&mut live, &fill(100, 1)) else {
@@ -318,7 +319,10 @@ fn rows_are_replaced_and_deleted_at_the_limit_and_above_it() {
         let mut full = begin(&spec(NEWEST));
         done(&mut full, &fill(0, 100));
         for most in [100, 60] {
-            let mut live = fork(&mut full, &limited(|it| it.store_bytes = most * ROW_BYTES));
+            let mut live = fork(
+                &mut full,
+                &limited(|limits| limits.store_bytes = most * ROW_BYTES),
+            );
             done(&mut live, &fill(0, 100));
             done(&mut live, &remove(0, 50));
             done(&mut live, &fill(100, most - 50));
@@ -332,7 +336,7 @@ fn rows_are_replaced_and_deleted_at_the_limit_and_above_it() {
 fn the_fuel_of_a_command_bounds_its_writes() {
     on_guest_stack(|| {
         // Each call of the store costs 20,000.
-        let mut live = begin(&limited(|it| it.command_fuel = 2_000_000));
+        let mut live = begin(&limited(|limits| limits.command_fuel = 2_000_000));
         done(&mut live, &fill(0, 30));
         assert_eq!(class(call(&mut live, &fill(0, 100))), FailureClass::Fuel);
     });

@@ -36,7 +36,7 @@ fn read_all(rows: &mut Rows, sound: &mut Rows) -> bool {
     let mut errors = Vec::new();
     for key in (0..KEYS).map(key) {
         let wanted = sound.get("t", &key).unwrap();
-        errors.extend(rows.get("t", &key).map(|it| assert_eq!(it, wanted)).err());
+        errors.extend(rows.get("t", &key).map(|row| assert_eq!(row, wanted)).err());
     }
     for range in [false, true].map(all) {
         let mut wanted = scan(sound, "t", range, usize::MAX).unwrap().into_iter();
@@ -47,7 +47,9 @@ fn read_all(rows: &mut Rows, sound: &mut Rows) -> bool {
         errors.extend(scanned.map(|()| assert_eq!(wanted.next(), None)).err());
     }
     assert!(
-        errors.iter().all(|it| matches!(it, StoreError::Damaged(_))),
+        errors
+            .iter()
+            .all(|error| matches!(error, StoreError::Damaged(_))),
         "{errors:?}"
     );
     !errors.is_empty()

@@ -59,9 +59,9 @@ impl Fixture {
 
     /// Of the files with rows, in all folders.
     pub(crate) fn sizes(&self) -> Vec<u64> {
-        let files = inside(self.folder.path()).flat_map(|it| inside(&it.join("tables")));
+        let files = inside(self.folder.path()).flat_map(|tree| inside(&tree.join("tables")));
         files
-            .filter_map(|it| Some(it.metadata().ok()?.len()))
+            .filter_map(|file| Some(file.metadata().ok()?.len()))
             .collect()
     }
 
@@ -73,7 +73,7 @@ impl Fixture {
 impl Saved {
     pub(crate) fn of(rows: &Rows) -> Self {
         let (folder, (chunks, tree)) = (folder(), rows.linked().unwrap());
-        let mut files = Vec::from_iter(tree.iter().flat_map(|it| it.files.clone()));
+        let mut files = Vec::from_iter(tree.iter().flat_map(|tree| tree.files.clone()));
         for (at, file) in files.iter_mut().enumerate() {
             let copy = folder.path().join(at.to_string());
             fs::copy(&file.path, &copy).unwrap();
@@ -99,7 +99,7 @@ fn inside(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         .into_iter()
         .flatten()
         .flatten()
-        .map(|it| it.path())
+        .map(|entry| entry.path())
 }
 
 pub(crate) fn key(number: u32) -> [u8; 4] {

@@ -56,7 +56,7 @@ fn golden_tree(fixture: &Fixture) -> Saved {
     const PARTS: [&str; 3] = ["rows", "flushed", "merged"];
     if coracle_golden::replaces() && !fs::exists(FILE).unwrap() {
         let saved = Saved::of(&sample(fixture.rows()));
-        let files = saved.files.iter().map(|it| fs::read(&it.path).unwrap());
+        let files = saved.files.iter().map(|file| fs::read(&file.path).unwrap());
         let parts = Vec::from_iter(
             PARTS
                 .into_iter()
@@ -65,8 +65,8 @@ fn golden_tree(fixture: &Fixture) -> Saved {
         coracle_golden::check(FILE, &parts, Vec::clone, <[u8]>::to_vec);
     }
     let (parts, folder) = (RefCell::new(Vec::new()), folder());
-    coracle_golden::read(FILE, &PARTS.map(|it| (it, ())), |it| {
-        parts.borrow_mut().push(it.to_vec())
+    coracle_golden::read(FILE, &PARTS.map(|name| (name, ())), |bytes| {
+        parts.borrow_mut().push(bytes.to_vec())
     });
     let parts = parts.into_inner();
     let files = PARTS.iter().zip(&parts).skip(1).map(|(name, bytes)| {
@@ -118,8 +118,9 @@ fn row(key: &[u8], version: u32, len: u32) -> Vec<u8> {
 #[test]
 fn malformed_plain_rows_are_refused_with_the_reason() {
     let (t, a) = (|| table(b"t"), || row(b"a", 1, 0));
-    let tables = (0..=MAX_TABLES).flat_map(|it| [table(format!("{it:03}").as_bytes()), a()]);
-    let versions = (0..=MAX_VERSIONS as u32).flat_map(|it| row(&key(it), it, 0));
+    let tables =
+        (0..=MAX_TABLES).flat_map(|number| [table(format!("{number:03}").as_bytes()), a()]);
+    let versions = (0..=MAX_VERSIONS as u32).flat_map(|version| row(&key(version), version, 0));
     let fixture = Fixture::new(1 << 20);
     for (parts, reason) in [
         (vec![a()], "the name of a table"),

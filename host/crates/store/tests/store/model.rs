@@ -136,7 +136,7 @@ proptest! {
 
     #[test]
     fn every_copy_equals_its_maps(steps in steps(), power in 10..17_u32, in_background: bool) {
-        let fixture = Fixture::with(1_u64 << power, |it| it.merges_in_background = in_background);
+        let fixture = Fixture::with(1_u64 << power, |options| options.merges_in_background = in_background);
         let mut copies = vec![Twins { rows: fixture.rows(), maps: Default::default() }; COPIES];
         for (table, step) in steps {
             take(step, table, &mut copies, &fixture);

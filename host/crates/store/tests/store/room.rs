@@ -14,11 +14,11 @@ fn with_room(flush_bytes: u64, has_room: impl Fn(u64) -> bool + Send + Sync + 's
         true => Ok(()),
         false => Err(io::ErrorKind::StorageFull.into()),
     };
-    Fixture::with(flush_bytes, |it| it.room = Arc::new(room))
+    Fixture::with(flush_bytes, |options| options.room = Arc::new(room))
 }
 
 fn files(rows: &Rows) -> usize {
-    rows.linked().unwrap().1.map_or(0, |it| it.files.len())
+    rows.linked().unwrap().1.map_or(0, |tree| tree.files.len())
 }
 
 fn wait_until(holds: impl Fn() -> bool) {
@@ -66,7 +66,7 @@ fn a_flush_without_room_loses_nothing_and_leaves_no_file() {
         assert!(rows.flush().unwrap_err().is_lack());
         assert!(rows.remove("t", &key(0)).unwrap_err().is_lack());
         let refused = rows.put("new", b"", Row::new(1, b""), u64::MAX);
-        assert!(matches!(refused, Err(RowsError::Store(it)) if it.is_lack()));
+        assert!(matches!(refused, Err(RowsError::Store(error)) if error.is_lack()));
         assert!((plain(&rows), fixture.sizes()) == before);
         grants.store(i64::MAX, Relaxed);
         rows.flush().unwrap();
@@ -89,7 +89,7 @@ fn merges_without_room_leave_no_file_and_are_made_up_for() {
         put(&mut rows, "t", [0, 5], &[round]);
         assert_eq!(fixture.sizes().len(), files(&rows));
         rows.flush()
-            .inspect_err(|it| assert!(it.is_lack()))
+            .inspect_err(|error| assert!(error.is_lack()))
             .is_err()
     });
     assert!(refused > Some(100), "{refused:?}");
@@ -104,7 +104,9 @@ fn merges_without_room_leave_no_file_and_are_made_up_for() {
 #[test]
 fn the_disk_comes_back_after_a_clear_or_deletions_once_no_copy_needs_it() {
     for (clears, in_background) in [(false, false), (false, true), (true, false), (true, true)] {
-        let fixture = Fixture::with(16 << 10, |it| it.merges_in_background = in_background);
+        let fixture = Fixture::with(16 << 10, |options| {
+            options.merges_in_background = in_background
+        });
         let mut rows = filled(&fixture);
         let (copy, before) = (rows.clone(), plain(&rows));
         match clears {

@@ -31,17 +31,17 @@ impl From<BulkError> for SendError {
 }
 
 /// A transfer whose data this node sends.
-pub(super) struct Sending<'a> {
+pub(super) struct OutgoingTransfer<'a> {
     shared: &'a Shared,
     peer: Option<Arc<Peer>>,
     stream: &'a mut SendStream,
 }
 
-impl<'a> Sending<'a> {
+impl<'a> OutgoingTransfer<'a> {
     pub(super) fn new(shared: &'a Shared, to: NodeId, stream: &'a mut SendStream) -> Self {
         let peer = shared.peer(to);
         if let Some(peer) = &peer {
-            peer.counters.bulk_sent.transfers.one();
+            peer.counters.bulk_sent.transfers.increment();
         }
         Self {
             shared,
@@ -62,9 +62,12 @@ impl<'a> Sending<'a> {
         let mut bytes = offset;
         while bytes < total {
             let began = Instant::now();
-            let most = self.shared.throttle.chunk();
-            let wanted = usize::try_from(total - bytes).map_or(most, |rest| rest.min(most));
-            let (from, seek) = source.take().expect("invariant: each iteration puts the source back");
+            let chunk_bytes = self.shared.throttle.chunk();
+            let wanted =
+                usize::try_from(total - bytes).map_or(chunk_bytes, |rest| rest.min(chunk_bytes));
+            let (from, seek) = source
+                .take()
+                .expect("invariant: each iteration puts the source back");
             let read = read_chunk(from, seek.then_some(offset), wanted).await;
             let (back, data) = match read {
                 Ok(read) => read,

@@ -14,9 +14,9 @@
 //! The header, description and reply are frames. In place of any status, the responder may send `u8` 1 and a reason to
 //! refuse, or `u8` 2 if it has too many transfers.
 
-mod asking;
 mod chunk;
 mod data;
+mod initiator;
 mod reader;
 mod serve;
 mod source;
@@ -27,7 +27,7 @@ use std::time::Duration;
 pub use reader::BulkReader;
 pub use source::{BulkSource, BytesSource};
 
-pub(crate) use asking::{fetch, send};
+pub(crate) use initiator::{fetch, send};
 pub(crate) use serve::serve_all;
 pub(crate) use throttle::Throttle;
 
@@ -101,7 +101,7 @@ fn lost(reason: impl ToString) -> BulkError {
 }
 
 /// Runs `step` with a timeout, which is reported as a stall.
-async fn in_time<T, E: ToString>(
+async fn with_stall_timeout<T, E: ToString>(
     limit: Duration,
     step: impl Future<Output = Result<T, E>>,
 ) -> Result<T, BulkError> {

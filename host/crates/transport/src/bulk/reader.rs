@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use crate::peer::Peer;
 use crate::shared::Shared;
 
-use super::asking::Guard;
 use super::chunk::{self, HEAD_BYTES};
-use super::{BulkError, in_time, lost};
+use super::initiator::Guard;
+use super::{BulkError, lost, with_stall_timeout};
 
 /// Reads a transfer's data as it arrives. Dropping it early ends the transfer.
 pub struct BulkReader {
@@ -52,7 +52,7 @@ impl BulkReader {
     ) -> Self {
         let peer = shared.peer(from);
         if let Some(peer) = &peer {
-            peer.counters.bulk_received.transfers.one();
+            peer.counters.bulk_received.transfers.increment();
         }
         Self {
             stream,
@@ -102,10 +102,14 @@ impl BulkReader {
                 .send(offset)
                 .map_err(|_| lost("the transfer has ended"))?,
             Start::Asked(mut stream) => {
-                in_time(self.stall, stream.write_all(&offset.to_le_bytes())).await?;
+                with_stall_timeout(self.stall, stream.write_all(&offset.to_le_bytes())).await?;
                 let _ = stream.finish();
             }
-            Start::Done => return Err(lost("cannot set the resume offset after the transfer has begun")),
+            Start::Done => {
+                return Err(lost(
+                    "cannot set the resume offset after the transfer has begun",
+                ));
+            }
         }
         self.received = offset;
         Ok(())

@@ -8,17 +8,19 @@ use quinn::{RecvStream, SendStream};
 use tokio::sync::oneshot;
 
 use crate::frame;
-use crate::inbound::Arrived;
+use crate::inbound::PeerConnection;
 use crate::limits::MAX_BULK_HEADER_BYTES;
 use crate::shared::Shared;
 
-use super::asking::{check_header, read_number};
-use super::data::{SendError, Sending};
+use super::data::{OutgoingTransfer, SendError};
+use super::initiator::{check_header, read_number};
 use super::reader::Start;
-use super::{BUSY, BulkError, BulkReader, BulkSource, FETCH, GO, OK, REFUSED, SEND, in_time, lost};
+use super::{
+    BUSY, BulkError, BulkReader, BulkSource, FETCH, GO, OK, REFUSED, SEND, lost, with_stall_timeout,
+};
 
 /// Serves transfers until the connection closes. There is usually only one.
-pub(crate) async fn serve_all(shared: &Arc<Shared>, peer: &Arrived) {
+pub(crate) async fn serve_all(shared: &Arc<Shared>, peer: &PeerConnection) {
     let from = peer.node;
     while let Ok((mut send, recv)) = peer.connection.accept_bi().await {
         let shared = Arc::clone(shared);
@@ -41,8 +43,8 @@ async fn serve(
 ) -> Result<(), BulkError> {
     let limit = shared.limits.bulk_stall_timeout;
     let mut kind = [0];
-    in_time(limit, recv.read_exact(&mut kind)).await?;
-    let header = in_time(limit, frame::read(&mut recv, MAX_BULK_HEADER_BYTES)).await?;
+    with_stall_timeout(limit, recv.read_exact(&mut kind)).await?;
+    let header = with_stall_timeout(limit, frame::read(&mut recv, MAX_BULK_HEADER_BYTES)).await?;
     let Ok(_slot) = shared.inbound_bulk_slots.try_acquire() else {
         return reply(shared, send, BUSY, Bytes::new()).await;
     };
@@ -57,7 +59,7 @@ async fn serve(
                 answer = &mut answer => answer,
                 Ok(offset) = accepted => {
                     let go = [&[GO][..], &offset.to_le_bytes()].concat();
-                    in_time(limit, send.write_all(&go)).await?;
+                    with_stall_timeout(limit, send.write_all(&go)).await?;
                     answer.await
                 }
             };
@@ -70,7 +72,7 @@ async fn serve(
             }
         }
         FETCH => match shared.handler.bulk_fetch(from, header).await {
-            Ok(source) => grant(shared, from, send, recv, source).await,
+            Ok(source) => serve_fetch(shared, from, send, recv, source).await,
             Err(reason) => refuse(shared, send, reason).await,
         },
         other => Err(lost(format!("unknown transfer kind {other}"))),
@@ -78,7 +80,7 @@ async fn serve(
 }
 
 /// Sends the data that the peer fetches.
-async fn grant(
+async fn serve_fetch(
     shared: &Shared,
     from: NodeId,
     send: &mut SendStream,
@@ -87,16 +89,18 @@ async fn grant(
 ) -> Result<(), BulkError> {
     let limit = shared.limits.bulk_stall_timeout;
     let length = source.length();
-    in_time(limit, send.write_all(&[OK])).await?;
+    with_stall_timeout(limit, send.write_all(&[OK])).await?;
     let description = source.description();
     check_header("description", &description)?;
-    in_time(limit, frame::write(send, description)).await?;
-    in_time(limit, send.write_all(&length.to_le_bytes())).await?;
+    with_stall_timeout(limit, frame::write(send, description)).await?;
+    with_stall_timeout(limit, send.write_all(&length.to_le_bytes())).await?;
     let offset = read_number(shared.limits.bulk_reply_timeout, &mut recv).await?;
     if offset > length {
-        return Err(lost(format!("the requested resume offset {offset} is past the end of the data")));
+        return Err(lost(format!(
+            "the requested resume offset {offset} is past the end of the data"
+        )));
     }
-    let sending = Sending::new(shared, from, send);
+    let sending = OutgoingTransfer::new(shared, from, send);
     match sending.run(source, offset, &mut |_| {}).await {
         Ok(()) => Ok(()),
         Err(SendError::Stopped) => Err(lost("the peer cancelled the transfer")),
@@ -117,6 +121,6 @@ async fn reply(
     body: Bytes,
 ) -> Result<(), BulkError> {
     let limit = shared.limits.bulk_stall_timeout;
-    in_time(limit, send.write_all(&[status])).await?;
-    in_time(limit, frame::write(send, body)).await
+    with_stall_timeout(limit, send.write_all(&[status])).await?;
+    with_stall_timeout(limit, frame::write(send, body)).await
 }

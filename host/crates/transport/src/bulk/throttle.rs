@@ -56,7 +56,7 @@ impl Throttle {
         let mut changes = self.rate.subscribe();
         loop {
             let rate = *changes.borrow_and_update();
-            let Some(wait_until) = self.book(rate, bytes, Instant::now()) else {
+            let Some(wait_until) = self.reserve(rate, bytes, Instant::now()) else {
                 return;
             };
             tokio::select! {
@@ -68,7 +68,7 @@ impl Throttle {
     }
 
     /// Reserves bandwidth for `bytes`. Returns the time to wait until, or `None` to send immediately.
-    fn book(&self, rate: u64, bytes: usize, now: Instant) -> Option<Instant> {
+    fn reserve(&self, rate: u64, bytes: usize, now: Instant) -> Option<Instant> {
         if rate == 0 {
             return None;
         }
@@ -88,14 +88,14 @@ mod tests {
     fn bytes_are_booked_one_after_the_other_at_the_rate() {
         let throttle = Throttle::new(1 << 20);
         let now = Instant::now();
-        let book = |at| throttle.book(throttle.rate(), 512 << 10, at);
+        let book = |at| throttle.reserve(throttle.rate(), 512 << 10, at);
         let half = Duration::from_millis(500);
-        assert_eq!(book(now), None, "nothing was sent yet");
-        assert_eq!(book(now), Some(now + half));
-        assert_eq!(book(now), Some(now + 2 * half));
-        assert_eq!(book(now + 4 * half), None, "long paid for");
+        assert_eq!(reserve(now), None, "nothing was sent yet");
+        assert_eq!(reserve(now), Some(now + half));
+        assert_eq!(reserve(now), Some(now + 2 * half));
+        assert_eq!(reserve(now + 4 * half), None, "long paid for");
         throttle.set(0);
-        assert_eq!(book(now), None);
+        assert_eq!(reserve(now), None);
     }
 
     #[test]

@@ -89,7 +89,7 @@ pub(super) fn read(reader: &mut Reader, previous: &mut Previous) -> Result<Envel
     let head = reader.byte("message")?;
     let group = match head & NEXT_GROUP != 0 {
         true => previous.next_group(),
-        false => said(
+        false => reject_redundant(
             GroupId(reader.varint("group")?),
             previous.next_group(),
             "group",
@@ -101,12 +101,12 @@ pub(super) fn read(reader: &mut Reader, previous: &mut Previous) -> Result<Envel
         false => {
             let from = read::replica(reader, "sender")?;
             let to = read::replica(reader, "addressee")?;
-            said((from, to), before, "sender and addressee")?
+            reject_redundant((from, to), before, "sender and addressee")?
         }
     };
     let term = match head & SAME_TERM != 0 {
         true => previous.term,
-        false => said(reader.varint("term")?, previous.term, "term")?,
+        false => reject_redundant(reader.varint("term")?, previous.term, "term")?,
     };
     let envelope = Envelope {
         group,
@@ -120,7 +120,11 @@ pub(super) fn read(reader: &mut Reader, previous: &mut Previous) -> Result<Envel
 }
 
 /// Refuses a value that should have been left out.
-fn said<T: PartialEq>(value: T, unsaid: T, field: &'static str) -> Result<T, CodecError> {
+fn reject_redundant<T: PartialEq>(
+    value: T,
+    unsaid: T,
+    field: &'static str,
+) -> Result<T, CodecError> {
     match value == unsaid {
         true => Err(CodecError::Redundant { field }),
         false => Ok(value),

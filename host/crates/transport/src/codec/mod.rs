@@ -42,7 +42,7 @@ mod write;
 use bytes::{BufMut, Bytes, BytesMut};
 use coracle_proto::Envelope;
 
-pub(crate) use packed::Saver;
+pub(crate) use packed::Compressor;
 #[cfg(feature = "fuzzing")]
 pub(crate) use packed::packed;
 pub use write::weight;
@@ -129,7 +129,7 @@ pub(crate) fn encode_into(envelopes: &[Envelope], out: &mut BytesMut) {
 pub fn encode_packed(envelopes: &[Envelope]) -> Bytes {
     let batch = encode(envelopes);
     let mut out = BytesMut::new();
-    match Saver::default().pack(&batch, &mut out) {
+    match Compressor::default().pack(&batch, &mut out) {
         true => out.freeze(),
         false => batch,
     }

@@ -11,20 +11,20 @@ pub(super) const PACKED: u8 = 0x80;
 /// The minimum size of a batch worth compressing.
 pub(crate) const COMPRESS_ABOVE_BYTES: usize = 1 << 10;
 
-/// Compression must save at least `1 / WORTH_ONE_IN` of the size.
-const WORTH_ONE_IN: usize = 8;
+/// Compression must save at least `1 / MIN_SAVING_DIVISOR` of the size.
+const MIN_SAVING_DIVISOR: usize = 8;
 
 /// The maximum compression ratio of LZ4.
 const MAX_RATIO: usize = 255;
 
 /// Compresses a lane's batches, backing off exponentially after incompressible ones.
 #[derive(Debug, Default)]
-pub(crate) struct Saver {
+pub(crate) struct Compressor {
     failures: u32,
     skip: u32,
 }
 
-impl Saver {
+impl Compressor {
     /// The maximum number of batches skipped between attempts to compress.
     const MAX_SKIPPED: u32 = 64;
 
@@ -57,7 +57,8 @@ impl Saver {
 /// Appends the compressed form, if it is worth it.
 fn pack(batch: &[u8], out: &mut BytesMut) -> bool {
     let block = lz4_flex::block::compress(batch);
-    let worth = block.len() + 1 + varint::MAX_BYTES < batch.len() - batch.len() / WORTH_ONE_IN;
+    let worth =
+        block.len() + 1 + varint::MAX_BYTES < batch.len() - batch.len() / MIN_SAVING_DIVISOR;
     if worth {
         put(batch, &block, out);
     }
@@ -110,27 +111,27 @@ mod tests {
                 Some(byte ^ (*state >> 33) as u8)
             })
             .collect();
-        let mut saver = Saver::default();
+        let mut compressor = Compressor::default();
         let mut out = BytesMut::new();
 
         let tried = (0..1000).filter(|_| {
-            let before = saver.failures;
-            assert!(!saver.pack(&noise, &mut out));
-            saver.failures > before
+            let before = compressor.failures;
+            assert!(!compressor.pack(&noise, &mut out));
+            compressor.failures > before
         });
 
         assert!(tried.count() < 30);
         assert!(out.is_empty());
         let compressible = vec![2; 4096];
-        let saved = (0..=Saver::MAX_SKIPPED).any(|_| saver.pack(&compressible, &mut out));
+        let saved = (0..=Compressor::MAX_SKIPPED).any(|_| compressor.pack(&compressible, &mut out));
         assert!(saved, "tried again in the end");
-        assert!(saver.pack(&compressible, &mut out), "and from then on");
+        assert!(compressor.pack(&compressible, &mut out), "and from then on");
     }
 
     #[test]
     fn a_small_batch_is_left_alone() {
         let mut out = BytesMut::new();
         let small = vec![2; COMPRESS_ABOVE_BYTES - 1];
-        assert!(!Saver::default().pack(&small, &mut out));
+        assert!(!Compressor::default().pack(&small, &mut out));
     }
 }

@@ -47,7 +47,8 @@ pub fn certificate_has_host(pem: &str, host: &str) -> bool {
     else {
         return false;
     };
-    ParsedCertificate::try_from(&certificate).is_ok_and(|it| verify_server_name(&it, &host).is_ok())
+    ParsedCertificate::try_from(&certificate)
+        .is_ok_and(|parsed| verify_server_name(&parsed, &host).is_ok())
 }
 
 /// The host names and addresses among the subject alternative names.
@@ -64,7 +65,9 @@ pub(super) fn hosts_of(certificate: &CertificateDer<'_>) -> Result<Vec<String>, 
             .map(|address| address.to_string()),
         _ => None,
     };
-    let names = names.iter().flat_map(|it| &it.value.general_names);
+    let names = names
+        .iter()
+        .flat_map(|extension| &extension.value.general_names);
     Ok(names.filter_map(host).collect())
 }
 

@@ -72,10 +72,10 @@ impl Authority {
 /// Returns whether a certificate needs no renewal: it is signed by `authority`, has at most the standard lifetime, and
 /// has over a third of that left. Both are in PEM.
 pub fn is_fresh(certificate: &str, authority: &str, now: SystemTime) -> bool {
-    let has_time = |it: Validity| {
-        let left = |from| it.ends.duration_since(from).unwrap_or_default();
-        let is_usual = left(it.begins) <= CERTIFICATE_VALIDITY + CLOCK_TOLERANCE;
-        is_usual && it.covers(now) && left(now) > left(it.begins) / 3
+    let has_time = |validity: Validity| {
+        let left = |from| validity.ends.duration_since(from).unwrap_or_default();
+        let is_usual = left(validity.begins) <= CERTIFICATE_VALIDITY + CLOCK_TOLERANCE;
+        is_usual && validity.covers(now) && left(now) > left(validity.begins) / 3
     };
     is_signed_by(certificate, authority).unwrap_or(false)
         && Validity::of(certificate).is_ok_and(has_time)

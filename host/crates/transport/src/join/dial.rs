@@ -15,8 +15,8 @@ use crate::limits::{
 use crate::quic::{self, close};
 use crate::tls::SERVER_NAME;
 
-use super::pinned::{Judgement, PinnedVerifier};
-use super::{ANSWERED, BUSY, JoinError, NOT_HERE, exporter, looks_outdated};
+use super::pinned::{PinnedVerifier, Rejection};
+use super::{ANSWERED, BUSY, JOINS_DISABLED, JoinError, exporter, looks_outdated};
 
 /// Sends a join request to `addr` and returns the reply. The server's certificate must be from the authority that
 /// matches `ca_spki_pin` (see [`spki_pin`](crate::identity::spki_pin)). `request` builds the request from the
@@ -32,7 +32,7 @@ pub async fn dial(
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
     let endpoint = Endpoint::client(local).map_err(|error| unreachable(error.to_string()))?;
-    let result = connect_and_ask(&endpoint, addr, ca_spki_pin, request).await;
+    let result = connect_and_request(&endpoint, addr, ca_spki_pin, request).await;
     endpoint.close(close::DONE, b"done");
     // Wait for the close to be sent, or the server would keep the connection until it times out.
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, endpoint.wait_idle()).await;
@@ -86,7 +86,7 @@ async fn connect_to_current(
     Err(JoinError::Outdated { addr })
 }
 
-async fn connect_and_ask(
+async fn connect_and_request(
     endpoint: &Endpoint,
     addr: SocketAddr,
     pin: [u8; 32],
@@ -97,25 +97,29 @@ async fn connect_and_ask(
         addr,
         reason: reason.to_owned(),
     };
-    let secret = exporter(&connection).ok_or_else(|| lost("cannot derive a secret from the TLS session"))?;
+    let secret =
+        exporter(&connection).ok_or_else(|| lost("cannot derive a secret from the TLS session"))?;
     let request = request(secret);
     if request.len() > MAX_JOIN_BYTES {
         let bytes = request.len();
         return Err(JoinError::TooLarge { bytes });
     }
-    tokio::time::timeout(JOIN_ANSWER_TIMEOUT, ask(&connection, addr, request))
-        .await
-        .unwrap_or(Err(JoinError::Timeout {
-            addr,
-            after: JOIN_ANSWER_TIMEOUT,
-        }))
+    tokio::time::timeout(
+        JOIN_ANSWER_TIMEOUT,
+        send_request(&connection, addr, request),
+    )
+    .await
+    .unwrap_or(Err(JoinError::Timeout {
+        addr,
+        after: JOIN_ANSWER_TIMEOUT,
+    }))
 }
 
 /// Converts a handshake error, preferring the verifier's reason to the resulting TLS alert.
 fn refused(addr: SocketAddr, verifier: &PinnedVerifier, error: ConnectionError) -> JoinError {
-    match verifier.judgement() {
-        Some(Judgement::OtherAuthority) => JoinError::WrongAuthority { addr },
-        Some(Judgement::Invalid(reason)) => JoinError::Untrusted { addr, reason },
+    match verifier.rejection() {
+        Some(Rejection::OtherAuthority) => JoinError::WrongAuthority { addr },
+        Some(Rejection::Invalid(reason)) => JoinError::Untrusted { addr, reason },
         None => JoinError::Unreachable {
             addr,
             reason: error.to_string(),
@@ -123,7 +127,7 @@ fn refused(addr: SocketAddr, verifier: &PinnedVerifier, error: ConnectionError) 
     }
 }
 
-async fn ask(
+async fn send_request(
     connection: &Connection,
     addr: SocketAddr,
     request: Bytes,
@@ -147,7 +151,7 @@ async fn ask(
             .await
             .map_err(|error| lost(&error)),
         BUSY => Err(JoinError::Busy { addr }),
-        NOT_HERE => Err(JoinError::NotHere { addr }),
+        JOINS_DISABLED => Err(JoinError::NotHere { addr }),
         other => Err(lost(&format!("reply has unknown status {other}"))),
     }
 }

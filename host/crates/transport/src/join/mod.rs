@@ -16,11 +16,11 @@ use quinn::Connection;
 use crate::limits::MAX_JOIN_BYTES;
 
 pub use dial::dial;
-pub(crate) use serve::{Joins, serve};
+pub(crate) use serve::{JoinLimiter, serve};
 
 const ANSWERED: u8 = 0;
 const BUSY: u8 = 1;
-const NOT_HERE: u8 = 2;
+const JOINS_DISABLED: u8 = 2;
 
 /// Label of the secret that both ends derive from the handshake (RFC 8446, section 7.5).
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-coracle-join/1";
@@ -32,8 +32,10 @@ pub enum JoinError {
     #[error("no answer from {addr}: {reason}")]
     Unreachable { addr: SocketAddr, reason: String },
     /// The server belongs to another cluster. The request was not sent.
-    #[error("{addr} does not belong to the cluster that issued the ticket: its certificate authority has another \
-         key")]
+    #[error(
+        "{addr} does not belong to the cluster that issued the ticket: its certificate authority has another \
+         key"
+    )]
     WrongAuthority { addr: SocketAddr },
     /// The authority matches, but the server has no valid node certificate. The request was not sent.
     #[error("{addr} did not present a valid certificate for its cluster: {reason}")]

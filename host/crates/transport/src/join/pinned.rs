@@ -11,12 +11,12 @@ use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 
 use crate::config::TransportError;
 use crate::identity::{self, Subject};
-use crate::listener_check::{Checked, ListenerCheck};
+use crate::listener_check::{ListenerCheck, VerifierAdapter};
 use crate::tls::{self, ALPN_JOIN, tls_error};
 
 /// Why a listener's certificate was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Judgement {
+pub(super) enum Rejection {
     /// No certificate in the chain has the pinned key.
     OtherAuthority,
     /// The chain has the pinned key, but fails validation.
@@ -28,7 +28,7 @@ pub(super) enum Judgement {
 pub(super) struct PinnedVerifier {
     pin: [u8; 32],
     provider: Arc<CryptoProvider>,
-    judgement: Mutex<Option<Judgement>>,
+    rejection: Mutex<Option<Rejection>>,
 }
 
 impl PinnedVerifier {
@@ -36,14 +36,14 @@ impl PinnedVerifier {
         Self {
             pin,
             provider: Arc::new(tls::provider()),
-            judgement: Mutex::default(),
+            rejection: Mutex::default(),
         }
     }
 
     /// Returns the reason that the certificate was rejected, if it was.
-    pub(super) fn judgement(&self) -> Option<Judgement> {
-        let judgement = self.judgement.lock();
-        judgement.expect("the mutex is not poisoned").clone()
+    pub(super) fn rejection(&self) -> Option<Rejection> {
+        let rejection = self.rejection.lock();
+        rejection.expect("the mutex is not poisoned").clone()
     }
 
     pub(super) fn settings(self: Arc<Self>) -> Result<QuicClientConfig, TransportError> {
@@ -51,7 +51,7 @@ impl PinnedVerifier {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls_error)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Checked(self)))
+            .with_custom_certificate_verifier(Arc::new(VerifierAdapter(self)))
             .with_no_client_auth();
         config.alpn_protocols = vec![ALPN_JOIN.to_vec()];
         config.resumption = Resumption::disabled();
@@ -59,18 +59,18 @@ impl PinnedVerifier {
         QuicClientConfig::try_from(config).map_err(tls_error)
     }
 
-    fn judge(
+    fn verify_chain(
         &self,
         end_entity: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<(), Judgement> {
+    ) -> Result<(), Rejection> {
         let pinned = |certificate: &&CertificateDer<'_>| {
             identity::pin_of(certificate).is_ok_and(|pin| pin == self.pin)
         };
         let authority = others.iter().find(pinned);
-        let authority = authority.ok_or(Judgement::OtherAuthority)?;
-        let invalid = |reason: &dyn std::fmt::Display| Judgement::Invalid(reason.to_string());
+        let authority = authority.ok_or(Rejection::OtherAuthority)?;
+        let invalid = |reason: &dyn std::fmt::Display| Rejection::Invalid(reason.to_string());
         let name = identity::name_of(authority).map_err(|error| invalid(&error))?;
         if name.subject != Subject::Authority {
             return Err(invalid(&format!("{name} is not a certificate authority")));
@@ -96,10 +96,10 @@ impl ListenerCheck for Arc<PinnedVerifier> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.judge(end_entity, intermediates, now)
-            .map_err(|judgement| {
-                let mut kept = self.judgement.lock().expect("the mutex is not poisoned");
-                *kept = Some(judgement);
+        self.verify_chain(end_entity, intermediates, now)
+            .map_err(|rejection| {
+                let mut kept = self.rejection.lock().expect("the mutex is not poisoned");
+                *kept = Some(rejection);
                 CertificateError::UnknownIssuer.into()
             })
     }

@@ -15,17 +15,17 @@ use crate::limits::{
 use crate::quic::{self, close};
 use crate::shared::Shared;
 
-use super::{ANSWERED, BUSY, NOT_HERE, exporter, looks_outdated};
+use super::{ANSWERED, BUSY, JOINS_DISABLED, exporter, looks_outdated};
 
 /// The concurrency limit and rate limit for joins.
 #[derive(Debug)]
-pub(crate) struct Joins {
+pub(crate) struct JoinLimiter {
     slots: Semaphore,
     /// The time at which the token bucket is full again.
     full_at: Mutex<Option<Instant>>,
 }
 
-impl Joins {
+impl JoinLimiter {
     pub(crate) fn new() -> Self {
         Self {
             slots: Semaphore::new(MAX_INBOUND_JOINS),
@@ -73,11 +73,11 @@ pub(crate) async fn serve(shared: &Shared, connection: &Connection) {
     let remote = connection.remote_address();
     match answer(shared, connection).await {
         Ok(()) => {
-            shared.counters.joins_served.one();
+            shared.counters.joins_served.increment();
             quic::close_connection(connection, close::DONE, "done");
         }
         Err(error) => {
-            shared.counters.joins_refused.one();
+            shared.counters.joins_refused.increment();
             tracing::warn!(%remote, "join refused: {error}");
             quic::close_connection(connection, close::REFUSED, &error.to_string());
         }
@@ -101,7 +101,7 @@ async fn answer(shared: &Shared, connection: &Connection) -> Result<(), ServeErr
         .await
         .map_err(|_| ServeError::Unanswered)?;
     if answer.is_empty() {
-        reply(&mut send, NOT_HERE, None).await?;
+        reply(&mut send, JOINS_DISABLED, None).await?;
         return Err(ServeError::NotHere);
     }
     if answer.len() > MAX_JOIN_BYTES {
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn after_a_burst_one_is_admitted_per_interval() {
-        let joins = Joins::new();
+        let joins = JoinLimiter::new();
         let now = Instant::now();
         for _ in 0..JOIN_BURST {
             assert!(joins.admit(now));

@@ -212,7 +212,9 @@ fn envelope(message: Message) -> Envelope {
 #[test]
 fn every_message_has_its_golden_bytes() {
     let envelopes = specimens().into_iter();
-    let envelopes: Vec<_> = envelopes.map(|(name, it)| (name, envelope(it))).collect();
+    let envelopes: Vec<_> = envelopes
+        .map(|(name, message)| (name, envelope(message)))
+        .collect();
     coracle_golden::check(
         "golden/envelopes.v1.hex",
         &envelopes,

@@ -171,6 +171,6 @@ async fn a_node_that_lacks_a_required_feature_is_cut_off_and_kept_out() {
 #[test]
 fn features_that_no_peer_could_read_are_refused_at_the_start() {
     let mut config = config(&authority("prod"), ONE);
-    config.introduction.features = (0..100).map(|it| format!("feature-{it}")).collect();
+    config.introduction.features = (0..100).map(|number| format!("feature-{number}")).collect();
     assert!(matches!(config.check(), Err(TransportError::LongHello)));
 }

@@ -82,7 +82,7 @@ async fn a_mistake_names_the_variable_and_never_the_password() {
 
 fn chosen(pairs: &[(&str, &str)], target: &str) -> Option<&'static str> {
     let proxy = Proxies::for_bucket(&variables(pairs)).to(&target.parse().unwrap());
-    proxy.unwrap().map(|it| it.variable)
+    proxy.unwrap().map(|proxy| proxy.variable)
 }
 
 #[test]

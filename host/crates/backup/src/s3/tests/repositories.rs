@@ -8,7 +8,7 @@ use futures_util::TryStreamExt as _;
 use super::server::{STORED, Server, answer, refusal};
 use super::{builder, undeleted};
 use crate::s3::OUTAGE_TIMEOUT;
-use crate::store::{BACKUPS, CHUNKS, Store, Stored};
+use crate::store::{BACKUPS, CHUNKS, FileMetadata, Store};
 use crate::{Error, Location, Pruning, Repository};
 
 fn store_at(endpoint: &str, timeout: Duration) -> Store {
@@ -23,13 +23,13 @@ fn store(server: &Server) -> Store {
 
 async fn list(server: &Server, below: &str) -> Result<Vec<String>, Error> {
     let store = store(server);
-    let files: Vec<Stored> = store.list(below).try_collect().await?;
-    Ok(files.into_iter().map(|it| it.path).collect())
+    let files: Vec<FileMetadata> = store.list(below).try_collect().await?;
+    Ok(files.into_iter().map(|file| file.path).collect())
 }
 
 fn page(more: &str, paths: &[&str]) -> String {
     let rest = "<Size>4</Size><LastModified>2026-01-01T00:00:00.000Z</LastModified>";
-    let row = |it: &&str| format!("<Contents><Key>prod/{it}</Key>{rest}</Contents>");
+    let row = |key: &&str| format!("<Contents><Key>prod/{key}</Key>{rest}</Contents>");
     let rows = String::from_iter(paths.iter().map(row));
     let body = format!("<ListBucketResult>{more}{rows}</ListBucketResult>");
     answer(200, "", &body)
@@ -76,8 +76,14 @@ async fn an_answer_that_hides_files_is_no_listing() {
     let cut = page("<IsTruncated>true</IsTruncated>", &["backups/1.backup"]);
     let cases = [
         (cut, "ListObjectsV2"),
-        (answer(200, "", "<html>Log in</html>"), "not a complete bucket listing"),
-        (answer(200, "", "<ListAllMyBucketsResult/>"), "not a complete"),
+        (
+            answer(200, "", "<html>Log in</html>"),
+            "not a complete bucket listing",
+        ),
+        (
+            answer(200, "", "<ListAllMyBucketsResult/>"),
+            "not a complete",
+        ),
     ];
     let refusals = cases.map(async |(bad, words): (String, &'static str)| {
         let server = Server::start(move |_, _| Some(bad.clone()));
@@ -107,7 +113,7 @@ async fn the_files_of_a_batch_that_is_not_wholly_done_are_deleted_one_by_one() {
         });
         let paths = vec!["gone".to_owned(), "there".to_owned()];
         store(&server).delete(paths).await.unwrap();
-        let mut lines = Vec::from_iter(server.seen().into_iter().map(|it| it.line));
+        let mut lines = Vec::from_iter(server.seen().into_iter().map(|request| request.line));
         lines.sort();
         let wanted = [
             "DELETE /bucket/prod/gone",
@@ -154,7 +160,7 @@ async fn a_file_of_any_number_of_pieces_arrives_whole() {
     // The server compares the checksum.
     let server = Server::start(|_, _| None);
     for length in [0_u32, 1, 16 << 10, 100_000] {
-        let bytes = Vec::from_iter((0..length).map(|it| (it % 251) as u8));
+        let bytes = Vec::from_iter((0..length).map(|offset| (offset % 251) as u8));
         store(&server).put("file", bytes).await.unwrap();
     }
     assert_eq!(server.seen().len(), 4);

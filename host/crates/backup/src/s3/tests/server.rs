@@ -167,7 +167,7 @@ fn read(client: &mut impl Read) -> io::Result<Request> {
         };
     }
     let length = headers.get("content-length");
-    let mut body = vec![0; length.map_or(0, |it| it.parse().unwrap())];
+    let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
     reader.read_exact(&mut body)?;
     let line = line.trim_end().trim_end_matches(" HTTP/1.1").to_owned();
     Ok(Request {
@@ -182,12 +182,17 @@ fn usual(request: &Request) -> String {
         return "HTTP/1.1 200 OK\r\n\r\n".to_owned();
     }
     let signed = request.header("authorization");
-    let mut own = request.headers.keys().filter(|it| it.starts_with("x-amz-"));
+    let mut own = request
+        .headers
+        .keys()
+        .filter(|name| name.starts_with("x-amz-"));
     if !own.all(|name| signed.contains(name)) || signed.contains("proxy") {
         return refusal(403, "SignatureDoesNotMatch");
     }
     let checksum = request.headers.get("x-amz-checksum-sha256");
-    if checksum.is_some_and(|it| *it != BASE64.encode(digest(&SHA256, &request.body).as_ref())) {
+    if checksum
+        .is_some_and(|checksum| *checksum != BASE64.encode(digest(&SHA256, &request.body).as_ref()))
+    {
         return refusal(400, "BadDigest");
     }
     match request.line.split(' ').next() {

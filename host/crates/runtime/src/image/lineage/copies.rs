@@ -1,4 +1,4 @@
-//! Decides which private page copies a memory keeps after a freeze, although the plot has the same bytes.
+//! Decides which private page copies a memory keeps after a freeze, although the region has the same bytes.
 //!
 //! Discarding a copy and faulting it in again takes three times as long as rewriting it. A busy memory therefore keeps
 //! its recently written pages: few under a light load, and all if it writes everywhere at full speed.
@@ -12,10 +12,10 @@ use coracle_contract::Generation;
 use super::runs;
 
 /// How long a copy is kept after its last write.
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const RETENTION: Duration = Duration::from_secs(10);
 
 /// The approximate maximum of pages discarded individually per freeze, which blocks commands.
-const GIVEN_UP_PAGES: usize = 2048;
+const MAX_DISCARDED_PAGES: usize = 2048;
 
 /// The maximum number of page numbers in all batches, per page of memory.
 const NUMBERS_PER_PAGE: usize = 4;
@@ -39,7 +39,7 @@ struct Batch {
 impl Copies {
     /// Counts the `pages` that were also written before the previous freeze.
     pub(super) fn count_rewritten(&self, pages: &[usize]) -> usize {
-        let last = self.batches.back().map_or(&[][..], |it| &it.pages);
+        let last = self.batches.back().map_or(&[][..], |batch| &batch.pages);
         let is_rewritten = |page: &&usize| last.binary_search(page).is_ok();
         pages.iter().filter(is_rewritten).count()
     }
@@ -53,10 +53,10 @@ impl Copies {
         pages: Vec<usize>,
         changed: &[Generation],
     ) -> Vec<Range<usize>> {
-        let is_old = |batch: &Batch| at.duration_since(batch.at) > KEPT_FOR;
+        let is_old = |batch: &Batch| at.duration_since(batch.at) > RETENTION;
         let unused = match pages.is_empty() || self.batches.back().is_some_and(is_old) {
-            true => self.give_up_all(changed.len()),
-            false => self.give_up_some(is_old, changed),
+            true => self.discard_all(changed.len()),
+            false => self.discard_some(is_old, changed),
         };
         if !pages.is_empty() {
             self.numbers += pages.len();
@@ -69,20 +69,23 @@ impl Copies {
         unused
     }
 
-    fn give_up_some(
+    fn discard_some(
         &mut self,
         is_old: impl Fn(&Batch) -> bool,
         changed: &[Generation],
     ) -> Vec<Range<usize>> {
-        let (mut unused, most) = (Vec::new(), NUMBERS_PER_PAGE * changed.len());
-        while unused.len() < GIVEN_UP_PAGES
+        let (mut unused, max_pages) = (Vec::new(), NUMBERS_PER_PAGE * changed.len());
+        while unused.len() < MAX_DISCARDED_PAGES
             && let Some(batch) = self
                 .batches
-                .pop_front_if(|it| is_old(it) || self.numbers > most)
+                .pop_front_if(|batch| is_old(batch) || self.numbers > max_pages)
         {
             self.numbers -= batch.pages.len();
-            let is_unused =
-                |page: &usize| changed.get(*page).is_some_and(|it| *it <= batch.generation);
+            let is_unused = |page: &usize| {
+                changed
+                    .get(*page)
+                    .is_some_and(|generation| *generation <= batch.generation)
+            };
             unused.extend(batch.pages.into_iter().filter(is_unused));
         }
         unused.sort_unstable();
@@ -91,17 +94,17 @@ impl Copies {
     }
 
     /// Returns all copies for discarding. `size` is the current page count, which may have shrunk after a failed call.
-    fn give_up_all(&mut self, size: usize) -> Vec<Range<usize>> {
+    fn discard_all(&mut self, size: usize) -> Vec<Range<usize>> {
         let batches = std::mem::take(self).batches.into_iter();
         let mut unused: Vec<_> = batches
-            .flat_map(|it| it.pages)
-            .filter(|it| *it < size)
+            .flat_map(|batch| batch.pages)
+            .filter(|page| *page < size)
             .collect();
         unused.sort_unstable();
         unused.dedup();
         match unused[..] {
-            // Discard one large range. The other pages in it belong to the plot, and only need to be mapped again.
-            [first, .., last] if unused.len() > GIVEN_UP_PAGES => {
+            // Discard one large range. The other pages in it belong to the region, and only need to be mapped again.
+            [first, .., last] if unused.len() > MAX_DISCARDED_PAGES => {
                 std::iter::once(first..last + 1).collect()
             }
             _ => runs(&unused, usize::MAX).collect(),
@@ -116,12 +119,15 @@ mod tests {
     /// The first and last pages of what is given up at each of these freezes, which have a second and their pages.
     fn given_up(freezes: &[(u64, Vec<usize>)]) -> Vec<Vec<(usize, usize)>> {
         let (mut copies, began) = (Copies::default(), Instant::now());
-        let mut changed = vec![Generation::default(); 4 * GIVEN_UP_PAGES];
+        let mut changed = vec![Generation::default(); 4 * MAX_DISCARDED_PAGES];
         let freeze = |(generation, (second, pages)): (u64, &(u64, Vec<usize>))| {
             let now = (began + Duration::from_secs(*second), Generation(generation));
             pages.iter().for_each(|page| changed[*page] = now.1);
             let unused = copies.renew(now, pages.clone(), &changed);
-            unused.iter().map(|it| (it.start, it.end - 1)).collect()
+            unused
+                .iter()
+                .map(|range| (range.start, range.end - 1))
+                .collect()
         };
         (1..).zip(freezes).map(freeze).collect()
     }
@@ -141,7 +147,7 @@ mod tests {
 
     #[test]
     fn many_copies_are_given_up_in_parts_while_commands_come_and_at_once_when_they_end() {
-        let many = GIVEN_UP_PAGES;
+        let many = MAX_DISCARDED_PAGES;
         let part = |at: usize| (0, (1 + at * many..=(at + 1) * many).collect());
         let freezes = [
             part(0),
@@ -159,13 +165,13 @@ mod tests {
         let part = |at: usize| {
             (
                 0,
-                (at * GIVEN_UP_PAGES..(at + 1) * GIVEN_UP_PAGES).collect(),
+                (at * MAX_DISCARDED_PAGES..(at + 1) * MAX_DISCARDED_PAGES).collect(),
             )
         };
         let freezes = [part(1), part(2), (1000, vec![0])];
         assert_eq!(
             given_up(&freezes)[2],
-            [(GIVEN_UP_PAGES, 3 * GIVEN_UP_PAGES - 1)]
+            [(MAX_DISCARDED_PAGES, 3 * MAX_DISCARDED_PAGES - 1)]
         );
     }
 

@@ -35,12 +35,12 @@ pub trait Speaker: Debug + Send + Sync {
 
 /// A plugin's log rate limiter, per tenant. Guests cannot observe it.
 #[derive(Debug, Default)]
-pub(crate) struct Chatter {
-    lately: Mutex<BTreeMap<String, Lately>>,
+pub(crate) struct LogLimiter {
+    window: Mutex<BTreeMap<String, Window>>,
 }
 
 #[derive(Debug)]
-struct Lately {
+struct Window {
     since: Instant,
     written: u64,
     is_cut: bool,
@@ -48,35 +48,35 @@ struct Lately {
 
 /// An instance's handle to the node's log.
 #[derive(Debug, Default)]
-pub(crate) struct Voice {
-    pub(crate) chatter: Arc<Chatter>,
+pub(crate) struct LogHandle {
+    pub(crate) log_limiter: Arc<LogLimiter>,
     pub(crate) speaker: Option<Arc<dyn Speaker>>,
     /// Whether output is suppressed because the calls are replays.
     pub(crate) is_silent: bool,
 }
 
-impl Voice {
+impl LogHandle {
     /// Returns true if a line of `text` bytes is within the rate limit. Logs a warning for the first dropped line.
     pub(crate) fn admits(&self, text: usize) -> bool {
         let bytes = (text + self.names().0.map_or(0, str::len)) as u64 + LINE_BYTES;
-        let tenant = self.speaker.as_ref().and_then(|it| it.tenant());
+        let tenant = self.speaker.as_ref().and_then(|speaker| speaker.tenant());
         let mut all = self
-            .chatter
-            .lately
+            .log_limiter
+            .window
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, lately| lately.since.elapsed() < PERIOD);
-        let lately = all.entry(tenant.unwrap_or_default().to_owned());
-        let lately = lately.or_insert_with(|| Lately {
+        all.retain(|_, window| window.since.elapsed() < PERIOD);
+        let window = all.entry(tenant.unwrap_or_default().to_owned());
+        let window = window.or_insert_with(|| Window {
             since: Instant::now(),
             written: 0,
             is_cut: false,
         });
-        if lately.written + bytes <= MAX_BYTES {
-            lately.written += bytes;
+        if window.written + bytes <= MAX_BYTES {
+            window.written += bytes;
             return true;
         }
-        if !std::mem::replace(&mut lately.is_cut, true) {
+        if !std::mem::replace(&mut window.is_cut, true) {
             let warning = format!(
                 "a plugin logged more than {MAX_BYTES} bytes in {PERIOD:?}; the rest is not shown"
             );
@@ -131,21 +131,21 @@ mod tests {
 
     #[test]
     fn a_plugin_that_writes_without_end_is_cut_off_for_that_tenant_only() {
-        let chatter = Arc::default();
-        let voice = |tenant| Voice {
-            chatter: Arc::clone(&chatter),
+        let log_limiter = Arc::default();
+        let log_handle = |tenant| LogHandle {
+            log_limiter: Arc::clone(&log_limiter),
             speaker: Some(Arc::new(Of(tenant))),
             is_silent: false,
         };
-        assert!(voice("mallory").admits(MOST));
-        assert!(!voice("mallory").admits(1));
-        assert!(voice("alice").admits(1));
+        assert!(log_handle("mallory").admits(MOST));
+        assert!(!log_handle("mallory").admits(1));
+        assert!(log_handle("alice").admits(1));
     }
 
     #[test]
     fn short_lines_count_with_all_that_is_written_of_them() {
-        let voice = Voice::default();
-        let lines = (0..MAX_BYTES).take_while(|_| voice.admits(1)).count();
+        let log_handle = LogHandle::default();
+        let lines = (0..MAX_BYTES).take_while(|_| log_handle.admits(1)).count();
         assert!(lines as u64 <= MAX_BYTES / LINE_BYTES, "{lines}");
     }
 }

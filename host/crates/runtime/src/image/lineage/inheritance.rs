@@ -13,7 +13,7 @@ use crate::image::mapping::Memory;
 
 /// The state of the memories that a fork takes over.
 #[derive(Debug, Default)]
-pub(crate) struct Legacy {
+pub(crate) struct Inheritance {
     views: Vec<View>,
     /// The lineage's generation at the takeover. Later freezes do not protect these memories with copies.
     generation: Generation,
@@ -26,40 +26,44 @@ impl Lineage {
     }
 
     /// Takes the memories that a failed instance left, if any.
-    pub(in crate::image) fn inherit(&self) -> (Vec<Memory>, Legacy) {
+    pub(in crate::image) fn inherit(&self) -> (Vec<Memory>, Inheritance) {
         let mut users = self.users();
         let memories = std::mem::take(&mut users.left);
-        let is_left = |view: &mut View| memories.iter().any(|it| it.address() == view.address);
-        let legacy = Legacy {
+        let is_left = |view: &mut View| {
+            memories
+                .iter()
+                .any(|memory| memory.address() == view.address)
+        };
+        let inheritance = Inheritance {
             views: users.views.extract_if(.., is_left).collect(),
             generation: users.generation,
         };
-        (memories, legacy)
+        (memories, inheritance)
     }
 
-    /// Makes a fork's memory match the plot, which is at `generation`. Returns its copies if writes are tracked.
-    pub(super) fn show_plot(
+    /// Makes a fork's memory match the region, which is at `generation`. Returns its copies if writes are tracked.
+    pub(super) fn sync_with_region(
         &self,
         (at, memory): (usize, &mut Memory),
-        legacy: &mut Legacy,
+        inheritance: &mut Inheritance,
         generation: Generation,
     ) -> io::Result<Option<Copies>> {
         let (inherited, size) = (memory.settle()?, memory.len() / PAGE_BYTES);
-        let arena = self.plot.arena();
+        let arena = self.region.arena();
         if !arena.shares() {
-            self.plot
+            self.region
                 .read(number(at, 0), memory.bytes(bytes(&(0..size))))?;
             return Ok(None);
         }
         let is_its = |view: &&mut View| view.address == memory.address() && view.memory == at;
-        let view = legacy.views.iter_mut().find(is_its);
-        let view = view.filter(|_| legacy.generation == generation);
-        let (pages, copies) = view.map_or((0, None), |it| (it.pages, it.copies.take()));
+        let view = inheritance.views.iter_mut().find(is_its);
+        let view = view.filter(|_| inheritance.generation == generation);
+        let (pages, copies) = view.map_or((0, None), |view| (view.pages, view.copies.take()));
         let end = pages.min(inherited.end / PAGE_BYTES);
         let kept = end.min(inherited.start / PAGE_BYTES)..end;
-        self.put_back((at, memory), &kept, copies.is_some())?;
+        self.restore_pages((at, memory), &kept, copies.is_some())?;
         for pages in [0..kept.start, kept.end..size] {
-            self.plot
+            self.region
                 .map(number(at, pages.start), memory, bytes(&pages))?;
             if copies.is_some() {
                 arena.track(memory, &pages)?;
@@ -68,19 +72,19 @@ impl Lineage {
         Ok(copies)
     }
 
-    /// Restores the written pages from the plot. They stay private copies, because the replay rewrites most of them.
-    fn put_back(
+    /// Restores the written pages from the region. They stay private copies, because the replay rewrites most of them.
+    fn restore_pages(
         &self,
         (at, memory): (usize, &mut Memory),
         pages: &Range<usize>,
         is_tracked: bool,
     ) -> io::Result<()> {
         let written = match is_tracked {
-            true => self.plot.arena().written_pages(memory, pages, false)?,
-            false => self.plot.arena().own_pages(memory, pages)?,
+            true => self.region.arena().written_pages(memory, pages, false)?,
+            false => self.region.arena().own_pages(memory, pages)?,
         };
         runs(&written, usize::MAX).try_for_each(|run| {
-            self.plot
+            self.region
                 .read(number(at, run.start), memory.bytes(bytes(&run)))
         })
     }

@@ -3,12 +3,12 @@
 /// A contradiction of committed or durable state, reported as [`Effect::Fatal`](crate::Effect::Fatal). Messages that
 /// are merely malformed are dropped instead.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Impossible(pub(crate) String);
+pub(crate) struct Violation(pub(crate) String);
 
-macro_rules! impossible {
+macro_rules! violation {
     ($($arg:tt)*) => {
-        Err($crate::impossible::Impossible(format!($($arg)*)))
+        Err($crate::violation::Violation(format!($($arg)*)))
     };
 }
 
-pub(crate) use impossible;
+pub(crate) use violation;
