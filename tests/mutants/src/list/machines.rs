@@ -55,7 +55,7 @@ macro_rules! mutants_with_machines {
     Methods {
         RefusalNotUndone "refusal-not-undone"
             "An instance goes on behind a refusal that has changed it."
-            "host/crates/driver/src/fsm/attempts.rs":
+            "host/crates/driver/src/fsm/executor.rs":
                 "self.spent.undone += 1; self.guest.abandon();" => "self.spent.undone += 1;"
         UndoneRepeated "undone-repeated"
             "A rebuild repeats commands that were undone."
@@ -100,11 +100,11 @@ macro_rules! mutants_with_machines {
         TimersWithoutLimit "timers-without-limit"
             "Timers take any number of bytes."
             "host/crates/driver/src/fsm/timers.rs":
-                "most == 0" => "true"
+                "max_growth == 0" => "true"
         EventRepeated "event-repeated"
             "A watcher that comes from a query hears the events of that query's entry."
             "host/crates/driver/src/events/feed.rs":
-                "it.index <= index" => "it.index < index"
+                "event.index <= index" => "event.index < index"
         HeartbeatAhead "heartbeat-ahead"
             "A heartbeat names an entry whose events are still to come."
             "host/crates/driver/src/events/feed.rs":
@@ -128,19 +128,19 @@ macro_rules! mutants_with_machines {
         OnlyFirstWoken "only-first-woken"
             "An event wakes only the oldest waiter."
             "host/crates/driver/src/wakeups.rs":
-                "self.schedule(id, now + wave_of(before + at));" => ""
+                "self.schedule(id, now + wave_delay(before + at));" => ""
         EventOfSameEntryMissed "event-of-same-entry-missed"
             "An event wakes nobody who waits since its own entry."
             "host/crates/driver/src/wakeups.rs":
-                "it.since <= index" => "it.since < index"
+                "waiter.since <= index" => "waiter.since < index"
         UpgradeWakesNobody "upgrade-wakes-nobody"
             "Commands wait on after an upgrade."
             "host/crates/driver/src/fsm/host_state.rs":
-                "self.events.stir(entry.index);" => ""
+                "self.events.wake_waiters(entry.index);" => ""
         MembersUntold "members-untold"
             "A machine does not hear of a change of its members."
             "host/crates/driver/src/fsm/host_state.rs":
-                "self.hears_members && configuration.outgoing.is_empty()" => "false"
+                "self.observes_members && configuration.outgoing.is_empty()" => "false"
         JointMembersTold "joint-members-told"
             "A machine hears of a joint configuration."
             "host/crates/driver/src/fsm/host_state.rs":

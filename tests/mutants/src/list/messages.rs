@@ -5,7 +5,7 @@ macro_rules! mutants_with_messages {
         RepeatApplied "repeat-applied"
             "A receiver applies a message that comes again."
             "host/crates/driver/src/fsm/plan.rs":
-                "it.repeated.get(ordinal)" => "it.repeated.get(usize::MAX)"
+                "admitted.repeated.get(ordinal)" => "admitted.repeated.get(usize::MAX)"
         OutcomesNotSaved "outcomes-not-saved"
             "A snapshot lacks the outcomes that a receiver keeps."
             "host/crates/driver/src/links/table.rs":
@@ -20,7 +20,7 @@ macro_rules! mutants_with_messages {
                 "end.acknowledge(header.acknowledged);" => "end.acknowledge(header.span.first);"
         NeverAcknowledged "never-acknowledged"
             "A new leader leaves the last outcomes at the receiver."
-            "host/crates/driver/src/links/courier/deliveries.rs":
+            "host/crates/driver/src/links/relay/deliveries.rs":
                 "Some(round.now + ACKNOWLEDGE_DELAY)" => "None"
         RefusedAnswerVanishes "refused-answer-vanishes"
             "An answer is used up although its method refuses."
@@ -33,12 +33,12 @@ macro_rules! mutants_with_messages {
         RoomWakesNobody "room-wakes-nobody"
             "A command that waits for room on a link is not woken."
             "host/crates/driver/src/fsm/replicated.rs":
-                "self.note_waits(&verdicts.all);" => ""
+                "self.record_waits(&verdicts.all);" => ""
         QueueWithoutLimit "queue-without-limit"
             "A queue grows beyond its size."
             "host/crates/driver/src/fsm/sends.rs":
-                "!self.has_room(&link, bytes, is_answer)?"
-                    => "self.has_room(&link, bytes, is_answer).map(|_| false)?"
+                "!self.has_capacity(&link, bytes, is_answer)?"
+                    => "self.has_capacity(&link, bytes, is_answer).map(|_| false)?"
         UpgradeStrandsAnswers "upgrade-strands-answers"
             "An upgrade drops the method that takes answers."
             "host/crates/driver/src/fsm/checkpoint/upgrade.rs":
@@ -58,16 +58,16 @@ macro_rules! mutants_with_messages {
                 "self.0.insert_mut(end, generation);" => ""
         LostTryRefused "lost-try-refused"
             "A hook's refusal counts behind a try that has timed out."
-            "host/crates/driver/src/links/courier/statuses.rs":
+            "host/crates/driver/src/links/relay/statuses.rs":
                 "Self::Response { .. } | Self::Lost(_) => true,"
                     => "Self::Response { .. } => true, Self::Lost(_) => false,"
         TimedOutTryRefused "timed-out-try-refused"
             "A hook's refusal counts after a 408."
-            "host/crates/driver/src/links/courier/statuses.rs":
+            "host/crates/driver/src/links/relay/statuses.rs":
                 "=> UNDECIDED.contains(status)," => "=> *status == 409,"
         NotFoundIsFinal "not-found-is-final"
             "A proxy's 404 refuses a message at once."
-            "host/crates/driver/src/links/courier/requests.rs":
+            "host/crates/driver/src/links/relay/requests.rs":
                 "since + self.retry_not_found" => "since"
         DrainForgetsDoubt "drain-forgets-doubt"
             "A planned leader change forgets which messages may have arrived."
@@ -76,19 +76,19 @@ macro_rules! mutants_with_messages {
         NewTermHasNoDoubt "new-term-has-no-doubt"
             "A hook's refusal counts behind a try of an earlier leader."
             "host/crates/driver/src/links/table.rs":
-                "it.doubt_window()" => "()"
+                "queue.mark_window_in_doubt()" => "()"
         NewGenerationHasNoDoubt "new-generation-has-no-doubt"
             "The same behind a try from before somebody has linked again."
             "host/crates/driver/src/links/outgoing.rs":
-                "self.doubt_window();" => ""
+                "self.mark_window_in_doubt();" => ""
         OrderedHookOvertakes "ordered-hook-overtakes"
             "An ordered hook sends a message before the last one is through."
-            "host/crates/driver/src/links/courier/requests.rs":
+            "host/crates/driver/src/links/relay/requests.rs":
                 "self.next_in_order(round, queue)" => "self.next_unordered(round, queue, window)"
         ReceiverAheadIsCut "receiver-ahead-is-cut"
             "Snapshots pass for a cut although the receiver has more than was sent."
             "host/crates/driver/src/links/incoming.rs":
-                "it.end == self.kept.len()" => "true"
+                "common.end == self.kept.len()" => "true"
         RestoreKeepsLinks "restore-keeps-links"
             "A restore replaces the state, and leaves the links."
             "host/crates/driver/src/fsm/host_state.rs":

@@ -22,7 +22,7 @@ macro_rules! mutants_with_operations {
         PassesUnconfirmed "passes-unconfirmed"
             "A leader that is behind lets a probation pass."
             "host/crates/driver/src/rollback/probations.rs":
-                "Some(Duty::Confirm)" => "Some(Duty::End(ProbationEnd::Passed))"
+                "Some(ProbationTaskKind::Confirm)" => "Some(ProbationTaskKind::End(ProbationEnd::Passed))"
         PassesEarly "passes-early"
             "A probation passes before its time."
             "host/crates/driver/src/rollback/probations.rs":
@@ -30,7 +30,7 @@ macro_rules! mutants_with_operations {
         ProbationGivesUp "probation-gives-up"
             "A probation tries its rollback only once."
             "host/crates/driver/src/rollback/probations.rs":
-                "*tries >= MAX_TRIES" => "true"
+                "*tries >= MAX_ATTEMPTS" => "true"
         FailsOnFewCalls "fails-on-few-calls"
             "The first call that fails ends a probation."
             "host/crates/driver/src/directory/history.rs":
@@ -49,8 +49,8 @@ macro_rules! mutants_with_operations {
                 "self.term == term" => "true"
         ReplayAfterRestore "replay-after-restore"
             "A replay undoes a restore."
-            "host/crates/driver/src/rollback/ways.rs":
-                "Err(Closed::Restored)" => "Ok(upgrade.clone())"
+            "host/crates/driver/src/rollback/options.rs":
+                "Err(RollbackUnavailable::Restored)" => "Ok(upgrade.clone())"
         ExpiresOnProbation "expires-on-probation"
             "The ways back expire during a probation."
             "host/crates/driver/src/rollback/retention.rs":
@@ -58,7 +58,7 @@ macro_rules! mutants_with_operations {
         SweepsByOldDirectory "sweeps-by-old-directory"
             "A node removes a kept state of which its directory has not heard yet."
             "host/crates/driver/src/rollback/retention.rs":
-                "self.has_caught_up && self.doubted.contains(place)" => "self.doubted.contains(place)"
+                "self.has_caught_up && self.unneeded.contains(place)" => "self.unneeded.contains(place)"
         OldTrialCounts "old-trial-counts"
             "A way back is called open because it was before the last command."
             "host/crates/driver/src/rollback/trials.rs":
@@ -68,19 +68,19 @@ macro_rules! mutants_with_operations {
         PrunesOthers "prunes-others"
             "A schedule prunes the backups of every cluster that has its name."
             "host/crates/driver/src/backups/scheduler.rs":
-                "it.newest().owner == *own" => "it.newest().owner.cluster == own.cluster"
+                "series.newest().owner == *own" => "series.newest().owner.cluster == own.cluster"
         PrunesByHand "prunes-by-hand"
             "A schedule prunes backups that were taken by hand."
             "host/crates/driver/src/backups/scheduler.rs":
-                "it.newest().listing.is_scheduled" => "true"
+                "series.newest().listing.is_scheduled" => "true"
         FailedTrialIsGood "failed-trial-is-good"
             "A run is good although its backup did not restore."
             "host/crates/driver/src/backups/scheduler.rs":
-                "self.outcome.error.get_or_insert(why);" => "self.outcome.backup.get_or_insert(why);"
+                "self.outcome.error.get_or_insert(reason);" => "self.outcome.backup.get_or_insert(reason);"
         FullRunIsGood "full-run-is-good"
             "A run is good although the repository had no room for its backup."
             "host/crates/driver/src/backups/scheduler.rs":
-                "self.outcome.error = Some(why);" => "drop(why);"
+                "self.outcome.error = Some(reason);" => "drop(reason);"
         VerifiedGoes "verified-goes"
             "The newest backup that is known to restore is pruned like any other."
             "host/crates/driver/src/backups/pruning.rs":
@@ -88,7 +88,7 @@ macro_rules! mutants_with_operations {
         HurtCounts "hurt-counts"
             "Hurt backups push sound ones out."
             "host/crates/driver/src/backups/pruning.rs":
-                "it.listing.soundness > Soundness::Hurt" => "true"
+                "backup.listing.soundness > VerificationStatus::Hurt" => "true"
         DoubtIgnored "doubt-ignored"
             "Backups that do not restore push out those that might."
             "host/crates/driver/src/backups/pruning.rs":
@@ -96,7 +96,7 @@ macro_rules! mutants_with_operations {
         NeverVerifiedAgain "never-verified-again"
             "A large backup is verified only once."
             "host/crates/driver/src/backups/pruning.rs":
-                "it / MICROS >= every - early" => "false"
+                "age / MICROS_PER_SECOND >= every - early" => "false"
         OrderedByClock "ordered-by-clock"
             "A backup from when the clock was ahead stays the newest."
             "host/crates/driver/src/backups/catalog.rs":

@@ -5,7 +5,7 @@ macro_rules! mutants_with_placement {
         VotesWithoutLog "votes-without-log"
             "A new replica of a short log votes before it has any of it."
             "host/crates/driver/src/steward/moves.rs":
-                "it.matched >= raft.configuration.index" => "true"
+                "peer.matched >= raft.configuration.index" => "true"
         GoesBeforeSuccessor "goes-before-successor"
             "A voter that is down goes before its successor votes."
             "host/crates/driver/src/steward/moves.rs":
@@ -21,7 +21,7 @@ macro_rules! mutants_with_placement {
         ReplacedAtOnce "replaced-at-once"
             "The replicas of a node that is down are replaced before the time for that is over."
             "host/crates/driver/src/placement/sites.rs":
-                "lasts(it.down_since, time)" => "it.down_since.is_some()"
+                "lasts(observation.down_since, time)" => "observation.down_since.is_some()"
         ShrinksNeedlessly "shrinks-needlessly"
             "The replica of a leaving node goes without a successor, though there is a node for one."
             "host/crates/driver/src/placement/round.rs":
@@ -37,7 +37,7 @@ macro_rules! mutants_with_placement {
         ZoneStaysLost "zone-stays-lost"
             "A move keeps a goal within one zone after another zone has come back."
             "host/crates/driver/src/placement/sites.rs":
-                "self.crowd(node, others) == 0" => "false"
+                "self.zone_peers(node, others) == 0" => "false"
         LateMoveCounts "late-move-counts"
             "A move that was decided on older nodes undoes those since."
             "host/crates/driver/src/directory/replicas.rs":
